@@ -8,7 +8,7 @@ use valkey_cluster_core::model::Desired;
 use super::backups::is_store_without_backup;
 use super::{Finding, Level};
 
-/// Returns the findings about `spec.failoverPolicy`, and about a worker with half of the primaries or more.
+/// Returns the findings about `spec.failoverPolicy`, the in-sync replicas and the spread of the primaries.
 pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClusterStatus) -> Vec<Finding> {
     let mut all = Vec::new();
     if let Some(worker) = worker_with_half_of_the_primaries(status).filter(|_| desired.replicas > 0) {
@@ -17,6 +17,11 @@ pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClust
              promotes their replicas"
         );
         all.push(Finding::new(name, Level::Ok, text));
+    }
+    for shard in status.shards_without_promotable_replica().filter(|_| desired.replicas > 0) {
+        let text = format!("no replica of shard {shard} may be promoted, because none is in sync");
+        let next = "wait for a replica to sync, and leave the primary's worker alone until then";
+        all.push(Finding::new(name, Level::Warning, text).with_next_step(next));
     }
     if let Some(ms) = desired.failover.give_up_after_ms.filter(|_| is_store_without_backup(desired)) {
         let text = format!(
@@ -69,6 +74,15 @@ mod tests {
         assert_eq!(findings(&desired, &[("a", "b"), ("b", "c"), ("c", "a")]), []);
         assert_eq!(findings(&desired, &[("a", "a")]), []);
         assert!(findings(&desired, &[("a", "b"), ("b", "a"), ("b", "a")])[0].1.contains("are on b:"));
+    }
+
+    #[test]
+    fn a_shard_without_a_promotable_replica_gets_a_warning() {
+        let members = json!([{"node": "a", "pod": "p", "ip": "10.0.0.1"}]);
+        let set = json!({"shard": 2, "primary": "a", "epoch": 1, "since": "2026-01-01T00:00:00Z", "members": members});
+        let status = from_value(json!({"inSync": [set]})).unwrap();
+        let found = |replicas| check_failover("c", &Desired { replicas, ..Desired::default() }, &status);
+        assert!(found(0).is_empty() && found(1)[0].text.starts_with("no replica of shard 2"));
     }
 
     #[test]

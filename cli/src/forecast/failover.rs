@@ -8,6 +8,11 @@ pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
     let mut notes = Vec::new();
     if is.is_safe && !was.is_safe {
         notes.push("if a worker is lost, failover waits until its primaries are fenced".to_owned());
+        notes.push(
+            "if one worker or zone has most primaries, they reject writes after a replica's failure until \
+             the operator has recorded it"
+                .to_owned(),
+        );
     }
     if was.is_safe && !is.is_safe {
         notes.push(

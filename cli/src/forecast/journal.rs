@@ -3,6 +3,7 @@
 use valkey_cluster_core::model::transfer::BackupSettings;
 use valkey_cluster_core::model::transfer::journal::REPLAY_SINCE;
 use valkey_cluster_core::model::{Desired, known_faults};
+use valkey_cluster_core::resources::valkey_conf::memory_limit;
 
 /// The seconds of 30 days.
 const MONTH_S: u32 = 2_592_000;
@@ -30,6 +31,19 @@ pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
     if was.is_none_or(|(former, _)| former.storage != backup.storage) {
         notes.push(
             "writes can be restored, and WAITAOF confirms them, once the next backup is complete".to_owned(),
+        );
+    }
+    if let Some((former, _)) = was.filter(|(former, _)| former.storage != backup.storage && backup.refills) {
+        notes.push(format!(
+            "until then, a lost shard is refilled from {}, so keep it and its Secrets",
+            former.storage
+        ));
+    }
+    let limit = |desired: &Desired| memory_limit(desired).unwrap_or(u64::MAX);
+    if was.is_some() && before.is_some_and(|before| limit(after) < limit(before)) {
+        notes.push(
+            "after a shard gets less memory, WAITAOF times out there until the next backup is complete"
+                .to_owned(),
         );
     }
     if !backup.refills && was.is_none_or(|(former, _)| former.refills) {

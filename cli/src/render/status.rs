@@ -65,14 +65,21 @@ fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
     Some(format!("Clients are given {kind}{more}"))
 }
 
-/// Returns how `spec.failoverPolicy` differs from the default.
+/// Returns how `spec.failoverPolicy` differs from the default, and which shards could not fail over.
 fn failover_lines(cluster: &ValkeyCluster) -> Vec<String> {
     let settings = desired(cluster).map(|desired| desired.failover).unwrap_or_default();
     let safe = settings.is_safe.then(|| "A replica is promoted only after its primary is fenced".to_owned());
     let give_up = settings
         .give_up_after_ms
         .map(|ms| format!("A shard without a reachable copy is given up after {} s", ms / 1000));
-    safe.into_iter().chain(give_up).collect()
+    let statuses = cluster.status.iter().filter(|_| cluster.spec.replicas > 0);
+    let shards: Vec<String> = statuses
+        .flat_map(ValkeyClusterStatus::shards_without_promotable_replica)
+        .map(|shard| shard.to_string())
+        .collect();
+    let alone =
+        (!shards.is_empty()).then(|| format!("No replica may be promoted in shard {}", shards.join(", ")));
+    safe.into_iter().chain(give_up).chain(alone).collect()
 }
 
 /// Returns the lines about problems, operation, waiting and refused steps, and the next action.

@@ -2,15 +2,16 @@
 
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
 use super::types::{BackupGauges, api_count, api_time, moment_of};
-use crate::api::transfer_status::{BackupStatus, HeldBackup, OTHER_CLUSTER, RecentBackup};
+use crate::api::transfer_status::{BackupStatus, HeldBackup, OTHER_CLUSTER, RecentBackup, RefillFrom};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
 use crate::model::transfer::{
-    self, BackedUp, BackupEntry, BackupRecord, HoldReason, TransferKind, TransferResult, TransferState, Work,
-    fingerprint_of, next_scheduled,
+    self, BackedUp, BackupEntry, BackupRecord, HoldReason, RefillSource, TransferKind, TransferResult,
+    TransferState, Work, fingerprint_of, next_scheduled,
 };
 use crate::model::{Fingerprint, Snapshot, StepResult};
 use crate::plan::analysis::backups::{next_backup, next_planned_backup};
+use crate::plan::analysis::journal::{is_changing_storage, journal_report};
 use crate::resources::labels::transfer_pod_name;
 use crate::resources::needs::missing_storage_secret;
 
@@ -24,12 +25,33 @@ pub(super) fn backup_status(
     let mut status = previous.and_then(|previous| previous.backup.clone()).unwrap_or_default();
     let is_running = s.kubernetes.transfers.is_backing_up();
     status.running = is_running.then(|| transfer_pod_name(&s.desired.key.name, TransferKind::Backup));
+    let refill_from = status.refill_from.take();
     if let Some(ended) = ended_backup(s, done) {
         record_end_of_backup(&mut status, ended);
     }
+    status.refill_from = complete_storage(s, &status).or(refill_from);
     let next = recorded_backup(&status).and_then(|last| next_planned_backup(&s.desired, &last));
     status.next_at = next.map(|(at, _)| api_time(at));
     Some(status)
+}
+
+/// Returns the storage in the spec, if it has everything that the previous one had.
+fn complete_storage(s: &Snapshot, status: &BackupStatus) -> Option<RefillFrom> {
+    let storage = &s.desired.backup.as_ref()?.storage;
+    let task = s.kubernetes.transfers.active_journal().and_then(|(_, pod)| pod.task.as_ref());
+    let is_recording_there = task.is_some_and(|task| task.work.storage() == Some(storage));
+    let whole = journal_report(s).filter(|report| report.is_whole && is_recording_there);
+    if s.desired.has_journal() && is_changing_storage(s) && whole.is_none() {
+        return None;
+    }
+    let backup = newest_backup(s, status).or_else(|| whole?.newest_backup.as_deref())?.to_owned();
+    Some(RefillFrom { storage: serde_json::to_string(storage).ok()?, backup })
+}
+
+/// Reads back where a lost shard is refilled from.
+pub(super) fn recorded_refill_source(status: &BackupStatus) -> Option<RefillSource> {
+    let RefillFrom { storage, backup } = status.refill_from.as_ref()?;
+    Some(RefillSource { storage: serde_json::from_str(storage).ok()?, backup: backup.clone() })
 }
 
 fn record_end_of_backup(status: &mut BackupStatus, EndedRun { task, result, run }: EndedRun<'_>) {
@@ -40,7 +62,7 @@ fn record_end_of_backup(status: &mut BackupStatus, EndedRun { task, result, run 
     status.request.clone_from(&task.order.request);
     status.last_run = Some(run);
     // An extra backup would postpone a schedule such as `@every 6h`.
-    if status.last_scheduled.is_none() || !task.journal.is_some_and(|link| link.is_extra) {
+    if status.last_scheduled.is_none() || !task.journal.as_ref().is_some_and(|link| link.is_extra) {
         status.last_scheduled = Some(api_time(task.order.at));
     }
     match result {

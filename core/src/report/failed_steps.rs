@@ -35,7 +35,7 @@ pub(super) fn reason_of(failure: &StepFailure) -> Option<StatusReason> {
         | StepKind::RouteService
         | StepKind::DeleteService
         | StepKind::PublishCertificates => StatusReason::ApplyFailed,
-        StepKind::MarkFormed => StatusReason::StatusFailed,
+        StepKind::MarkFormed | StepKind::RecordInSync => StatusReason::StatusFailed,
         StepKind::RotatePasswords | StepKind::DropPreviousPassword => StatusReason::PasswordsFailed,
         StepKind::MigrateSlotsByKey | StepKind::RollBackSlots => StatusReason::SlotsStuck,
         StepKind::GuardFork => StatusReason::WouldNotFit,

@@ -7,12 +7,15 @@ use super::types::{api_time, moment_of};
 use crate::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus, Flush, Period};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
-use crate::model::transfer::journal::{JournalReport, Span};
+use crate::model::in_sync::InSyncSet;
+use crate::model::transfer::journal::{JournalReport, SegmentId, Span};
 use crate::model::transfer::{
-    JournalRecord, RestoreReason, TransferKind, TransferResult, TransferState, Work,
+    JournalRecord, RestoreReason, SILENT_MS, TransferKind, TransferResult, TransferState, Work,
 };
 use crate::model::{Moment, Snapshot, StepResult};
-use crate::plan::analysis::journal::{SILENT_MS, journal_report, journal_settings, too_old_version};
+use crate::plan::analysis::journal::{
+    is_changing_storage, journal_report, journal_settings, too_old_version,
+};
 use crate::resources::labels::transfer_pod_name;
 use crate::view::ClusterView;
 
@@ -45,9 +48,30 @@ pub(super) fn continuous_status(
         if s.kubernetes.transfers.journals.iter().flatten().all(|pod| pod.result().is_none()) {
             (status.last_error, status.last_run) = (None, None);
         }
-        show_windows(&mut status, report);
+        // The status describes the storage that a refill reads.
+        if !is_changing_storage(s) {
+            show_windows(&mut status, report);
+            record_last_segment(&mut status, report, &s.recorded.journal);
+        }
     }
     Some(status)
+}
+
+/// Records a segment whenever the restorable time changes, and all of them while a shard may be lost. A new Pod's
+/// segments count only once its journal is whole, or they would hide a missing end of the previous run.
+fn record_last_segment(status: &mut ContinuousStatus, report: &JournalReport, before: &JournalRecord) {
+    let Some(last) = &report.last_segment else { return };
+    let is_same_run = before.last_segment.as_ref().is_some_and(|known| known.run == last.run);
+    let has_advanced = status.last_restorable_time.as_ref().map(moment_of) != before.stored_until;
+    let is_due = if report.is_whole { has_advanced || !is_same_run } else { is_same_run };
+    if is_due {
+        status.last_segment = Some(format!("{}/{}", last.run, last.sequence));
+    }
+}
+
+fn parse_segment(text: &str) -> Option<SegmentId> {
+    let (run, sequence) = text.split_once('/')?;
+    Some(SegmentId { run: run.to_owned(), sequence: sequence.parse().ok()? })
 }
 
 /// The status has whole seconds, so windows are rounded inwards.
@@ -55,6 +79,9 @@ fn show_windows(status: &mut ContinuousStatus, report: &JournalReport) {
     let rounded = |window: &Span| (api_time(window.from.plus_ms(999)), api_time(window.until));
     let windows: Vec<(Time, Time)> =
         report.windows.iter().map(rounded).filter(|(from, until)| from <= until).collect();
+    if report.windows.is_empty() && report.wants_backup.is_some() {
+        (status.first_restorable_time, status.gaps, status.flushes) = (None, Vec::new(), Vec::new());
+    }
     // A new Pod has not read the backups yet.
     let (Some((first, _)), Some((_, last))) = (windows.first(), windows.last()) else { return };
     let pairs = windows.iter().zip(windows.iter().skip(1));
@@ -84,6 +111,7 @@ pub(super) fn recorded_journal(status: &ValkeyClusterStatus) -> JournalRecord {
     };
     JournalRecord {
         run: status.last_run.as_ref().map(recorded_run),
+        last_segment: status.last_segment.as_deref().and_then(parse_segment),
         stored_until: status.last_restorable_time.as_ref().map(moment_of),
     }
 }
@@ -101,6 +129,10 @@ pub(super) fn journal_readiness(
             StatusReason::JournalInterrupted.to_string(),
             format!("Writes are not being stored: {why}"),
         );
+    }
+    if is_changing_storage(s) {
+        let message = "Writes will be confirmed again once the new storage has a backup";
+        return (false, STARTING.to_owned(), message.to_owned());
     }
     if journal_report(s).is_some_and(|report| report.is_whole) {
         return (true, RECORDING.to_owned(), "All writes are being stored".to_owned());
@@ -140,6 +172,9 @@ fn interruption(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option<String
     let has_worked = status.last_restorable_time.is_some();
     match &report.wants_backup {
         _ if report.problem.is_some() => report.problem.clone(),
+        _ if s.recorded.in_sync.values().any(InSyncSet::is_in_doubt) => {
+            Some("a primary is missing confirmed writes".to_owned())
+        }
         _ if report.is_whole => is_late.then(|| "the storage cannot keep up".to_owned()),
         Some(why) if has_worked => Some(format!("{why}; waiting for the next backup")),
         None if is_late && !is_following_all(v, report) => {

@@ -1,12 +1,13 @@
 //! Losses of data: which steps accept one, which former primaries have returned with one, and the
 //! trace that it leaves in the status.
 
-use super::types::api_time;
+use super::types::{api_time, moment_of};
 use crate::api::StatusReason;
 use crate::api::status::DataLoss;
+use crate::model::in_sync::{InSyncSet, Recovery};
 use crate::model::lost_writes::{Extent, LostWrites};
 use crate::model::step::FailoverBasis;
-use crate::model::{ApiStep, Moment, NodeStep, Outcome, PodName, Slots, Step, StepResult};
+use crate::model::{ApiStep, Moment, NodeStep, Outcome, PodName, Shard, Slots, Step, StepResult};
 use crate::plan::analysis::closed_shards::closed_shards;
 use crate::view::{ClusterView, Member};
 
@@ -30,7 +31,13 @@ pub(super) struct Loss {
 pub(super) fn new_losses(v: &ClusterView<'_>, done: &[StepResult], last: Option<&DataLoss>) -> Vec<Loss> {
     let found = v.snapshot.history.losses.found.iter().filter(|lost| !is_reported(lost, last));
     let accepted = done.iter().filter(|result| result.outcome == Outcome::Done);
-    found.map(loss_of_former_primary).chain(accepted.filter_map(|result| loss_of_step(v, result))).collect()
+    let recorded =
+        v.snapshot.recorded.in_sync.iter().filter_map(|(shard, set)| recorded_loss(v, *shard, set, last));
+    found
+        .map(loss_of_former_primary)
+        .chain(recorded)
+        .chain(accepted.filter_map(|result| loss_of_step(v, result)))
+        .collect()
 }
 
 fn is_reported(writes: &LostWrites, last: Option<&DataLoss>) -> bool {
@@ -39,6 +46,43 @@ fn is_reported(writes: &LostWrites, last: Option<&DataLoss>) -> bool {
     let is_same = last.reason == StatusReason::WritesLost.as_str()
         && last.slots.parse().is_ok_and(|slots: Slots| writes.slots.minus(&slots).is_empty());
     later_s > 0 || (is_same && later_s >= -SAME_FINDING_S)
+}
+
+/// Returns the loss in a shard's in-sync set, unless the status has it or a later one.
+fn recorded_loss(
+    v: &ClusterView<'_>,
+    shard: Shard,
+    set: &InSyncSet,
+    last: Option<&DataLoss>,
+) -> Option<Loss> {
+    let (missing, slots) = (set.loss.as_ref()?, v.snapshot.recorded.slots.get(&shard)?);
+    // A record from a clock that was ahead would otherwise be reported in every pass.
+    if missing.since > v.snapshot.now {
+        return None;
+    }
+    if let Some(last) = last {
+        let later_ms = moment_of(&last.time).since(missing.since);
+        let has_shard = last.reason != StatusReason::WritesLost.as_str()
+            || last.slots.parse().is_ok_and(|lost: Slots| lost.overlaps(slots));
+        if later_ms > 0 || (later_ms == 0 && has_shard) {
+            return None;
+        }
+    }
+    let message = match missing.recovery {
+        Recovery::Undecided => format!(
+            "Confirmed writes are missing from shard {shard}, whose primary is a stale copy; the continuous backup \
+             still has them"
+        ),
+        Recovery::Closing | Recovery::Refill => {
+            format!(
+                "Shard {shard} was missing writes and is refilled from the backup; unconfirmed writes may be lost"
+            )
+        }
+        Recovery::Accepted => {
+            format!("The last writes to shard {shard} may have been lost: its new primary was not in sync")
+        }
+    };
+    Some(Loss { reason: StatusReason::WritesLost, slots: slots.clone(), message, pod: None })
 }
 
 fn loss_of_former_primary(lost: &LostWrites) -> Loss {
@@ -120,7 +164,6 @@ pub(super) fn last_loss(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Shard;
 
     fn lost(at_ms: i64, slots: &str) -> LostWrites {
         let (pod, slots) = (Some(PodName::new("p")), slots.parse().unwrap());

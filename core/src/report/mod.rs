@@ -17,6 +17,7 @@ mod events;
 mod failed_steps;
 mod health;
 mod import;
+mod in_sync;
 mod journal;
 mod losses;
 mod modules;
@@ -46,6 +47,7 @@ use crate::resources::labels::primary_selector;
 use crate::view::ClusterView;
 use health::Health;
 
+pub use in_sync::{in_sync_status, recorded_in_sync};
 pub use origin::origin_of;
 pub use recorded::{hand_over_request, recorded_state};
 pub use refused_writes::reason_of_error_reply;
@@ -93,6 +95,8 @@ pub fn report(
         waiting: delayed_steps::waiting_steps(plan),
         refused: delayed_steps::refused_steps(&health),
         last_loss: losses::last_loss(last_loss, &losses, newest_backup, snapshot.now),
+        // Only its own step writes this field.
+        in_sync: previous.map(|previous| previous.in_sync.clone()).unwrap_or_default(),
         balance: balance::balance_status(&health),
         backup,
         restore,

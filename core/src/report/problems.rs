@@ -280,6 +280,7 @@ impl From<BlockReason> for StatusReason {
             BlockReason::CertificateRefused => Self::CertificateRefused,
             BlockReason::ExternalRefused => Self::ExternalRefused,
             BlockReason::AddressUnusable => Self::AddressUnusable,
+            BlockReason::StaleCopy => Self::StaleCopy,
             BlockReason::Unproven => Self::Unproven,
             BlockReason::RestoreFailed => Self::RestoreFailed,
         }

@@ -1,7 +1,8 @@
 //! Reads back what a report has recorded in the status for later passes.
 
-use super::backup::recorded_backup;
+use super::backup::{recorded_backup, recorded_refill_source};
 use super::balance::recorded_balance;
+use super::in_sync::recorded_in_sync;
 use super::journal::recorded_journal;
 use super::origin::origin_of;
 use super::restore::recorded_restore;
@@ -29,6 +30,8 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
         known_faults: known_fault.map(|condition| condition.message.clone()).unwrap_or_default(),
         balance: status.balance.as_ref().and_then(recorded_balance),
         backup: status.backup.as_ref().and_then(recorded_backup),
+        refill_from: status.backup.as_ref().and_then(recorded_refill_source),
+        in_sync: recorded_in_sync(&status.in_sync),
         journal: recorded_journal(status),
         restore: status.restore.as_ref().map(recorded_restore),
         was_restored: status.last_restore.as_ref().is_some_and(|last| !last.stopped),

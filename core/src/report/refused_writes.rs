@@ -2,6 +2,7 @@
 
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
+use crate::model::fence::LONGEST_HOLD_MS;
 use crate::model::pacing::LONGEST_PAUSE_MS;
 use crate::model::valkey_config::is_marked_by_guard;
 use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
@@ -75,6 +76,9 @@ fn is_own_work(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, refu
     let s = v.snapshot;
     match refusal {
         WriteRefusal::Paused { .. } if is_marked_by_guard(&node.config) => true,
+        WriteRefusal::Paused { ms } if s.desired.failover.is_safe && ms <= LONGEST_HOLD_MS.unsigned_abs() => {
+            true
+        }
         WriteRefusal::Paused { ms } => {
             let is_guarded = s.kubernetes.transfers.is_backing_up()
                 || node.syncs.is_forked

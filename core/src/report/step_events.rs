@@ -117,6 +117,7 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
             }
         },
         ApiStep::MarkFormed
+        | ApiStep::RecordInSync(_)
         | ApiStep::RouteService { .. }
         | ApiStep::StopTransfer { .. }
         | ApiStep::CutOver { .. }
@@ -193,6 +194,7 @@ fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
         | NodeStep::Library { .. }
         | NodeStep::SetEpoch { .. }
         | NodeStep::KeepServing { .. }
+        | NodeStep::HoldWrites { .. }
         | NodeStep::BumpEpoch { .. }
         | NodeStep::RaiseEpochs { .. }
         | NodeStep::GuardFork { .. }

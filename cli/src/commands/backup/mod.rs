@@ -29,7 +29,7 @@ use crate::terminal::{Screen, print_line, print_note};
 /// If the cluster cannot be read or changed, has no `spec.backup`, or the backup fails or is damaged.
 pub async fn run(connection: &Connection, command: &BackupCommand) -> Result<bool> {
     match command {
-        BackupCommand::Now(to) => request_backup(connection, to).await,
+        BackupCommand::Now(to) => Box::pin(request_backup(connection, to)).await,
         BackupCommand::List { name, output } => list_backups(connection, name, *output).await,
         BackupCommand::Verify { request, backup } => verify::verify_backup(connection, request, backup).await,
         BackupCommand::Pin(which) => keep::pin(connection, which).await,
