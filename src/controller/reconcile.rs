@@ -19,6 +19,7 @@ use crate::execute::execute;
 use crate::observe::observe;
 use crate::plan::plan;
 use crate::report::report;
+use crate::state::api_wait::ApiWait;
 use crate::state::context::Ctx;
 use crate::telemetry::metrics::Part;
 
@@ -75,7 +76,8 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     // Report: derive status, events and metrics without any effect, then publish what has changed.
     // The pass waits only for a status that later steps depend on.
     let report = report(&snapshot, &plan, &results, memory.published.last_status(cluster));
-    publish(ctx, cluster, &plan, &results, report, memory).await?;
+    let api_wait = ApiWait::new(ctx, &snapshot, memory);
+    api_wait.run(Box::pin(publish(ctx, cluster, &plan, &results, report, memory))).await.transpose()?;
 
     // Requeue: soon while something is under way, rarely once the cluster has settled.
     Ok(Action::requeue(requeue_delay(&snapshot, &plan, &results, memory)))

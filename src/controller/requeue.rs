@@ -77,6 +77,13 @@ pub(super) fn requeue_delay(
         let is_whole = journal_report(snapshot).is_some_and(|report| report.is_whole);
         delay = delay.min(if is_whole { WHOLE_JOURNAL } else { PROGRESS_INTERVAL });
     }
+    // No monitor notices a partition between two nodes, and writers then wait for the in-sync set to shrink.
+    if snapshot.desired.failover.is_safe {
+        delay = delay.min(SLOWEST);
+    }
+    if !memory.history.observations.contested_since.is_empty() {
+        delay = delay.min(AFTER_ATTEMPT);
+    }
     if let Some(settings) = snapshot.desired.balance {
         delay = delay.min(Duration::from_millis(settings.look_interval_ms().unsigned_abs()));
     }
@@ -108,11 +115,13 @@ fn delay_for_plan(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], repe
 
 /// Whether the step was done, and another step may follow as soon as its effect is observed.
 fn may_enable_next_step(result: &StepResult) -> bool {
-    use StepKind::{GuardFork, MigrateSlots, SetAntiAffinityLabel, SetGate, SetMetadata, SetRole};
+    use StepKind::{
+        GuardFork, HoldWrites, MigrateSlots, SetAntiAffinityLabel, SetGate, SetMetadata, SetRole,
+    };
     result.outcome == Outcome::Done
         && !matches!(
             result.proposal.step.kind(),
-            SetGate | SetRole | SetAntiAffinityLabel | SetMetadata | GuardFork | MigrateSlots
+            SetGate | SetRole | SetAntiAffinityLabel | SetMetadata | GuardFork | HoldWrites | MigrateSlots
         )
 }
 

@@ -132,6 +132,8 @@ async fn write_status(
     wanted: &ValkeyClusterStatus,
     queue: &StatusQueue,
 ) -> Result<bool> {
+    // The in-sync sets are only written conditionally. An apply leaves alone a field that it has never had.
+    let wanted = &ValkeyClusterStatus { in_sync: Vec::new(), ..wanted.clone() };
     let now = ctx.clock.now();
     let recent = lock(&ctx.crd_outdated).filter(|(refused_at, _)| now.since(*refused_at) < WHOLE_AGAIN_MS);
     let mut crd = recent.map_or(InstalledCrd::Current, |(_, crd)| crd);

@@ -14,8 +14,10 @@ use std::time::Duration;
 
 use tokio::sync::OnceCell;
 
-use crate::model::{Outcome, Plan, Snapshot, Step, StepKind, StepResult};
+use crate::model::{ApiStep, Outcome, Plan, Snapshot, Step, StepKind, StepResult};
+use crate::plan::analysis::in_sync::claim_before;
 use crate::state::ClusterMemory;
+use crate::state::api_wait::ApiWait;
 use crate::state::context::Ctx;
 use valkey::{ExecutorOptions, ValkeyExecutor};
 
@@ -34,7 +36,9 @@ pub async fn execute(
         memory.connections.migration.retain(&BTreeSet::new());
     }
     let nodes = valkey_executor(ctx, snapshot, memory);
-    let executor = Executor { ctx, snapshot, memory: Mutex::new(memory), nodes, owner: OnceCell::new() };
+    let api_wait = ApiWait::new(ctx, snapshot, memory);
+    let executor =
+        Executor { ctx, snapshot, api_wait, memory: Mutex::new(memory), nodes, owner: OnceCell::new() };
     let results = lanes::run_in_lanes(&plan.steps, |step| executor.run_step(step)).await;
 
     memory.history.record_plan(snapshot, plan, &results);
@@ -66,6 +70,7 @@ fn valkey_executor(ctx: &Ctx, snapshot: &Snapshot, memory: &ClusterMemory) -> Op
 struct Executor<'a> {
     ctx: &'a Ctx,
     snapshot: &'a Snapshot,
+    api_wait: ApiWait<'a>,
     /// The lanes of the plan run in parallel and share the memory.
     memory: Mutex<&'a mut ClusterMemory>,
     nodes: Option<ValkeyExecutor>,
@@ -79,12 +84,23 @@ impl Executor<'_> {
         if !self.ctx.leadership.holds_lease() && !step.needs_no_lease() {
             return Outcome::Stale("this operator does not hold the lease".to_owned());
         }
+        if let Some(claim) = claim_before(self.snapshot, step) {
+            let outcome = self.try_api_step(&ApiStep::RecordInSync(claim)).await;
+            if outcome != Outcome::Done {
+                return outcome;
+            }
+        }
         match (step, &self.nodes) {
-            (Step::Api(step), _) => self.run_api_step(step).await,
+            (Step::Api(step), _) => self.try_api_step(step).await,
             (Step::Node(step), Some(nodes)) => nodes.run(step).await,
             (Step::Node(_), None) => {
                 Outcome::Stale("the system user passwords or the certificates are not known yet".to_owned())
             }
         }
+    }
+
+    async fn try_api_step(&self, step: &ApiStep) -> Outcome {
+        let outcome = self.api_wait.run(Box::pin(self.run_api_step(step))).await;
+        outcome.unwrap_or_else(|| Outcome::Stale("the API server is not responding".to_owned()))
     }
 }

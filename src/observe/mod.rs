@@ -100,7 +100,7 @@ async fn observe_members(
     // Probe the nodes.
     memory.take_over_pod_names(cluster.status.as_ref(), now);
     let history = history_with_monitors(ctx, &spec, memory);
-    let mut recorded = records::last_recorded_state(cluster, &memory.published);
+    let mut recorded = records::last_recorded_state(cluster, &mut memory.published);
     let nodes = nodes::probe_members(ctx, &spec, &cached.pods, &recorded, now, memory).await;
     // Read after the nodes: if one of them owns slots, the mark was written before.
     recorded.formation_started |= records::is_marked_as_formed(ctx, &spec.key);

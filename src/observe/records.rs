@@ -7,22 +7,25 @@ use kube::ResourceExt;
 
 use crate::api::{ValkeyCluster, annotations};
 use crate::model::{ClusterKey, Functions, NodeId, RecordedState, UserRequests};
-use crate::report::{hand_over_request, origin_of, recorded_state};
+use crate::report::{hand_over_request, origin_of, recorded_in_sync, recorded_state};
 use crate::resources::labels;
 use crate::state::LastPublished;
 use crate::state::context::Ctx;
 
-/// Maximum number of nodes that a user can declare dead at the same time.
-const MAX_DECLARED_DEAD: usize = 100;
+/// Maximum number of nodes in an annotation.
+const MAX_LISTED_NODES: usize = 100;
 
 /// The characters of a request for a backup or a verification that count. The status repeats them.
 const LONGEST_REQUEST: usize = 256;
 
 /// Returns the records of the last status. The marks of the formation are never taken back, so that
 /// they count wherever they stand: in what this process has written, or in what the watch shows.
-pub(super) fn last_recorded_state(cluster: &ValkeyCluster, published: &LastPublished) -> RecordedState {
+pub(super) fn last_recorded_state(cluster: &ValkeyCluster, published: &mut LastPublished) -> RecordedState {
     let mut recorded = published.last_status(cluster).map(recorded_state).unwrap_or_default();
     let watched = cluster.status.as_ref();
+    let watched_sets = watched.map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default();
+    published.in_sync.take_if(|own| *own == watched_sets);
+    recorded.in_sync = published.in_sync.clone().unwrap_or(watched_sets);
     // A backup has to know of a loss even if the status with it could not be written.
     let restore = published.last_status(cluster).and_then(|status| status.last_restore.as_ref());
     recorded.origin = origin_of(published.last_loss(cluster), restore);
@@ -54,16 +57,18 @@ pub(super) fn user_requests(cluster: &ValkeyCluster, published: &LastPublished) 
     };
     UserRequests {
         hand_over: wanted.map(|wanted| hand_over_request(wanted, published.last_status(cluster))),
-        declared_dead: declared_dead_nodes(cluster),
+        declared_dead: listed_nodes(cluster, annotations::GONE),
+        accept_loss: listed_nodes(cluster, annotations::ACCEPT_LOSS),
+        refill: listed_nodes(cluster, annotations::REFILL),
         backup: request(annotations::BACKUP),
         verification: request(annotations::VERIFY_BACKUP),
     }
 }
 
-/// Returns the nodes that a user declares dead by annotation. Users write the ids one by one, so
+/// Returns the nodes that an annotation lists. Users write the ids one by one, so
 /// the list is cut at a number that no user needs.
-fn declared_dead_nodes(cluster: &ValkeyCluster) -> BTreeSet<NodeId> {
-    let text = cluster.annotations().get(annotations::GONE).map(String::as_str).unwrap_or_default();
-    let ids = text.split([',', ' ']).map(str::trim).filter(|id| !id.is_empty()).take(MAX_DECLARED_DEAD);
+fn listed_nodes(cluster: &ValkeyCluster, annotation: &str) -> BTreeSet<NodeId> {
+    let text = cluster.annotations().get(annotation).map(String::as_str).unwrap_or_default();
+    let ids = text.split([',', ' ']).map(str::trim).filter(|id| !id.is_empty()).take(MAX_LISTED_NODES);
     ids.map(|id| NodeId::new(id.to_ascii_lowercase())).collect()
 }

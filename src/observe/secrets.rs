@@ -62,8 +62,14 @@ pub(super) async fn observe_passwords(
         system_users: system_user_hashes(desired, memory),
         password_warnings: password_warnings(desired, &memory.credentials.user_secrets),
         certificates: None,
+        backup_keys_version: backup_keys_version(ctx, desired),
         missing_for_backup: missing_backup_secrets(ctx, desired),
     }
+}
+
+fn backup_keys_version(ctx: &Ctx, desired: &Desired) -> Option<String> {
+    let name = desired.backup.as_ref()?.storage.key_secret.as_ref()?;
+    ctx.secret_meta(&desired.key.namespace, name)?.metadata.resource_version.clone()
 }
 
 /// Returns the Secrets of the storage that do not exist. The operator does not read their contents.

@@ -4,6 +4,7 @@
 //! It contains passwords, too: the Pods of a deleted cluster may still run after its Secret is
 //! gone.
 
+pub(crate) mod api_wait;
 pub mod context;
 pub mod history;
 pub mod installed_crd;
@@ -27,6 +28,7 @@ use crate::api::status::DataLoss;
 use crate::api::{ValkeyCluster, ValkeyClusterStatus};
 use crate::model::balance::LoadFacts;
 use crate::model::functions::NodeLibraries;
+use crate::model::in_sync::InSyncSets;
 use crate::model::transfer::journal::JournalReport;
 use crate::model::transfer::{TransferKind, TransferProgress};
 use crate::model::{Moment, NodeId, PodName, PodProblem, PodUid, acl};
@@ -119,6 +121,8 @@ pub struct LastPublished {
     pub formed: bool,
     /// Last status. It may still be queued, and the watch may not show it yet.
     pub status: Option<ValkeyClusterStatus>,
+    /// The in-sync sets as this process last read or wrote them, until the watch shows the same.
+    pub in_sync: Option<InSyncSets>,
     /// Whether that status is still to be written or queued.
     pub is_deferred: bool,
     /// Time of the last write of a status.

@@ -19,7 +19,7 @@ use crate::resources::pod::transfer::STATUS_PORT;
 /// Time between two requests, and the time limit of one.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The longest reply, in bytes. That of the journal names every primary.
-const LONGEST: usize = 256 << 10;
+const LONGEST: usize = 1 << 20;
 
 /// One page of one Pod. It is polled until this is dropped.
 #[derive(Debug)]

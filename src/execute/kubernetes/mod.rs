@@ -1,5 +1,6 @@
 //! Dispatches the steps that write to the API server, and executes those that concern the whole cluster.
 
+mod in_sync;
 mod node_services;
 mod objects;
 mod pod_patches;
@@ -41,6 +42,7 @@ impl Executor<'_> {
         }
         let result = match step {
             ApiStep::MarkFormed => self.mark_formed().await,
+            ApiStep::RecordInSync(changes) => Box::pin(self.record_in_sync(changes)).await,
             ApiStep::Apply(Object::Secret) => self.create_system_secret().await,
             ApiStep::Apply(Object::ConfigMap) => {
                 self.apply(&resources::build_config_map(&self.snapshot.desired), &[]).await

@@ -9,6 +9,7 @@ use super::outcome::{Done, StepError, refusal_error, stale_error, unreachable_er
 use super::{ValkeyExecutor, guard};
 use crate::model::Target;
 use crate::model::memory_budget::USUAL_BACKLOG;
+use crate::model::writes::MIN_REPLICAS;
 use crate::valkey::commands::{self, Failover};
 use crate::valkey::connection::Connection;
 use crate::valkey::pause;
@@ -33,10 +34,15 @@ impl ValkeyExecutor {
         let info = commands::info(primary.as_ref(), &["replication"])
             .await
             .map_err(|e| unreachable_error(from, &e))?;
+        // A replica with a fence rejects writes after its promotion, until the other copies have reconnected.
+        let settings = commands::config_get(replica.as_ref(), &[MIN_REPLICAS])
+            .await
+            .map_err(|e| unreachable_error(on, &e))?;
+        let needs_replicas = settings.get(MIN_REPLICAS).is_some_and(|count| count != "0");
         // Keeps a running fork guard from lifting the pause until this function returns.
         let suspended_fork_guard = self.guards.suspend(&from.uid).await;
         let has_small_backlog = (1..USUAL_BACKLOG).contains(&info.count("repl_backlog_size"));
-        let pauses_writes = suspended_fork_guard.is_some() || has_small_backlog;
+        let pauses_writes = suspended_fork_guard.is_some() || has_small_backlog || needs_replicas;
         if pauses_writes {
             pause::pause_writes(primary.as_ref(), HOLD_MS).await.map_err(|e| refusal_error(from, &e))?;
         }
@@ -83,7 +89,7 @@ async fn wait_for_links(new_primary: &dyn Connection, links: usize) -> bool {
 /// Checks that writes of the primary arrive at the replica. After a network failure a link may be
 /// up and yet stalled for seconds, until TCP retransmits. The primary would hold its writes for the
 /// whole time limit (`cluster-manual-failover-timeout`), and the roles would not change.
-async fn wait_for_writes(
+pub(super) async fn wait_for_writes(
     replica: &dyn Connection,
     on: &Target,
     primary: &dyn Connection,
@@ -141,6 +147,7 @@ mod tests {
             "CLUSTER NODES" => Some(bulk(&nodes)),
             "INFO server keyspace" => Some(bulk("server_time_usec:9000000\r\n")),
             "INFO replication" => Some(bulk(&replication())),
+            "CONFIG GET min-replicas-to-write" => Some(format!("*2\r\n{}{}", bulk(MIN_REPLICAS), bulk("0"))),
             "CLUSTER FAILOVER" => {
                 asked.store(true, Relaxed);
                 Some("+OK\r\n".to_owned())

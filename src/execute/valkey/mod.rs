@@ -11,6 +11,7 @@ pub mod failover_guard;
 mod functions;
 pub mod guard;
 mod hand_over;
+mod in_sync;
 mod membership;
 mod migrate_keys;
 mod migrate_slots;
@@ -146,6 +147,7 @@ impl ValkeyExecutor {
             NodeStep::AssignSlots { on, slots } => self.assign(on, slots).await,
             NodeStep::SetEpoch { on, epoch } => self.set_epoch(on, *epoch).await,
             NodeStep::KeepServing { on, settings } => self.configure(on, settings, false).await,
+            NodeStep::HoldWrites { on, ms } => self.hold_writes(on, *ms).await,
             NodeStep::BumpEpoch { on } => self.bump_epoch(on).await,
             NodeStep::RaiseEpochs { on, above } => self.raise_epochs(on, *above).await,
             NodeStep::Meet { on, with } => self.meet(on, with).await,

@@ -1,0 +1,132 @@
+//! Changes in-sync sets: tightens the nodes, writes `status.inSync` conditionally, and then relaxes the nodes.
+
+use futures::FutureExt as _;
+use kube::ResourceExt as _;
+use kube::api::{Patch, PatchParams};
+use serde_json::json;
+
+use super::patch_params;
+use crate::api::ValkeyCluster;
+use crate::execute::Executor;
+use crate::execute::valkey::{PARALLEL, ValkeyExecutor};
+use crate::model::in_sync::{InSyncSets, SetChange, SetChanges};
+use crate::model::{Outcome, Shard};
+use crate::report::{in_sync_status, recorded_in_sync};
+use crate::util::mutex::lock;
+use crate::util::parallel::join_limited;
+
+/// Attempts to write the record while other fields of the object keep changing.
+const TRIES: usize = 3;
+
+const OUTDATED_CRD: &str = "the installed CRD has no status.inSync; apply this release's CRD";
+
+/// The record as the API server has it.
+struct Live {
+    sets: InSyncSets,
+    version: Option<String>,
+}
+
+impl Executor<'_> {
+    /// A shard whose nodes cannot be prepared does not hold up the others.
+    pub(super) async fn record_in_sync(&self, changes: &SetChanges) -> kube::Result<Outcome> {
+        let Some(nodes) = &self.nodes else {
+            return Ok(Outcome::Stale("the system user passwords are not known yet".to_owned()));
+        };
+        let all: Vec<_> = changes.iter().collect();
+        let Some(live) = self.read_if_unchanged(&all).await? else { return Ok(outdated()) };
+        // A fence that cannot be recorded could never be lowered.
+        if live.sets.is_empty() && !self.patch_in_sync(&live, &all, &patch_params().dry_run()).await? {
+            return Ok(Outcome::Failed(OUTDATED_CRD.to_owned()));
+        }
+        let mut outcomes = prepare_all(nodes, changes).await;
+        let prepared: Vec<_> = all
+            .into_iter()
+            .zip(&outcomes)
+            .filter(|(_, outcome)| **outcome == Outcome::Done)
+            .map(|(change, _)| change)
+            .collect();
+        if !prepared.is_empty() && !self.write_if_unchanged(live, &prepared).await? {
+            return Ok(outdated());
+        }
+        let mut relaxing = Vec::new();
+        for (_, change) in prepared {
+            relaxing.push(nodes.relax_for(change).boxed());
+        }
+        outcomes.extend(join_limited(relaxing, PARALLEL).await);
+        Ok(outcomes.into_iter().find(|outcome| *outcome != Outcome::Done).unwrap_or(Outcome::Done))
+    }
+
+    /// Reads the record without a cache. Returns `None` if it is not the one that these changes were planned from.
+    async fn read_if_unchanged(&self, changes: &[(&Shard, &SetChange)]) -> kube::Result<Option<Live>> {
+        let key = &self.snapshot.desired.key;
+        let cluster = self.api::<ValkeyCluster>().get_opt(&key.name).await?;
+        let Some(cluster) = cluster.filter(|live| live.uid().as_ref() == Some(&key.uid)) else {
+            return Ok(None);
+        };
+        let sets = sets_in(&cluster);
+        lock(&self.memory).published.in_sync = Some(sets.clone());
+        let is_unchanged = changes.iter().all(|(shard, change)| sets.get(shard) == change.from.as_ref());
+        Ok(is_unchanged.then(|| Live { sets, version: cluster.resource_version() }))
+    }
+
+    /// Returns whether the changes were written.
+    async fn write_if_unchanged(
+        &self,
+        mut live: Live,
+        changes: &[(&Shard, &SetChange)],
+    ) -> kube::Result<bool> {
+        for _ in 0..TRIES {
+            match self.patch_in_sync(&live, changes, &patch_params()).await {
+                Err(kube::Error::Api(status)) if status.is_conflict() => {}
+                written => return written,
+            }
+            let Some(newer) = self.read_if_unchanged(changes).await? else { break };
+            live = newer;
+        }
+        Ok(false)
+    }
+
+    /// Returns whether the API server has kept the new record.
+    async fn patch_in_sync(
+        &self,
+        live: &Live,
+        changes: &[(&Shard, &SetChange)],
+        params: &PatchParams,
+    ) -> kube::Result<bool> {
+        let mut sets = live.sets.clone();
+        for (shard, change) in changes {
+            change.apply_to(&mut sets, **shard);
+        }
+        let field = Some(in_sync_status(&sets)).filter(|entries| !entries.is_empty());
+        let body = if params.dry_run {
+            json!({ "status": { "inSync": field } })
+        } else {
+            json!({ "metadata": { "resourceVersion": live.version }, "status": { "inSync": field } })
+        };
+        let name = &self.snapshot.desired.key.name;
+        let written = self.api::<ValkeyCluster>().patch_status(name, params, &Patch::Merge(&body)).await?;
+        let kept = sets_in(&written);
+        if !params.dry_run {
+            let published = &mut lock(&self.memory).published;
+            published.queue.record_write(&written.metadata);
+            published.in_sync = Some(kept.clone());
+        }
+        Ok(kept == sets)
+    }
+}
+
+async fn prepare_all(nodes: &ValkeyExecutor, changes: &SetChanges) -> Vec<Outcome> {
+    let mut preparing = Vec::new();
+    for change in changes.values() {
+        preparing.push(nodes.prepare_for(change).boxed());
+    }
+    join_limited(preparing, PARALLEL).await
+}
+
+fn sets_in(cluster: &ValkeyCluster) -> InSyncSets {
+    cluster.status.as_ref().map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default()
+}
+
+fn outdated() -> Outcome {
+    Outcome::Stale("the in-sync replicas in the status have since changed".to_owned())
+}
