@@ -25,9 +25,11 @@ impl World {
             Action::Script(who, _)
             | Action::Subscribers(who, _)
             | Action::Burst(who)
+            | Action::MaxClients(who, _)
             | Action::Evict(who) => self.find(who).is_none(),
             Action::ByHand(shard, _) => self.find(&Who::Primary(*shard)).is_none() || !self.is_at_rest(),
             Action::Cut(w) | Action::Power(w) => gentle && !self.survivable(&self.pods_on(*w)),
+            Action::Reject(w) => self.valkey.cut.contains(&worker(*w)),
             Action::Shutdown(w) => !self.is_well(*w) || (gentle && !self.survivable(&self.pods_on(*w))),
             Action::KillShard(_) | Action::KillPrimaries(_) | Action::KillAll => gentle,
             _ => false,
@@ -97,8 +99,22 @@ impl World {
             }
             Action::Quota(spare) => self.kube.quota = spare.map(|spare| self.kube.pods_in_quota() + spare),
             Action::Cut(w) => {
+                self.valkey.rejecting.remove(&worker(*w));
                 self.valkey.cut.insert(worker(*w));
             }
+            Action::Reject(w) => {
+                self.valkey.cut.insert(worker(*w));
+                self.valkey.rejecting.insert(worker(*w));
+                self.wake();
+            }
+            Action::BlockClients => self.valkey.has_blocked_clients = true,
+            Action::MaxClients(who, seconds) => {
+                let until = self.now + ticks(seconds * 1000);
+                self.process_mut(who).into_iter().for_each(|node| node.no_connections_until = until);
+            }
+            Action::StopOperator => self.stop_operators(),
+            Action::StartOperator => self.start_operators(),
+            Action::LeaderExits => self.exit_leader(),
             Action::Hide(w) => {
                 self.valkey.hidden.insert(worker(*w));
             }
@@ -246,7 +262,7 @@ impl World {
         self.resource.desired.generation += 1;
     }
 
-    fn find(&self, who: &Who) -> Option<PodName> {
+    pub(crate) fn find(&self, who: &Who) -> Option<PodName> {
         let in_shard = |s: u16| self.kube.pods.values().filter(move |o| o.pod.shard == Shard(s));
         let leads = |n: &PodName| self.process(n).is_some_and(|p| p.of.is_none() && !p.slots.is_empty());
         let found = match who {
@@ -388,6 +404,6 @@ impl World {
     }
 }
 
-fn worker(n: u16) -> WorkerName {
+pub(crate) fn worker(n: u16) -> WorkerName {
     WorkerName::new(format!("w{n}"))
 }

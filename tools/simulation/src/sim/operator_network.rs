@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 use valkey_cluster_operator::model::{Pod, PodUid, Snapshot};
 
-use crate::sim::run::script::Action;
+use crate::sim::run::script::{Action, TransferAction};
 use crate::sim::state::operator::{Away, Operator};
 use crate::sim::state::process::Process;
 use crate::sim::valkey::Node;
@@ -79,6 +79,7 @@ impl World {
                     | Action::Addresses(_)
                     | Action::DeleteServices(_)
                     | Action::Drift
+                    | Action::Transfer(TransferAction::MoveStorage | TransferAction::ReplaceKey)
             )
     }
 
@@ -96,7 +97,7 @@ impl World {
     pub(crate) fn unacknowledged(&self, operator: &Operator) -> BTreeSet<PodUid> {
         let past = &operator.history.observations;
         let is_lost = |pod: &&Pod| {
-            let is_away = |w| !self.reaches_worker(self.acting_process(), w);
+            let is_away = |w| self.is_silent_to(self.acting_process(), w);
             let was_connected = |w| past.worker_of_node.values().any(|known| known == w);
             past.unreachable_since.contains_key(&pod.uid)
                 && pod.worker.as_ref().is_some_and(|w| is_away(w) && was_connected(w))

@@ -7,6 +7,7 @@ use valkey_cluster_operator::model::announcement::CLIENT_IPV4;
 use valkey_cluster_operator::model::lost_writes::{StreamPosition, WriteHistory};
 use valkey_cluster_operator::model::node::NODENAME;
 use valkey_cluster_operator::model::node::PRIMARY_USER;
+use valkey_cluster_operator::model::transfer::journal::TERMS;
 use valkey_cluster_operator::model::valkey_config::{
     BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY, PING_INTERVAL, SERVE_STALE_DATA, SLOT_STATISTICS,
     ping_interval_ms,
@@ -91,6 +92,10 @@ impl World {
                 ..WriteHistory::default()
             },
             acknowledged: BTreeMap::new(),
+            no_connections_until: 0,
+            fence_renewed_at: None,
+            elected_at: None,
+            resumed_at: None,
             stale_since: None,
             memory: Taken::default(),
             counters: Counters::default(),
@@ -118,6 +123,7 @@ impl World {
             ("maxmemory", "0"),
             ("maxmemory-policy", "noeviction"),
             ("timeout", "0"),
+            (TERMS, ""),
             (MIN_REPLICAS, "0"),
             (MAX_LAG, "10"),
             (SLOT_STATISTICS, "no"),

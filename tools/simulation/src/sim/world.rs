@@ -53,6 +53,10 @@ pub struct Resource {
     pub status: Option<ValkeyClusterStatus>,
     /// The nodes that a user has declared dead by annotation.
     pub(crate) declared_dead: BTreeSet<NodeId>,
+    /// The stale copies whose data a user keeps.
+    pub(crate) accept_loss: BTreeSet<NodeId>,
+    /// The stale copies that a user wants refilled.
+    pub(crate) refill: BTreeSet<NodeId>,
     /// The hand-over that a user requests by annotation.
     pub(crate) hand_over: Option<String>,
 }
@@ -169,6 +173,8 @@ impl World {
                 balance: None,
                 status: None,
                 declared_dead: BTreeSet::new(),
+                accept_loss: BTreeSet::new(),
+                refill: BTreeSet::new(),
                 hand_over: None,
             },
             kube,
@@ -221,6 +227,7 @@ impl World {
     pub(crate) fn tick(&mut self) {
         self.now += 1;
         self.valkey.end_scripts(self.now);
+        self.choose_between_copies();
         self.evictions();
         self.holds();
         self.kubelets_bring_files();
@@ -230,7 +237,7 @@ impl World {
                 self.boot(&worker);
             }
         }
-        self.kube.heartbeats(self.now, &self.valkey.cut);
+        self.kube.heartbeats(self.now, &(&self.valkey.cut - &self.valkey.rejecting));
         for ask in self.kube.tick(self.now, &mut self.rng) {
             match ask {
                 Kubelet::Start(name) => self.start(&name),
@@ -258,7 +265,9 @@ impl World {
             self.die(&id, cause);
         }
         self.valkey.transfers(self.now, &mut self.rng);
+        self.record_streams();
         self.run_transfers();
+        self.record_streams();
         self.valkey.replication(self.now, &mut self.rng);
         self.valkey.acknowledge(self.now);
         self.run_processes();
@@ -267,11 +276,15 @@ impl World {
         for old in std::mem::take(&mut self.valkey.left_behind) {
             self.clients.excuse_half_way(&self.valkey, &old);
         }
+        self.record_streams();
+        // Before the clients write, since a new write could hide a missing one.
+        self.check_guarantees();
         let open = self.kube.pods.values().filter(|o| o.pod.gate == Some(true));
         let open: BTreeSet<&NodeId> = open.filter_map(|o| o.process.as_ref()).collect();
         self.clients.writing |= !open.is_empty();
         self.clients.write(&mut self.valkey, &open, self.now, &mut self.rng);
         self.write_behind_cuts();
+        self.record_streams();
         self.traffic();
         self.valkey.serve_demand();
         self.look_at_load();
@@ -405,6 +418,7 @@ impl World {
             return;
         }
         self.valkey.cut_together.remove(worker);
+        self.valkey.rejecting.remove(worker);
         self.valkey.healed_at = self.now;
         let known: BTreeSet<NodeId> = self.kube.pods.values().filter_map(|o| o.process.clone()).collect();
         let zombies = self.valkey.nodes.values_mut().filter(|n| n.worker == *worker && n.cluster == 0);

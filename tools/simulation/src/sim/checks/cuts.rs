@@ -21,6 +21,9 @@ const FAST_OVERLAP_MS: i64 = 4_000;
 /// Milliseconds beyond the node timeout for which two nodes may accept writes for one slot.
 const LONGEST_OVERLAP_MS: i64 = 2_500;
 
+/// Milliseconds for which `Safe` may reject writes after the crash of a replica.
+const SAFE_STALL_MS: i64 = 2_000;
+
 /// Ticks after which an undisturbed operator has seen a change and has acted on it.
 const NOTICED: i64 = 30;
 
@@ -34,9 +37,14 @@ impl World {
         let open = self.valkey.nodes.values().filter(is_cut_off).filter(|n| n.accepts_writes(self.now));
         let open =
             open.filter_map(|n| Some((n.id.clone(), written_slots().find(|slot| n.slots.contains(*slot))?)));
+        let has_journal = self.wants_journal();
         for (id, slot) in open.collect::<Vec<_>>() {
             let node = self.valkey.get_mut(&id);
             node.record_write();
+            // Only a journal can confirm such a write, which then has to survive.
+            if has_journal && !node.open.contains_key(&slot) {
+                *node.data.entry(slot).or_insert(0) += 1;
+            }
             let write =
                 CutOffWrite { slot, position: node.write_history.end.clone(), at: self.now, lost_at: None };
             self.watch.cuts.writes.insert(id, write);
@@ -49,11 +57,19 @@ impl World {
         let FailoverBasis::WithoutMajority(evidence) = by else { return };
         self.tally.one(tally::TAKEOVERS);
         let overlap_ms = match evidence {
+            StopEvidence::Fence if self.has_failed_open(primary) => return self.leaves_unfenced(primary),
             StopEvidence::Fence if !self.resource.desired.failover.is_safe => FAST_OVERLAP_MS,
             StopEvidence::Fence | StopEvidence::Minority => 0,
             StopEvidence::WorkerNotReady => return self.leaves_unfenced(primary),
         };
         self.watch.cuts.must_refuse_from.insert(primary.clone(), self.now + ticks(overlap_ms));
+    }
+
+    /// Whether `Fast` has mistaken a blocked client for a fence that ended with its operator process.
+    fn has_failed_open(&self, primary: &NodeId) -> bool {
+        !self.resource.desired.failover.is_safe
+            && self.valkey.has_blocked_clients
+            && !self.processes.iter().any(|process| process.fences.contains_key(primary))
     }
 
     /// Whether the spec allows to give up this node: neither it nor another copy can be reached.
@@ -77,7 +93,7 @@ impl World {
     }
 
     /// Notes that a primary is replaced although it may go on accepting writes, as the spec allows.
-    fn leaves_unfenced(&mut self, primary: &NodeId) {
+    pub(crate) fn leaves_unfenced(&mut self, primary: &NodeId) {
         let slots = self.valkey.nodes.get(primary).map(|node| node.slots.clone()).unwrap_or_default();
         self.watch.cuts.unfenced = self.watch.cuts.unfenced.or(&slots);
     }
@@ -195,8 +211,14 @@ impl World {
             || faults.stale_pods.is_some();
         let is_backing_off =
             self.operators.iter().any(|o| o.failures_until.is_some_and(|until| self.now < until));
-        let has_busy_node = valkey.nodes.values().any(Node::is_blocked);
-        if !self.has_acting_leader() || has_faults || !valkey.hidden.is_empty() || has_busy_node {
+        let has_busy_node =
+            valkey.nodes.values().any(|n| n.is_blocked() || self.now < n.no_connections_until);
+        if !self.has_acting_leader()
+            || !valkey.rejecting.is_empty()
+            || has_faults
+            || !valkey.hidden.is_empty()
+            || has_busy_node
+        {
             self.watch.cuts.hindered_at = self.now;
         }
         if !is_whole || is_backing_off || !valkey.one_way_cuts.is_empty() {
@@ -207,6 +229,10 @@ impl World {
         self.watch.cuts.orphaned_at.extend(orphans.map(|n| (n.id.clone(), self.now)));
         let cuts = &self.watch.cuts;
         if self.now - cuts.hindered_at.max(cuts.disturbed_at) <= 2 * NOTICED {
+            return None;
+        }
+        // With `Safe`, the failure of a replica stalls writes until the operator has recorded it.
+        if self.resource.desired.failover.is_safe && self.now - self.watch.harmed_at <= ticks(SAFE_STALL_MS) {
             return None;
         }
         // The fence of a replica closes while its primary is missing, and is opened after the failover.

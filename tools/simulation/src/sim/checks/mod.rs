@@ -3,6 +3,7 @@
 mod balance;
 pub(crate) mod copies;
 pub(crate) mod cuts;
+mod guarantees;
 mod invariants;
 pub(crate) mod overlaps;
 mod slot_moves;

@@ -23,7 +23,9 @@ impl World {
         if slot.is_some() {
             return;
         }
-        if self.transfers.request.is_some() && self.transfers.folder.data.is_empty() {
+        if self.transfers.request.is_some()
+            && self.transfers.folders.values().all(|folder| folder.data.is_empty())
+        {
             self.watch.broken(self.now, "a stalled migration has held back a backup".to_owned());
         }
         let revision = Self::revision(&self.resource.desired);

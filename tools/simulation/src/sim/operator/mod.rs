@@ -4,6 +4,7 @@
 
 mod copies;
 mod execute;
+mod exits;
 mod fork_guard;
 mod guard;
 mod load_watch;

@@ -68,6 +68,7 @@ impl World {
                 credentials_known: true,
                 certificates,
                 system_users: Some(self.system_secret.accounts()),
+                backup_keys_version: Some(self.transfers.key_secret_version.to_string()),
                 ..SecretState::default()
             },
             valkey: ValkeyState { nodes, podless_nodes, applied: applied.clone(), ..ValkeyState::default() },
@@ -81,6 +82,8 @@ impl World {
             requests: UserRequests {
                 backup: self.transfers.request.clone(),
                 verification: self.transfers.verification.clone(),
+                accept_loss: self.resource.accept_loss.clone(),
+                refill: self.resource.refill.clone(),
                 declared_dead: self.resource.declared_dead.clone(),
                 hand_over: self
                     .resource
@@ -171,6 +174,16 @@ impl World {
             _ if self.is_hidden(ip) => Observed::Unreachable(ProbeFailure::Timeout),
             None if !self.valkey.refuses(ip) => Observed::Unreachable(ProbeFailure::Timeout),
             None => Observed::Unreachable(ProbeFailure::Refused),
+            Some(n) if self.valkey.resets(&n.worker, self.acting_process().worker.as_ref()) => {
+                Observed::Unreachable(ProbeFailure::Refused)
+            }
+            Some(n)
+                if self.now < n.no_connections_until
+                    && !n.is_blocked()
+                    && self.reaches_worker(self.acting_process(), &n.worker) =>
+            {
+                Observed::Unreachable(ProbeFailure::TooManyClients)
+            }
             Some(n) if !self.talks_to(self.acting_process(), n) => {
                 Observed::Unreachable(ProbeFailure::Timeout)
             }

@@ -63,9 +63,11 @@ impl World {
         }
     }
 
-    /// Whether a process is neither frozen nor without power.
+    /// Whether a process is not stopped, frozen or without power.
     pub(crate) fn runs(&self, process: &Process) -> bool {
-        self.now >= process.frozen_until && process.worker.as_ref().is_none_or(|w| !self.kube.workers[w].off)
+        !process.is_stopped
+            && self.now >= process.frozen_until
+            && process.worker.as_ref().is_none_or(|w| !self.kube.workers[w].off)
     }
 
     /// Whether a process has the Lease and reaches the API server.
@@ -81,12 +83,13 @@ impl World {
                 self.renew_fences(number);
                 self.monitor(number);
             }
+            self.disarm_on_reset(number);
             self.run_fences(number);
         }
     }
 
     fn ask_for_lease(&mut self, number: usize) {
-        let is_cut = self.processes[number].worker.as_ref().is_some_and(|w| self.valkey.cut.contains(w));
+        let is_cut = self.processes[number].worker.as_ref().is_some_and(|w| self.valkey.drops_packets(w));
         if !is_cut {
             self.processes[number].cut_off = None;
         } else if self.processes[number].cut_off.is_none() {
@@ -98,7 +101,10 @@ impl World {
         }
         let others = self.processes.iter().enumerate().filter(|(n, other)| *n != number && !other.is_standby);
         let last_renewal = others.map(|(_, other)| other.api_at).max();
-        if process.is_standby && last_renewal.is_none_or(|at| self.now - at >= ticks(LEASE_MS)) {
+        if process.is_standby
+            && self.now >= process.asks_from
+            && last_renewal.is_none_or(|at| self.now - at >= ticks(LEASE_MS))
+        {
             self.note(&format!("operator {number} becomes the leader"));
             self.processes[number].is_standby = false;
             self.wake();
@@ -116,7 +122,22 @@ impl World {
 
     /// Whether a process can talk to a node.
     pub(crate) fn talks_to(&self, process: &Process, node: &Node) -> bool {
-        !node.is_blocked() && self.reaches_worker(process, &node.worker)
+        self.now >= node.no_connections_until
+            && !node.is_blocked()
+            && self.reaches_worker(process, &node.worker)
+    }
+
+    /// Whether a process gets nothing back from a worker, not even a reset.
+    pub(crate) fn is_silent_to(&self, process: &Process, worker: &WorkerName) -> bool {
+        let is_reset = self.valkey.resets(worker, process.worker.as_ref()) && !self.kube.workers[worker].off;
+        !is_reset && !self.reaches_worker(process, worker)
+    }
+
+    /// Disarms the fences whose connections a firewall has closed.
+    fn disarm_on_reset(&mut self, number: usize) {
+        let (valkey, Process { fences, worker, .. }) = (&self.valkey, &mut self.processes[number]);
+        fences
+            .retain(|id, _| valkey.nodes.get(id).is_none_or(|n| !valkey.resets(&n.worker, worker.as_ref())));
     }
 
     /// Whether the packets of a process arrive at a worker.
@@ -168,6 +189,7 @@ impl World {
             }
         }
         for (id, armed) in renewed {
+            self.valkey.get_mut(&id).fence_renewed_at = Some(self.now);
             let old = self.processes[number].fences.insert(id.clone(), armed);
             if old.is_some_and(|old| self.now - old.renewed_at >= ticks(CLOSES_AFTER_MS.cast_signed())) {
                 self.valkey.get_mut(&id).config.extend(armed.fence.open.settings());
@@ -204,7 +226,11 @@ impl World {
             |armed: &ArmedFence| self.now - armed.renewed_at < ticks(CLOSES_AFTER_MS.cast_signed());
         let reached = self.valkey.nodes.values().filter(|node| self.talks_to(&self.processes[number], node));
         let read = reached.map(|node| {
-            let was_armed = self.processes.iter().any(|any| any.fences.get(&node.id).is_some_and(is_waiting));
+            let is_armed = self.processes.iter().any(|any| any.fences.get(&node.id).is_some_and(is_waiting));
+            // A monitor cannot tell a client in `BLPOP` from a waiting fence.
+            let is_renewed =
+                node.fence_renewed_at.is_some_and(|at| self.now - at < ticks(CLOSES_AFTER_MS.cast_signed()));
+            let was_armed = is_armed || (is_renewed && self.valkey.has_blocked_clients);
             (node.uid.clone(), LastContact { was_armed, changes: node.write_history.changes })
         });
         let read: Vec<_> = read.collect();
@@ -222,7 +248,7 @@ impl World {
     /// Returns the Pods that a process has had a connection to, and whose hosts acknowledge nothing.
     pub(crate) fn lost_hosts(&self, process: &Process) -> BTreeSet<PodUid> {
         let pods = self.kube.pods.values().map(|object| &object.pod);
-        let lost = pods.filter(|pod| pod.worker.as_ref().is_some_and(|w| !self.reaches_worker(process, w)));
+        let lost = pods.filter(|pod| pod.worker.as_ref().is_some_and(|w| self.is_silent_to(process, w)));
         lost.map(|pod| pod.uid.clone()).filter(|uid| process.contacts.contains_key(uid)).collect()
     }
 }

@@ -2,8 +2,11 @@
 
 mod full_nodes;
 mod hindered_evictions;
+pub mod pairs;
+mod passing_faults;
 pub mod random;
 mod random_cuts;
+pub mod random_overlaps;
 pub mod random_recoveries;
 pub mod random_rounds;
 pub mod script;
@@ -62,8 +65,13 @@ pub fn run_script(script: &Script, trace: Trace) -> End {
 pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> End {
     let mut world = World::new(&script.start, trace);
     world.mutant = mutant;
+    continue_with(world, script)
+}
+
+/// Runs the events of a script in a world that may have a past.
+fn continue_with(mut world: World, script: &Script) -> End {
     let mut events = script.events.iter().peekable();
-    let (mut calm_since, mut last_event) = (0, 0);
+    let (mut calm_since, mut last_event) = (world.now, world.now);
     let patience = PATIENCE + script.start.load.map_or(0, |load| COPIES * ticks(load.copy_ms(load.limit())));
     loop {
         // The operator is quiet while it measures, too.
@@ -90,7 +98,7 @@ pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> End {
         }
         world.tick();
         let passes = due_passes(&mut world);
-        if passes.iter().any(busy) || world.has_waiting_eviction() {
+        if passes.iter().any(busy) || world.has_waiting_eviction() || world.is_storage_moving() {
             calm_since = world.now;
         }
         if let Some((_, why)) = world.watch.first_break.clone() {
@@ -112,6 +120,7 @@ pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> End {
                 let why = world.unfinished(&pass.plan, false).or_else(|| world.lasting_imbalance());
                 why.or_else(|| world.unfinished_restore()).map(|why| format!("quiet, and yet: {why}"))
             };
+            let why = world.unrecovered_write().or(why);
             return end(world, why);
         }
         if world.now - last_event > patience

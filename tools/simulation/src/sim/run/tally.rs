@@ -121,7 +121,16 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Operators(2..) => "two operators at once",
         Action::Stranger => "process of another cluster at a free address",
         Action::Drift => "object changed by another client",
+        Action::Reject(_) => "worker that rejects connections",
+        Action::BlockClients => "clients blocked in BLPOP",
+        Action::MaxClients(..) => "maxclients used up",
+        Action::StopOperator => "operator stopped",
+        Action::LeaderExits => "leader exited cleanly",
+        Action::Transfer(TransferAction::MoveStorage) => "spec: storage path",
+        Action::Transfer(TransferAction::ReplaceKey) => "encryption key replaced",
         Action::Operators(_)
+        | Action::StartOperator
+        | Action::Transfer(TransferAction::ReturnKeys | TransferAction::PlaceJournal(_))
         | Action::Uncordon(_)
         | Action::Capacity(..)
         | Action::Quota(None)
@@ -162,5 +171,6 @@ pub(crate) const STEPS: &str = "~ steps executed";
 pub(crate) const SECONDS: &str = "~ seconds simulated";
 pub(crate) const HAND_OVERS: &str = "~ hand-overs";
 pub(crate) const WRITES: &str = "~ writes acknowledged";
+pub(crate) const CONFIRMED: &str = "~ writes confirmed by WAITAOF";
 pub(crate) const RUNS: &str = "~ runs";
 pub(crate) const LOADED: &str = "~ runs with full nodes";

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use valkey_cluster_operator::model::lost_writes::StreamPosition;
 use valkey_cluster_operator::model::{BlockReason, NodeId, PodUid, Reason, Shard, Slots};
 
+use crate::sim::state::guarantees::Guarantees;
+
 /// What the checks remember between ticks.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Watch {
@@ -44,6 +46,7 @@ pub(crate) struct Watch {
     pub stale: BTreeMap<NodeId, Mark>,
     pub rounds: Rounds,
     pub cuts: Cuts,
+    pub guarantees: Guarantees,
 }
 
 /// What the checks of cuts remember.

@@ -4,6 +4,7 @@ pub(crate) mod advice;
 pub(crate) mod checks;
 pub mod demand;
 pub(crate) mod fork_guard;
+pub(crate) mod guarantees;
 pub mod load;
 pub(crate) mod memory;
 pub(crate) mod operator;

@@ -20,6 +20,10 @@ pub(crate) struct Process {
     pub cut_off: Option<Away>,
     /// Until this tick it does nothing, and its connections stay open.
     pub frozen_until: i64,
+    /// Whether it is scaled to zero.
+    pub is_stopped: bool,
+    /// Before this tick, it does not try to take the Lease.
+    pub asks_from: i64,
     /// The orders of its last plan.
     pub orders: BTreeMap<PodUid, FenceOrder>,
     /// The Pods on lost workers that this plan knew of.

@@ -1,12 +1,13 @@
 //! The Pods of backups and restores, and the storage that they use.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use valkey_cluster_operator::model::balance::PerSlot;
 use valkey_cluster_operator::model::transfer::catalog::Catalog;
-use valkey_cluster_operator::model::transfer::journal::{Chunk, Header, Recorder, Snapshot};
-use valkey_cluster_operator::model::transfer::{TransferKind, TransferPod, Transfers};
-use valkey_cluster_operator::model::{Moment, PodUid, Slots};
+use valkey_cluster_operator::model::transfer::journal::{Chunk, Header, JournalReport, Recorder, Snapshot};
+use valkey_cluster_operator::model::transfer::{Storage, TransferKind, TransferPod, Transfers};
+use valkey_cluster_operator::model::{Fingerprint, Moment, PodUid, Slots, WorkerName};
 
 /// The data of a complete backup.
 #[derive(Clone, Debug)]
@@ -19,6 +20,8 @@ pub(crate) struct Backup {
     pub shards: Vec<Slots>,
     /// The place of each shard in its stream, if the cluster has a journal.
     pub snapshots: Vec<Snapshot>,
+    /// The version of the key that it is encrypted with.
+    pub key: u32,
 }
 
 /// The counters of a node, by slot.
@@ -27,20 +30,39 @@ pub(crate) type Counters = BTreeMap<u16, u64>;
 /// The journal of the present cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Journal {
-    /// By replication id, the counters after each change. An index stands for an offset.
-    pub streams: BTreeMap<String, Vec<Counters>>,
-    /// The memory of the running Pod.
-    pub process: Option<JournalProcess>,
-    /// The headers of the stored segments.
-    pub segments: Vec<Header>,
-    /// The counters that `WAITAOF` would have confirmed.
-    pub confirmed: Counters,
+    /// By replication id and offset, the counters after each change.
+    pub streams: BTreeMap<String, BTreeMap<u64, Counters>>,
+    /// By replication id and time, the offset of each primary.
+    pub ends: BTreeMap<String, BTreeMap<Moment, u64>>,
+    /// The memory of the running Pods.
+    pub processes: BTreeMap<PodUid, JournalProcess>,
+    /// The tick at which the grace period of each deleted Pod ends.
+    pub grace_ends: BTreeMap<PodUid, i64>,
+    /// The worker that the scheduler prefers.
+    pub preferred_worker: Option<WorkerName>,
+}
+
+/// A stored segment.
+#[derive(Clone, Debug)]
+pub(crate) struct Segment {
+    pub header: Header,
+    /// The version of the key that it is encrypted with.
+    pub key: u32,
 }
 
 /// The memory of a Pod of the journal.
 #[derive(Clone, Debug)]
 pub(crate) struct JournalProcess {
-    pub uid: PodUid,
+    pub worker: WorkerName,
+    pub storage: Storage,
+    /// The version of the key that it read when it started.
+    pub key: u32,
+    /// The oldest version that the Secret had then.
+    pub oldest_key: u32,
+    /// How the operator identifies its storage and keys.
+    pub storage_id: Fingerprint,
+    /// What it would tell the operator.
+    pub report: Option<JournalReport>,
     pub recorder: Recorder,
     /// By replication id, the bytes that it has read since its last segment.
     pub chunks: BTreeMap<String, Chunk>,
@@ -55,8 +77,8 @@ pub(crate) struct Folder {
     pub catalog: Catalog,
     /// The data of each backup, by its name.
     pub data: BTreeMap<String, Backup>,
-    /// The number of clusters that were deleted. All have the same UID here, so this tells them apart.
-    pub deleted_clusters: u32,
+    /// The journal of the present cluster.
+    pub segments: Vec<Segment>,
     /// The names of all backups that the present cluster has made, and when.
     pub made: Vec<(String, Moment)>,
 }
@@ -70,8 +92,18 @@ pub(crate) struct TransferWorld {
     pub due: BTreeMap<TransferKind, i64>,
     /// The number of Pods that were created.
     pub created: u64,
-    /// The backups in the storage.
-    pub folder: Folder,
+    /// The content of each storage, by its path.
+    pub folders: BTreeMap<String, Folder>,
+    /// How often the storage path has changed.
+    pub moves: u32,
+    /// The version of the current encryption key.
+    pub key: u32,
+    /// The oldest version that the Secret still contains.
+    pub oldest_key: u32,
+    /// The `resourceVersion` of that Secret.
+    pub key_secret_version: u32,
+    /// The number of clusters that were deleted. All have the same UID here, so this tells them apart.
+    pub deleted_clusters: u32,
     /// The journal.
     pub journal: Journal,
     /// The value of the annotation that requests a backup.
@@ -87,6 +119,16 @@ pub(crate) struct TransferWorld {
 }
 
 impl TransferWorld {
+    /// Returns the content of a storage.
+    pub(crate) fn folder(&self, storage: &Storage) -> &Folder {
+        static EMPTY: LazyLock<Folder> = LazyLock::new(Folder::default);
+        self.folders.get(&storage.path).unwrap_or(&EMPTY)
+    }
+
+    pub(crate) fn folder_mut(&mut self, storage: &Storage) -> &mut Folder {
+        self.folders.entry(storage.path.clone()).or_default()
+    }
+
     /// Returns the place of the Pod of this kind.
     pub(crate) fn pod_mut(&mut self, kind: TransferKind) -> &mut Option<TransferPod> {
         match kind {

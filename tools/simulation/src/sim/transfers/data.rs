@@ -3,6 +3,7 @@
 
 use valkey_cluster_operator::model::acl::is_on;
 use valkey_cluster_operator::model::balance::part_of;
+use valkey_cluster_operator::model::in_sync::Recovery;
 use valkey_cluster_operator::model::transfer::{
     BackupChoice, Loaded, Retention, Task, TransferResult, fingerprint_of_owners,
 };
@@ -73,6 +74,7 @@ impl World {
             bytes: sizes.collect(),
             shards: primaries.iter().map(|node| node.slots.clone()).collect(),
             snapshots: self.snapshots_of(&primaries),
+            key: self.transfers.key,
         };
         self.tally.one(tally::BACKUPS);
         Ok(TransferResult::BackedUp(self.store_backup(task, keep, backup)))
@@ -88,6 +90,14 @@ impl World {
         if !primaries.iter().all(|node| node.users.get(RESTORE_USER).is_some_and(|line| is_on(line))) {
             return Err(format!("a primary refuses the user {RESTORE_USER}"));
         }
+        if task
+            .order
+            .required_backup
+            .as_ref()
+            .is_some_and(|name| self.folder_of(task).catalog.find(name).is_none())
+        {
+            return Err("the new storage does not have the recorded backup".to_owned());
+        }
         let backup = self.chosen_backup(task, choice)?;
         if backup.is_none() && !may_be_missing {
             return Err("the storage has no backup".to_owned());
@@ -95,10 +105,14 @@ impl World {
         let ids: Vec<NodeId> = primaries.iter().map(|node| node.id.clone()).collect();
         let owners = fingerprint_of_owners(primaries.iter().map(|node| (&node.id, &node.slots)));
         let Some((source, mut backup)) = backup else {
+            self.check_empty_start(&task.slots);
             self.empty(&ids);
             let warning = Some("the storage has no backup".to_owned());
             return Ok(TransferResult::Loaded(Loaded { owners, warning, ..Loaded::default() }));
         };
+        if self.needs_unknown_key(self.folder_of(task), &source) {
+            return Err(format!("{source} needs an encryption key that is not in the Secret"));
+        }
         let present: Vec<Slots> = primaries.iter().map(|node| node.slots.clone()).collect();
         let maxmemory = primaries.iter().map(|node| node.size(MAXMEMORY)).filter(|bytes| *bytes > 0).min();
         let data =
@@ -111,19 +125,24 @@ impl World {
             }
             LayoutChoice::TooLarge(why) => return Err(why.to_string()),
         }
-        self.replay_journal(&source, &task.slots, &mut backup);
+        self.replay_journal(&source, task, &mut backup);
         let keys = ids.iter().map(|id| self.load_into(id, &backup)).sum();
         self.transfers.is_restore_owed = false;
         self.tally.one(tally::RESTORES);
         Ok(TransferResult::Loaded(Loaded { source, keys, owners, is_complete: true, ..Loaded::default() }))
     }
 
-    /// `FLUSHALL` on these primaries. It is a violation if a client has written to one of them.
+    /// `FLUSHALL` on these primaries. It is a violation if a client has written to one of them,
+    /// unless it lacks confirmed writes.
     fn empty(&mut self, primaries: &[NodeId]) {
         for id in primaries {
+            let is_replaced = self
+                .in_sync_sets()
+                .values()
+                .any(|set| set.members.contains_key(id) && set.recovery() == Some(Recovery::Refill));
             for slot in self.valkey.drop_keys(id, self.now).iter() {
                 let written = self.clients.acknowledged.remove(&slot).unwrap_or(0);
-                if written > self.transfers.loaded.remove(&slot).unwrap_or(0) {
+                if written > self.transfers.loaded.remove(&slot).unwrap_or(0) && !is_replaced {
                     self.watch.broken(
                         self.now,
                         format!("a restore empties slot {slot}, which clients have written to"),

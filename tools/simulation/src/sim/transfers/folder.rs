@@ -3,18 +3,38 @@
 
 use valkey_cluster_operator::model::ClusterKey;
 use valkey_cluster_operator::model::transfer::catalog::{self, Clocks, Lineage};
-use valkey_cluster_operator::model::transfer::{BackedUp, BackupChoice, LATEST, Retention, Task, Verified};
+use valkey_cluster_operator::model::transfer::{
+    BackedUp, BackupChoice, LATEST, Retention, Storage, Task, Verified,
+};
 
-use crate::sim::state::transfers::Backup;
+use crate::sim::state::transfers::{Backup, Folder};
 use crate::sim::world::World;
 
 impl World {
     /// Returns the present cluster as its manifests name it.
     pub(super) fn maker(&self) -> ClusterKey {
-        ClusterKey {
-            uid: self.transfers.folder.deleted_clusters.to_string(),
-            ..self.resource.desired.key.clone()
+        ClusterKey { uid: self.transfers.deleted_clusters.to_string(), ..self.resource.desired.key.clone() }
+    }
+
+    /// Returns the storage of a task. The source of an import has the data of the user's storage.
+    fn storage_of(&self, task: &Task) -> Storage {
+        task.work.storage().cloned().unwrap_or_else(|| self.storage())
+    }
+
+    pub(super) fn folder_of(&self, task: &Task) -> &Folder {
+        self.transfers.folder(&self.storage_of(task))
+    }
+
+    /// Whether a backup or the segments after it need a key that the Secret no longer contains.
+    pub(super) fn needs_unknown_key(&self, folder: &Folder, name: &str) -> bool {
+        let oldest = self.transfers.oldest_key;
+        if folder.data[name].key < oldest {
+            return true;
         }
+        let Some(start) = folder.catalog.find(name).and_then(|backup| backup.journal.as_ref()) else {
+            return false;
+        };
+        folder.segments.iter().any(|s| s.key < oldest && s.header.bookmark.segment >= start.bookmark.segment)
     }
 
     /// Stores a new backup, and deletes those that have expired.
@@ -28,11 +48,12 @@ impl World {
             stored_at: now,
             keys: data.counters.len() as u64,
             bytes: data.bytes.sum(&task.slots),
-            key_id: None,
+            key_id: Some(data.key.to_string()),
             lineage: Lineage::default(),
             journal: self.journal_start(task),
         };
-        let folder = &mut self.transfers.folder;
+        let storage = self.storage_of(task);
+        let folder = self.transfers.folder_mut(&storage);
         // Shards here have too few keys for the comparison, so only what the operator knows counts.
         let (lineage, _) = folder.catalog.add(backup, &task.origin, false, &keep.released);
         folder.data.insert(name.clone(), data);
@@ -48,21 +69,24 @@ impl World {
             held: folder.catalog.held(&cluster),
             ..BackedUp::default()
         };
-        self.check_backup_before_loss();
+        self.check_backup_before_loss(&storage);
         result
     }
 
     /// It is a violation if the backup that the status names for a loss is deleted, or if the status names
     /// none although there was one.
-    fn check_backup_before_loss(&mut self) {
+    fn check_backup_before_loss(&mut self, storage: &Storage) {
         let Some(status) = &self.resource.status else { return };
-        let (Some(loss), folder) = (&status.last_loss, &self.transfers.folder) else { return };
+        let (Some(loss), folder) = (&status.last_loss, self.transfers.folder(storage)) else { return };
         let lost_at_ms = loss.time.0.as_millisecond();
         let kept = folder.made.iter().filter(|(name, _)| folder.data.contains_key(name));
         let had_one = folder.made.iter().any(|(_, at)| at.0 < lost_at_ms);
         // The status has whole seconds.
         let has_one = kept.into_iter().any(|(_, at)| at.0 < lost_at_ms + 1000);
-        let has_named = loss.backup.as_ref().is_none_or(|name| folder.data.contains_key(name));
+        let has_named = loss
+            .backup
+            .as_ref()
+            .is_none_or(|name| self.transfers.folders.values().any(|any| any.data.contains_key(name)));
         if (had_one && !has_one) || !has_named {
             self.watch.broken(self.now, "the last backup from before a loss was deleted".to_owned());
         }
@@ -74,7 +98,7 @@ impl World {
         task: &Task,
         choice: &BackupChoice,
     ) -> Result<Option<(String, Backup)>, String> {
-        let (cluster, folder) = (self.maker(), &self.transfers.folder);
+        let (cluster, folder) = (self.maker(), self.folder_of(task));
         let chosen = match choice {
             BackupChoice::Named(name) => folder.catalog.find(name),
             BackupChoice::Latest => folder.catalog.latest(&cluster, false)?,
@@ -89,15 +113,15 @@ impl World {
 
     /// Returns what a user writes into `spec.restore`: `latest`, or the newest name if that would stop.
     pub(super) fn choice_of_user(&self) -> BackupChoice {
-        let catalog = &self.transfers.folder.catalog;
+        let catalog = &self.transfers.folder(&self.storage()).catalog;
         match (catalog.latest(&self.maker(), false), catalog.newest_first().next()) {
             (Err(_), Some(newest)) => BackupChoice::Named(newest.name.clone()),
             _ => BackupChoice::Latest,
         }
     }
 
-    pub(super) fn verify_backup(&self, name: &str) -> Result<Verified, String> {
-        let mut all = self.transfers.folder.catalog.newest_first();
+    pub(super) fn verify_backup(&self, task: &Task, name: &str) -> Result<Verified, String> {
+        let mut all = self.folder_of(task).catalog.newest_first();
         let backup =
             all.find(|backup| name == LATEST || backup.name == name).ok_or("there is no such backup")?;
         Ok(Verified { name: backup.name.clone(), keys: backup.keys, ..Verified::default() })

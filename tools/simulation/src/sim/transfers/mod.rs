@@ -1,11 +1,15 @@
 //! Simulates backups, restores, imports, refills and the journal. Each is a Pod that gets a task from the operator, runs
 //! for a while, and ends with a result.
 
+mod confirmations;
 mod data;
 mod folder;
 mod import;
 mod journal;
+mod journal_pods;
+mod point_in_time;
 mod requests;
+mod streams;
 
 use valkey_cluster_operator::model::PodUid;
 use valkey_cluster_operator::model::transfer::{
@@ -19,6 +23,9 @@ const STARTING: i64 = 5;
 
 /// Ticks for which a Pod runs. It reads or writes all data in the last one.
 const RUNNING: i64 = 15;
+
+/// Ticks that the first backup takes after the storage has moved, as for a large data set.
+const SLOW_BACKUP: i64 = 300;
 
 const KINDS: [TransferKind; 4] = [
     TransferKind::Backup,
@@ -54,6 +61,9 @@ impl World {
 
     /// Deletes the Pod with this UID, if it exists.
     pub(crate) fn stop_transfer(&mut self, kind: TransferKind, uid: &PodUid) {
+        if self.terminate_journal(kind, uid) {
+            return;
+        }
         if self.transfers.pod_mut(kind).take_if(|pod| pod.uid == *uid).is_some() {
             self.transfers.due.remove(&kind);
         }
@@ -61,10 +71,14 @@ impl World {
 
     /// Advances the Pods by one tick.
     pub(crate) fn run_transfers(&mut self) {
+        self.run_journal_pods();
         self.run_journal();
         for kind in KINDS {
             let Some(pod) = self.transfers.pods.of(kind) else { continue };
-            if let (TransferKind::Journal(_), TransferState::Running(_)) = (kind, &pod.state) {
+            if matches!(kind, TransferKind::Journal(_)) {
+                if !matches!(pod.state, TransferState::Running(_)) {
+                    self.watch.rounds.busy_at = self.now;
+                }
                 continue;
             }
             // A quiet plan ignores a backup, which changes the status all the same.
@@ -79,7 +93,9 @@ impl World {
             if let (TransferState::Running(_), Some(task)) = (&pod.state, pod.task.clone()) {
                 let result = match &task.work {
                     Work::Backup { keep, .. } => self.back_up(&task, keep),
-                    Work::Verify { name, .. } => self.verify_backup(name).map(TransferResult::Verified),
+                    Work::Verify { name, .. } => {
+                        self.verify_backup(&task, name).map(TransferResult::Verified)
+                    }
                     Work::Restore { choice, may_be_missing, .. } => {
                         self.restore(&task, choice, *may_be_missing)
                     }
@@ -89,7 +105,10 @@ impl World {
                 self.end_transfer(kind, result.unwrap_or_else(TransferResult::Failed));
             } else if let Some(pod) = self.transfers.pod_mut(kind) {
                 pod.state = TransferState::Running(TransferProgress::default());
-                self.transfers.due.insert(kind, self.now + RUNNING);
+                let is_slow = kind == TransferKind::Backup
+                    && self.transfers.moves > 0
+                    && self.transfers.folder(&self.storage()).data.is_empty();
+                self.transfers.due.insert(kind, self.now + if is_slow { SLOW_BACKUP } else { RUNNING });
             }
         }
     }
@@ -104,6 +123,12 @@ impl World {
             pod.state = TransferState::Ended(result);
         }
         self.wake();
+    }
+
+    /// Whether a move of the storage is still under way, although the operator has nothing to do.
+    pub(crate) fn is_storage_moving(&self) -> bool {
+        let pods = &self.transfers.pods;
+        self.transfers.moves > 0 && (pods.is_backing_up() || pods.all().any(|pod| pod.terminating))
     }
 
     fn has_verified(&self, request: &str) -> bool {

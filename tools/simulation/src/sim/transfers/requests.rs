@@ -5,17 +5,45 @@ use valkey_cluster_operator::model::transfer::{
     Retention, Server, Storage, TransferResult, Work,
 };
 
+use crate::sim::faults::worker;
 use crate::sim::run::script::TransferAction;
 use crate::sim::state::transfers::TransferWorld;
 use crate::sim::world::World;
 
-fn storage() -> Storage {
-    Storage::on_volume("backups", "default/c")
-}
-
 impl World {
+    /// Returns the storage that the user wants now.
+    pub(super) fn storage(&self) -> Storage {
+        let path = match self.transfers.moves {
+            0 => "default/c".to_owned(),
+            moves => format!("moved-{moves}/c"),
+        };
+        Storage { key_secret: Some("backup-key".to_owned()), ..Storage::on_volume("backups", &path) }
+    }
+
+    fn move_storage(&mut self) {
+        self.transfers.moves += 1;
+        let storage = self.storage();
+        if let Some(backup) = &mut self.resource.desired.backup {
+            backup.storage = storage;
+            self.resource.desired.generation += 1;
+        }
+    }
+
     pub(crate) fn apply_transfer_action(&mut self, action: TransferAction) {
+        let storage = self.storage();
         match action {
+            TransferAction::MoveStorage => self.move_storage(),
+            TransferAction::ReplaceKey => {
+                self.transfers.key += 1;
+                self.transfers.oldest_key = self.transfers.key;
+                self.transfers.key_secret_version += 1;
+                self.watch.guarantees.ticks_with_key = 0;
+            }
+            TransferAction::ReturnKeys => {
+                self.transfers.key_secret_version += u32::from(self.transfers.oldest_key > 0);
+                self.transfers.oldest_key = 0;
+            }
+            TransferAction::PlaceJournal(w) => self.transfers.journal.preferred_worker = Some(worker(w)),
             TransferAction::BackUp | TransferAction::BackUpContinuously => {
                 let desired = &mut self.resource.desired;
                 let before = desired.backup.as_ref().map(|backup| backup.journal_interval_ms);
@@ -23,7 +51,7 @@ impl World {
                     (action == TransferAction::BackUpContinuously).then_some(1000).or(before.flatten());
                 desired.generation += i64::from(before != Some(journal_interval_ms));
                 desired.backup = Some(BackupSettings {
-                    storage: storage(),
+                    storage,
                     schedule: None,
                     keep: Retention::new(1, 0),
                     consistency: Consistency::Shard,
@@ -35,18 +63,14 @@ impl World {
             }
             TransferAction::Verify => self.transfers.verification = Some(format!("{LATEST} {}", self.now)),
             TransferAction::Restore(shards) => {
-                let work = Work::Restore {
-                    storage: storage(),
-                    choice: self.choice_of_user(),
-                    may_be_missing: false,
-                };
+                let work = Work::Restore { storage, choice: self.choice_of_user(), may_be_missing: false };
                 self.create_again(shards, work, Follow::Off);
             }
             TransferAction::LoadFiles(shards) => {
                 let (patterns, filter) = (vec!["*.rdb".to_owned()], KeyFilter::default());
                 self.create_again(
                     shards,
-                    Work::LoadFiles(RdbFiles { storage: storage(), patterns, filter }),
+                    Work::LoadFiles(RdbFiles { storage, patterns, filter }),
                     Follow::Off,
                 );
             }
@@ -80,9 +104,19 @@ impl World {
         self.resource.desired = old.resource.desired;
         self.resource.desired.shards = shards;
         self.resource.desired.restore = Some(RestoreSettings { work, follow, pod: PodSettings::default() });
-        let mut folder = old.transfers.folder;
-        folder.deleted_clusters += 1;
-        folder.made.clear();
-        self.transfers = TransferWorld { folder, is_restore_owed: true, ..TransferWorld::default() };
+        let TransferWorld { mut folders, moves, key, oldest_key, deleted_clusters, .. } = old.transfers;
+        for folder in folders.values_mut() {
+            folder.made.clear();
+            folder.segments.clear();
+        }
+        self.transfers = TransferWorld {
+            folders,
+            moves,
+            key,
+            oldest_key,
+            deleted_clusters: deleted_clusters + 1,
+            is_restore_owed: true,
+            ..TransferWorld::default()
+        };
     }
 }

@@ -111,6 +111,7 @@ impl Valkey {
             let there = e.ip.and_then(|ip| self.listening(ip, Some(&node.worker)));
             let is_open = match there {
                 Some(there) => there.id == *peer && there.speaks_tls() == node.speaks_tls(),
+                None if e.ip.is_some_and(|ip| self.resets_at(ip, Some(&node.worker))) => false,
                 None => e.ip.is_some_and(|ip| !self.refuses(ip)) && !e.suspected && !e.failed,
             };
             (is_open, if there.is_some() { 0 } else { e.silent_ticks + 1 })

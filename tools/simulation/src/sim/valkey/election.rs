@@ -74,6 +74,7 @@ impl Valkey {
             return;
         }
         self.promote(id, epoch, &slots, now, rng);
+        self.get_mut(id).elected_at = Some(now);
     }
 
     fn promote(&mut self, id: &NodeId, epoch: u64, slots: &Slots, now: i64, rng: &mut StdRng) {
@@ -88,6 +89,7 @@ impl Valkey {
         };
         node.stream.branch(epoch);
         node.branch_history(epoch);
+        node.elected_at = None;
         node.election_at = None;
         if let Some(entry) = old.as_ref().and_then(|p| node.view.get_mut(p)) {
             entry.slots = Slots::none();

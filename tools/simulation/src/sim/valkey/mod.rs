@@ -120,6 +120,15 @@ pub struct Replication {
     pub(crate) synced: bool,
 }
 
+/// What a primary last heard from a replica.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) struct Acknowledgement {
+    pub ip: IpAddr,
+    /// The tick at which it arrived.
+    pub at: i64,
+    pub offset: u64,
+}
+
 /// A Valkey process.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Node {
@@ -169,8 +178,16 @@ pub struct Node {
     pub(crate) write_history: WriteHistory,
     /// How often a replica has asked it to hand over.
     pub(crate) hand_overs: u64,
-    /// Its replicas, each with its address and the tick of its last acknowledgement.
-    pub(crate) acknowledged: BTreeMap<NodeId, (IpAddr, i64)>,
+    /// Its replicas, each with its last acknowledgement.
+    pub(crate) acknowledged: BTreeMap<NodeId, Acknowledgement>,
+    /// Until this tick, `maxclients` is used up.
+    pub(crate) no_connections_until: i64,
+    /// When an operator last renewed its fence.
+    pub(crate) fence_renewed_at: Option<i64>,
+    /// When it was last promoted, if Valkey's own election did that.
+    pub(crate) elected_at: Option<i64>,
+    /// When it last resumed after a stall.
+    pub(crate) resumed_at: Option<i64>,
     /// Since when it has keys that only a full sync can bring up to date.
     pub(crate) stale_since: Option<i64>,
     pub(crate) memory: Taken,
@@ -226,6 +243,10 @@ pub struct Valkey {
     /// All processes by node id.
     pub nodes: BTreeMap<NodeId, Node>,
     pub(crate) cut: BTreeSet<WorkerName>,
+    /// Those of the cut-off workers that answer with resets, and still reach the API server.
+    pub(crate) rejecting: BTreeSet<WorkerName>,
+    /// Whether a client waits in `BLPOP` on every node.
+    pub(crate) has_blocked_clients: bool,
     /// Those of the cut-off workers that still reach each other.
     pub(crate) cut_together: BTreeSet<WorkerName>,
     /// Pairs of workers: the first cannot open connections to the second, which can still reach it.
@@ -304,6 +325,27 @@ impl Valkey {
         let is_on_same_side = (!self.cut.contains(from) && !self.cut.contains(to))
             || (self.cut_together.contains(from) && self.cut_together.contains(to));
         from == to || (is_on_same_side && !self.one_way_cuts.iter().any(|(a, b)| a == from && b == to))
+    }
+
+    /// Whether all packets to and from a worker are dropped, including those of its kubelet.
+    pub(crate) fn drops_packets(&self, worker: &WorkerName) -> bool {
+        self.cut.contains(worker) && !self.rejecting.contains(worker)
+    }
+
+    /// Whether a firewall resets the connections between two workers.
+    pub(crate) fn resets(&self, to: &WorkerName, from: Option<&WorkerName>) -> bool {
+        if self.rejecting.is_empty() || from == Some(to) {
+            return false;
+        }
+        if from.is_some_and(|from| self.rejecting.contains(from)) {
+            return true;
+        }
+        self.rejecting.contains(to) && !from.is_some_and(|from| self.drops_packets(from))
+    }
+
+    /// Whether a firewall resets the connections from a worker to the process at an address.
+    pub(crate) fn resets_at(&self, ip: IpAddr, from: Option<&WorkerName>) -> bool {
+        !self.rejecting.is_empty() && self.nodes.values().any(|n| n.ip == ip && self.resets(&n.worker, from))
     }
 
     /// Whether a node can reach the majority of the slot owners that it knows.

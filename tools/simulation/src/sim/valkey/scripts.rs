@@ -23,6 +23,7 @@ impl Valkey {
         for (id, is_deposed) in over {
             let node = self.get_mut(&id);
             node.script_until = None;
+            node.resumed_at = Some(now);
             if is_deposed {
                 node.stream.stray_write = now;
             }

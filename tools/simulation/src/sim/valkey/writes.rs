@@ -5,7 +5,7 @@ use valkey_cluster_operator::model::fence::WriteCondition;
 use valkey_cluster_operator::model::lost_writes::StreamPosition;
 
 use crate::sim::ticks;
-use crate::sim::valkey::{Node, Valkey};
+use crate::sim::valkey::{Acknowledgement, Node, Valkey};
 
 /// Bytes of one write in the replication stream.
 const WRITE_BYTES: u64 = 50;
@@ -19,20 +19,22 @@ impl Valkey {
     /// by the lag of one that is cut.
     pub(crate) fn acknowledge(&mut self, now: i64) {
         let linked = self.nodes.values().filter(|n| n.repl.up);
+        let sent_by = |n: &Node| Acknowledgement { ip: n.ip, at: now, offset: n.write_history.end.offset };
         let linked: Vec<_> =
-            linked.filter_map(|n| Some((n.repl.partner.clone()?, n.id.clone(), n.ip))).collect();
-        for (primary, replica, ip) in linked {
+            linked.filter_map(|n| Some((n.repl.partner.clone()?, n.id.clone(), sent_by(n)))).collect();
+        for (primary, replica, last) in linked {
             if let Some(primary) = self.nodes.get_mut(&primary) {
-                primary.acknowledged.insert(replica, (ip, now));
+                primary.acknowledged.insert(replica, last);
             }
         }
         let is_closed = |primary: &Node, replica: &NodeId, ip| match self.nodes.get(replica) {
+            Some(replica) if self.resets(&replica.worker, Some(&primary.worker)) => true,
             Some(replica) => self.reach(&primary.worker, Some(&replica.worker)) && !replica.is_blocked(),
             None => !self.dark.contains(ip) && !self.cut.contains(&primary.worker),
         };
         let all =
             self.nodes.values().flat_map(|n| n.acknowledged.iter().map(move |(id, last)| (n, id, last)));
-        let closed = all.filter(|(primary, id, (ip, at))| *at < now && is_closed(primary, id, ip));
+        let closed = all.filter(|(primary, id, last)| last.at < now && is_closed(primary, id, &last.ip));
         for (primary, replica) in closed.map(|(n, id, _)| (n.id.clone(), id.clone())).collect::<Vec<_>>() {
             self.get_mut(&primary).acknowledged.remove(&replica);
         }
@@ -46,7 +48,7 @@ impl Node {
             return false;
         };
         let longest = ticks(condition.lag_s.cast_signed() * 1000 + LAG_NOTICED_MS);
-        let good = self.acknowledged.values().filter(|(_, at)| now - at < longest).count();
+        let good = self.acknowledged.values().filter(|last| now - last.at < longest).count();
         (good as u64) < condition.replicas
     }
 

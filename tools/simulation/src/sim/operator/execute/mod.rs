@@ -1,6 +1,7 @@
 //! Executes steps like the real executor: first the guard, then one write.
 
 mod api_steps;
+mod in_sync;
 
 use std::net::IpAddr;
 
@@ -15,6 +16,7 @@ use valkey_cluster_operator::model::valkey_config::SERVE_STALE_DATA;
 use valkey_cluster_operator::model::{
     DataLayout, Desired, NodeId, NodeStep, Outcome, PodName, PodUid, Shard, Slots, Snapshot, Step, Target,
 };
+use valkey_cluster_operator::plan::analysis::in_sync::claim_before;
 use valkey_cluster_operator::resources;
 
 use crate::sim::run::tally;
@@ -41,13 +43,14 @@ impl World {
             self.tally.one(tally::REFUSED);
             return Outcome::Failed("refused by the world".to_owned());
         }
-        if self.without_api().is_some() && matches!(step, Step::Api(_)) {
+        let claim = claim_before(facts, step);
+        if self.without_api().is_some() && (matches!(step, Step::Api(_)) || claim.is_some()) {
             return Outcome::Failed("the API server does not answer".to_owned());
         }
-        let effect = match step {
+        let effect = claim.map_or(Ok(()), |claim| self.record_in_sync(&claim)).and_then(|()| match step {
             Step::Api(step) => self.run_api_step(step, facts),
             Step::Node(step) => self.run_node_step(step, facts, applied),
-        };
+        });
         let outcome = match effect {
             Ok(()) => Outcome::Done,
             Err(No::Stale(why)) => Outcome::Stale(why),
@@ -103,6 +106,7 @@ impl World {
                     self.valkey.set_slot(&on.node, slot, None);
                 }
             }
+            NodeStep::HoldWrites { on, ms } => self.hold_writes(on, *ms)?,
             NodeStep::SwitchTlsMode { on, to } => self.switch(on, *to).map_err(No::Failed)?,
             NodeStep::Configure { on, settings, only_empty } => {
                 let facts = self.identity(on).map_err(stale)?;
@@ -278,7 +282,15 @@ impl World {
             FailoverBasis::WithoutVotes(DeathEvidence::GivenUp)
                 | FailoverBasis::WithoutData(DeathEvidence::GivenUp)
         );
-        let may_be_alive = votes || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));
+        // A rejecting firewall looks like a crash. `Fast` takes that risk, and the guarantees judge `Safe`.
+        let is_rejected =
+            at.is_some_and(|ip| self.valkey.resets_at(ip, self.acting_process().worker.as_ref()));
+        if is_rejected && by == &FailoverBasis::WithoutVotes(DeathEvidence::Refused) {
+            self.leaves_unfenced(dead);
+        }
+        let may_be_alive =
+            votes || is_rejected || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));
+        self.check_promotion(on);
         self.replaces(dead, *by);
         if let Some(alive) = self.valkey.nodes.get(dead)
             && (!may_be_alive || self.valkey.replies(alive, Some(&self.valkey.nodes[&on.node].worker)))

@@ -96,6 +96,14 @@ pub enum TransferAction {
     StopWriters,
     /// Ends `spec.restore.server.follow`.
     CutOver,
+    /// Sets a new `spec.backup.storage.path`. The first backup there is slow.
+    MoveStorage,
+    /// Replaces the encryption key in its Secret, without keeping the old one.
+    ReplaceKey,
+    /// Adds all earlier keys to that Secret again.
+    ReturnKeys,
+    /// Makes the scheduler prefer this worker for new journal Pods.
+    PlaceJournal(u16),
     /// Kills the Pods of transfers.
     Kill,
 }
@@ -171,7 +179,19 @@ pub enum Action {
     Cut(u16),
     /// Cuts off two workers, which still reach each other.
     CutTogether(u16, u16),
-    /// Ends the cut of the network.
+    /// Makes the worker's firewall answer Valkey traffic with resets. It still reaches the API server.
+    Reject(u16),
+    /// From now on, a client waits in `BLPOP` on every node.
+    BlockClients,
+    /// Uses up `maxclients` on a node for this many seconds.
+    MaxClients(Who, i64),
+    /// Stops all operator processes cleanly.
+    StopOperator,
+    /// Starts them again.
+    StartOperator,
+    /// Lets the leader release the Lease and exit, as in an upgrade.
+    LeaderExits,
+    /// Ends a cut, or [`Action::Reject`].
     Heal(u16),
     /// Makes the nodes on this worker unreachable for the operator only. They still reach each
     /// other, and clients reach them.
@@ -384,6 +404,16 @@ impl fmt::Display for Action {
             Action::Quota(Some(spare)) => write!(f, "quota {spare}"),
             Action::Quota(None) => write!(f, "quota off"),
             Action::Cut(w) => write!(f, "cut w{w}"),
+            Action::Reject(w) => write!(f, "reject w{w}"),
+            Action::BlockClients => write!(f, "clients block"),
+            Action::MaxClients(who, seconds) => write!(f, "maxclients on {who} for {seconds}"),
+            Action::StopOperator => write!(f, "stop the operator"),
+            Action::StartOperator => write!(f, "start the operator"),
+            Action::LeaderExits => write!(f, "the leader exits"),
+            Action::Transfer(TransferAction::MoveStorage) => write!(f, "move the storage"),
+            Action::Transfer(TransferAction::ReplaceKey) => write!(f, "replace the key"),
+            Action::Transfer(TransferAction::ReturnKeys) => write!(f, "return the keys"),
+            Action::Transfer(TransferAction::PlaceJournal(w)) => write!(f, "journal on w{w}"),
             Action::Heal(w) => write!(f, "heal w{w}"),
             Action::Hide(w) => write!(f, "hide w{w}"),
             Action::Show(w) => write!(f, "show w{w}"),

@@ -1,0 +1,281 @@
+//! Checks the guarantees of `Safe`, `WAITAOF` and `onShardLoss: Refill`, with their stated exceptions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use valkey_cluster_operator::model::fence::WriteCondition;
+use valkey_cluster_operator::model::lost_writes::StreamPosition;
+use valkey_cluster_operator::model::{NodeId, Slots, Target};
+
+use crate::sim::run::tally;
+use crate::sim::state::guarantees::{ConfirmedWrite, StaleBranch};
+use crate::sim::state::transfers::Counters;
+use crate::sim::valkey::{Cause, Node};
+use crate::sim::world::World;
+use crate::sim::{TICK_MS, ticks};
+
+/// Milliseconds that a node may need after a stall to notice how much time has passed.
+const RESUMING_MS: i64 = 2_000;
+
+/// Milliseconds by which an election that no operator can hold back may precede the old primary's stop.
+const ELECTION_OVERLAP_MS: i64 = 1_000;
+
+/// Milliseconds of service after which a stale primary keeps its writes, and the loss is reported instead.
+const LONG_SERVICE_MS: i64 = 30_000;
+
+/// Milliseconds that an unhindered leader gets to act on a new encryption key.
+const KEY_NOTICED_MS: i64 = 15_000;
+
+impl World {
+    /// Checks what has to hold whenever clients write.
+    pub(crate) fn check_guarantees(&mut self) {
+        if !self.resource.whole {
+            return;
+        }
+        let backups = self.resource.status.as_ref().and_then(|status| status.backup.as_ref());
+        self.watch.guarantees.knew_backup |= backups.is_some_and(|backups| !backups.recent.is_empty());
+        self.watch.guarantees.ticks_with_key +=
+            i64::from(self.has_acting_leader() && self.valkey.cut.is_empty());
+        self.accept_reported_losses();
+        let violation = self
+            .second_writer()
+            .or_else(|| self.missing_confirmed_write())
+            .or_else(|| self.unenforced_fence())
+            .or_else(|| self.stop_without_operator());
+        if let Some(why) = violation {
+            self.watch.broken(self.now, why);
+        }
+    }
+
+    fn slot_owners(&self) -> impl Iterator<Item = &Node> {
+        self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.leads())
+    }
+
+    fn is_writable(&self, node: &Node) -> bool {
+        node.accepts_writes(self.now) && !self.valkey.is_paused(node)
+    }
+
+    /// With `Safe`, two nodes never accept writes for one slot.
+    fn second_writer(&self) -> Option<String> {
+        if !self.resource.desired.failover.is_safe {
+            return None;
+        }
+        for old in self.slot_owners() {
+            for new in self.slot_owners().filter(|new| (new.epoch, &new.id) > (old.epoch, &old.id)) {
+                if old.slots.overlaps(&new.slots)
+                    && self.is_writable(old)
+                    && self.is_writable(new)
+                    && !self.may_overlap(old, new)
+                {
+                    return Some(format!(
+                        "Safe: {} and {} both accept writes for slots {}",
+                        old.id,
+                        new.id,
+                        old.slots.and(&new.slots)
+                    ));
+                }
+            }
+        }
+        None
+    }
+
+    /// Every node enforces at least the fence that is recorded for it.
+    fn unenforced_fence(&self) -> Option<String> {
+        for member in self.resource.status.as_ref()?.in_sync.iter().flat_map(|set| &set.members) {
+            let Some(recorded) = member.min_replicas else { continue };
+            let Some(node) = self.valkey.nodes.get(&NodeId::new(&member.node)) else { continue };
+            if WriteCondition::in_settings(&node.config)?.replicas < u64::from(recorded.unsigned_abs()) {
+                return Some(format!("Safe: {} does not enforce its recorded fence", node.id));
+            }
+        }
+        None
+    }
+
+    /// The operator promotes no replica with data from outside the in-sync set of its shard.
+    pub(crate) fn check_promotion(&mut self, on: &Target) {
+        let (sets, replica) = (self.in_sync_sets(), &on.node);
+        let is_excluded = sets.get(&on.shard).is_some_and(|set| !set.members.contains_key(replica));
+        if is_excluded
+            && self.resource.desired.records_in_sync_sets()
+            && !self.valkey.nodes[replica].data.is_empty()
+        {
+            self.watch.broken(self.now, format!("{replica} is promoted although it is not in sync"));
+        }
+    }
+
+    fn may_overlap(&self, old: &Node, new: &Node) -> bool {
+        let is_within = |at: Option<i64>, ms| at.is_some_and(|at| self.now - at < ticks(ms));
+        let is_force_deleted = matches!(old.dies_at, Some((_, Cause::Environment)));
+        let is_attended =
+            self.processes.iter().any(|process| self.runs(process) && self.talks_to(process, new));
+        is_within(old.resumed_at, RESUMING_MS)
+            || self.resource.desired.failover.give_up_after_ms.is_some()
+            || is_force_deleted
+            || (is_within(new.elected_at, ELECTION_OVERLAP_MS) && !is_attended)
+    }
+
+    /// A primary that accepts writes has every confirmed one, unless it is deposed or Valkey elected it.
+    fn missing_confirmed_write(&mut self) -> Option<String> {
+        for (slot, write) in &self.watch.guarantees.confirmed {
+            let owners = self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.slots.contains(*slot));
+            let Some(owner) = owners.max_by_key(|node| node.epoch) else { continue };
+            if !self.is_writable(owner)
+                || self.is_outranked(owner, *slot)
+                || self.clients.dropped.contains(slot)
+            {
+                continue;
+            }
+            let stream = &owner.write_history.end.id;
+            if let Some(branch) = self.watch.guarantees.missing.get_mut(slot) {
+                if write.position.as_ref().is_some_and(|at| owner.has_written_up_to(at)) {
+                    self.watch.guarantees.missing.remove(slot);
+                } else {
+                    branch.streams.insert(stream.clone());
+                    branch.served_until = self.now;
+                }
+            } else if self.lacks_write(owner, *slot, write) {
+                let Some(since) = owner.elected_at else {
+                    return Some(format!(
+                        "WAITAOF: {} serves slot {slot} without the confirmed write {}",
+                        owner.id, write.value
+                    ));
+                };
+                let branch =
+                    StaleBranch { streams: BTreeSet::from([stream.clone()]), since, served_until: self.now };
+                self.watch.guarantees.missing.insert(*slot, branch);
+            }
+        }
+        None
+    }
+
+    /// Whether some node knows of a newer owner of the slot, which may have died since.
+    fn is_outranked(&self, owner: &Node, slot: u16) -> bool {
+        let mut entries = self.valkey.nodes.values().flat_map(|node| node.view.values());
+        entries.any(|entry| entry.epoch > owner.epoch && entry.slots.contains(slot))
+    }
+
+    fn lacks_write(&self, owner: &Node, slot: u16, write: &ConfirmedWrite) -> bool {
+        // Counters on two branches grow independently, so a high value proves nothing there.
+        if let (Some(branch), Some(at)) = (&owner.write_history.branch, &write.position)
+            && branch.id == at.id
+            && branch.offset < at.offset
+        {
+            return true;
+        }
+        match owner.open.get(&slot) {
+            Some((true, target)) if !owner.data.contains_key(&slot) => self
+                .valkey
+                .nodes
+                .get(target)
+                .is_some_and(|target| target.data.get(&slot) < Some(&write.value)),
+            _ => owner.data.get(&slot) < Some(&write.value),
+        }
+    }
+
+    /// Stops expecting the writes that a long-serving primary lacks, once the status reports their loss.
+    fn accept_reported_losses(&mut self) {
+        let Some(loss) = self.resource.status.as_ref().and_then(|status| status.last_loss.as_ref()) else {
+            return;
+        };
+        let guarantees = &mut self.watch.guarantees;
+        let is_accepted = |slot: &u16, branch: &mut StaleBranch| {
+            branch.served_until - branch.since >= ticks(LONG_SERVICE_MS)
+                && loss.time.0.as_second() >= branch.since * TICK_MS / 1000
+                && loss.slots.parse().is_ok_and(|slots: Slots| slots.contains(*slot))
+        };
+        for (slot, _) in guarantees.missing.extract_if(.., is_accepted) {
+            guarantees.confirmed.remove(&slot);
+        }
+    }
+
+    /// Notes that `WAITAOF` has confirmed a write, and returns whether that is new. Nothing may be confirmed
+    /// on a stale branch.
+    pub(crate) fn note_confirmed(&mut self, slot: u16, value: u64, position: StreamPosition) -> bool {
+        let guarantees = &mut self.watch.guarantees;
+        if guarantees.missing.get(&slot).is_some_and(|branch| branch.streams.contains(&position.id)) {
+            let why =
+                format!("WAITAOF: confirms on {}, which lacks confirmed writes to slot {slot}", position.id);
+            self.watch.broken(self.now, why);
+            return false;
+        }
+        let before = guarantees.confirmed.get(&slot).map_or(0, |write| write.value);
+        if value <= before {
+            return false;
+        }
+        guarantees.confirmed.insert(slot, ConfirmedWrite { value, position: Some(position) });
+        self.tally.many(tally::CONFIRMED, value - before);
+        true
+    }
+
+    /// A write that is confirmed well after the key was replaced does not need the old key.
+    pub(crate) fn check_confirmation_with_old_key(&mut self) {
+        if self.watch.guarantees.ticks_with_key > ticks(KEY_NOTICED_MS) {
+            self.watch.broken(self.now, "WAITAOF: confirms a write that needs a replaced key".to_owned());
+        }
+    }
+
+    /// A refill has every confirmed write. `written_in` names the stream that each counter comes from.
+    pub(crate) fn check_refill(
+        &mut self,
+        slots: &Slots,
+        loaded: &Counters,
+        written_in: &BTreeMap<u16, String>,
+    ) {
+        let guarantees = &mut self.watch.guarantees;
+        for (slot, write) in &mut guarantees.confirmed {
+            if !slots.contains(*slot) || self.clients.dropped.contains(slot) {
+                continue;
+            }
+            let is_stale = match (guarantees.missing.remove(slot), written_in.get(slot)) {
+                (Some(branch), Some(stream)) => branch.streams.contains(stream),
+                _ => false,
+            };
+            if is_stale || loaded.get(slot) < Some(&write.value) {
+                let why =
+                    format!("WAITAOF: a refill lacks the confirmed write {} to slot {slot}", write.value);
+                return self.watch.broken(self.now, why);
+            }
+            write.position = None;
+        }
+    }
+
+    /// With `Refill`, no shard starts empty once the status has listed a backup.
+    pub(crate) fn check_empty_start(&mut self, slots: &Slots) {
+        let refills = self.resource.desired.backup.as_ref().is_some_and(|backup| backup.refills);
+        if refills && self.watch.guarantees.knew_backup {
+            self.watch.broken(
+                self.now,
+                format!("Refill: slots {slots} start empty, although the status knew a backup"),
+            );
+        }
+    }
+
+    /// Returns an error if confirmed writes are still missing at the end of a run.
+    pub(crate) fn unrecovered_write(&self) -> Option<String> {
+        let (slot, branch) = self.watch.guarantees.missing.first_key_value()?;
+        Some(format!(
+            "WAITAOF: {:?} lack confirmed writes to slot {slot}, without a refill or a report",
+            branch.streams
+        ))
+    }
+
+    /// Whether the cluster is healthy and has at least three primaries, each on a worker of its own.
+    pub(crate) fn is_protected_by_majority(&self) -> bool {
+        let workers: BTreeSet<_> = self.slot_owners().map(|node| &node.worker).collect();
+        let is_heard = |node: &Node| self.processes.iter().all(|process| self.talks_to(process, node));
+        workers.len() >= 3
+            && workers.len() == self.slot_owners().count()
+            && self.is_at_rest()
+            && self.has_acting_leader()
+            && self.valkey.nodes.values().all(is_heard)
+    }
+
+    /// With `Safe`, such a cluster keeps serving through faults that begin while no operator runs.
+    fn stop_without_operator(&self) -> Option<String> {
+        if !self.watch.guarantees.needs_no_operator || !self.resource.desired.failover.is_safe {
+            return None;
+        }
+        let could_serve = |node: &&Node| !node.is_blocked() && self.valkey.hears_majority(&node.id);
+        let stopped = self.slot_owners().filter(could_serve).find(|node| node.lacks_replicas(self.now))?;
+        Some(format!("Safe: {} answers NOREPLICAS while no operator runs", stopped.id))
+    }
+}

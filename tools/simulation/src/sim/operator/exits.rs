@@ -1,0 +1,53 @@
+//! Simulates operator processes that exit cleanly: they close their connections and release the Lease.
+
+use crate::sim::ticks;
+use crate::sim::world::World;
+
+/// Milliseconds until a standby notices that the Lease is free.
+const RETRY_MS: i64 = 2_000;
+
+/// Milliseconds until the replacement of a process runs.
+const RESTART_MS: i64 = 5_000;
+
+impl World {
+    /// Scales the operator to zero.
+    pub(crate) fn stop_operators(&mut self) {
+        self.watch.guarantees.needs_no_operator = self.is_protected_by_majority();
+        for number in 0..self.processes.len() {
+            self.exit(number);
+            self.processes[number].is_stopped = true;
+        }
+    }
+
+    /// Starts the stopped processes.
+    pub(crate) fn start_operators(&mut self) {
+        self.watch.guarantees.needs_no_operator = false;
+        for (process, operator) in self.processes.iter_mut().zip(&mut self.operators) {
+            if process.is_stopped {
+                process.is_stopped = false;
+                operator.blind = self.away.is_some() || process.cut_off.is_some();
+            }
+        }
+        self.wake();
+    }
+
+    /// Replaces the leader with a new process, as an upgrade does.
+    pub(crate) fn exit_leader(&mut self) {
+        let Some(number) = self.processes.iter().position(|process| !process.is_standby) else { return };
+        self.exit(number);
+        self.processes[number].frozen_until = self.now + ticks(RESTART_MS);
+        for process in &mut self.processes {
+            process.asks_from = self.now + ticks(RETRY_MS);
+        }
+    }
+
+    fn exit(&mut self, number: usize) {
+        let ended = std::mem::take(&mut self.operators[number]);
+        self.operators[number] = self.successor(number, ended);
+        let process = &mut self.processes[number];
+        // Releasing the Lease takes the API server.
+        if process.api_at == self.now {
+            process.is_standby = true;
+        }
+    }
+}

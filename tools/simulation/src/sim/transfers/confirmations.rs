@@ -1,0 +1,54 @@
+//! Decides which stored writes `WAITAOF` confirms, by the rule of the real journal.
+
+use valkey_cluster_operator::model::fence::WriteCondition;
+use valkey_cluster_operator::model::lost_writes::StreamPosition;
+use valkey_cluster_operator::model::transfer::journal::{Replica, Replicas, Terms};
+use valkey_cluster_operator::model::valkey_config::REPLICATION_TIMEOUT_S;
+
+use crate::sim::valkey::Node;
+use crate::sim::world::World;
+use crate::sim::{TICK_MS, ticks};
+
+impl World {
+    /// Returns what the journal reads about the replicas of a primary.
+    pub(super) fn replicas_of(&self, primary: &Node) -> Replicas {
+        let timeout = ticks(i64::from(REPLICATION_TIMEOUT_S) * 1000);
+        let online = primary.acknowledged.values().filter(|last| self.now - last.at < timeout);
+        let lag_s = |at: i64| ((self.now - at) * TICK_MS / 1000).unsigned_abs();
+        Replicas {
+            online: online
+                .map(|last| Replica { ip: last.ip, offset: last.offset, lag_s: lag_s(last.at) })
+                .collect(),
+            listed: primary.view.values().filter(|e| e.replica_of.as_ref() == Some(&primary.id)).count(),
+            terms: Terms::in_settings(&primary.config),
+            condition: WriteCondition::in_settings(&primary.config).expect("every node has these settings"),
+        }
+    }
+
+    /// Confirms the writes of a stream up to this offset. Returns whether any was new.
+    pub(super) fn confirm(&mut self, id: &str, until: u64) -> bool {
+        let mut nodes = self.valkey.nodes.values();
+        let Some(primary) = nodes.find(|n| n.of.is_none() && n.write_history.end.id == id) else {
+            return false;
+        };
+        // A closed shard has no clients that could wait.
+        if primary.is_closed() || !self.replicas_of(primary).allow_acknowledgement() {
+            return false;
+        }
+        let (journal, mut writes) = (&self.transfers.journal, Vec::new());
+        for (slot, value) in journal.state_at(id, until).into_iter().flatten() {
+            // The key may have been flushed or moved since.
+            if primary.data.get(slot) < Some(value) {
+                continue;
+            }
+            if let Some(offset) = journal.last_write_to(*slot, id, until) {
+                writes.push((*slot, *value, StreamPosition { id: id.to_owned(), offset }));
+            }
+        }
+        let mut has_new = false;
+        for (slot, value, position) in writes {
+            has_new |= self.note_confirmed(slot, value, position);
+        }
+        has_new
+    }
+}

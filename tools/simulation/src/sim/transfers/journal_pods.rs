@@ -1,0 +1,120 @@
+//! The life cycle of journal Pods: they run on workers, and a deleted one keeps recording until its
+//! successor appears in the same storage or its grace period ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use valkey_cluster_operator::model::transfer::journal::Recorder;
+use valkey_cluster_operator::model::transfer::{
+    JournalContact, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Turn,
+};
+use valkey_cluster_operator::model::{PodUid, WorkerName};
+
+use crate::sim::state::transfers::JournalProcess;
+use crate::sim::world::World;
+use crate::sim::{TICK_MS, ticks};
+
+/// The grace period of a journal Pod, in milliseconds.
+const GRACE_MS: i64 = 60_000;
+
+impl World {
+    /// Begins the grace period of a running journal Pod. Returns `false` for any other Pod.
+    pub(super) fn terminate_journal(&mut self, kind: TransferKind, uid: &PodUid) -> bool {
+        let Some(pod) = self.transfers.pod_mut(kind).as_mut().filter(|pod| pod.uid == *uid) else {
+            return false;
+        };
+        if !matches!((kind, &pod.state), (TransferKind::Journal(_), TransferState::Running(_))) {
+            return false;
+        }
+        pod.terminating = true;
+        self.transfers.journal.grace_ends.entry(uid.clone()).or_insert(self.now + ticks(GRACE_MS));
+        true
+    }
+
+    /// Runs the scheduler and the kubelets for the journal Pods.
+    pub(super) fn run_journal_pods(&mut self) {
+        let (pods, workers) = (&self.transfers.pods, &self.kube.workers);
+        self.transfers.journal.processes.retain(|uid, process| {
+            !workers[&process.worker].off && pods.all().any(|pod| pod.uid == *uid && pod.result().is_none())
+        });
+        if self.kube.unreachable {
+            return;
+        }
+        for kind in Turn::ALL.map(TransferKind::Journal) {
+            let Some(mut pod) = self.transfers.pod_mut(kind).take() else { continue };
+            if pod.worker.is_none() {
+                pod.worker = self.worker_for_journal(&pod);
+            }
+            let has_kubelet = pod.worker.as_ref().is_some_and(|w| self.kube.workers[w].away_since.is_none());
+            let journal = &self.transfers.journal;
+            let runs = journal.processes.contains_key(&pod.uid);
+            match pod.state {
+                _ if !has_kubelet => {}
+                _ if pod.terminating && (!runs || journal.grace_ends[&pod.uid] <= self.now) => {
+                    self.transfers.due.remove(&kind);
+                    self.wake();
+                    continue;
+                }
+                TransferState::Pending(_) if self.transfers.due[&kind] <= self.now => {
+                    self.start_journal(&mut pod);
+                }
+                TransferState::Running(_) if !runs => {
+                    pod.state =
+                        TransferState::Ended(TransferResult::Failed("its worker restarted".to_owned()));
+                }
+                _ => {}
+            }
+            *self.transfers.pod_mut(kind) = Some(pod);
+        }
+    }
+
+    /// Chooses a worker like the scheduler, which notices a lost one only once it is not Ready.
+    fn worker_for_journal(&self, pod: &TransferPod) -> Option<WorkerName> {
+        let preferred = self.transfers.journal.preferred_worker.as_ref();
+        let open = self.kube.workers.iter().filter(|(_, worker)| worker.is_open()).map(|(name, _)| name);
+        let avoided = &pod.task.as_ref()?.order.avoided_workers;
+        open.min_by_key(|name| (avoided.contains(*name), Some(*name) != preferred)).cloned()
+    }
+
+    /// Starts the process of a Pod. Its predecessor in the same storage ends at once, so that the new one
+    /// always continues from the backlogs.
+    fn start_journal(&mut self, pod: &mut TransferPod) {
+        let task = pod.task.as_ref().expect("it has a task");
+        let storage = task.work.storage().expect("a journal has a storage");
+        let last = self.transfers.folder(storage).segments.last().map(|segment| &segment.header);
+        let mut recorder = Recorder::after(last, self.moment());
+        recorder.end_takeover(last);
+        let process = JournalProcess {
+            worker: pod.worker.clone().expect("it is scheduled"),
+            storage: storage.clone(),
+            key: self.transfers.key,
+            oldest_key: self.transfers.oldest_key,
+            storage_id: task.journal.as_ref().expect("it is a journal").storage.clone(),
+            report: None,
+            recorder,
+            chunks: BTreeMap::new(),
+            linked: BTreeSet::new(),
+        };
+        let processes = &mut self.transfers.journal.processes;
+        processes.retain(|_, former| former.storage.path != storage.path);
+        processes.insert(pod.uid.clone(), process);
+        pod.state = TransferState::Running(TransferProgress::default());
+    }
+
+    /// Updates what the operator has heard from the active Pod.
+    pub(super) fn contact_journal(&mut self) {
+        let before = self.transfers.pods.contact.take().unwrap_or_default();
+        let Some((_, pod)) = self.transfers.pods.active_journal() else { return };
+        if !matches!(pod.state, TransferState::Running(_)) {
+            return;
+        }
+        let leaders = self.processes.iter().filter(|process| !process.is_standby);
+        let leader = leaders.max_by_key(|process| process.api_at).unwrap_or(&self.processes[0]);
+        self.transfers.pods.contact = Some(match self.transfers.journal.processes.get(&pod.uid) {
+            // A rejecting firewall only affects the ports of Valkey.
+            Some(process) if !self.is_silent_to(leader, &process.worker) => {
+                JournalContact { report: process.report.clone(), silent_ms: 0 }
+            }
+            _ => JournalContact { silent_ms: before.silent_ms + TICK_MS.unsigned_abs(), ..before },
+        });
+    }
+}
