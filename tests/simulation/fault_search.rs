@@ -3,12 +3,18 @@
 //!
 //! `FAULTS=<n>` sets how many faults may follow each other (default 1), `STATES=<n>` limits the
 //! number of states (default: no limit). `WORLD=<shards>x<replicas>` selects one world.
+//!
+//! The search over pairs of faults runs a sample: `PAIRS=<n>` or `PAIRS=all` sets its size, and
+//! `SEED=<n>` chooses another one. `PAIR=<text>,<text>` keeps the pairs whose names contain one of these
+//! texts, and `LOG=1` prints their logs.
 
 use std::io::Write as _;
 use std::time::Instant;
 
+use simulation::sim::run::pairs::{PairRunner, shuffled_pairs};
 use simulation::sim::run::search::{every_fault, search_states};
 use simulation::sim::state::start::Start;
+use simulation::sim::state::trace::Trace;
 use valkey_cluster_operator::model::Version;
 
 use crate::number;
@@ -26,6 +32,31 @@ fn no_single_fault_at_any_point_leads_astray() {
             scope.spawn(move || one(shards, replicas, deep, most));
         }
     });
+}
+
+#[test]
+fn no_pair_of_faults_breaks_a_guarantee() {
+    let mut pairs = shuffled_pairs(number("SEED").unwrap_or(0));
+    if let Ok(wanted) = std::env::var("PAIR") {
+        pairs.retain(|pair| wanted.split(',').any(|text| pair.to_string().contains(text)));
+        assert!(!pairs.is_empty(), "no pair matches {wanted:?}");
+    }
+    let total = pairs.len();
+    if std::env::var("PAIRS").as_deref() != Ok("all") {
+        pairs.truncate(number("PAIRS").unwrap_or(150));
+    }
+    let trace = if std::env::var_os("LOG").is_some() { Trace::on() } else { Trace::default() };
+    let (mut runner, mut out, mut failures) = (PairRunner::default(), std::io::stdout(), 0);
+    for pair in &pairs {
+        let end = runner.run(pair, trace.clone());
+        write!(out, "{}", end.world.trace.text).unwrap();
+        if let Some(why) = end.failure {
+            writeln!(out, "{pair}: {}", why.replace('\n', " ")).unwrap();
+            failures += 1;
+        }
+    }
+    writeln!(out, "ran {} of {total} pairs", pairs.len()).unwrap();
+    assert!(failures == 0, "{failures} pairs failed; see one with PAIR=<name> LOG=1");
 }
 
 fn one(shards: u16, replicas: u16, deep: usize, most: usize) {

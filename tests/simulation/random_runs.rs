@@ -7,6 +7,7 @@
 //!   1000000000, so that `FIRST=1000000000` selects only such runs.
 //! - For every 100 there is one with a restore, a refill, a remedy or a one-way cut. Their seeds
 //!   begin at 2000000000.
+//! - For every 25 there is one with overlapping faults and a continuous backup, from 3000000000 on.
 //! - `LOADED=1` selects only those of them that have full nodes.
 //! - `ENDS=1` prints how each run ends. A change that keeps the behaviour keeps these lines.
 //! - `WITHOUT=<name>` omits a limit of the planner, to compare with a build that lacks it.
@@ -21,6 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use simulation::sim::operator::mutant::{ADMISSIONS, Mutant};
 use simulation::sim::run::random::{random_script, shrink_script};
+use simulation::sim::run::random_overlaps::{self, script_with_overlaps};
 use simulation::sim::run::random_recoveries::{self, script_with_recovery};
 use simulation::sim::run::random_rounds::{FIRST_SEED, script_with_rounds};
 use simulation::sim::run::script::Script;
@@ -36,10 +38,14 @@ const RUNS_PER_ROUND: u64 = 50;
 /// For this many runs there is one with a recovery.
 const RUNS_PER_RECOVERY: u64 = 100;
 
+/// For this many runs there is one with overlapping faults.
+const RUNS_PER_OVERLAP: u64 = 25;
+
 fn script_of(seed: u64) -> Script {
     match seed {
         ..FIRST_SEED => random_script(seed),
         FIRST_SEED..random_recoveries::FIRST_SEED => script_with_rounds(seed),
+        random_overlaps::FIRST_SEED.. => script_with_overlaps(seed),
         _ => script_with_recovery(seed),
     }
 }
@@ -60,8 +66,12 @@ fn every_run_ends_well() {
     };
     let seeds = family(FIRST_SEED, RUNS_PER_ROUND)
         .chain(family(random_recoveries::FIRST_SEED, RUNS_PER_RECOVERY))
+        .chain(family(random_overlaps::FIRST_SEED, RUNS_PER_OVERLAP))
         .chain(first..first + runs);
     let chosen = seeds.filter(|seed| !only_loaded || script_of(*seed).start.load.is_some());
+    let event = std::env::var("WITH").ok();
+    let chosen =
+        chosen.filter(|seed| event.as_ref().is_none_or(|text| script_of(*seed).to_string().contains(text)));
     let lanes: Vec<Lane> = std::thread::scope(|scope| {
         let seeds = |lane| chosen.clone().skip(lane).step_by(threads);
         let lanes: Vec<_> = (0..threads).map(|lane| scope.spawn(move || several(seeds(lane)))).collect();

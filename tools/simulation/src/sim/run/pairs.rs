@@ -1,0 +1,167 @@
+//! Searches pairs of overlapping faults in small clusters with a continuous backup.
+//!
+//! The faults hit shard 0. The journal runs beside its primary, the standby beside its replica, and the
+//! leader on the third worker. Clients wait in `BLPOP` throughout.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+
+use crate::sim::faults::worker;
+use crate::sim::run::passing_faults::{Fault, in_order};
+use crate::sim::run::script::{Action, Script, TransferAction, When, Who};
+use crate::sim::run::{End, continue_with, run_script};
+use crate::sim::state::trace::Trace;
+use crate::sim::ticks;
+use crate::sim::world::World;
+
+/// A fault with its name, and the node that it hits, or whose worker it hits.
+type Aimed = (&'static str, Fault, Who);
+
+static FAULTS: [Aimed; 15] = [
+    ("kill-primary", Fault::Kill, Who::Primary(0)),
+    ("kill-replica", Fault::Kill, Who::Replica(0)),
+    ("stall-primary", Fault::Stall, Who::Primary(0)),
+    ("stall-replica", Fault::Stall, Who::Replica(0)),
+    ("cut-primary", Fault::Cut, Who::Primary(0)),
+    ("cut-replica", Fault::Cut, Who::Replica(0)),
+    ("reject-primary", Fault::Reject, Who::Primary(0)),
+    ("reject-replica", Fault::Reject, Who::Replica(0)),
+    ("power-primary", Fault::Power, Who::Primary(0)),
+    ("maxclients", Fault::MaxClients, Who::Primary(0)),
+    ("no-operator", Fault::NoOperator, Who::Primary(0)),
+    ("leader-exit", Fault::LeaderExit, Who::Primary(0)),
+    ("no-api", Fault::NoApi, Who::Primary(0)),
+    ("storage", Fault::Storage, Who::Primary(0)),
+    ("key", Fault::Key, Who::Primary(0)),
+];
+
+/// Ticks between two faults: before anything reacts, during the reaction, and after `repl-timeout`.
+const GAPS: [i64; 3] = [1, 15, 250];
+
+/// Seconds for which each fault lasts, so that the two overlap after the longest gap, too.
+const SECONDS: i64 = 32;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Cluster {
+    size: (u16, u16),
+    /// Whether a replacement can be scheduled while the old member still runs.
+    has_room: bool,
+    mode: &'static str,
+}
+
+/// Two faults in one cluster. It prints as a name such as `1x1/safe/leader-exit/1.5/cut-primary`.
+#[derive(Clone, Debug)]
+pub struct Pair {
+    cluster: Cluster,
+    faults: [&'static Aimed; 2],
+    gap: i64,
+}
+
+impl fmt::Display for Pair {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Cluster { size: (shards, replicas), has_room, mode } = self.cluster;
+        let room = if has_room { "" } else { "-full" };
+        let [(first, ..), (second, ..)] = self.faults;
+        write!(f, "{shards}x{replicas}{room}/{mode}/{first}/{}.{}/{second}", self.gap / 10, self.gap % 10)
+    }
+}
+
+impl Pair {
+    /// Leaves out the pairs that are impossible, or that add little to the others.
+    fn is_worth_running(&self) -> bool {
+        let Cluster { size, has_room, mode } = self.cluster;
+        let [first, second] = self.faults;
+        if first == second && first.1 != Fault::Kill {
+            return false;
+        }
+        if (mode == "fast" && self.gap == GAPS[0]) || (!has_room && self.gap != GAPS[2]) {
+            return false;
+        }
+        let hits_storage =
+            self.faults.iter().any(|(_, fault, _)| matches!(fault, Fault::Storage | Fault::Key));
+        match size {
+            (_, 0) => hits_storage && self.faults.iter().all(|(.., who)| matches!(who, Who::Primary(_))),
+            (1, 1) if has_room && mode == "safe" => true,
+            (3, 1) if !has_room => !hits_storage && matches!(first.2, Who::Replica(_)),
+            _ => !hits_storage,
+        }
+    }
+}
+
+/// Returns all pairs, shuffled by a seed.
+pub fn shuffled_pairs(seed: u64) -> Vec<Pair> {
+    let mut pairs = Vec::new();
+    for (size, has_room) in
+        [((1, 0), true), ((1, 1), true), ((1, 1), false), ((1, 2), true), ((3, 1), true), ((3, 1), false)]
+    {
+        for cluster in ["safe", "fast"].map(|mode| Cluster { size, has_room, mode }) {
+            for first in &FAULTS {
+                for second in &FAULTS {
+                    pairs.extend(GAPS.map(|gap| Pair { cluster, faults: [first, second], gap }));
+                }
+            }
+        }
+    }
+    pairs.retain(Pair::is_worth_running);
+    pairs.shuffle(&mut StdRng::seed_from_u64(seed));
+    pairs
+}
+
+/// Runs pairs on copies of settled worlds, each of which it builds only once.
+#[derive(Debug, Default)]
+pub struct PairRunner {
+    settled: BTreeMap<Cluster, World>,
+}
+
+impl PairRunner {
+    /// Runs a pair until the cluster has recovered or an invariant is violated.
+    pub fn run(&mut self, pair: &Pair, trace: Trace) -> End {
+        let mut world = self.settled.entry(pair.cluster).or_insert_with(|| settle(pair.cluster)).clone();
+        world.trace = trace;
+        let (mut events, second_at) = (Vec::new(), world.now + pair.gap);
+        for ((_, fault, who), at) in pair.faults.into_iter().zip([world.now, second_at]) {
+            let worker = worker_of(&world, who).expect("the cluster has that member");
+            events.extend(fault.events(who.clone(), worker, at, SECONDS));
+        }
+        run_events(world, in_order(events, second_at + ticks((SECONDS + 5) * 1000)))
+    }
+}
+
+fn settle(cluster: Cluster) -> World {
+    let Cluster { size: (shards, replicas), has_room, mode } = cluster;
+    let spread = if has_room { "" } else { "strict" };
+    let text = format!("cluster {shards}x{replicas} {spread}\nat 0 failover {mode}");
+    let formed = run_script(&text.parse().expect("the script is valid"), Trace::default());
+    assert_eq!(formed.failure, None, "{cluster:?} does not form");
+    let world = formed.world;
+    let primary = worker_of(&world, &Who::Primary(0)).expect("it has formed");
+    let replica = worker_of(&world, &Who::Replica(0)).unwrap_or(primary % 3 + 1);
+    let third = (1..=3).find(|w| ![primary, replica].contains(w)).expect("there are three workers");
+    let mut actions = vec![
+        Action::PlaceOperators(third, replica),
+        Action::BlockClients,
+        Action::Transfer(TransferAction::PlaceJournal(primary)),
+        Action::Transfer(TransferAction::BackUpContinuously),
+    ];
+    if !has_room {
+        actions.push(Action::Capacity(third, 0));
+    }
+    let settled = run_events(world, actions.into_iter().map(|action| (When::At(0), action)).collect());
+    assert_eq!(settled.failure, None, "{cluster:?} does not settle");
+    assert!(!settled.world.watch.guarantees.confirmed.is_empty(), "{cluster:?} confirms no writes");
+    settled.world
+}
+
+fn run_events(world: World, events: Vec<(When, Action)>) -> End {
+    let script = Script { start: world.start.clone(), events, gentle: false, peace: 0 };
+    continue_with(world, &script)
+}
+
+fn worker_of(world: &World, who: &Who) -> Option<u16> {
+    let node = world.process(&world.find(who)?)?;
+    (1..=3).find(|number| worker(*number) == node.worker)
+}

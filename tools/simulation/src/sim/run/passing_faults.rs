@@ -1,0 +1,75 @@
+//! The faults that the guarantees have to withstand, each with the events that begin and end it.
+
+use crate::sim::run::script::{Action, TransferAction, When, Who};
+use crate::sim::ticks;
+
+/// A kind of fault.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Fault {
+    Kill,
+    Stall,
+    Cut,
+    Reject,
+    Power,
+    MaxClients,
+    NoOperator,
+    LeaderExit,
+    NoApi,
+    Storage,
+    Key,
+}
+
+impl Fault {
+    pub(super) const ALL: [Self; 11] = [
+        Self::Kill,
+        Self::Stall,
+        Self::Cut,
+        Self::Reject,
+        Self::Power,
+        Self::MaxClients,
+        Self::NoOperator,
+        Self::LeaderExit,
+        Self::NoApi,
+        Self::Storage,
+        Self::Key,
+    ];
+
+    /// Returns its events with their ticks. Depending on its kind, it hits this node or this worker.
+    pub(super) fn events(self, who: Who, worker: u16, at: i64, seconds: i64) -> Vec<(i64, Action)> {
+        let end = at + ticks(seconds * 1000);
+        match self {
+            Self::Kill => vec![(at, Action::Kill(who))],
+            Self::Stall => vec![(at, Action::Script(who, seconds))],
+            Self::Cut => vec![(at, Action::Cut(worker)), (end, Action::Heal(worker))],
+            Self::Reject => vec![(at, Action::Reject(worker)), (end, Action::Heal(worker))],
+            Self::Power => vec![(at, Action::Power(worker)), (end, Action::Boot(worker))],
+            Self::MaxClients => vec![(at, Action::MaxClients(who, seconds))],
+            Self::NoOperator => vec![(at, Action::StopOperator), (end, Action::StartOperator)],
+            Self::LeaderExit => vec![(at, Action::LeaderExits)],
+            Self::NoApi => vec![(at, Action::Api(false)), (end, Action::Api(true))],
+            Self::Storage => vec![(at, Action::Transfer(TransferAction::MoveStorage))],
+            Self::Key => vec![
+                (at, Action::Transfer(TransferAction::ReplaceKey)),
+                (end, Action::Transfer(TransferAction::ReturnKeys)),
+            ],
+        }
+    }
+}
+
+/// Returns the actions that end whatever is left of these faults on three workers.
+pub(super) fn peace() -> Vec<Action> {
+    let mut actions =
+        vec![Action::Api(true), Action::StartOperator, Action::Transfer(TransferAction::ReturnKeys)];
+    for worker in 1..=3 {
+        actions.extend([Action::Heal(worker), Action::Boot(worker), Action::Capacity(worker, 100)]);
+    }
+    actions.push(Action::Operators(1));
+    actions
+}
+
+/// Sorts events by their ticks, and appends [`peace`] at the given tick.
+pub(super) fn in_order(mut events: Vec<(i64, Action)>, peace_at: i64) -> Vec<(When, Action)> {
+    events.sort_by_key(|(tick, _)| *tick);
+    events.extend(peace().into_iter().map(|action| (peace_at, action)));
+    events.into_iter().map(|(tick, action)| (When::At(tick), action)).collect()
+}

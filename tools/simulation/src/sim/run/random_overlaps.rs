@@ -1,0 +1,47 @@
+//! Generates random runs in which several faults overlap in a cluster with a continuous backup.
+
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use crate::sim::run::passing_faults::{Fault, in_order, peace};
+use crate::sim::run::script::{Action, Script, Who};
+use crate::sim::ticks;
+
+/// The first seed of this family.
+pub const FIRST_SEED: u64 = 3_000_000_000;
+
+/// The tick by which the cluster has formed and its journal is complete.
+const SETTLED_AT: i64 = 300;
+
+/// Returns the script of a seed.
+pub fn script_with_overlaps(seed: u64) -> Script {
+    let rng = &mut StdRng::seed_from_u64(seed);
+    let (shards, replicas) = [(1, 0), (1, 1), (1, 1), (1, 2), (3, 1), (3, 1)][rng.random_range(0..6)];
+    let mode = if rng.random_bool(0.7) { "safe" } else { "fast" };
+    let (leader, journal) = (rng.random_range(1..=3), rng.random_range(1..=3));
+    let standby = (leader + rng.random_range(0..2)) % 3 + 1;
+    let text = format!(
+        "cluster {shards}x{replicas} seed {seed}
+         at 0 failover {mode}
+         at 0 journal on w{journal}
+         at 10 leader on w{leader} standby on w{standby}
+         at 15 back up continuously"
+    );
+    let mut script: Script = text.parse().expect("the script is valid");
+    let (mut events, mut at, mut end) = (Vec::new(), SETTLED_AT, SETTLED_AT);
+    if rng.random_bool(0.5) {
+        events.push((at, Action::BlockClients));
+    }
+    for _ in 0..rng.random_range(2..=4) {
+        let longest_gap = if rng.random_bool(0.5) { 30 } else { 300 };
+        at += rng.random_range(1..=longest_gap);
+        let (shard, seconds) = (rng.random_range(0..shards), rng.random_range(2..=50));
+        let who = if rng.random_bool(0.5) { Who::Primary(shard) } else { Who::Replica(shard) };
+        let fault = Fault::ALL[rng.random_range(0..Fault::ALL.len())];
+        events.extend(fault.events(who, rng.random_range(1..=3), at, seconds));
+        end = end.max(at + ticks(seconds * 1000));
+    }
+    script.events.extend(in_order(events, end + ticks(5000)));
+    script.peace = peace().len();
+    script
+}
