@@ -78,6 +78,14 @@ pub(crate) const NOT: &[(&str, &str)] = &[
     ("remedy_restore_memory", WITH_A_BACKUP),
     ("remedy_restore_shards", WITH_A_BACKUP),
     ("restore_balanced", WITH_A_BACKUP),
+    ("in_sync_crash", WITH_A_BACKUP),
+    ("journal_by_key", WITH_A_BACKUP),
+    ("journal_migration_source_lost", WITH_A_BACKUP),
+    ("journal_migration_target_lost", WITH_A_BACKUP),
+    ("journal_power_cut", WITH_A_BACKUP),
+    ("stale_election_refilled", WITH_A_BACKUP),
+    ("stale_election_served_long", WITH_A_BACKUP),
+    ("stale_replica_refilled", WITH_A_BACKUP),
 ];
 
 const UNDER_A_DEMAND: &str =

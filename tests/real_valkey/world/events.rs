@@ -97,6 +97,12 @@ impl World {
             | Action::PlaceOperators(..)
             | Action::FreezeOperator(_)
             | Action::Failover(_)
+            | Action::Reject(_)
+            | Action::BlockClients
+            | Action::MaxClients(..)
+            | Action::StopOperator
+            | Action::StartOperator
+            | Action::LeaderExits
             | Action::Burst(_) => {
                 return Err(format!("{action}: cannot be done to real processes"));
             }

@@ -4,11 +4,14 @@
 //! not lead to Ready, the run fails like any other that does not end well.
 
 use valkey_cluster_operator::api::StatusReason;
+use valkey_cluster_operator::api::annotations::{ACCEPT_LOSS, REFILL};
+use valkey_cluster_operator::model::NodeId;
 use valkey_cluster_operator::resources::valkey_conf::memory_limit;
 
 use crate::sim::run::script::Action;
 use crate::sim::run::tally;
 use crate::sim::state::load::MIB;
+use crate::sim::ticks;
 use crate::sim::world::World;
 
 /// Ticks for which a problem lasts before the user acts. A cluster counts as quiet only later.
@@ -47,6 +50,24 @@ impl World {
             advised.remedied.push((reason, remedy.to_string()));
         }
         true
+    }
+
+    /// Answers `StaleCopy` as a user who looks every ten seconds, and prefers the confirmed writes.
+    pub(crate) fn choose_between_copies(&mut self) {
+        if self.now % ticks(10_000) != 0 || self.kube.unreachable {
+            return;
+        }
+        let resource = &mut self.resource;
+        for refused in resource.status.iter().flat_map(|status| &status.refused) {
+            let node_for = |annotation: &str| {
+                let (_, rest) = refused.message.split_once(&format!("{annotation}="))?;
+                rest.split(' ').next().map(NodeId::new)
+            };
+            match node_for(REFILL).filter(|_| resource.desired.has_journal()) {
+                Some(node) => resource.refill.extend([node]),
+                None => resource.accept_loss.extend(node_for(ACCEPT_LOSS)),
+            }
+        }
     }
 
     /// Returns the words for a failure after these remedies; nothing if there were none.

@@ -19,7 +19,10 @@ const PAGES_BYTES: u64 = 2 * 4096;
 impl World {
     /// Runs the load for one tick. It begins when the cluster is formed.
     pub(crate) fn traffic(&mut self) {
-        let Some(load) = self.valkey.load else { return };
+        let Some(load) = self.valkey.load else {
+            self.valkey.clock_ms = self.moment().0;
+            return;
+        };
         self.valkey.feed_replicas(self.now);
         let ids: Vec<NodeId> = self.valkey.nodes.keys().cloned().collect();
         // Within a tick a fork can take all memory that is free, and its guard acts many times.

@@ -274,8 +274,10 @@ impl World {
         let wanted =
             |key: &String| config.get(key).map(|v| as_shown_by_server(v)).or_else(|| first.get(key).cloned());
         let free = ["maxmemory", "maxmemory-policy", "timeout", SERVE_STALE_DATA, MIN_REPLICAS, MAX_LAG];
+        let has_fence = self.in_sync_sets().values().any(|set| set.fence_of(&node.id) > 0);
         let differs = |(k, v): &(&String, &String)| {
-            free.contains(&k.as_str()) && wanted(k).is_some_and(|w| w != **v && w != "nonsense")
+            let is_fence = has_fence && [MIN_REPLICAS, MAX_LAG].contains(&k.as_str());
+            free.contains(&k.as_str()) && !is_fence && wanted(k).is_some_and(|w| w != **v && w != "nonsense")
         };
         node.config.iter().find(differs)
     }
@@ -309,6 +311,7 @@ impl World {
             | BlockReason::CredentialsLost
             | BlockReason::ForeignOperator
             | BlockReason::ExternalRefused
+            | BlockReason::StaleCopy
             | BlockReason::AddressUnusable
             | BlockReason::ModuleMissing
             | BlockReason::RestoreFailed

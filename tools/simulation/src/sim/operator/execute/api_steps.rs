@@ -16,6 +16,7 @@ impl World {
         let (stale, desired) = (No::Stale, &facts.desired);
         match step {
             ApiStep::MarkFormed => self.resource.formed = true,
+            ApiStep::RecordInSync(changes) => self.record_in_sync(changes)?,
             ApiStep::Apply(Object::Budget) => self.kube.budgets = wanted_budgets(facts),
             ApiStep::Apply(object) => {
                 self.kube.drifted.remove(object);

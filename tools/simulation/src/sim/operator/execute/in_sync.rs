@@ -1,0 +1,68 @@
+//! Changes in-sync sets in the order of the real executor.
+
+use valkey_cluster_operator::model::Target;
+use valkey_cluster_operator::model::in_sync::{InSyncSets, NodeSettings, SetChange, SetChanges};
+use valkey_cluster_operator::report::{in_sync_status, recorded_in_sync};
+
+use super::No;
+use crate::sim::world::World;
+
+impl World {
+    /// Returns the sets that the API server has.
+    pub(crate) fn in_sync_sets(&self) -> InSyncSets {
+        self.resource.status.as_ref().map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default()
+    }
+
+    pub(super) fn record_in_sync(&mut self, changes: &SetChanges) -> Result<(), No> {
+        let mut sets = self.in_sync_sets();
+        if changes.iter().any(|(shard, change)| sets.get(shard) != change.from.as_ref()) {
+            return Err(No::Stale("the in-sync sets have changed".to_owned()));
+        }
+        let mut result = Ok(());
+        for (shard, change) in changes {
+            if let Err(why) = self.prepare_for(change) {
+                result = Err(No::Stale(why));
+                continue;
+            }
+            change.apply_to(&mut sets, *shard);
+            // Without the API server's reply, the executor stops here.
+            if self.operator_faults.lose == 0 {
+                result = result.and(self.set_on_each(&change.relax).map_err(No::Stale));
+            }
+        }
+        self.resource.status.get_or_insert_default().in_sync = in_sync_status(&sets);
+        result
+    }
+
+    fn prepare_for(&mut self, change: &SetChange) -> Result<(), String> {
+        self.set_on_each(&change.tighten)?;
+        let Some(primary) = &change.primary else { return Ok(()) };
+        if self.identity(primary)?.own.slots.is_empty() {
+            return Err("it is no longer a primary".to_owned());
+        }
+        for joining in &change.joining {
+            self.identity(joining)?;
+            let link = &self.valkey.nodes[&joining.node].repl;
+            if !link.up || link.partner.as_ref() != Some(&primary.node) {
+                return Err("it is behind its primary".to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    fn set_on_each(&mut self, nodes: &[NodeSettings]) -> Result<(), String> {
+        for (on, settings) in nodes {
+            self.identity(on)?;
+            self.valkey.get_mut(&on.node).config.extend(settings.clone());
+        }
+        Ok(())
+    }
+
+    pub(super) fn hold_writes(&mut self, on: &Target, ms: u64) -> Result<(), No> {
+        self.identity(on).map_err(No::Stale)?;
+        let until = self.moment().0 + ms.cast_signed();
+        let node = self.valkey.get_mut(&on.node);
+        node.paused_until_ms = node.paused_until_ms.max(until);
+        Ok(())
+    }
+}

@@ -1,0 +1,66 @@
+//! Checks that a restore to a point in time takes all shards to the same moment.
+
+use valkey_cluster_operator::model::transfer::journal::{Leg, Routes};
+use valkey_cluster_operator::model::{Moment, Slots};
+
+use crate::sim::world::World;
+
+/// The number of times in the newest backup's window that are tried.
+const SAMPLES: i64 = 6;
+
+impl World {
+    /// Remembers where each primary's stream ends now, whether or not the journal can see that.
+    pub(super) fn note_stream_ends(&mut self) {
+        if !self.resource.desired.has_journal() {
+            return;
+        }
+        let now = self.moment();
+        for end in self.valkey.nodes.values().filter(|node| node.leads()).map(|node| &node.write_history.end)
+        {
+            self.transfers.journal.ends.entry(end.id.clone()).or_default().insert(now, end.offset);
+        }
+    }
+
+    pub(super) fn has_torn_restore(&self) -> bool {
+        let Some(settings) = &self.resource.desired.backup else { return false };
+        let (cluster, folder) = (self.maker(), self.transfers.folder(&settings.storage));
+        let (Some(backup), Some(last)) = (folder.catalog.made_by(&cluster).next(), folder.segments.last())
+        else {
+            return false;
+        };
+        let (Some(start), timeline) = (&backup.journal, &last.header.timeline) else { return false };
+        let Some(window) = timeline.window_of(start, backup.finished_at, None) else { return false };
+        for sample in 1..=SAMPLES {
+            let asked = window.from.plus_ms(window.until.since(window.from) * sample / SAMPLES);
+            let time = timeline.untimed_around(asked).map_or(asked, |period| period.from);
+            if time <= window.from {
+                continue;
+            }
+            let mut routes = Routes::new(&folder.data[&backup.name].snapshots, Some(time));
+            for segment in
+                folder.segments.iter().filter(|s| s.header.bookmark.segment >= start.bookmark.segment)
+            {
+                routes.add(&segment.header);
+            }
+            if routes.replay(&Slots::all()).owners.iter().any(|leg| self.is_from_another_time(leg, time)) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The last writes of a primary that has since been replaced may have been lost, so only the others count.
+    fn is_from_another_time(&self, leg: &Leg, time: Moment) -> bool {
+        let (journal, last) =
+            (&self.transfers.journal, leg.route.pieces.last().expect("a route has a piece"));
+        let Some(ends) = journal.ends.get(&last.id).filter(|ends| ends.contains_key(&self.moment())) else {
+            return false;
+        };
+        let Some((_, actual)) = ends.range(..=time).next_back() else { return false };
+        let counters = |offset| {
+            let state = journal.state_at(&last.id, offset).into_iter().flatten();
+            state.filter(|(slot, _)| leg.slots.contains(**slot)).collect::<Vec<_>>()
+        };
+        counters(*actual) != counters(last.until)
+    }
+}
