@@ -54,13 +54,32 @@ pub(crate) struct Library {
     pub(crate) files: &'static [(&'static str, &'static str)],
 }
 
-/// Returns the name and the content of files in a directory of `e2e/clients/`.
+/// Returns the name and the content of files in directories of `e2e/clients/`.
 macro_rules! files {
-    ($folder:literal: $($name:literal)*) => {
-        &[$(($name, include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/clients/", $folder, "/", $name)))),*]
+    ($($folder:literal: $($name:literal)*);+) => {
+        &[$($(($name, include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/clients/", $folder, "/", $name)))),*),+]
     };
 }
-pub(crate) use files;
+
+/// Returns the command that builds a program with the libraries of a Maven profile.
+macro_rules! maven {
+    ($profile:literal) => {
+        concat!(
+            "mvn -q -B -P ",
+            $profile,
+            " dependency:copy-dependencies -DoutputDirectory=lib && javac -proc:none -cp 'lib/*' *.java"
+        )
+    };
+}
+
+/// Returns the command that runs a class, with as little compilation as possible.
+macro_rules! java {
+    ($class:literal) => {
+        concat!("exec java -Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp '.:lib/*' ", $class)
+    };
+}
+
+pub(crate) use {files, java, maven};
 
 /// A running program. It ends on drop.
 pub(crate) struct Process {

@@ -3,7 +3,7 @@
 
 use super::changes::Change;
 use crate::harness::load::client_library::{
-    GO, GO_BUILD, JAVA, Library, NODE, NPM_INSTALL, PIP_INSTALL, PYTHON, files,
+    GO, GO_BUILD, JAVA, Library, NODE, NPM_INSTALL, PIP_INSTALL, PYTHON, files, java, maven,
 };
 
 /// The libraries, each with the changes in which no server can help it. In those it runs with the
@@ -19,24 +19,6 @@ pub(super) const LIBRARIES: [(&Library, &[Change]); 9] = [
     (&NODE_REDIS, &[Change::LostWorker]),
     (&GLIDE, &[Change::LostWorker]),
 ];
-
-/// Returns the command that builds a program with the libraries of a Maven profile.
-macro_rules! maven {
-    ($profile:literal) => {
-        concat!(
-            "mvn -q -B -P ",
-            $profile,
-            " dependency:copy-dependencies -DoutputDirectory=lib && javac -proc:none -cp 'lib/*' *.java"
-        )
-    };
-}
-
-/// Returns the command that runs a class, with as little compilation as possible.
-macro_rules! java {
-    ($class:literal) => {
-        concat!("exec java -Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp '.:lib/*' ", $class)
-    };
-}
 
 const NODE_FILES: &[(&str, &str)] = files!("defaults/node": "main.mjs" "package.json" "package-lock.json");
 
