@@ -29,7 +29,8 @@ pub(crate) struct BackupStorage {
     pub(crate) spec: Value,
     /// The directory of the host that has a directory for each backup.
     folder: PathBuf,
-    _server: Option<HostServer>,
+    /// The server of a bucket.
+    pub(super) server: Option<HostServer>,
 }
 
 impl BackupStorage {
@@ -60,7 +61,7 @@ impl BackupStorage {
         write_secret(context, namespace, "backup-key", json!({ "key": ENCRYPTION_KEY })).await?;
         let spec = json!({ "path": "demo", "encryption": { "secretName": "backup-key" }, "s3": {
             "bucket": BUCKET, "endpoint": format!("https://{}", server.address), "secretName": "s3", "caSecretName": "s3-ca" } });
-        Ok(Self { spec, folder: server.folder.join("data").join(BUCKET).join("demo"), _server: Some(server) })
+        Ok(Self { spec, folder: server.folder.join("data").join(BUCKET).join("demo"), server: Some(server) })
     }
 
     /// Creates a claim of this name, with a local volume of the first worker that has room for this
@@ -94,7 +95,14 @@ impl BackupStorage {
             "spec": { "accessModes": modes, "resources": { "requests": size }, "storageClassName": "", "volumeName": name } }))?;
         Api::namespaced(context.client.clone(), namespace).create(&PostParams::default(), &wish).await?;
         let spec = json!({ "path": "demo", "persistentVolumeClaim": { "claimName": claim } });
-        Ok(Self { spec, folder: folder.join("demo"), _server: None })
+        Ok(Self { spec, folder: folder.join("demo"), server: None })
+    }
+
+    /// Returns the value of `spec.backup` for a continuous backup to another path of this storage.
+    pub(crate) fn continuous_backup(&self, path: &str) -> Value {
+        let mut storage = self.spec.clone();
+        json_patch::merge(&mut storage, &json!({ "path": path }));
+        json!({ "storage": storage, "continuous": true })
     }
 
     /// Puts a file into its directory.

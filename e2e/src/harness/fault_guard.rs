@@ -2,11 +2,12 @@
 //! fails.
 
 use anyhow::{Context as _, Result};
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, kill};
 
+use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::operator::operator_install;
-use crate::harness::valkey_cluster::Cluster;
+use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use sandbox::address::Worker;
 use sandbox::progress::Progress;
 use sandbox::{Container, Running, Sandbox};
@@ -63,6 +64,28 @@ pub(crate) fn cut_worker(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
     let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
     sandbox.cut(at)?;
     Ok(FaultGuard::new(format!("the cable of {name}"), move || sandbox.heal(at)))
+}
+
+/// Makes the firewall of a worker reset all Valkey connections that enter or leave it. Its kubelet
+/// still reports, and its Pods still reach the storage.
+///
+/// # Errors
+/// If there is no such worker.
+pub(crate) fn reject_valkey_ports(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
+    const PORTS: &[u16] = &[CLIENT_PORT, BUS_PORT];
+    let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
+    sandbox.reject(at, PORTS, true)?;
+    Ok(FaultGuard::new(format!("the firewall of {name}"), move || sandbox.reject(at, PORTS, false)))
+}
+
+/// Suspends the server of a bucket.
+///
+/// # Errors
+/// If the storage is a volume.
+pub(crate) fn suspend_bucket(bucket: &BackupStorage) -> Result<FaultGuard> {
+    let server = bucket.server.as_ref().context("a volume has no server")?.process_id()?;
+    kill(server, Signal::SIGSTOP)?;
+    Ok(FaultGuard::new("the bucket".to_owned(), move || Ok(kill(server, Signal::SIGCONT)?)))
 }
 
 /// Switches a worker off. The repair waits until the worker is Ready again.

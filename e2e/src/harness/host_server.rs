@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use nix::unistd::Pid;
 use sandbox::Sandbox;
 
 use crate::harness::wait::eventually;
@@ -42,6 +43,11 @@ impl HostServer {
         let what = format!("the server in {} to listen", server.folder.display());
         eventually(&what, START, async || sandbox.connect(address).await).await?;
         Ok(server)
+    }
+
+    /// Returns the id of its process.
+    pub(crate) fn process_id(&self) -> Result<Pid> {
+        Ok(Pid::from_raw(self.child.id().try_into()?))
     }
 }
 

@@ -11,6 +11,7 @@ pub(crate) mod configuration;
 pub(crate) mod external;
 pub(crate) mod failures;
 pub(crate) mod full_nodes;
+pub(crate) mod guarantees;
 pub(crate) mod installation;
 pub(crate) mod lifecycle;
 pub(crate) mod modules;
@@ -65,6 +66,8 @@ pub fn all_scenarios() -> Vec<Scenario> {
         lifecycle::many_clusters::SCENARIO,
         lifecycle::many_at_once::SCENARIO,
         failures::chaos::SCENARIO,
+        guarantees::rejecting_partition::SCENARIO,
+        guarantees::overlapping_faults::SCENARIO,
         scaling::scale_replicas::SCENARIO,
         rollout::eviction::SCENARIO,
         rollout::last_copy::SCENARIO,
@@ -97,6 +100,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         transfer::refill::SCENARIO,
         transfer::power_cut::SCENARIO,
         transfer::point_in_time::SCENARIO,
+        transfer::durable_writes::SCENARIO,
         transfer::import::SCENARIO,
         modules::module_keys::SCENARIO,
         modules::module_matrix::SCENARIO,
@@ -160,7 +164,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// and the test `tls_switch` makes the changes of `tls_on_and_off` on real servers. `external_gateway`
 /// has clients that verify `host_names`. Plans and expected objects cover `pod_template`, plans cover
 /// `taints`, and simulated runs cover `purge_keys`.
-const FULL_ONLY: [&str; 38] = [
+const FULL_ONLY: [&str; 39] = [
     "alerts",
     "autoscaler",
     "backup_after_loss",
@@ -184,6 +188,7 @@ const FULL_ONLY: [&str; 38] = [
     "many_clusters",
     "module_keys",
     "module_matrix",
+    "overlapping_faults",
     "pod_template",
     "point_in_time",
     "purge_keys",

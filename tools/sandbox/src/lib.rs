@@ -394,6 +394,15 @@ impl Sandbox {
         fault::set_isolated(&self.instance, self.known(worker)?, (pod, Some(port)), drops)
     }
 
+    /// Answers with TCP resets on these ports, between the Pods of a worker and all other machines.
+    /// With `rejects` = false, allows the connections again.
+    ///
+    /// # Errors
+    /// If there is no such worker, or no rule to remove.
+    pub fn reject(&self, worker: Worker, ports: &[u16], rejects: bool) -> Result<()> {
+        fault::set_rejecting(&self.instance, self.known(worker)?, ports, rejects)
+    }
+
     /// Mounts an empty file system of this many bytes on a directory, as seen by one worker.
     ///
     /// # Errors

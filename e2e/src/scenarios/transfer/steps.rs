@@ -69,7 +69,7 @@ pub(crate) async fn back_up(cluster: &Cluster) -> Result<Duration> {
 }
 
 /// Waits until the journal stores all writes, and a restore would reach them.
-pub(super) async fn wait_for_journal(cluster: &Cluster) -> Result<Duration> {
+pub(crate) async fn wait_for_journal(cluster: &Cluster) -> Result<Duration> {
     let is_recording = |cr: &ValkeyCluster| {
         condition(cr, CONTINUOUS_BACKUP_READY).is_some_and(|ready| ready.status == "True")
             && cr.status.as_ref().is_some_and(|status| status.restore.is_none())
@@ -79,7 +79,7 @@ pub(super) async fn wait_for_journal(cluster: &Cluster) -> Result<Duration> {
 
 /// Sends commands for one key, and `WAITAOF` after them. Returns their replies if the journal has confirmed
 /// them.
-pub(super) async fn write_durably(
+pub(crate) async fn write_durably(
     pipelines: &mut Pipelines,
     key: &str,
     commands: &[&[&str]],

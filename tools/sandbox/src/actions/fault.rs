@@ -141,6 +141,26 @@ pub(crate) fn set_suspended(instance: &Instance, component: &str, suspend: bool)
     Ok(())
 }
 
+/// Adds or removes a firewall that answers with TCP resets on these ports, between the Pods of a
+/// worker and all other machines.
+///
+/// # Errors
+/// If there is no rule to remove.
+pub(crate) fn set_rejecting(instance: &Instance, worker: Worker, ports: &[u16], rejects: bool) -> Result<()> {
+    let action = if rejects { "-I" } else { "-D" };
+    let shape = instance.shape()?.context("the sandbox is gone")?;
+    let program = if shape.ip_family.primary().api().is_ipv6() { "ip6tables" } else { "iptables" };
+    let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
+    for direction in ["-i", "-o"] {
+        let mut rule = network::command_inside(instance, Machine::Worker(worker), program);
+        rule.args(["-w", "5", action, "FORWARD", direction, "eth0", "-p", "tcp"]);
+        rule.args(["-m", "multiport", "--ports", &ports.join(",")]);
+        rule.args(["-j", "REJECT", "--reject-with", "tcp-reset"]);
+        run_for_stdout(rule.env("PATH", machine::search_path()), SIGNAL)?;
+    }
+    Ok(())
+}
+
 /// Mounts an empty file system of this many bytes on a directory, as seen by one worker.
 ///
 /// # Errors

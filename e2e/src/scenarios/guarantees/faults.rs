@@ -1,0 +1,196 @@
+//! The faults that overlap, and what they hit. A fault of a member, journal or path hits all
+//! clusters at once.
+
+use anyhow::{Context as _, Result};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DeleteParams, ListParams};
+use kube::{Api, ResourceExt as _};
+use nix::sys::signal::Signal;
+use rand::Rng as _;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+use sandbox::{Container, Running, Sandbox};
+use serde_json::json;
+use valkey_cluster_operator::resources::labels;
+
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::{
+    FaultGuard, cut_worker, reject_valkey_ports, running_server, suspend_bucket, suspend_component,
+    suspend_server,
+};
+use crate::harness::operator::operator_install::{CONTAINER, NAMESPACE, leader_pod};
+use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::clients::changes::patch;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Fault {
+    CrashedPrimary,
+    CrashedReplica,
+    StalledReplica,
+    DroppingPartition,
+    RejectingFirewall,
+    KilledJournal,
+    LeaderExit,
+    FrozenLeader,
+    ApiOutage,
+    BucketOutage,
+    NewStoragePath,
+}
+
+impl Fault {
+    const ALL: [Self; 11] = [
+        Self::CrashedPrimary,
+        Self::CrashedReplica,
+        Self::StalledReplica,
+        Self::DroppingPartition,
+        Self::RejectingFirewall,
+        Self::KilledJournal,
+        Self::LeaderExit,
+        Self::FrozenLeader,
+        Self::ApiOutage,
+        Self::BucketOutage,
+        Self::NewStoragePath,
+    ];
+
+    /// Returns all pairs that can be caused in their order.
+    pub(super) fn pairs() -> Vec<(Self, Self)> {
+        let all = Self::ALL.into_iter().flat_map(|first| Self::ALL.map(|second| (first, second)));
+        all.filter(|(first, second)| first != second && second.can_follow(*first)).collect()
+    }
+
+    fn can_follow(self, first: Self) -> bool {
+        match self {
+            // The replica may have been promoted, and the guarantees exclude stalled primaries.
+            Self::StalledReplica => false,
+            Self::LeaderExit | Self::NewStoragePath => first != Self::ApiOutage,
+            Self::FrozenLeader => first != Self::LeaderExit,
+            _ => true,
+        }
+    }
+}
+
+/// What the faults of one round hit. It is looked up first, since the API server may be down later.
+pub(super) struct Targets<'a> {
+    context: &'a TestContext,
+    sandbox: &'a Sandbox,
+    bucket: &'a BackupStorage,
+    clusters: &'a [Cluster],
+    primaries: Vec<Running>,
+    replicas: Vec<Running>,
+    journals: Vec<Running>,
+    leader_pod: String,
+    leader: Running,
+    cut_worker: String,
+    rejecting_worker: String,
+    path_suffix: u32,
+}
+
+impl<'a> Targets<'a> {
+    /// Chooses the workers, and one shard of each cluster.
+    pub(super) async fn choose(
+        context: &'a TestContext,
+        bucket: &'a BackupStorage,
+        clusters: &'a [Cluster],
+        mut random: StdRng,
+    ) -> Result<Self> {
+        let sandbox = context.sandbox("causes faults on the workers")?;
+        let (mut primaries, mut replicas, mut journals) = (Vec::new(), Vec::new(), Vec::new());
+        for cluster in clusters {
+            let shard = random.random_range(0..u16::try_from(cluster.get().await?.spec.shards)?);
+            let primary = cluster.primary_of(shard).await?;
+            let replica = cluster.replica_of(shard, &primary).await?;
+            primaries.push(running_server(context, cluster, &primary).await?);
+            replicas.push(running_server(context, cluster, &replica).await?);
+            journals.push(running_journal(sandbox, cluster).await?);
+        }
+        let leader_pod = leader_pod(&context.client).await?;
+        let leader =
+            sandbox.find(&Container { namespace: NAMESPACE, pod: &leader_pod, name: CONTAINER }).await?;
+        let workers = context.workers().await?;
+        let mut any_worker = || workers.choose(&mut random).cloned().context("there is no worker");
+        Ok(Self {
+            context,
+            sandbox,
+            bucket,
+            clusters,
+            primaries,
+            replicas,
+            journals,
+            leader_pod,
+            leader,
+            cut_worker: any_worker()?,
+            rejecting_worker: any_worker()?,
+            path_suffix: random.random(),
+        })
+    }
+
+    /// Returns the name of a fault, with its worker if it has one.
+    pub(super) fn description(&self, fault: Fault) -> String {
+        match fault {
+            Fault::DroppingPartition => format!("{fault:?} of {}", self.cut_worker),
+            Fault::RejectingFirewall => format!("{fault:?} on {}", self.rejecting_worker),
+            _ => format!("{fault:?}"),
+        }
+    }
+
+    /// Causes a fault, and returns what has to be repaired.
+    pub(super) async fn cause(&self, fault: Fault) -> Result<Vec<FaultGuard>> {
+        let (sandbox, mut guards) = (self.sandbox, Vec::new());
+        match fault {
+            Fault::CrashedPrimary => self.kill(&self.primaries),
+            Fault::CrashedReplica => self.kill(&self.replicas),
+            Fault::KilledJournal => self.kill(&self.journals),
+            Fault::StalledReplica => {
+                for replica in &self.replicas {
+                    guards.push(suspend_server(sandbox, replica.clone())?);
+                }
+            }
+            Fault::FrozenLeader => {
+                guards.extend(self.unless_ended(suspend_server(sandbox, self.leader.clone())));
+            }
+            Fault::DroppingPartition => guards.push(cut_worker(sandbox, &self.cut_worker)?),
+            Fault::RejectingFirewall => guards.push(reject_valkey_ports(sandbox, &self.rejecting_worker)?),
+            Fault::ApiOutage => guards.push(suspend_component(sandbox, "kube-apiserver")?),
+            Fault::BucketOutage => guards.push(suspend_bucket(self.bucket)?),
+            Fault::LeaderExit => {
+                let pods: Api<Pod> = Api::namespaced(self.context.client.clone(), NAMESPACE);
+                pods.delete(&self.leader_pod, &DeleteParams::default()).await?;
+            }
+            Fault::NewStoragePath => {
+                for cluster in self.clusters {
+                    let path = format!("{}-{}", cluster.name, self.path_suffix);
+                    patch(cluster, json!({ "backup": { "storage": { "path": path } } })).await?;
+                }
+            }
+        }
+        Ok(guards)
+    }
+
+    fn kill(&self, containers: &[Running]) {
+        for container in containers {
+            self.unless_ended(self.sandbox.signal_running(container, Signal::SIGKILL));
+        }
+    }
+
+    /// Tolerates a signal to a container that has ended because of the first fault.
+    fn unless_ended<T>(&self, signalled: Result<T>) -> Option<T> {
+        if let Err(error) = &signalled {
+            self.context.say(format_args!("a fault has missed its target: {error:#}"));
+        }
+        signalled.ok()
+    }
+}
+
+async fn running_journal(sandbox: &Sandbox, cluster: &Cluster) -> Result<Running> {
+    let prefix = format!("{}-journal-", labels::common_name(&cluster.name));
+    let running = ListParams::default().labels(labels::TRANSFER_OF).fields("status.phase=Running");
+    let pods = cluster.pod_api().list(&running).await?;
+    let is_journal =
+        |pod: &&Pod| pod.name_any().starts_with(&prefix) && pod.metadata.deletion_timestamp.is_none();
+    let pod = pods.iter().find(is_journal).with_context(|| format!("{} has no journal Pod", cluster.name))?;
+    let container = pod.spec.as_ref().and_then(|spec| spec.containers.first()).context("an empty Pod")?;
+    sandbox
+        .find(&Container { namespace: &cluster.namespace, pod: &pod.name_any(), name: &container.name })
+        .await
+}

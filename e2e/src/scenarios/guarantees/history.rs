@@ -1,0 +1,79 @@
+//! The writes that the nodes of one shard have acknowledged, and whether two of them did so at once.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+/// One period in which a node is the primary. A node gets a new replication ID with each promotion,
+/// which tells a primary that has returned from one that never stopped.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Term {
+    pub(super) pod: String,
+    pub(super) replication_id: String,
+}
+
+/// An acknowledged write. The node has executed it between these two times.
+#[derive(Clone, Copy)]
+pub(super) struct Write {
+    pub(super) sent: Instant,
+    pub(super) acknowledged: Instant,
+}
+
+/// What the clients of one shard have seen.
+#[derive(Clone, Default)]
+pub(super) struct History {
+    pub(super) terms: BTreeMap<Term, Vec<Write>>,
+    /// The values that `WAITAOF` has confirmed, with the time at which each was sent.
+    pub(super) confirmed: BTreeMap<String, Instant>,
+}
+
+impl History {
+    /// Returns when a Pod first acknowledged a write.
+    pub(super) fn first_write_on(&self, pod: &str) -> Option<Instant> {
+        let terms = self.terms.iter().filter(|(term, _)| term.pod == pod);
+        terms.flat_map(|(_, writes)| writes).map(|write| write.acknowledged).min()
+    }
+
+    /// Describes each primary that acknowledged a write sent after its successor's first one.
+    pub(super) fn second_writers(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        let mut terms: Vec<_> = self.terms.iter().collect();
+        terms.sort_by_key(|(_, writes)| writes.iter().map(|write| write.acknowledged).min());
+        for (index, (old, old_writes)) in terms.iter().enumerate() {
+            for (new, new_writes) in terms.iter().skip(index + 1) {
+                let late = count_late_writes(old_writes, new_writes);
+                if late > 0 {
+                    found.push(format!("{} acknowledged {late} writes after {} took over", old.pod, new.pod));
+                }
+            }
+        }
+        found
+    }
+}
+
+/// Counts the writes of `old` that were sent after `new` had succeeded it. A delayed request or
+/// reply never counts, since one write only precedes another if it was acknowledged before that one
+/// was sent.
+fn count_late_writes(old: &[Write], new: &[Write]) -> usize {
+    let Some(began) = old.iter().map(|write| write.acknowledged).min() else { return 0 };
+    let later = new.iter().filter(|write| write.sent > began);
+    let Some(succeeded) = later.map(|write| write.acknowledged).min() else { return 0 };
+    old.iter().filter(|write| write.sent > succeeded).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn only_writes_sent_after_the_first_reply_of_the_successor_are_late() {
+        let zero = Instant::now();
+        let at = |seconds| zero + Duration::from_secs(seconds);
+        let write = |sent, acknowledged| Write { sent: at(sent), acknowledged: at(acknowledged) };
+        let (delayed, new) = ([write(0, 1), write(2, 9)], [write(3, 4), write(10, 11)]);
+        assert_eq!(count_late_writes(&delayed, &new), 0);
+        assert_eq!(count_late_writes(&new, &delayed), 0);
+        assert_eq!(count_late_writes(&[write(0, 1), write(5, 6)], &new), 1);
+    }
+}

@@ -1,0 +1,122 @@
+//! Takes three clusters through rounds of two overlapping random faults, for `MINUTES` minutes.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use futures::future::try_join_all;
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::{Rng as _, SeedableRng as _};
+use tokio::time::sleep;
+
+use super::faults::{Fault, Targets};
+use super::subject::Subject;
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::FaultGuard;
+use crate::harness::load::outage_report::LIMIT;
+use crate::harness::operator::operator_install::scale_operator;
+use crate::harness::wait::eventually;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "with Safe and a continuous backup, pairs of random faults lose no confirmed write and never allow two writers",
+    run: |context| run(context).boxed_local(),
+};
+
+/// The shards and replicas of the clusters.
+const SHAPES: [(u16, u16); 3] = [(1, 1), (1, 2), (3, 1)];
+/// The environment variable that sets for how long new rounds begin.
+const MINUTES: &str = "MINUTES";
+/// Enough for about ten rounds.
+const DEFAULT_MINUTES: u64 = 10;
+/// Milliseconds between the two faults: from before any reaction until after a primary has dropped
+/// a silent replica, which takes 20 s.
+const DELAYS_MS: [u64; 5] = [0, 500, 3000, 8000, 25_000];
+/// Seconds for which both faults last: from less than a takeover needs to well beyond that.
+const OVERLAP_S: std::ops::Range<u64> = 3..25;
+/// Time after each repair, in which the clusters meet the other fault alone.
+const AFTER_REPAIR: Duration = Duration::from_secs(2);
+
+async fn run(context: &TestContext) -> Result<()> {
+    let (duration, mut random) = (duration()?, StdRng::seed_from_u64(context.seed()?));
+    let namespace = context.namespace().await?;
+    let bucket = BackupStorage::bucket(context, &namespace).await?;
+    let mut subjects =
+        try_join_all(SHAPES.map(|shape| Subject::apply(context, &namespace, &bucket, shape))).await?;
+    // Behind a firewall, a cluster can be healthy although the host cannot reach it.
+    context.forget_clusters();
+    let mut pairs = Fault::pairs();
+    pairs.shuffle(&mut random);
+    let began = Instant::now();
+    for (round, pair) in (1..).zip(pairs.into_iter().cycle()) {
+        let report = run_round(context, &bucket, &mut subjects, pair, &mut random).await;
+        let report = report.with_context(|| format!("round {round}"))?;
+        context.say(format_args!("round {round}: {report}"));
+        if began.elapsed() >= duration {
+            break;
+        }
+    }
+    for subject in &subjects {
+        context.note(&subject.cluster);
+    }
+    scale_operator(&context.client, 2).await
+}
+
+fn duration() -> Result<Duration> {
+    let Ok(text) = std::env::var(MINUTES) else { return Ok(Duration::from_mins(DEFAULT_MINUTES)) };
+    text.parse().map(Duration::from_mins).with_context(|| format!("{MINUTES}={text} is not a whole number"))
+}
+
+/// Returns one line with the faults and the counts.
+async fn run_round(
+    context: &TestContext,
+    bucket: &BackupStorage,
+    subjects: &mut [Subject],
+    pair: (Fault, Fault),
+    random: &mut StdRng,
+) -> Result<String> {
+    let sandbox = context.sandbox("connects from the workers")?;
+    try_join_all(subjects.iter_mut().map(|subject| subject.start_writers(context, sandbox))).await?;
+    let clusters: Vec<_> = subjects.iter().map(|subject| subject.cluster.clone()).collect();
+    // Every attempt starts from the same seed, so that retries do not change later rounds.
+    let seed = random.random();
+    let choose = async || Targets::choose(context, bucket, &clusters, StdRng::seed_from_u64(seed)).await;
+    let targets = eventually("the targets of the faults", LIMIT, choose).await?;
+    let faults = cause_and_repair(&targets, pair, random).await.with_context(|| format!("{pair:?}"))?;
+    let repaired = Instant::now();
+    try_join_all(subjects.iter().map(|subject| subject.recover(context))).await.context(faults.clone())?;
+    let mut parts = vec![faults, format!("healthy after {} s", repaired.elapsed().as_secs())];
+    let mut violations = Vec::new();
+    for subject in subjects {
+        let verdict = subject.judge().await?;
+        parts.push(verdict.counts);
+        violations.extend(verdict.violations);
+    }
+    let report = parts.join("; ");
+    ensure!(violations.is_empty(), "{} ({report})", violations.join("; "));
+    Ok(report)
+}
+
+/// Causes both faults, repairs them in a random order, and returns their description.
+async fn cause_and_repair(
+    targets: &Targets<'_>,
+    (first, second): (Fault, Fault),
+    random: &mut StdRng,
+) -> Result<String> {
+    let delay = Duration::from_millis(DELAYS_MS.choose(random).copied().unwrap_or_default());
+    let overlap = Duration::from_secs(random.random_range(OVERLAP_S));
+    let mut faults = vec![targets.cause(first).await?];
+    sleep(delay).await;
+    faults.push(targets.cause(second).await?);
+    sleep(overlap).await;
+    faults.shuffle(random);
+    for guards in faults {
+        guards.into_iter().try_for_each(FaultGuard::repair)?;
+        sleep(AFTER_REPAIR).await;
+    }
+    let (first, second) = (targets.description(first), targets.description(second));
+    Ok(format!("{first}, {second} {:.1} s later, both for {} s", delay.as_secs_f64(), overlap.as_secs()))
+}

@@ -1,0 +1,58 @@
+//! A firewall on the primary's worker answers with TCP resets, so a running primary looks like one
+//! that has crashed.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+
+use super::subject::Subject;
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::{cordon_worker, reject_valkey_ports};
+use crate::harness::wait::eventually;
+use crate::scenarios::failures::workers::worker_of_leader;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "with Safe, a replica takes over from a primary behind a rejecting firewall: one writer, no confirmed write lost",
+    run: |context| run(context).boxed_local(),
+};
+
+/// Limit for the first write on the replica, which is expected within about 10 s.
+const TAKEOVER: Duration = Duration::from_secs(12);
+/// How long the firewall stays after the takeover, so that a second writer can show.
+const AFTERWARDS: Duration = Duration::from_secs(10);
+
+async fn run(context: &TestContext) -> Result<()> {
+    let sandbox = context.sandbox("changes the firewall of a worker")?;
+    let namespace = context.namespace().await?;
+    let bucket = BackupStorage::bucket(context, &namespace).await?;
+    // A leader on the primary's side of the firewall would have no reason for a failover.
+    let cordon = cordon_worker(context, &worker_of_leader(context).await?).await?;
+    let mut subject = Subject::apply(context, &namespace, &bucket, (1, 1)).await?;
+    subject.start_writers(context, sandbox).await?;
+    cordon.repair()?;
+
+    let primary = subject.cluster.primary_of(0).await?;
+    let replica = subject.cluster.replica_of(0, &primary).await?;
+    let workers = subject.cluster.workers().await?;
+    let worker = workers.get(&primary).context("the primary has no worker")?;
+    ensure!(workers.get(&replica) != Some(worker), "both members are on {worker}");
+    let writers = subject.writers.first().context("there are no clients")?;
+
+    let began = Instant::now();
+    let firewall = reject_valkey_ports(sandbox, worker)?;
+    let first_write = async || writers.history().first_write_on(&replica).context("it accepts no writes");
+    let taken_over = eventually("the replica to take over", context.bound(TAKEOVER), first_write).await?;
+    tokio::time::sleep(AFTERWARDS).await;
+    firewall.repair()?;
+
+    subject.recover(context).await?;
+    let verdict = subject.judge().await?;
+    let took = taken_over.saturating_duration_since(began).as_secs_f64();
+    context.say(format_args!("the replica took over after {took:.1} s; {}", verdict.counts));
+    ensure!(verdict.violations.is_empty(), "{}", verdict.violations.join("; "));
+    Ok(())
+}
