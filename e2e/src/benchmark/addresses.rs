@@ -6,15 +6,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use futures::FutureExt;
 use ledger::resp::key_slot;
-use ledger::{Options, WriteChecker};
 use serde_json::json;
 
 use crate::benchmark::measurement::{Measurement, Run};
 use crate::benchmark::table::{Figure, Goal, Row, Table};
+use crate::benchmark::write_gap::gap_during;
 use crate::harness::context::TestContext;
 use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::load::pipelines::{Command, Pipelines};
-use crate::harness::load::write_load::light_options;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::clients::changes::{crash_primary, settled};
 use crate::scenarios::rollout::pod_template::handed_over;
@@ -26,8 +25,6 @@ pub(super) const MEASUREMENT: Measurement = Measurement {
 
 /// How often each figure is measured for its median. The two clusters take turns.
 const ROUNDS: usize = 5;
-/// Writes a second of each connection, which measures gaps to 5 ms.
-const RATE: f64 = 200.0;
 /// Round trips for the throughput. Each has one command, so that the network counts most.
 const WRITES: u32 = 20_000;
 
@@ -97,14 +94,4 @@ async fn hand_over(context: &TestContext, cluster: &Cluster) -> Result<()> {
         .kubectl(&["annotate", "-n", &cluster.namespace, &resource, "valkey.io/hand-over-"])
         .await
         .map(drop)
-}
-
-async fn gap_during(cluster: &Cluster, change: impl Future<Output = Result<()>>) -> Result<Duration> {
-    let checker = WriteChecker::start(Options { rate: RATE, ..light_options(cluster, 0).await? }).await?;
-    checker.wait_flowing().await?;
-    change.await?;
-    checker.wait_flowing().await?;
-    let gap = checker.stop().await?.longest_gap();
-    settled(cluster).await?;
-    Ok(gap)
 }

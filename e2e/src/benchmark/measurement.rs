@@ -22,6 +22,8 @@ pub(crate) struct Measurement {
 pub(crate) enum Run {
     /// Needs the sandbox with the operator. Its namespaces are removed afterwards.
     OnSandbox(for<'a> fn(&'a TestContext, &'a Table) -> LocalBoxFuture<'a, Result<()>>),
+    /// Like [`Run::OnSandbox`], but loads development builds of the operator itself.
+    WithDevBuilds(for<'a> fn(&'a TestContext, &'a Table) -> LocalBoxFuture<'a, Result<()>>),
     /// Needs only the program of the operator, and starts it itself.
     WithProgram(for<'a> fn(&'a Path, &'a Table) -> LocalBoxFuture<'a, Result<()>>),
 }

@@ -4,11 +4,14 @@
 mod addresses;
 mod failures;
 mod fleet;
+mod guarantees;
 mod idle;
 mod measurement;
+mod operator_image;
 mod slots;
 mod table;
 mod upgrades;
+mod write_gap;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -18,9 +21,9 @@ use sandbox::images::{self, Profile};
 use sandbox::progress::Progress;
 
 use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::operator_image::switch_operator;
 pub use crate::benchmark::table::Table;
 use crate::harness::context::TestContext;
-use crate::harness::operator::operator_install::restart_operator;
 use crate::harness::results::Count;
 use crate::harness::setup::prepare_sandbox;
 
@@ -34,6 +37,7 @@ const MEASUREMENTS: &[Measurement] = &[
     failures::short_absence::MEASUREMENT,
     failures::busy_primary::MEASUREMENT,
     failures::lost_worker::NODE_TIMEOUT,
+    guarantees::MEASUREMENT,
     // Changes
     addresses::MEASUREMENT,
     upgrades::EMPTY,
@@ -76,7 +80,9 @@ impl BenchmarkOptions {
 
     fn operator_program(&self, progress: &Progress) -> Result<PathBuf> {
         let Some(given) = &self.operator else {
-            return images::build_operator(if self.dev { Profile::Dev } else { Profile::Release }, progress);
+            let selected = self.selected_measurements()?;
+            let is_dev = self.dev || selected.iter().all(|one| matches!(one.run, Run::WithDevBuilds(_)));
+            return images::build_operator(if is_dev { Profile::Dev } else { Profile::Release }, progress);
         };
         ensure!(given.is_file(), "--operator {} is not an executable file", given.display());
         Ok(std::path::absolute(given)?)
@@ -102,7 +108,7 @@ pub async fn run_benchmark(
         let began = Instant::now();
         let result = match run {
             Run::WithProgram(run) => within_limit(run(&program, table)).await,
-            Run::OnSandbox(run) => {
+            Run::OnSandbox(run) | Run::WithDevBuilds(run) => {
                 let context = match &prepared {
                     Some(context) => context,
                     None => prepared.insert(sandbox_with_operator(name, &program, progress).await?),
@@ -115,6 +121,9 @@ pub async fn run_benchmark(
                 result.and(context.clean().await)
             }
         };
+        if let (Run::WithDevBuilds(_), Some(context)) = (run, &prepared) {
+            switch_operator(context, &program).await?;
+        }
         let outcome = if result.is_ok() { "ok" } else { "FAILED" };
         progress.line(format_args!("measurement {measurement} {outcome} ({} s)", began.elapsed().as_secs()));
         count.add(
@@ -132,10 +141,7 @@ async fn within_limit(measurement: impl Future<Output = Result<()>>) -> Result<(
 /// Prepares the sandbox, and runs this program in the Pods of the operator.
 async fn sandbox_with_operator(name: &str, program: &Path, progress: &Progress) -> Result<TestContext> {
     let context = prepare_sandbox(name, progress).await?;
-    let sandbox = context.sandbox("loads an image")?;
-    if tokio::task::block_in_place(|| sandbox.load_operator(program))? > 0 {
-        restart_operator(sandbox, &context.client).await?;
-    }
+    switch_operator(&context, program).await?;
     Ok(context)
 }
 

@@ -1,0 +1,135 @@
+//! Measures what the guarantees cost: crashes with `Fast` and the latency of `WAITAOF` against the
+//! latest release, and the stalls of `Safe`. Both operators are development builds.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+use sandbox::images::{Profile, build_operator};
+use serde_json::json;
+use tokio::task::block_in_place;
+
+use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::operator_image::switch_operator;
+use crate::benchmark::table::{Figure, Goal, Row, Table};
+use crate::benchmark::write_gap::gap_during;
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::kill_server;
+use crate::harness::load::outage_report::{LIMIT, median};
+use crate::harness::load::pipelines::Pipelines;
+use crate::harness::operator::previous_release::{GUARANTEES_BASELINE, earlier_program};
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::clients::changes::{crash_primary, settled};
+use crate::scenarios::transfer::steps::{wait_for_journal, write_durably};
+
+pub(super) const MEASUREMENT: Measurement = Measurement {
+    name: "guarantees",
+    run: Run::WithDevBuilds(|context, table| run(context, table).boxed_local()),
+};
+
+/// Crashes for each median with `Fast`. The clusters take turns.
+const FAST_ROUNDS: usize = 5;
+/// The same with `Safe`, whose goal is less sensitive to noise than a ratio.
+const SAFE_ROUNDS: usize = 3;
+/// Confirmed writes in each round, so that their median covers the whole run.
+const WRITES: usize = 30;
+
+/// The medians of one build with `Fast`.
+struct Medians {
+    one_shard_gap: Duration,
+    three_shard_gap: Duration,
+    confirmation: Duration,
+}
+
+async fn run(context: &TestContext, table: &Table) -> Result<()> {
+    let earlier = block_in_place(|| earlier_program(&GUARANTEES_BASELINE, None, &context.progress))?;
+    let own = block_in_place(|| build_operator(Profile::Dev, &context.progress))?;
+    let (earlier, own) = (measure_fast(context, &earlier).await?, measure_fast(context, &own).await?);
+    let in_ms = |time: Duration| Figure::new(time.as_secs_f64() * 1000.0, "ms");
+    for (work, time, baseline) in [
+        ("gap of a crash in a 1×1 with `Fast` and a journal", own.one_shard_gap, earlier.one_shard_gap),
+        ("the same in a 3×1", own.three_shard_gap, earlier.three_shard_gap),
+        ("`SET` and `WAITAOF` in a 1×1", own.confirmation, earlier.confirmation),
+    ] {
+        let name = format!("the operator of {:.7}", GUARANTEES_BASELINE.commit);
+        table.add(
+            Row::new(work, in_ms(time)).against(name, in_ms(baseline)).with_goal(Goal::RatioAtMost(1.2)),
+        );
+    }
+    measure_safe(context, table).await
+}
+
+async fn measure_fast(context: &TestContext, program: &Path) -> Result<Medians> {
+    switch_operator(context, program).await?;
+    let namespace = context.namespace().await?;
+    let bucket = BackupStorage::bucket(context, &namespace).await?;
+    let create = async |name, shards: u16| {
+        let spec = json!({ "shards": shards, "replicas": 1, "failoverPolicy": { "mode": "Fast" },
+            "backup": bucket.continuous_backup(name) });
+        context.apply(&namespace, name, spec).await
+    };
+    let (small, large) = (create("small", 1).await?, create("large", 3).await?);
+    let (mut small_gaps, mut large_gaps, mut confirmations) = (Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..FAST_ROUNDS {
+        for cluster in [&small, &large] {
+            settled(cluster).await?;
+            wait_for_journal(cluster).await?;
+        }
+        confirmations.extend(confirmation_times(&small).await?);
+        small_gaps.push(gap_during(&small, crash_primary(context, &small)).await?);
+        large_gaps.push(gap_during(&large, crash_primary(context, &large)).await?);
+    }
+    context.say(format_args!("{}: 1×1 {small_gaps:.1?}, 3×1 {large_gaps:.1?}", program.display()));
+    context.clean().await?;
+    Ok(Medians {
+        one_shard_gap: median(small_gaps),
+        three_shard_gap: median(large_gaps),
+        confirmation: median(confirmations),
+    })
+}
+
+async fn confirmation_times(cluster: &Cluster) -> Result<Vec<Duration>> {
+    let (mut pipelines, mut times) = (Pipelines::new(cluster, LIMIT).await?, Vec::new());
+    for _ in 0..WRITES {
+        let began = Instant::now();
+        write_durably(&mut pipelines, "key", &[&["SET", "key", "value"]]).await?;
+        times.push(began.elapsed());
+    }
+    Ok(times)
+}
+
+async fn measure_safe(context: &TestContext, table: &Table) -> Result<()> {
+    let spec = json!({ "shards": 1, "replicas": 1, "failoverPolicy": { "mode": "Safe" } });
+    let cluster = context.cluster(spec).await?;
+    settled(&cluster).await?;
+    let (mut of_primary, mut of_replica) = (Vec::new(), Vec::new());
+    for _ in 0..SAFE_ROUNDS {
+        let primary = cluster.primary_of(0).await?;
+        of_primary
+            .push(gap_during(&cluster, Box::pin(crash_and_recover(context, &cluster, &primary))).await?);
+        let replica = cluster.replica_of(0, &cluster.primary_of(0).await?).await?;
+        of_replica
+            .push(gap_during(&cluster, Box::pin(crash_and_recover(context, &cluster, &replica))).await?);
+    }
+    for (member, stalls) in [("primary", of_primary), ("only replica", of_replica)] {
+        let work = format!("stall of a 1×1 with `Safe` when its {member} crashes");
+        context.say(format_args!("{work}: {stalls:.1?}"));
+        table.add(Row::new(work, median(stalls)).with_goal(Goal::AtMost(2.0)));
+    }
+    Ok(())
+}
+
+/// Kills a server and waits for its replacement, since writes may also stall when that one joins.
+async fn crash_and_recover(context: &TestContext, cluster: &Cluster, pod: &str) -> Result<()> {
+    let before = cluster.uids().await?;
+    kill_server(context, cluster, pod).await?;
+    eventually("the Pod to be replaced", LIMIT, async || {
+        ensure!(cluster.uids().await? != before, "{pod} is still there");
+        Ok(())
+    })
+    .await?;
+    settled(cluster).await
+}

@@ -1,0 +1,27 @@
+//! Measures the longest time without an acknowledged write.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use ledger::{Options, WriteChecker};
+
+use crate::harness::load::write_load::light_options;
+use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::clients::changes::settled;
+
+/// Writes a second of each connection, which measures gaps to 5 ms.
+const RATE: f64 = 200.0;
+
+/// Returns the longest gap during a change, once the cluster has settled again.
+pub(super) async fn gap_during(
+    cluster: &Cluster,
+    change: impl Future<Output = Result<()>>,
+) -> Result<Duration> {
+    let checker = WriteChecker::start(Options { rate: RATE, ..light_options(cluster, 0).await? }).await?;
+    checker.wait_flowing().await?;
+    change.await?;
+    checker.wait_flowing().await?;
+    let gap = checker.stop().await?.longest_gap();
+    settled(cluster).await?;
+    Ok(gap)
+}
