@@ -17,8 +17,9 @@ fn the_notes_are_the_section_of_this_version_in_the_changelog() {
     let output = notes_of(concat!("v", env!("CARGO_PKG_VERSION")));
     assert!(output.status.success(), "{output:?}");
     let notes = String::from_utf8(output.stdout).unwrap();
-    let (_, newest) = include_str!("../../CHANGELOG.md").split_once("\n## ").unwrap();
-    let (_, text) = newest.split("\n## ").next().unwrap().split_once('\n').unwrap();
+    let heading = concat!("\n## ", env!("CARGO_PKG_VERSION"), "\n");
+    let (_, rest) = include_str!("../../CHANGELOG.md").split_once(heading).unwrap();
+    let text = rest.split("\n## ").next().unwrap();
     assert_eq!(notes.trim(), text.trim());
 }
 
