@@ -16,6 +16,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct ApiWait<'a> {
     ctx: &'a Ctx,
     desired: &'a Desired,
+    /// Whether the cluster uses `Safe`, and has enough shards for an election.
+    is_limited: bool,
     /// Whether a node became unreachable so recently that it may still accept writes.
     has_recent_loss: bool,
     /// The number of connections that the monitors had lost when the pass began.
@@ -30,6 +32,7 @@ impl<'a> ApiWait<'a> {
         Self {
             ctx,
             desired,
+            is_limited: desired.failover.is_safe && snapshot.recorded.in_sync.len() >= 3,
             has_recent_loss: latest.is_some_and(|since| snapshot.now.since(*since) < stops_after_ms),
             losses: memory.last_pass.map_or(0, |(_, losses)| losses),
         }
@@ -40,7 +43,7 @@ impl<'a> ApiWait<'a> {
         tokio::select! {
             biased;
             result = requests => Some(result),
-            () = self.expired(), if self.desired.failover.is_safe => None,
+            () = self.expired(), if self.is_limited => None,
         }
     }
 
