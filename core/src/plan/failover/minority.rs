@@ -22,10 +22,14 @@ pub(crate) fn serve_without_majority(v: &ClusterView<'_>) -> Plan {
     let is_needed = is_outnumbered && domains.lost_domain().is_some() && !v.snapshot.desired.paused;
     for (member, node) in v.responding() {
         let (timeout, note) = if has_suspended_timeout(node) {
-            if !has_majority_again(v, node) {
+            let why = if has_majority_again(v, node) {
+                "it can reach a majority of the primaries again"
+            } else if disconnected_from(v, node).any(has_suspended_timeout) {
+                "it has to reconnect to a node that is responding again"
+            } else {
                 continue;
-            }
-            (v.snapshot.desired.node_timeout_ms(), "it can reach a majority of the primaries again")
+            };
+            (v.snapshot.desired.node_timeout_ms(), why)
         } else if is_needed && node.state_ok && may_keep_serving(v, &domains, member, node) {
             (SUSPENDED_TIMEOUT_MS, "it must keep serving while at least half of the primaries are lost")
         } else {
@@ -46,7 +50,8 @@ fn may_keep_serving<'a>(
     node: &NodeReport,
 ) -> bool {
     let s = v.snapshot;
-    if member.pod.role_label == Some(RoleLabel::Deposed) && !node.slots().is_empty() {
+    let is_deposed = member.pod.role_label == Some(RoleLabel::Deposed) && !node.slots().is_empty();
+    if is_deposed || disconnected_from(v, node).next().is_some() {
         return false;
     }
     if s.desired.failover.is_safe && !node.slots().is_empty() && !is_safe_without_timeout(s, member) {
@@ -70,6 +75,17 @@ fn has_majority_again(v: &ClusterView<'_>, node: &NodeReport) -> bool {
         .responding_owners()
         .filter(|owner| owner.id == node.id || reaches(node, owner) || reaches(owner, node));
     in_contact.count() >= election_quorum(v) || v.peer_lists().voters() == 0
+}
+
+/// Returns the responding nodes that have no link with this one in either direction. Valkey 9.1 spaces its attempts
+/// to reconnect by a fraction of the node timeout, so two nodes with suspended timeouts would stay apart for hours.
+fn disconnected_from<'a>(v: &ClusterView<'a>, node: &NodeReport) -> impl Iterator<Item = &'a NodeReport> {
+    let others = v.responding().map(|(_, other)| other);
+    others.filter(|other| has_no_link(node, other) && has_no_link(other, node))
+}
+
+fn has_no_link(from: &NodeReport, to: &NodeReport) -> bool {
+    from.peers.get(&to.id).is_some_and(|peer| !peer.connected)
 }
 
 fn reaches(from: &NodeReport, to: &NodeReport) -> bool {
