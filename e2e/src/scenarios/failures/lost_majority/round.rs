@@ -124,7 +124,9 @@ impl Round {
         for shape in shapes {
             clusters.push(self.prepare(context, *shape, &lost, &kept).await?);
         }
-        try_join_all(clusters.iter().map(|(cluster, _)| wait_for_fences(cluster))).await?;
+        // The fences of `Safe` are settings, which nothing renews.
+        let fast = shapes.iter().zip(&clusters).filter(|(shape, _)| !shape.is_safe);
+        try_join_all(fast.map(|(_, (cluster, _))| wait_for_fences(cluster))).await?;
         let loads = clusters.iter().map(|(cluster, data)| Clients::start(context, cluster, data.as_ref()));
         let loads = try_join_all(loads).await?;
         let mut to_be_forced = Vec::new();
