@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::next_migration::waiting_for_newer_target;
-use crate::model::{BlockReason, NodeId, NodeStep, Plan, Proposal, Reason, Slots, Target};
+use crate::model::{BlockReason, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason, Slots, Target};
 use crate::plan::analysis::forks::running_guard;
 use crate::plan::analysis::slot_ownership::{can_import_from, can_read_all_keys};
 use crate::view::{ClusterView, Member};
@@ -91,21 +91,21 @@ fn may_lead_its_shard(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.primary(m.pod.shard).is_none_or(|(primary, _)| primary.pod.uid == m.pod.uid)
 }
 
-/// Clears the slots that only replicas still report as partly migrated: nothing is on its way, and
-/// no node accepts slots from a replica.
+/// Clears the slots that are reported as partly migrated although nothing is on its way: by replicas, or by a
+/// primary that was elected after it had missed the end of their migration.
 pub(crate) fn clear_stale_migration_state(v: &ClusterView<'_>, plan: &mut Plan) {
     for (on, slots) in stale_slots(v) {
-        let note = "only its replicas still report these slots as partially migrated";
+        let note = "these slots are no longer being migrated";
         plan.steps.push(Proposal::new(NodeStep::ClearMigrationState { on, slots }, Reason::Repair, note));
     }
 }
 
 pub(super) fn stale_slots(v: &ClusterView<'_>) -> BTreeMap<Target, Slots> {
     let primaries = v.responding().filter(|(m, _)| m.link().is_none());
-    let under_way = primaries.fold(Slots::none(), |all, (_, n)| all.or(&n.open_slots.all()));
+    let under_way = primaries.fold(Slots::none(), |all, (_, n)| all.or(&moving_slots(v, n)));
     let mut out = BTreeMap::new();
     for (m, n) in v.responding().filter(|(_, n)| !n.open_slots.is_empty()) {
-        let primary = m.link().and_then(|(of, _)| v.by_id(of)).filter(|p| p.link().is_none());
+        let primary = m.link().map_or(Some(m), |(of, _)| v.by_id(of)).filter(|p| p.link().is_none());
         let slots = n.open_slots.all().minus(&under_way);
         if let Some(on) = primary.and_then(Member::target).filter(|_| !slots.is_empty()) {
             let all: &mut Slots = out.entry(on).or_insert_with(Slots::none);
@@ -113,4 +113,13 @@ pub(super) fn stale_slots(v: &ClusterView<'_>) -> BTreeMap<Target, Slots> {
         }
     }
     out
+}
+
+/// Returns a primary's open slots, without the outgoing ones that another node already owns.
+fn moving_slots(v: &ClusterView<'_>, primary: &NodeReport) -> Slots {
+    let mut moving = primary.open_slots.all();
+    for outgoing in primary.open_slots.outgoing.values() {
+        moving = moving.minus(&outgoing.minus(primary.slots()).and(v.owned_slots()));
+    }
+    moving
 }

@@ -40,13 +40,14 @@ pub fn check_migrate_by_key(
     Ok(Some(left))
 }
 
-/// Checks that slots may be closed on replicas: the primary must not have them open itself, because
-/// then their migration continues.
+/// Checks that slots may be closed: the primary must not be importing them, or be migrating them while it
+/// still owns them.
 pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result<(), String> {
     if let Some(other) = &primary.own.primary {
         return Err(format!("it has become a replica of {other}"));
     }
-    match primary.own.open_slots.iter().find(|open| slots.contains(open.slot)) {
+    let mut named = primary.own.open_slots.iter().filter(|open| slots.contains(open.slot));
+    match named.find(|open| open.direction == Direction::Importing || primary.own.slots.contains(open.slot)) {
         Some(open) => Err(format!("its own slot {} is still open", open.slot)),
         None => Ok(()),
     }
