@@ -224,9 +224,13 @@ impl World {
         if !is_whole || is_backing_off || !valkey.one_way_cuts.is_empty() {
             self.watch.cuts.disturbed_at = self.now;
         }
-        let is_orphan = |n: &&Node| n.of.as_ref().is_some_and(|of| !valkey.nodes.contains_key(of));
-        let orphans = valkey.nodes.values().filter(is_orphan);
-        self.watch.cuts.orphaned_at.extend(orphans.map(|n| (n.id.clone(), self.now)));
+        let is_safe = self.resource.desired.failover.is_safe;
+        let is_fenced = |n: &&Node| {
+            n.of.as_ref()
+                .is_some_and(|of| !valkey.nodes.contains_key(of) || (is_safe && n.lacks_replicas(self.now)))
+        };
+        let fenced = valkey.nodes.values().filter(is_fenced);
+        self.watch.cuts.fenced_as_replica_at.extend(fenced.map(|n| (n.id.clone(), self.now)));
         let cuts = &self.watch.cuts;
         if self.now - cuts.hindered_at.max(cuts.disturbed_at) <= 2 * NOTICED {
             return None;
@@ -235,8 +239,9 @@ impl World {
         if self.resource.desired.failover.is_safe && self.now - self.watch.harmed_at <= ticks(SAFE_STALL_MS) {
             return None;
         }
-        // The fence of a replica closes while its primary is missing, and is opened after the failover.
-        let is_new = |n: &Node| cuts.orphaned_at.get(&n.id).is_some_and(|at| self.now - at <= NOTICED);
+        // A replica that is promoted with a fence rejects writes until it has a replica, or the fence is lowered.
+        let is_new =
+            |n: &Node| cuts.fenced_as_replica_at.get(&n.id).is_some_and(|at| self.now - at <= NOTICED);
         let mut primaries = valkey.nodes.values().filter(|n| n.cluster == 0 && n.leads());
         let stopped = primaries.find(|n| n.lacks_replicas(self.now) && !is_new(n))?;
         Some(format!("the fence of {} stops its writes without a reason", stopped.id))

@@ -60,8 +60,8 @@ pub(crate) struct Cuts {
     pub unfenced: Slots,
     /// The nodes that were given up, as the spec allows.
     pub given_up: BTreeSet<NodeId>,
-    /// When each replica last followed a primary that had ended.
-    pub orphaned_at: BTreeMap<NodeId, i64>,
+    /// When each replica last followed a primary that had ended, or had a fence of `Safe`.
+    pub fenced_as_replica_at: BTreeMap<NodeId, i64>,
     /// Since when two nodes accept writes for one slot.
     pub overlap_since: Option<i64>,
     /// When no leader last could see or do everything.
