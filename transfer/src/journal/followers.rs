@@ -47,6 +47,8 @@ struct Follower {
     awaited: Option<Awaited>,
     /// The offset that the in-sync replicas had in the last round.
     confirmable: u64,
+    /// Whether its replicas allowed an acknowledgement in that round.
+    may_acknowledge: bool,
     /// The offset up to which closed segments have the writes, and the in-sync replicas had them by then.
     closed: u64,
     /// The offset up to which they are safe.
@@ -134,7 +136,7 @@ impl Followers {
         let is_newcomer = primary.slots.is_empty() && !recorder.knows(primary);
         let first_try = if is_newcomer { now + NEWCOMER } else { now };
         let follower = self.all.entry(primary.end.id.clone()).or_insert_with(|| Follower::new(first_try));
-        follower.seen_at = now;
+        (follower.seen_at, follower.may_acknowledge) = (now, sighting.replicas.allow_acknowledgement());
         follower.demand.note(sighting.clients, now);
         // A server that shuts down waits for a reader that never acknowledges its offset.
         let has_to_leave =
@@ -163,7 +165,7 @@ impl Followers {
     /// hurried for a primary that has missed the round that began at this time.
     pub(super) fn tidy(&mut self, round: Instant) {
         for silent in self.all.values_mut().filter(|follower| follower.seen_at < round) {
-            silent.confirmable = 0;
+            (silent.confirmable, silent.may_acknowledge) = (0, false);
         }
         let is_gone = |follower: &Follower| follower.seen_at.elapsed() > REMEMBERED;
         self.all
@@ -213,6 +215,13 @@ impl Followers {
             follower.stored = confirmations.get(id).copied().unwrap_or(0).max(follower.stored);
         }
     }
+
+    /// Confirms the stored writes as far as the last round allows.
+    pub(super) fn acknowledge(&mut self) {
+        for follower in self.all.values_mut().filter(|follower| follower.is_up) {
+            follower.acknowledge(Instant::now());
+        }
+    }
 }
 
 /// Returns the targets to which these primaries give keys one by one.
@@ -230,6 +239,7 @@ impl Follower {
             asked_for: None,
             awaited: None,
             confirmable: 0,
+            may_acknowledge: false,
             closed: 0,
             stored: 0,
             confirmed: (0, None),
@@ -265,9 +275,10 @@ impl Follower {
         {
             self.awaited.get_or_insert(Awaited { first: write, last: write, since: now }).last = write;
         }
-        let Some(link) = self.link.as_ref().filter(|_| sighting.replicas.allow_acknowledgement()) else {
-            return;
-        };
+    }
+
+    fn acknowledge(&mut self, now: Instant) {
+        let Some(link) = self.link.as_ref().filter(|_| self.may_acknowledge) else { return };
         // The terms may have changed while the segment was being stored.
         let offset = self.stored.min(self.confirmable);
         let (before, sent_at) = self.confirmed;

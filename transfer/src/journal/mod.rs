@@ -47,6 +47,9 @@ const SEARCH_ROUND: Duration = Duration::from_millis(40);
 const SEARCH: Duration = Duration::from_secs(30);
 /// The longest time between two rounds while a client has just begun to wait for the acknowledgement of a replica.
 const HURRIED_ROUND: Duration = Duration::from_millis(2);
+/// A segment that is stored this soon after its round is confirmed without another round. The replies within one
+/// round can be older than this.
+const FRESH_ROUND: Duration = Duration::from_millis(20);
 /// How long a segment waits for the bytes up to the offsets of its round.
 const IN_FLIGHT: Duration = Duration::from_millis(20);
 /// Time between two segments of an idle cluster, which prove that there were no writes. It grows with the
@@ -233,7 +236,11 @@ impl Pod {
                 self.standing.confirmed = upload.header.confirmed.clone();
                 (self.standing.stored, self.standing.refusal) = (Some(upload), None);
                 self.expectations.has_begun.store(true, SeqCst);
-                self.wants_round = true;
+                if self.times.round.elapsed() < FRESH_ROUND {
+                    self.followers.acknowledge();
+                } else {
+                    self.wants_round = true;
+                }
             }
             Event::NotStored(why) => self.standing.refusal = Some(why),
             Event::Found(findings) => {
@@ -380,6 +387,7 @@ impl Pod {
             self.followers.attend(sighting, &mut self.recorder, at);
         }
         self.followers.tidy(self.times.round);
+        self.followers.acknowledge();
         primaries
     }
 
