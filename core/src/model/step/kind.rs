@@ -71,7 +71,7 @@ step_kinds! {
         MigrateSlotsByKey = "Carry", "Migrates slots key by key";
         RollBackSlots = "RollBackSlots", "Returns the keys of a stalled migration to its source";
         ClaimImportedSlots = "Inherit", "Completes a migration whose source is dead";
-        ClearMigrationState = "Close", "Clears a migration that only replicas list";
+        ClearMigrationState = "Close", "Clears the state of a migration that has ended";
         SwitchTlsMode = "Switch", "Switches nodes between plain text and TLS";
         Configure = "Configure", "Changes settings on a node";
         EnableReplication = "Admit", "Enables the replication user on a node";

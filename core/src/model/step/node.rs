@@ -63,7 +63,7 @@ pub enum NodeStep {
         /// The slots.
         slots: Slots,
     },
-    /// Ends key-by-key migrations that only the replicas of a primary list. If the client
+    /// Ends key-by-key migrations that only replicas list, or a primary that was one of them. If the client
     /// disconnects, a primary can pass the command on to its replicas without executing it itself
     /// (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
     ClearMigrationState {
