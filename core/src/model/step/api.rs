@@ -142,7 +142,7 @@ pub enum ApiStep {
         kind: TransferKind,
         /// Its UID.
         uid: PodUid,
-        /// Whether its worker is given up, so that no kubelet will confirm its end.
+        /// Whether to skip its grace period, for example because no kubelet will confirm its end.
         at_once: bool,
     },
     /// Tells the Pod of an import to stop following its source, or takes that back.

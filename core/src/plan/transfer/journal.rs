@@ -8,9 +8,10 @@ use crate::model::backoff::doubled_delay;
 use crate::model::transfer::{
     JournalContact, LastRun, TransferKind, TransferPod, TransferResult, Turn, Work,
 };
-use crate::model::{Moment, NodeReport, Plan, Proposal, Slots};
+use crate::model::{ApiStep, Moment, NodeReport, Plan, Proposal, Reason, Slots};
+use crate::plan::analysis::in_sync::is_unaccounted_for;
 use crate::plan::analysis::journal::{
-    admits_journal, journal_essentials, journal_report, journal_settings, too_old_version,
+    admits_journal, journal_essentials, journal_report, journal_settings, storage_with_keys, too_old_version,
 };
 use crate::plan::analysis::members;
 use crate::plan::analysis::transfers::{has_other_settings, is_recorded};
@@ -27,11 +28,26 @@ const LOST_MS: u64 = 120_000;
 pub(crate) fn keep_journal(v: &ClusterView<'_>) -> Plan {
     let (s, mut plan) = (v.snapshot, Plan::default());
     for kind in Turn::ALL.map(TransferKind::Journal) {
-        let obsolete = s.kubernetes.transfers.of(kind).and_then(|pod| why_obsolete(v, pod));
-        plan.steps.extend(stop_step(v, kind, s.recorded.journal.run.as_ref(), obsolete));
+        let Some(pod) = s.kubernetes.transfers.of(kind) else { continue };
+        if may_confirm_with_old_keys(v, pod) {
+            let step = ApiStep::StopTransfer { kind, uid: pod.uid.clone(), at_once: true };
+            plan.steps.push(Proposal::new(step, Reason::Transfer, "its encryption keys have changed"));
+        } else {
+            plan.steps.extend(stop_step(v, kind, s.recorded.journal.run.as_ref(), why_obsolete(v, pod)));
+        }
     }
     plan.steps.extend(start_journal(v));
     plan
+}
+
+/// New terms normally stop an outdated Pod from confirming writes during its grace period. A primary that is
+/// unreachable for the operator, for example at `maxclients`, keeps the old terms.
+fn may_confirm_with_old_keys(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
+    let s = v.snapshot;
+    let Some((task, settings)) = pod.task.as_ref().zip(journal_settings(s)) else { return false };
+    task.work.storage() == Some(&settings.storage)
+        && s.recorded.in_sync.values().any(|set| is_unaccounted_for(v, set, &set.primary))
+        && task.journal.as_ref().is_some_and(|link| link.storage != storage_with_keys(s, settings))
 }
 
 fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> {

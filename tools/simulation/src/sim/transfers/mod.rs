@@ -60,8 +60,8 @@ impl World {
     }
 
     /// Deletes the Pod with this UID, if it exists.
-    pub(crate) fn stop_transfer(&mut self, kind: TransferKind, uid: &PodUid) {
-        if self.terminate_journal(kind, uid) {
+    pub(crate) fn stop_transfer(&mut self, kind: TransferKind, uid: &PodUid, at_once: bool) {
+        if !at_once && self.terminate_journal(kind, uid) {
             return;
         }
         if self.transfers.pod_mut(kind).take_if(|pod| pod.uid == *uid).is_some() {

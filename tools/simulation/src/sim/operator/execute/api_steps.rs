@@ -83,7 +83,7 @@ impl World {
             }
             ApiStep::PurgeKeys { on, shape } => self.purge(on, shape)?,
             ApiStep::StartTransfer(task) => self.start_transfer(task).map_err(stale)?,
-            ApiStep::StopTransfer { kind, uid, .. } => self.stop_transfer(*kind, uid),
+            ApiStep::StopTransfer { kind, uid, at_once } => self.stop_transfer(*kind, uid, *at_once),
             ApiStep::CutOver { uid, follow } => self.tell_import(uid, *follow).map_err(stale)?,
             ApiStep::RotatePasswords => self.system_secret.renew(),
             ApiStep::DropPreviousPassword => {
