@@ -298,10 +298,8 @@ fn must_prove_death(
         })
         .collect();
     let mut lines = sampled.iter().flat_map(|(_, lines)| lines.iter());
-    let has_timeout =
-        answers.values().any(|answer| matches!(answer, ProbeResult::Silent(ProbeFailure::Timeout)));
     let is_owner_suspected = lines.any(|(id, peer)| {
-        let is_missed = peer.suspected || peer.failed || (has_timeout && !peer.answers);
+        let is_missed = peer.suspected || peer.failed || !peer.answers;
         !peer.slots.is_empty() && is_missed && !answering.contains(id)
     });
     is_owner_suspected

@@ -27,7 +27,9 @@ fn record_lost_primaries(past: &mut ObservationHistory, s: &Snapshot, reports: &
         past.lost_primaries.clear();
         return;
     }
-    let lines = || one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.lines());
+    // An inferred list shows every node as reachable.
+    let first_hand = || reports.iter().copied().filter(|node| !node.peers.is_inferred());
+    let lines = || one_per_peer_list(first_hand()).flat_map(|node| node.peers.lines());
     let mut lost = BTreeMap::new();
     for (id, peer) in lines().filter(|(_, peer)| !peer.slots.is_empty() && !peer.is_reached()) {
         let pod = s.kubernetes.pods.values().find(|pod| pod.ip.is_some() && pod.ip == peer.ip);
