@@ -447,7 +447,10 @@ impl World {
         let pods = self.kube.pods.values().filter(|o| o.is_leaving());
         let ending = pods.filter(|o| o.is_ending() || marked(o)).filter_map(|o| o.process.clone());
         let mut doomed: BTreeSet<NodeId> = ending.collect();
-        doomed.extend(self.valkey.nodes.values().filter(|n| n.dies_at.is_some()).map(|n| n.id.clone()));
+        // A kubelet stops the process of a deleted Pod as soon as its partition ends.
+        let has_pod = |n: &Node| self.kube.pods.values().any(|o| o.pod.uid == n.uid);
+        let condemned = self.valkey.nodes.values().filter(|n| n.dies_at.is_some() || !has_pod(n));
+        doomed.extend(condemned.map(|n| n.id.clone()));
         // A replica that is marked as stale is not elected, even if another one is further behind.
         let replicas = self.valkey.nodes.values().filter(|n| n.of.as_ref() == Some(id) && !n.data.is_empty());
         let (marked, electable): (Vec<&Node>, Vec<&Node>) =

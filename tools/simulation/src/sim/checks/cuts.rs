@@ -59,6 +59,7 @@ impl World {
         let overlap_ms = match evidence {
             StopEvidence::Fence if self.has_failed_open(primary) => return self.leaves_unfenced(primary),
             StopEvidence::Fence if !self.resource.desired.failover.is_safe => FAST_OVERLAP_MS,
+            StopEvidence::Minority if self.has_given_up_voter() => return self.leaves_unfenced(primary),
             StopEvidence::Fence | StopEvidence::Minority => 0,
             StopEvidence::WorkerNotReady => return self.leaves_unfenced(primary),
         };
@@ -70,6 +71,11 @@ impl World {
         !self.resource.desired.failover.is_safe
             && self.valkey.has_blocked_clients
             && !self.processes.iter().any(|process| process.fences.contains_key(primary))
+    }
+
+    /// Whether a primary that the spec assumes dead is still running, and so counts towards an isolated majority.
+    fn has_given_up_voter(&self) -> bool {
+        self.valkey.nodes.values().any(|node| node.leads() && self.may_give_up(node))
     }
 
     /// Whether the spec allows to give up this node: neither it nor another copy can be reached.
@@ -197,8 +203,10 @@ impl World {
             let losses = &operator.history.observations.losses;
             losses.absent.contains_key(id) || !losses.found.is_empty()
         };
-        let mut leaders = self.operators.iter().zip(&self.processes).filter(|(_, p)| !p.is_standby);
-        let is_forgotten = cuts.restarted_at > 0 && !leaders.any(|(operator, _)| is_known(operator));
+        let all = self.operators.iter().zip(&self.processes);
+        let mut leaders = all.filter(|(_, process)| !process.is_standby && self.has_power(process));
+        let has_lost_process = cuts.restarted_at > 0 || !self.processes.iter().all(|p| self.has_power(p));
+        let is_forgotten = has_lost_process && !leaders.any(|(operator, _)| is_known(operator));
         has_ended || is_forgotten || !cuts.unfenced.is_empty()
     }
 

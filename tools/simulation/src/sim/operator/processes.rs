@@ -65,9 +65,11 @@ impl World {
 
     /// Whether a process is not stopped, frozen or without power.
     pub(crate) fn runs(&self, process: &Process) -> bool {
-        !process.is_stopped
-            && self.now >= process.frozen_until
-            && process.worker.as_ref().is_none_or(|w| !self.kube.workers[w].off)
+        !process.is_stopped && self.now >= process.frozen_until && self.has_power(process)
+    }
+
+    pub(crate) fn has_power(&self, process: &Process) -> bool {
+        process.worker.as_ref().is_none_or(|w| !self.kube.workers[w].off)
     }
 
     /// Whether a process has the Lease and reaches the API server.
