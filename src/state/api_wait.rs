@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::ClusterMemory;
 use super::context::Ctx;
-use crate::model::fence::MINORITY_MARGIN_MS;
 use crate::model::{Desired, Snapshot};
 
 /// The API server counts as unresponsive once a Lease request, which is sent every 2 s, is a second overdue.
@@ -28,7 +27,7 @@ impl<'a> ApiWait<'a> {
     pub(crate) fn new(ctx: &'a Ctx, snapshot: &'a Snapshot, memory: &ClusterMemory) -> Self {
         let (desired, past) = (&snapshot.desired, &memory.history.observations);
         let latest = past.unreachable_since.values().chain(past.contested_since.values()).max();
-        let stops_after_ms = i64::from(desired.node_timeout_ms()) + MINORITY_MARGIN_MS;
+        let stops_after_ms = desired.minority_stops_after_ms();
         Self {
             ctx,
             desired,

@@ -18,6 +18,10 @@ use super::ids::{ClusterKey, Shard, Zone};
 use super::modules::Module;
 use super::transfer::{BackupSettings, RestoreSettings};
 
+/// Milliseconds after the node timeout by which a primary has found itself in a minority: its next ping, and the
+/// next run of `clusterCron`.
+const MINORITY_MARGIN_MS: i64 = 1_000;
+
 /// The wanted cluster. Built from the custom resource by `api::desired`; created directly only in
 /// tests.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -313,6 +317,11 @@ impl Desired {
     /// Formation may use a lower one.
     pub fn node_timeout_ms(&self) -> u32 {
         self.timeout_ms_or_at_least(NODE_TIMEOUT_MS)
+    }
+
+    /// Returns the milliseconds after which a primary that has lost the majority rejects writes.
+    pub fn minority_stops_after_ms(&self) -> i64 {
+        i64::from(self.node_timeout_ms()) + MINORITY_MARGIN_MS
     }
 
     /// Returns for how many milliseconds a large key may block the two nodes of its migration. It

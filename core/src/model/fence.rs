@@ -35,10 +35,6 @@ pub const FENCED_AFTER_MS: i64 = (LAG_S.cast_signed() + 2) * 1000;
 /// after the real ones.
 pub const JOURNAL_DELAY_MS: i64 = 2_000;
 
-/// Milliseconds after the node timeout by which a primary has found itself in a minority: its next ping, and the
-/// next run of `clusterCron`.
-pub const MINORITY_MARGIN_MS: i64 = 1_000;
-
 /// The longest write pause on a replica whose primary is about to find itself in a minority, in milliseconds. It
 /// also delays replication if that primary returns, so it begins late.
 pub const LONGEST_HOLD_MS: i64 = 4_500;

@@ -112,11 +112,12 @@ fn record_departed_nodes(past: &mut ObservationHistory, s: &Snapshot, reports: &
                 .insert(id.clone(), DepartedNode { ip, worker: worker.clone(), worker_back_at: None });
         }
     }
+    let may_be_firewall = s.desired.failover.is_safe && past.primary_missing_since.is_some();
     past.departed.retain(|id, node| {
         node.worker_back_at = (!is_lost(&node.worker)).then(|| node.worker_back_at.unwrap_or(s.now));
         let may_run = match s.valkey.podless_nodes.get(id) {
             Some(Observed::Reported(_)) => true,
-            Some(Observed::Unreachable(ProbeFailure::Refused)) => false,
+            Some(Observed::Unreachable(ProbeFailure::Refused)) if !may_be_firewall => false,
             _ => node.worker_back_at.is_none_or(|at| s.now.since(at) < RETURN_MS),
         };
         let is_member = s.valkey.nodes.values().filter_map(Observed::reported).any(|member| member.id == *id);

@@ -33,6 +33,8 @@ pub(crate) struct FailureDomains<'v, 'a> {
     view: &'v ClusterView<'a>,
     has_zones: bool,
     missing: Vec<MissingPrimary<'v, 'a>>,
+    /// The number of dead primaries that may have been on the other side of a partition.
+    dead_behind_cut: usize,
     /// The number of primaries in each domain.
     primaries: BTreeMap<Option<Domain<'a>>, usize>,
 }
@@ -42,9 +44,13 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         let allowed = view.snapshot.kubernetes.workers.values().filter(|worker| worker.excluded_by.is_none());
         let mut zones = allowed.filter_map(|worker| worker.zone.as_ref());
         let has_zones = zones.next().is_some_and(|first| zones.any(|zone| zone != first));
-        let mut missing = missing_primaries(view);
-        missing.retain(|primary| primary.proof_of_death(view).is_none());
-        let domains = Self { view, has_zones, missing, primaries: BTreeMap::new() };
+        let (missing, dead): (Vec<_>, Vec<_>) =
+            missing_primaries(view).into_iter().partition(|primary| primary.proof_of_death(view).is_none());
+        let is_reached =
+            |worker| view.responding().any(|(member, _)| member.pod.worker.as_ref() == Some(worker));
+        let dead_behind_cut =
+            dead.iter().filter(|primary| !primary.worker(view).is_some_and(is_reached)).count();
+        let domains = Self { view, has_zones, missing, dead_behind_cut, primaries: BTreeMap::new() };
         Self { primaries: domains.count_primaries(), ..domains }
     }
 
@@ -117,7 +123,19 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
 
     /// Whether the missing primaries are a majority, so that they keep serving on their own.
     pub(crate) fn is_majority_missing(&self) -> bool {
-        self.missing.len() >= election_quorum(self.view)
+        self.missing.len() >= election_quorum(self.view) || self.may_have_elected_majority()
+    }
+
+    /// With `Safe`, whether the unreachable nodes may be a majority through elections that this side has missed. A
+    /// primary that is dead now may have voted in them, or have been replaced by one.
+    fn may_have_elected_majority(&self) -> bool {
+        let (v, quorum) = (self.view, election_quorum(self.view));
+        let had_majority =
+            v.peer_lists().voters() >= 3 && self.missing.len() + self.dead_behind_cut >= quorum;
+        if !v.snapshot.desired.failover.is_safe || !had_majority {
+            return false;
+        }
+        v.shards().filter(|(_, members)| members.iter().any(|m| may_hold_copy(v, m))).count() >= quorum
     }
 
     /// Returns the domain of the missing primaries, if all are in the same one and their workers are

@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::{declared_dead, given_up};
-use crate::model::fence::MINORITY_MARGIN_MS;
 use crate::model::step::DeathEvidence;
 use crate::model::{
     NodeId, NodeReport, Observed, Peer, Phase, PodUid, ProbeFailure, Role, Shard, Slots, WorkerName,
@@ -124,7 +123,7 @@ fn may_be_behind_firewall(v: &ClusterView<'_>, id: &NodeId, pod: Option<&Member<
         return false;
     }
     let lost_ms = s.history.lost_primaries.get(id).map_or(0, |since| s.now.since(*since));
-    let may_serve = lost_ms < i64::from(s.desired.node_timeout_ms()) + MINORITY_MARGIN_MS;
+    let may_serve = lost_ms < s.desired.minority_stops_after_ms();
     pod.is_some() || (may_serve && !v.listed_slots(id).is_empty())
 }
 
@@ -248,7 +247,7 @@ pub(crate) fn proof_for_member(v: &ClusterView<'_>, m: &Member<'_>) -> Option<De
 }
 
 /// Returns what Kubernetes proves about every process on this worker.
-fn proof_for_worker(v: &ClusterView<'_>, worker: &WorkerName) -> Option<DeathEvidence> {
+pub(super) fn proof_for_worker(v: &ClusterView<'_>, worker: &WorkerName) -> Option<DeathEvidence> {
     match v.snapshot.kubernetes.workers.get(worker) {
         None => Some(DeathEvidence::WorkerRemoved),
         Some(w) if w.out_of_service => Some(DeathEvidence::OutOfService),

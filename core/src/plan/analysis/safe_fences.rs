@@ -9,11 +9,11 @@ use super::fences::has_suspended_timeout;
 use super::in_sync::recorded_set;
 use super::missing_primaries::{
     MissingPrimary, election_quorum, evidence_about, is_listed, may_hold_copy, may_run_unseen,
-    possibly_alive_replicas,
+    possibly_alive_replicas, proof_for_worker,
 };
-use crate::model::fence::{FENCED_AFTER_MS, JOURNAL_DELAY_MS, MINORITY_MARGIN_MS};
+use crate::model::fence::{FENCED_AFTER_MS, JOURNAL_DELAY_MS};
 use crate::model::step::StopEvidence;
-use crate::model::{NodeId, Slots, Snapshot};
+use crate::model::{NodeId, Shard, Slots, Snapshot};
 use crate::view::{ClusterView, Member};
 
 /// Returns how many replicas an in-sync member should need to accept writes. `others` are the rest of its set.
@@ -71,7 +71,7 @@ pub(crate) fn how_it_stops<'a>(
         is_lost_majority_fenced(v, domains)
     } else if fence_of(v, primary) == 0 {
         // A node timeout is only suspended behind a fence.
-        return Some((StopEvidence::Minority, minority_stops_after_ms(s)));
+        return Some((StopEvidence::Minority, s.desired.minority_stops_after_ms()));
     } else {
         lacks_replicas(v, primary)
     };
@@ -83,14 +83,9 @@ pub(crate) fn how_it_stops<'a>(
     if is_fenced { Some((StopEvidence::Fence, FENCED_AFTER_MS + delay_ms)) } else { None }
 }
 
-/// Returns the milliseconds after which a primary that has lost the majority rejects writes.
-pub(crate) fn minority_stops_after_ms(s: &Snapshot) -> i64 {
-    i64::from(s.desired.node_timeout_ms()) + MINORITY_MARGIN_MS
-}
-
 /// Returns for how many more milliseconds a primary that the majority cannot reach may accept writes.
 pub(crate) fn remaining_in_minority_ms(s: &Snapshot, primary: &NodeId) -> Option<i64> {
-    Some(minority_stops_after_ms(s) - s.now.since(*s.history.outnumbered_since.get(primary)?))
+    Some(s.desired.minority_stops_after_ms() - s.now.since(*s.history.outnumbered_since.get(primary)?))
 }
 
 fn fence_of(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> u16 {
@@ -107,12 +102,33 @@ pub(crate) fn lacks_replicas<'a>(v: &ClusterView<'a>, primary: &MissingPrimary<'
         .filter(|other| other.pod.ip != primary.address && may_follow_unseen(v, other));
     let podless =
         possibly_alive_replicas(v, primary).filter(|id| evidence_about(v, id, Slots::none()).pod.is_none());
-    with_pods.count() + podless.count() < usize::from(fence_of(v, primary))
+    with_pods.count() + podless.count() + count_forgotten(v, shard) < usize::from(fence_of(v, primary))
+}
+
+/// Counts the shard's former members that may still run on a lost worker. They replicate again as soon as they reach
+/// a primary, although their Pods are deleted and no node lists them.
+fn count_forgotten(v: &ClusterView<'_>, shard: Shard) -> usize {
+    let history = &v.snapshot.history;
+    let forgotten = history.departed.iter().filter(|(id, node)| {
+        history.losses.absent.get(*id).is_some_and(|absence| absence.shard == shard)
+            && !v.listed_ids_without_reply().contains(id)
+            && v.members_at(node.ip).is_empty()
+            && proof_for_worker(v, &node.worker).is_none()
+    });
+    forgotten.count()
 }
 
 /// A member that has joined the cluster may have synced without this side knowing.
 fn may_follow_unseen(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     may_hold_copy(v, member) || (may_run_unseen(v, member) && is_listed(v, member))
+}
+
+/// Whether an unreachable majority may still be serving. Replacing even a dead primary could then give this side a
+/// majority of its own.
+pub(crate) fn may_have_rival_majority<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
+    v.snapshot.desired.failover.is_safe
+        && domains.can_elect_behind_cut()
+        && !is_lost_majority_fenced(v, domains)
 }
 
 /// Whether no node of a lost majority can serve beside a primary on this side. One takeover may restore the
@@ -124,10 +140,12 @@ fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_,
     if !domains.can_elect_behind_cut() {
         return true;
     }
-    for (_, members) in v.shards().filter(|(_, members)| members.iter().any(|member| member.node().is_some()))
+    for (shard, members) in
+        v.shards().filter(|(_, members)| members.iter().any(|member| member.node().is_some()))
     {
         let unseen: Vec<_> = members.iter().filter(|member| may_follow_unseen(v, member)).collect();
-        if unseen.iter().any(|member| usize::from(recorded_fence(v.snapshot, member)) < unseen.len()) {
+        let copies = unseen.len() + count_forgotten(v, shard);
+        if unseen.iter().any(|member| usize::from(recorded_fence(v.snapshot, member)) < copies) {
             return false;
         }
     }

@@ -82,7 +82,7 @@ fn how_it_stops<'a>(
         return Some((StopEvidence::Fence, 0));
     }
     if !domains.is_majority_missing() {
-        return Some((StopEvidence::Minority, safe_fences::minority_stops_after_ms(s)));
+        return Some((StopEvidence::Minority, s.desired.minority_stops_after_ms()));
     }
     let worker = primary.worker(v).and_then(|name| s.kubernetes.workers.get(name));
     if worker.is_some_and(Worker::is_given_up) {

@@ -31,7 +31,7 @@ use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, count_votes, election_quorum, has_no_data, has_stale_epoch,
     missing_primaries, possibly_alive_replicas, silent_member_with_copy,
 };
-use crate::plan::analysis::safe_fences::remaining_in_minority_ms;
+use crate::plan::analysis::safe_fences::{may_have_rival_majority, remaining_in_minority_ms};
 use crate::plan::analysis::surviving_replicas::{Candidate, candidate_with_most_data, surviving_replicas};
 use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_migrated_keys_alone};
 use crate::plan::analysis::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
@@ -164,6 +164,9 @@ fn decide_failover<'a>(
     }
     if timed_out && proof.is_none() && v.responding_owners().count() < election_quorum(v) {
         return decide_without_majority(v, domains, primary);
+    }
+    if may_have_rival_majority(v, domains) {
+        return Decision::Wait("the nodes that are not responding may be a majority that is still serving");
     }
     let majority = if timed_out { lost_by_majority(v, domains, primary) } else { None };
     let mut candidates = surviving_replicas(v, primary);

@@ -7,7 +7,7 @@
 use crate::model::fence::LONGEST_HOLD_MS;
 use crate::model::{Moment, NodeId, NodeStep, Plan, Proposal, Reason, Slots};
 use crate::plan::analysis::missing_primaries::evidence_about;
-use crate::plan::analysis::safe_fences::{lacks_replicas, minority_stops_after_ms, remaining_in_minority_ms};
+use crate::plan::analysis::safe_fences::{lacks_replicas, remaining_in_minority_ms};
 use crate::view::ClusterView;
 
 /// A pause is extended once it would end this many milliseconds too early.
@@ -31,7 +31,7 @@ pub(crate) fn hold_writes_of_candidates(v: &ClusterView<'_>) -> Plan {
 /// Returns the pause that the replicas of this primary need now.
 fn pause_ms<'a>(v: &ClusterView<'a>, primary: &'a NodeId, contested_since: Moment) -> Option<u64> {
     let s = v.snapshot;
-    if s.now.since(contested_since) < minority_stops_after_ms(s) - LONGEST_HOLD_MS {
+    if s.now.since(contested_since) < s.desired.minority_stops_after_ms() - LONGEST_HOLD_MS {
         return None;
     }
     let missing = v.by_id(primary).is_none().then(|| evidence_about(v, primary, Slots::none()));
