@@ -312,27 +312,29 @@ pub(crate) fn possibly_alive_replicas<'v, 'a>(
     v.silent_copies(primary.id).filter(|id| evidence_about(v, id, Slots::none()).proof_of_death(v).is_none())
 }
 
-/// Returns another member of its shard that [may hold a copy](may_hold_copy). With a journal, that includes one that
-/// refuses connections, as in [`MissingPrimary::proof_of_loss`].
+/// Returns another member of its shard that [may have the last copy](may_have_last_copy).
 pub(crate) fn silent_member_with_copy<'v, 'a>(
     v: &'v ClusterView<'a>,
     primary: &MissingPrimary<'_, '_>,
 ) -> Option<&'v Member<'a>> {
-    let may_be_rejected = |m: &Member<'_>| {
-        v.snapshot.desired.has_journal()
-            && m.is_in_service()
-            && matches!(m.observed, Observed::Unreachable(ProbeFailure::Refused))
-            && proof_for_member(v, m).is_none()
-    };
     let mut others = v.members(primary.shard()?).iter().filter(|m| m.pod.ip != primary.address);
-    others.find(|m| may_hold_copy(v, m) || may_be_rejected(m))
+    others.find(|m| may_have_last_copy(v, m))
+}
+
+/// Whether its shard must not be given up, because the member has served it and [may still have data](may_have_data).
+pub(crate) fn may_have_last_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    has_served(m) && may_have_data(v, m)
+}
+
+fn has_served(m: &Member<'_>) -> bool {
+    m.is_in_service() || m.pod.is_labelled_primary()
 }
 
 /// Whether the member has served its shard, and neither replies nor is proven dead. It may hold a copy
 /// whatever the lists say: nodes that have joined after it stopped responding never learn its role or
 /// its slots.
 pub(crate) fn may_hold_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    (m.is_in_service() || m.pod.is_labelled_primary()) && may_run_unseen(v, m)
+    has_served(m) && may_run_unseen(v, m)
 }
 
 /// Whether the member neither replies nor is proven dead.
@@ -340,4 +342,13 @@ pub(crate) fn may_run_unseen(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Observed::Unreachable(failure) = m.observed else { return false };
     (*failure != ProbeFailure::Refused || v.snapshot.desired.failover.is_safe)
         && proof_for_member(v, m).is_none()
+}
+
+/// Like [`may_run_unseen`], by the stricter standard of [`MissingPrimary::proof_of_loss`].
+pub(crate) fn may_have_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    if v.snapshot.desired.has_journal() {
+        matches!(m.observed, Observed::Unreachable(_)) && proof_for_member(v, m).is_none()
+    } else {
+        may_run_unseen(v, m)
+    }
 }

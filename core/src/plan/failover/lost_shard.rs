@@ -17,7 +17,7 @@ use crate::model::{
     Target,
 };
 use crate::plan::analysis::missing_primaries::{
-    MissingPrimary, Reachability, may_hold_copy, missing_primaries, possibly_alive_replicas,
+    MissingPrimary, Reachability, may_have_last_copy, missing_primaries, possibly_alive_replicas,
     proof_for_member, silent_member_with_copy,
 };
 use crate::plan::analysis::shards::{count_shards_with_slots, has_slots, orphaned_slots};
@@ -158,7 +158,7 @@ fn possible_unseen_owner<'v, 'a>(v: &'v ClusterView<'a>, ownerless: &[Shard]) ->
         if no_owner_replies && may_own_slots(v, member) {
             return Some(member);
         }
-        if ownerless.contains(&member.pod.shard) && may_hold_copy(v, member) {
+        if ownerless.contains(&member.pod.shard) && may_have_last_copy(v, member) {
             return Some(member);
         }
     }
