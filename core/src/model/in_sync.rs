@@ -5,12 +5,10 @@
 //! `docs/contribute/design/in-sync.md`.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::IpAddr;
 
 use super::ids::{Moment, NodeId, PodName, Shard};
 use super::pod::Pod;
-use super::step::Target;
 
 /// The sets of all shards. Only clusters with `Safe` or a continuous backup have any.
 pub type InSyncSets = BTreeMap<Shard, InSyncSet>;
@@ -92,54 +90,5 @@ impl InSyncSet {
     /// Returns the confirmed branch that the shard's primary need not descend from.
     pub fn waived(&self) -> Option<&String> {
         if self.is_in_doubt() { None } else { self.loss.as_ref()?.branch.as_ref() }
-    }
-}
-
-/// Settings for one node.
-pub type NodeSettings = (Target, BTreeMap<String, String>);
-
-/// A change to one shard's set. The fields are in the order in which they take effect.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct SetChange {
-    /// What the API server must still have.
-    pub from: Option<InSyncSet>,
-    /// Settings that satisfy both the old and the new set.
-    pub tighten: Vec<NodeSettings>,
-    /// The node that must still be the primary. Otherwise, a replica could be dropped for having lost a
-    /// primary that has just crashed.
-    pub primary: Option<Target>,
-    /// The replicas that must have caught up with it.
-    pub joining: Vec<Target>,
-    /// The new record.
-    pub to: Option<InSyncSet>,
-    /// Settings that satisfy only the new set.
-    pub relax: Vec<NodeSettings>,
-}
-
-/// Changes that share one write to the API server.
-pub type SetChanges = BTreeMap<Shard, SetChange>;
-
-impl SetChange {
-    /// Puts the new record among these.
-    pub fn apply_to(&self, sets: &mut InSyncSets, shard: Shard) {
-        match &self.to {
-            Some(set) => sets.insert(shard, set.clone()),
-            None => sets.remove(&shard),
-        };
-    }
-}
-
-impl fmt::Display for SetChange {
-    /// Writes the new record for logs and test cases.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(set) = &self.to else { return f.write_str("none") };
-        let describe = |member: &InSyncMember| match member.fence {
-            0 => member.pod.to_string(),
-            replicas => format!("{} (needs {replicas})", member.pod),
-        };
-        let mut members: Vec<String> = set.members.values().map(describe).collect();
-        members.sort();
-        f.write_str(&members.join(" "))?;
-        set.recovery().map_or(Ok(()), |recovery| write!(f, ", missing writes: {recovery:?}"))
     }
 }

@@ -88,12 +88,15 @@ fn record_unserved_shards(past: &mut ObservationHistory, s: &Snapshot, reports: 
     if past.primary_missing_since.is_none() {
         return;
     }
-    for (shard, set) in &s.recorded.in_sync {
-        let mut lines = one_per_peer_list(reports.iter().copied())
-            .filter_map(|node| node.peers.get(&set.primary))
-            .peekable();
-        let is_still_listed = lines.peek().is_some() && lines.all(|peer| !peer.slots.is_empty());
-        if is_still_listed && !set.is_in_doubt() && !reports.iter().any(|node| node.id == set.primary) {
+    let lists = || one_per_peer_list(reports.iter().copied());
+    for (shard, set) in s.recorded.in_sync.iter().filter(|(_, set)| !set.is_in_doubt()) {
+        // A node that joined after the loss lists the primary without slots.
+        let mut listings = lists().filter_map(|node| node.peers.get(&set.primary));
+        let Some(listed) = listings.find(|peer| !peer.slots.is_empty()) else { continue };
+        let mut others = lists().flat_map(|node| node.peers.lines()).filter(|(id, _)| **id != set.primary);
+        let has_owner = reports.iter().any(|node| node.slots().overlaps(&listed.slots))
+            || others.any(|(_, peer)| peer.slots.overlaps(&listed.slots));
+        if !has_owner {
             past.unserved_at.insert(*shard, s.now);
         }
     }

@@ -3,7 +3,7 @@
 use super::ValkeyExecutor;
 use super::hand_over::wait_for_writes;
 use super::outcome::{Done, refusal_error, stale_error, unreachable_error};
-use crate::model::in_sync::{NodeSettings, SetChange};
+use crate::model::step::{NodeSettings, SetChange};
 use crate::model::{Outcome, Target};
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{commands, pause};

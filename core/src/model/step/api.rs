@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::preconditions::DeletionPrecondition;
+use super::set_change::SetChanges;
 use super::target::{Object, Target};
 use crate::model::addresses::Route;
 use crate::model::certificates::PublishedCertificates;
 use crate::model::data_layout::DataLayout;
 use crate::model::external::{KnownAddress, ServiceKind, ServiceTarget};
 use crate::model::ids::{Fingerprint, PodName, PodRef, PodUid, Shard, WorkerName};
-use crate::model::in_sync::SetChanges;
 use crate::model::placement::PlacementConstraints;
 use crate::model::pod::RoleLabel;
 use crate::model::transfer::{Follow, Task, TransferKind, Work};

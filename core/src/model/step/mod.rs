@@ -9,6 +9,7 @@ mod kind;
 mod lane;
 mod node;
 mod preconditions;
+mod set_change;
 mod target;
 
 use std::fmt;
@@ -22,6 +23,7 @@ pub use kind::StepKind;
 pub use lane::ExecutionLane;
 pub use node::NodeStep;
 pub use preconditions::{DeathEvidence, DeletionPrecondition, FailoverBasis, StopEvidence};
+pub use set_change::{NodeSettings, SetChange, SetChanges};
 pub use target::{Object, Target};
 
 /// One effect on the cluster.

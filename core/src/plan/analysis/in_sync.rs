@@ -2,8 +2,9 @@
 
 use super::closed_shards::admits_restore;
 use super::journal::journal_report;
-use super::missing_primaries::{MissingPrimary, evidence_about, may_run_unseen};
-use crate::model::in_sync::{InSyncSet, SetChange, SetChanges};
+use super::missing_primaries::{MissingPrimary, evidence_about, may_have_data};
+use crate::model::in_sync::InSyncSet;
+use crate::model::step::{FailoverBasis, SetChange, SetChanges};
 use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
 use crate::model::{NodeId, NodeReport, NodeStep, Role, Shard, Slots, Snapshot, Step};
 use crate::view::ClusterView;
@@ -77,7 +78,7 @@ pub(crate) fn is_missing_writes(v: &ClusterView<'_>, shard: Shard, set: &InSyncS
 pub(crate) fn is_unaccounted_for<'a>(v: &ClusterView<'a>, set: &InSyncSet, id: &'a NodeId) -> bool {
     let Some(recorded) = set.members.get(id).filter(|_| v.by_id(id).is_none()) else { return false };
     match v.members_at(recorded.ip).iter().find(|member| member.pod.name == recorded.pod) {
-        Some(member) => may_run_unseen(v, member),
+        Some(member) => may_have_data(v, member),
         None => {
             v.listed_ids_without_reply().contains(id)
                 && evidence_about(v, id, Slots::none()).proof_of_death(v).is_none()
@@ -90,12 +91,19 @@ pub(crate) fn has_unseen_successor<'a>(v: &ClusterView<'a>, set: &'a InSyncSet) 
     set.successor.as_ref().is_some_and(|successor| is_unaccounted_for(v, set, successor))
 }
 
-/// Returns the conditional write that must succeed immediately before this step. With `Safe`, a takeover without
-/// votes first names its replica in the record. That fails if the plan was made from an outdated record, and keeps
-/// any other operator process from lowering the fence afterwards.
+/// Returns the conditional write that must succeed immediately before this step. A takeover without votes first names
+/// its replica in the record. That fails if the plan was made from an outdated record, and keeps any operator process
+/// from letting the old primary go on without that replica afterwards.
+///
+/// `Fast` skips this after a crash, so that the failover does not wait for the API server.
 pub fn claim_before(s: &Snapshot, step: &Step) -> Option<SetChanges> {
     let Step::Node(NodeStep::ForceFailover { on, by, .. }) = step else { return None };
-    if !s.desired.failover.is_safe || by.needs_votes() {
+    let is_needed = if s.desired.failover.is_safe {
+        !by.needs_votes()
+    } else {
+        matches!(by, FailoverBasis::WithoutMajority(_)) && recorded_set(s, on.shard).is_some()
+    };
+    if !is_needed {
         return None;
     }
     let from = s.recorded.in_sync.get(&on.shard).cloned();

@@ -27,8 +27,9 @@ pub(crate) fn judge_primary<'a>(
 ) -> Option<MissingWrites> {
     let s = v.snapshot;
     let branch = missing_branch(v, set, primary);
-    let recovery = if set.recovery() == Some(Recovery::Closing) && is_closed_on_nodes(v, shard) {
-        Recovery::Refill
+    let recovery = if set.recovery() == Some(Recovery::Closing) && admits_restore(primary) == Some(true) {
+        // The primary no longer serves, so the decision stands.
+        if is_closed_on_nodes(v, shard) { Recovery::Refill } else { Recovery::Closing }
     } else if lost_migration_partner(v, shard, primary).is_some() && is_journal_current(s, primary) {
         Recovery::Closing
     } else if branch.is_some() || set.is_in_doubt() {

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::in_sync::{InSyncMember, InSyncSet, Recovery, SetChanges};
+use crate::model::in_sync::{InSyncMember, InSyncSet, Recovery};
+use crate::model::step::SetChanges;
 use crate::model::{ApiStep, BlockReason, NodeId, NodeReport, Peer, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::analysis::failover_candidates::has_stalled_link;
 use crate::plan::analysis::failure_domains::FailureDomains;

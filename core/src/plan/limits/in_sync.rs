@@ -1,23 +1,31 @@
-//! A planned change waits until its shard's in-sync set is recorded. Otherwise, the new primary could be
-//! missing from the set, or a departing replica could still be needed for writes.
-
-use std::collections::BTreeSet;
+//! Steps that depend on a shard's in-sync set wait until a pending change of that set is recorded.
 
 use super::review::Review;
-use crate::model::{ApiStep, NodeStep, Shard, Step};
+use crate::model::in_sync::{InSyncSet, Recovery};
+use crate::model::step::{SetChange, SetChanges};
+use crate::model::{ApiStep, NodeStep, Step};
 use crate::view::ClusterView;
 
 pub(super) fn record_first(_: &ClusterView<'_>, review: &mut Review<'_>) {
-    let mut changing: BTreeSet<Shard> = BTreeSet::new();
+    let mut pending = SetChanges::new();
     for proposal in &review.plan.steps {
         if let Step::Api(ApiStep::RecordInSync(changes)) = &proposal.step {
-            changing.extend(changes.keys());
+            pending.extend(changes.clone());
         }
     }
     review.postpone_if(|proposal| match &proposal.step {
+        // The new primary could be missing from the set, or a departing replica could still be needed for writes.
         Step::Node(
             NodeStep::HandOver { on, .. } | NodeStep::Retire { on } | NodeStep::AllowTermination { on, .. },
-        ) => changing.contains(&on.shard),
+        ) => pending.contains_key(&on.shard),
+        // These users would still close the shard, and a closed shard is refilled.
+        Step::Node(NodeStep::SetUser { on, .. }) => pending.get(&on.shard).is_some_and(cancels_refill),
         _ => false,
     });
+}
+
+fn cancels_refill(change: &SetChange) -> bool {
+    let recovery = |set: &Option<InSyncSet>| set.as_ref().and_then(InSyncSet::recovery);
+    recovery(&change.from) == Some(Recovery::Closing)
+        && !matches!(recovery(&change.to), Some(Recovery::Closing | Recovery::Refill))
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::model::fence::WriteCondition;
-use crate::model::in_sync::{InSyncSet, SetChange};
+use crate::model::in_sync::InSyncSet;
+use crate::model::step::SetChange;
 use crate::model::transfer::journal::{TERMS, Terms};
 use crate::model::{Fingerprint, NodeReport, Shard, Snapshot};
 use crate::view::ClusterView;

@@ -1,7 +1,8 @@
 //! Changes in-sync sets in the order of the real executor.
 
 use valkey_cluster_operator::model::Target;
-use valkey_cluster_operator::model::in_sync::{InSyncSets, NodeSettings, SetChange, SetChanges};
+use valkey_cluster_operator::model::in_sync::InSyncSets;
+use valkey_cluster_operator::model::step::{NodeSettings, SetChange, SetChanges};
 use valkey_cluster_operator::report::{in_sync_status, recorded_in_sync};
 
 use super::No;
