@@ -1,7 +1,7 @@
 //! Searches pairs of overlapping faults in small clusters with a continuous backup.
 //!
-//! The faults hit shard 0. The journal runs beside its primary, the standby beside its replica, and the
-//! leader on the third worker. Clients wait in `BLPOP` throughout.
+//! Most faults hit shard 0. The journal runs beside its primary, the standby beside its replica, and the
+//! leader on the third worker, which also has the primary of shard 2. Clients wait in `BLPOP` throughout.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +21,7 @@ use crate::sim::world::World;
 /// A fault with its name, and the node that it hits, or whose worker it hits.
 type Aimed = (&'static str, Fault, Who);
 
-static FAULTS: [Aimed; 15] = [
+static FAULTS: [Aimed; 17] = [
     ("kill-primary", Fault::Kill, Who::Primary(0)),
     ("kill-replica", Fault::Kill, Who::Replica(0)),
     ("stall-primary", Fault::Stall, Who::Primary(0)),
@@ -30,6 +30,8 @@ static FAULTS: [Aimed; 15] = [
     ("cut-replica", Fault::Cut, Who::Replica(0)),
     ("reject-primary", Fault::Reject, Who::Primary(0)),
     ("reject-replica", Fault::Reject, Who::Replica(0)),
+    ("reject-leader", Fault::Reject, Who::Primary(2)),
+    ("kill-other", Fault::Kill, Who::Primary(1)),
     ("power-primary", Fault::Power, Who::Primary(0)),
     ("maxclients", Fault::MaxClients, Who::Primary(0)),
     ("no-operator", Fault::NoOperator, Who::Primary(0)),
@@ -81,6 +83,10 @@ impl Pair {
         if (mode == "fast" && self.gap == GAPS[0]) || (!has_room && self.gap != GAPS[2]) {
             return false;
         }
+        let hits_other_shard = self.faults.iter().any(|(.., who)| matches!(who, Who::Primary(1..)));
+        if hits_other_shard && (size != (3, 1) || !has_room) {
+            return false;
+        }
         let hits_storage =
             self.faults.iter().any(|(_, fault, _)| matches!(fault, Fault::Storage | Fault::Key));
         match size {
@@ -92,7 +98,20 @@ impl Pair {
     }
 }
 
-/// Returns all pairs, shuffled by a seed.
+/// Pairs that only one rule each gets right, so that a sample would rarely notice its loss.
+const ALWAYS_SAMPLED: [&str; 9] = [
+    "1x0/safe/maxclients/1.5/key",
+    "1x1/fast/cut-primary/1.5/reject-replica",
+    "1x1/fast/reject-primary/25.0/reject-replica",
+    "1x1-full/safe/cut-replica/25.0/kill-primary",
+    "3x1/safe/cut-primary/25.0/reject-leader",
+    "3x1/safe/reject-leader/25.0/kill-other",
+    "3x1/safe/reject-leader/25.0/kill-primary",
+    "3x1/safe/reject-replica/1.5/kill-primary",
+    "3x1-full/fast/cut-replica/25.0/reject-primary",
+];
+
+/// Returns all pairs: first those in every sample, and then the others, shuffled by a seed.
 pub fn shuffled_pairs(seed: u64) -> Vec<Pair> {
     let mut pairs = Vec::new();
     for (size, has_room) in
@@ -108,6 +127,7 @@ pub fn shuffled_pairs(seed: u64) -> Vec<Pair> {
     }
     pairs.retain(Pair::is_worth_running);
     pairs.shuffle(&mut StdRng::seed_from_u64(seed));
+    pairs.sort_by_cached_key(|pair| !ALWAYS_SAMPLED.contains(&pair.to_string().as_str()));
     pairs
 }
 
