@@ -20,6 +20,10 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
             s.recorded.in_sync.get_mut(&place(at)?.0).ok_or("no set is recorded")?.successor =
                 Some(id_at(at)?);
         }
+        ["primary", at] => {
+            let set = s.recorded.in_sync.get_mut(&place(at)?.0).ok_or("no set is recorded")?;
+            (set.primary, set.epoch) = (id_at(at)?, set.epoch + 1);
+        }
         ["outnumbered", at, ms] => {
             s.history.outnumbered_since.insert(id_at(at)?, s.now.plus_ms(-parse::<i64>(ms)?));
             s.history.contested_since.clone_from(&s.history.outnumbered_since);

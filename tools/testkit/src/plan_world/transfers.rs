@@ -20,6 +20,7 @@ use super::words::{Done, pair, parse};
 pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
     match words {
         ["backup", "off"] => s.desired.backup = None,
+        ["backup", "new-keys"] => s.secrets.backup_keys_version = Some("2".to_owned()),
         ["backup", rest @ ..] => backup(s, rest)?,
         ["restore", "off"] => s.desired.restore = None,
         ["restore", "backup"] => {
