@@ -3,7 +3,8 @@
 
 use super::review::Review;
 use crate::model::ids::short_id;
-use crate::model::{BlockReason, NodeId, NodeStep, Shard, Step};
+use crate::model::transfer::Work;
+use crate::model::{ApiStep, BlockReason, NodeId, NodeStep, Shard, Step};
 use crate::plan::analysis::declared_dead::{declare_dead_command, give_up_advice};
 use crate::plan::analysis::in_sync::unseen_successor;
 use crate::view::ClusterView;
@@ -33,6 +34,8 @@ fn affects(step: &Step, shard: Shard, successor: &NodeId) -> bool {
             true
         }
         Step::Node(NodeStep::RaiseEpochs { on, .. }) => on.iter().any(|target| target.shard == shard),
+        // A refill starts from the newest backup, which would lack the successor's writes.
+        Step::Api(ApiStep::StartTransfer(task)) => matches!(task.work, Work::Backup { .. }),
         _ => step.member().is_some_and(|(_, of)| of == shard),
     }
 }
