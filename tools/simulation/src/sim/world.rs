@@ -246,6 +246,9 @@ impl World {
                     if let Some(id) = self.process(&name).map(|n| n.id.clone()) {
                         self.valkey.hand_over(&id, self.now, &mut self.rng);
                     }
+                    if !self.kube.pods[&name].let_go {
+                        self.watch.cuts.grace_expired_at = self.now;
+                    }
                     self.end(&name);
                 }
                 Kubelet::Gone(name) => {

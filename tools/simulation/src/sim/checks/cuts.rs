@@ -244,7 +244,8 @@ impl World {
             return None;
         }
         // With `Safe`, the failure of a replica stalls writes until the operator has recorded it.
-        if self.resource.desired.failover.is_safe && self.now - self.watch.harmed_at <= ticks(SAFE_STALL_MS) {
+        let failed_at = self.watch.harmed_at.max(cuts.grace_expired_at);
+        if is_safe && self.now - failed_at <= ticks(SAFE_STALL_MS) {
             return None;
         }
         // A replica that is promoted with a fence rejects writes until it has a replica, or the fence is lowered.
