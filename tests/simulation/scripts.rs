@@ -8,6 +8,7 @@
 //! of the slots and two Pods. The clients write 12 counters, which are spread over the slots.
 
 use std::io::Write as _;
+use std::path::Path;
 
 use simulation::sim::run::run_script;
 use simulation::sim::run::script::Script;
@@ -26,6 +27,10 @@ const WITH_LOG: &[&str] = &["create_1x0", "create_3x0", "full_first_replica", "o
 #[test]
 fn every_script_gives_its_summary() {
     let chosen = std::env::var("SCRIPTS").ok().filter(|names| names != "all");
+    for name in chosen.iter().flat_map(|names| names.split(',')) {
+        let path = format!("{FOLDER}/{name}.txt");
+        assert!(Path::new(&path).exists(), "{path} does not exist; set SCRIPTS to file names without .txt");
+    }
     cases::compare_with_generated(FOLDER, |name, text| {
         if chosen.as_ref().is_some_and(|names| names.split(',').all(|chosen| chosen != name)) {
             return Ok(text.to_owned());
