@@ -71,6 +71,9 @@ pub struct ObservationHistory {
     pub outnumbered_since: BTreeMap<NodeId, Moment>,
     /// Shard → when its recorded primary was last missing, and no other node had its slots yet.
     pub unserved_at: BTreeMap<Shard, Moment>,
+    /// Shard → the replica that this process told to take over, until the in-sync set shows the outcome. After a
+    /// crash, `Fast` does not record it beforehand.
+    pub unrecorded_successors: BTreeMap<Shard, NodeId>,
     /// Worker → when a Pod on it was last unresponsive, if that was recently.
     pub unresponsive_workers: BTreeMap<WorkerName, Moment>,
     /// The highest config epoch when a primary was last lost, until all former primaries reply or are
@@ -220,6 +223,11 @@ impl ObservationHistory {
             && step.is_for_address()
         {
             self.clients.tried_at.insert(on.node.clone(), now);
+        }
+        if let Step::Node(NodeStep::ForceFailover { on, by: FailoverBasis::WithoutVotes(_), .. }) = step
+            && !matches!(outcome, Outcome::Stale(_))
+        {
+            self.unrecorded_successors.insert(on.shard, on.node.clone());
         }
         self.stalls.record(step, outcome, now);
         let begun = match outcome {

@@ -17,6 +17,7 @@ pub(super) fn record_isolation(past: &mut ObservationHistory, s: &Snapshot, repo
     record_outnumbered_primaries(past, s, reports);
     record_unserved_shards(past, s, reports);
     record_unresponsive_workers(past, s);
+    drop_settled_takeovers(past, s, reports);
 }
 
 /// Records since when the worker of a slot owner is lost: it acknowledges nothing to the operator
@@ -100,6 +101,15 @@ fn record_unserved_shards(past: &mut ObservationHistory, s: &Snapshot, reports: 
             past.unserved_at.insert(*shard, s.now);
         }
     }
+}
+
+/// Forgets a successor once the in-sync set has caught up with it, or it turns out to be a replica.
+fn drop_settled_takeovers(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    past.unrecorded_successors.retain(|shard, id| {
+        let Some(set) = s.recorded.in_sync.get(shard) else { return false };
+        let is_replica = reports.iter().any(|node| node.id == *id && node.slots().is_empty());
+        set.primary != *id && set.members.contains_key(id) && !is_replica
+    });
 }
 
 fn record_unresponsive_workers(past: &mut ObservationHistory, s: &Snapshot) {

@@ -41,11 +41,12 @@ pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &MissingP
 }
 
 /// Returns the unresponsive node that has, or may have, replaced the shard's responding primary. That one returns
-/// from a partition believing that it is still the primary, and only the record says otherwise.
+/// from a partition believing that it is still the primary, and only the operator knows otherwise.
 pub(crate) fn unseen_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<&'a NodeId> {
     let (set, (_, responding)) = (recorded_set(v.snapshot, shard)?, v.primary(shard)?);
-    if has_unseen_successor(v, set) {
-        return set.successor.as_ref();
+    let mut successors = set.successor.iter().chain(v.snapshot.history.unrecorded_successors.get(&shard));
+    if let Some(successor) = successors.find(|id| is_unaccounted_for(v, set, id)) {
+        return Some(successor);
     }
     let is_older = responding.id != set.primary && responding.epoch <= set.epoch;
     if is_older && is_unaccounted_for(v, set, &set.primary) { Some(&set.primary) } else { None }
