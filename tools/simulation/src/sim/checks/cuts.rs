@@ -66,11 +66,21 @@ impl World {
         self.watch.cuts.must_refuse_from.insert(primary.clone(), self.now + ticks(overlap_ms));
     }
 
-    /// Whether `Fast` has mistaken a blocked client for a fence that ended with its operator process.
+    /// Whether `Fast` has mistaken a blocked client for a fence that ended with its operator process, or relies on a
+    /// fence that expires because it was armed before a failover gave its side the majority.
     fn has_failed_open(&self, primary: &NodeId) -> bool {
-        !self.resource.desired.failover.is_safe
-            && self.valkey.has_blocked_clients
-            && !self.processes.iter().any(|process| process.fences.contains_key(primary))
+        if self.resource.desired.failover.is_safe {
+            return false;
+        }
+        let Some(armed) = self.processes.iter().find_map(|process| process.fences.get(primary)) else {
+            return self.valkey.has_blocked_clients;
+        };
+        let is_new_behind_cut = |(id, at): (&NodeId, &i64)| {
+            *at >= armed.renewed_at
+                && self.valkey.nodes.get(id).is_some_and(|node| self.valkey.is_absent(node))
+        };
+        armed.fence.expires_after_ms.is_some()
+            && self.watch.guarantees.promoted_at.iter().any(is_new_behind_cut)
     }
 
     /// Whether a primary that the spec assumes dead is still running, and so counts towards an isolated majority.
@@ -96,6 +106,19 @@ impl World {
         self.watch.cuts.given_up.extend(copies.map(|node| node.id.clone()));
         self.clients.excuse(&self.valkey, &self.watch.cuts.given_up);
         self.clients.last.extend(self.watch.cuts.given_up.iter().cloned());
+    }
+
+    /// Notes that `Fast` replaces a running primary whose connections are rejected. If the successor is the isolated
+    /// one, the unconfirmed writes that it has missed are lost, even if other replicas have them.
+    pub(crate) fn mistakes_firewall_for_crash(&mut self, primary: &NodeId, successor: &NodeId) {
+        self.leaves_unfenced(primary);
+        self.watch.guarantees.unrecorded_successors.insert(successor.clone());
+        let successor = &self.valkey.nodes[successor];
+        if self.valkey.is_absent(successor) {
+            let copies = self.valkey.nodes.values().filter(|node| node.lineage == successor.lineage);
+            let others = copies.map(|node| node.id.clone()).filter(|id| *id != successor.id).collect();
+            self.clients.excuse(&self.valkey, &others);
+        }
     }
 
     /// Notes that a primary is replaced although it may go on accepting writes, as the spec allows.

@@ -35,6 +35,9 @@ impl World {
         self.watch.guarantees.knew_backup |= backups.is_some_and(|backups| !backups.recent.is_empty());
         self.watch.guarantees.ticks_with_key +=
             i64::from(self.has_acting_leader() && self.valkey.cut.is_empty());
+        for set in self.resource.status.iter().flat_map(|status| &status.in_sync) {
+            self.watch.guarantees.unrecorded_successors.retain(|id| id.as_str() != set.primary);
+        }
         self.accept_reported_losses();
         let violation = self
             .second_writer()
@@ -93,6 +96,7 @@ impl World {
     /// The operator promotes no replica with data from outside the in-sync set of its shard.
     pub(crate) fn check_promotion(&mut self, on: &Target) {
         let (sets, replica) = (self.in_sync_sets(), &on.node);
+        self.watch.guarantees.promoted_at.insert(replica.clone(), self.now);
         let is_excluded = sets.get(&on.shard).is_some_and(|set| !set.members.contains_key(replica));
         if is_excluded
             && self.resource.desired.records_in_sync_sets()
@@ -133,7 +137,7 @@ impl World {
                     branch.served_until = self.now;
                 }
             } else if self.lacks_write(owner, *slot, write) {
-                let Some(since) = owner.elected_at else {
+                let Some(since) = owner.elected_at.or_else(|| self.forgotten_takeover(&owner.id)) else {
                     return Some(format!(
                         "WAITAOF: {} serves slot {slot} without the confirmed write {}",
                         owner.id, write.value
@@ -145,6 +149,15 @@ impl World {
             }
         }
         None
+    }
+
+    /// Returns when `Fast` promoted this node, if the operator exited before it could record that.
+    fn forgotten_takeover(&self, id: &NodeId) -> Option<i64> {
+        let guarantees = &self.watch.guarantees;
+        if self.resource.desired.failover.is_safe || !guarantees.unrecorded_successors.contains(id) {
+            return None;
+        }
+        guarantees.promoted_at.get(id).copied().filter(|at| *at <= self.watch.cuts.restarted_at)
     }
 
     /// Whether some node knows of a newer owner of the slot, which may have died since.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use valkey_cluster_operator::model::NodeId;
 use valkey_cluster_operator::model::lost_writes::StreamPosition;
 
 /// What has been promised so far.
@@ -11,6 +12,10 @@ pub(crate) struct Guarantees {
     pub confirmed: BTreeMap<u16, ConfirmedWrite>,
     /// The slots that lack such a write because Valkey has elected a stale replica.
     pub missing: BTreeMap<u16, StaleBranch>,
+    /// The tick in which the operator last forced each replica to take over.
+    pub promoted_at: BTreeMap<NodeId, i64>,
+    /// The replicas that took over from a primary behind a rejecting firewall, until they are recorded as primaries.
+    pub unrecorded_successors: BTreeSet<NodeId>,
     /// Whether the status has ever listed a backup.
     pub knew_backup: bool,
     /// Whether the operator is stopped, and left a healthy cluster that the majority rule protects.

@@ -286,7 +286,7 @@ impl World {
         let is_rejected =
             at.is_some_and(|ip| self.valkey.resets_at(ip, self.acting_process().worker.as_ref()));
         if is_rejected && by == &FailoverBasis::WithoutVotes(DeathEvidence::Refused) {
-            self.leaves_unfenced(dead);
+            self.mistakes_firewall_for_crash(dead, &on.node);
         }
         let may_be_alive =
             votes || is_rejected || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));
