@@ -41,11 +41,18 @@ static FAULTS: [Aimed; 17] = [
     ("key", Fault::Key, Who::Primary(0)),
 ];
 
-/// Ticks between two faults: before anything reacts, during the reaction, and after `repl-timeout`.
-const GAPS: [i64; 3] = [1, 15, 250];
+/// Ticks between two faults: before anything reacts, right after the operator's first pass, during its reaction, and
+/// after `repl-timeout`.
+const GAPS: [i64; 4] = [1, AFTER_FIRST_PASS, 15, LONGEST_GAP];
+const AFTER_FIRST_PASS: i64 = 2;
+const LONGEST_GAP: i64 = 250;
 
 /// Seconds for which each fault lasts, so that the two overlap after the longest gap, too.
 const SECONDS: i64 = 32;
+
+/// Seconds for which the first fault lasts with the gap [`AFTER_FIRST_PASS`]. Its node then returns while the second
+/// fault is still holding up the operator's reaction.
+const BRIEF_SECONDS: i64 = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Cluster {
@@ -80,7 +87,7 @@ impl Pair {
         if first == second && first.1 != Fault::Kill {
             return false;
         }
-        if (mode == "fast" && self.gap == GAPS[0]) || (!has_room && self.gap != GAPS[2]) {
+        if !has_room && self.gap != LONGEST_GAP {
             return false;
         }
         let hits_other_shard = self.faults.iter().any(|(.., who)| matches!(who, Who::Primary(1..)));
@@ -143,9 +150,11 @@ impl PairRunner {
         let mut world = self.settled.entry(pair.cluster).or_insert_with(|| settle(pair.cluster)).clone();
         world.trace = trace;
         let (mut events, second_at) = (Vec::new(), world.now + pair.gap);
-        for ((_, fault, who), at) in pair.faults.into_iter().zip([world.now, second_at]) {
+        let first_seconds = if pair.gap == AFTER_FIRST_PASS { BRIEF_SECONDS } else { SECONDS };
+        let times = [(world.now, first_seconds), (second_at, SECONDS)];
+        for ((_, fault, who), (at, seconds)) in pair.faults.into_iter().zip(times) {
             let worker = worker_of(&world, who).expect("the cluster has that member");
-            events.extend(fault.events(who.clone(), worker, at, SECONDS));
+            events.extend(fault.events(who.clone(), worker, at, seconds));
         }
         run_events(world, in_order(events, second_at + ticks((SECONDS + 5) * 1000)))
     }
