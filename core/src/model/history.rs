@@ -1,8 +1,8 @@
-//! Observations of earlier passes, kept in memory only. Losing them is safe.
+//! Observations of earlier passes, kept in memory only.
 //!
-//! A missing entry can only delay an action. A replica that is not known to have been in sync is
+//! A missing entry usually only delays an action. A replica that is not known to have been in sync is
 //! left to Valkey's own election, and a member that has only just become unreachable gets more
-//! time.
+//! time. The exceptions are `departed` and `unrecorded_successors`; see `docs/contribute/design/in-sync.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
