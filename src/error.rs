@@ -16,8 +16,8 @@ pub enum Error {
     /// The object lacks a field that the API server always sets.
     #[error("the object has no {0}: it was not read from the API server")]
     Incomplete(&'static str),
-    /// A Pod of the cluster exists but cannot be read. Nothing is decided without its state.
-    #[error("Pod {0} cannot be read, so the cluster is left unchanged; an earlier log entry shows why")]
+    /// A Pod of the cluster exists but cannot be read. No member is changed without its state.
+    #[error("Pod {0} cannot be read, so no Pod is created or deleted; the operator's log shows why")]
     Unreadable(String),
     /// This process may not act now: its lease is not valid.
     #[error("the lease is not valid: changes are suspended")]

@@ -13,12 +13,14 @@ use super::namespace_deletion::delete_pods_of_terminating_namespace;
 use super::publish::{count_slot_moves, publish, publish_invalid_spec};
 use super::requeue::{DELAY_AFTER_INVALID_SPEC, requeue_delay};
 use super::{log, standby};
-use crate::api::{self, ValkeyCluster};
+use crate::api::{ValkeyCluster, working_spec};
 use crate::error::{Error, Result};
 use crate::execute::execute;
+use crate::model::Desired;
 use crate::observe::observe;
 use crate::plan::plan;
 use crate::report::report;
+use crate::state::ClusterMemory;
 use crate::state::api_wait::ApiWait;
 use crate::state::context::Ctx;
 use crate::telemetry::metrics::Part;
@@ -43,16 +45,13 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     // Kubernetes would delete these Pods too, but seconds later. This also sets
     // `is_namespace_deleted`.
     delete_pods_of_terminating_namespace(ctx, cluster, memory).await?;
-    let mut spec = match api::desired(cluster) {
+    let spec = match choose_spec(ctx, cluster, memory) {
         Ok(spec) => spec,
-        // Without a valid spec nothing is planned, not even a repair.
         Err(message) => {
             publish_invalid_spec(ctx, cluster, &message, memory).await?;
             return Ok(Action::requeue(DELAY_AFTER_INVALID_SPEC));
         }
     };
-    spec.deleting |= memory.is_namespace_deleted;
-    spec.network_defaults.clone_from(&ctx.network_defaults);
 
     // Observe: read Kubernetes and all Valkey nodes into one snapshot. Large futures are boxed.
     let mut timer = ctx.metrics.part_timer();
@@ -75,10 +74,35 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
 
     // Report: derive status, events and metrics without any effect, then publish what has changed.
     // The pass waits only for a status that later steps depend on.
-    let report = report(&snapshot, &plan, &results, memory.published.last_status(cluster));
-    let api_wait = ApiWait::new(ctx, &snapshot, memory);
+    let mut report = report(&snapshot, &plan, &results, memory.published.last_status(cluster));
+    let stored = &mut report.status.last_working_spec;
+    *stored = working_spec::to_store(
+        cluster,
+        stored.as_deref(),
+        &snapshot.desired.source,
+        snapshot.is_revision_in_service(),
+    );
+    let api_wait = ApiWait::new(ctx, &snapshot.desired, memory);
     api_wait.run(Box::pin(publish(ctx, cluster, &plan, &results, report, memory))).await.transpose()?;
 
     // Requeue: soon while something is under way, rarely once the cluster has settled.
     Ok(Action::requeue(requeue_delay(&snapshot, &plan, &results, memory)))
+}
+
+/// Returns the spec for a pass: the current one, or else the last one that worked.
+///
+/// # Errors
+/// What is wrong with the spec, if there is neither.
+pub(super) fn choose_spec(
+    ctx: &Ctx,
+    cluster: &ValkeyCluster,
+    memory: &ClusterMemory,
+) -> Result<Desired, String> {
+    let stored = memory.published.last_status(cluster).and_then(|status| status.last_working_spec.as_deref());
+    let generation = cluster.metadata.generation.unwrap_or_default();
+    let needs_previous_template = memory.history.observations.template_fallback.is_needed(generation);
+    let mut spec = working_spec::choose(cluster, stored, needs_previous_template)?;
+    spec.deleting |= memory.is_namespace_deleted;
+    spec.network_defaults.clone_from(&ctx.network_defaults);
+    Ok(spec)
 }

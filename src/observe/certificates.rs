@@ -11,10 +11,10 @@ use std::net::IpAddr;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::{Api, ResourceExt};
 
-use crate::error::Result;
+use super::failed_read;
 use crate::model::certificates::AuthoritySource;
 use crate::model::{
-    Certificates, Desired, Moment, NodeReport, Observed, Phase, Pod, PodName, PodUid, TlsMode,
+    Certificates, Desired, FailedRead, Moment, NodeReport, Observed, Phase, Pod, PodName, PodUid, TlsMode,
 };
 use crate::resources::labels;
 use crate::resources::tls::certificates::{self};
@@ -97,20 +97,20 @@ pub async fn ensure_transport(
     pods: &BTreeMap<PodName, Pod>,
     now: Moment,
     memory: &mut ClusterMemory,
-) -> Result<()> {
+) {
     if !involves_tls(desired, pods) {
         let secured = &mut memory.credentials.certificates;
         (secured.transport, secured.exceptions) = (NodeTransport::Plain, TransportExceptions::default());
-        return Ok(());
+        secured.unread = None;
+        return;
     }
     if !matches!(memory.credentials.certificates.transport, NodeTransport::Tls(_)) {
-        read_node_secret(ctx, desired, memory).await?;
-        read_source(ctx, desired, now, memory).await?;
+        read_node_secret(ctx, desired, memory).await;
+        read_source(ctx, desired, now, memory).await;
         memory.credentials.certificates.update_transport(pods);
     }
     let secured = &mut memory.credentials.certificates;
     secured.exceptions = transport_exceptions(desired, pods, &secured.on_separate_port);
-    Ok(())
 }
 
 /// Reads the certificates again if they may have changed.
@@ -126,12 +126,11 @@ pub async fn refresh_certificates(
     }
     let name = labels::certificates_name(&desired.key.name);
     let shown = ctx.secret_meta(&desired.key.namespace, &name).and_then(|s| s.resource_version());
-    let known = memory.credentials.certificates.version().map(str::to_owned);
-    let given = if shown == known { Ok(()) } else { read_node_secret(ctx, desired, memory).await };
-    let source = read_source(ctx, desired, now, memory).await;
-    for error in [given, source].into_iter().filter_map(std::result::Result::err) {
-        tracing::warn!(cluster = desired.key.name, %error, "failed to reload the certificates");
+    let known = &memory.credentials.certificates;
+    if shown.as_deref() != known.version() || known.unread.is_some() {
+        read_node_secret(ctx, desired, memory).await;
     }
+    read_source(ctx, desired, now, memory).await;
     memory.credentials.certificates.update_transport(pods);
 }
 
@@ -150,26 +149,49 @@ pub fn known_certificates(
     })
 }
 
-async fn read_node_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemory) -> Result<()> {
+async fn read_node_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemory) {
     let api: Api<Secret> = Api::namespaced(ctx.clients.api.clone(), &desired.key.namespace);
-    let live = api.get_opt(&labels::certificates_name(&desired.key.name)).await?;
+    let name = labels::certificates_name(&desired.key.name);
+    let live = api.get_opt(&name).await;
+    let known = &mut memory.credentials.certificates;
+    known.unread = None;
     match live {
-        Some(secret) => memory.credentials.certificates.store_node_secret(&secret, &desired.key),
+        Ok(Some(secret)) => known.store_node_secret(&secret, &desired.key),
         // The nodes still have the certificates that it contained.
-        None => {
-            if let Some(read) = &mut memory.credentials.certificates.node_secret {
+        Ok(None) => {
+            if let Some(read) = &mut known.node_secret {
                 read.version = None;
             }
         }
+        Err(error) => {
+            tracing::warn!(%error, "failed to read the published certificates");
+            let read = failed_read(ctx, &format!("Secret {name}"), error);
+            if known.node_secret.is_none() {
+                known.unread = Some(FailedRead { is_essential: true, ..read });
+            }
+        }
     }
-    Ok(())
 }
 
-async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &mut ClusterMemory) -> Result<()> {
+async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &mut ClusterMemory) {
     let Some(name) = desired.template.tls.as_ref().and_then(|t| t.secret.clone()) else {
         memory.credentials.certificates.source = None;
-        return Ok(());
+        return;
     };
+    if let Err(error) = try_read_source(ctx, desired, name, now, memory).await {
+        tracing::warn!(%error, "failed to read the certificates of the spec");
+        let read = failed_read(ctx, "a certificate in spec.networking.tls", error);
+        memory.credentials.certificates.source.get_or_insert_with(|| Source::unread(read.message));
+    }
+}
+
+async fn try_read_source(
+    ctx: &Ctx,
+    desired: &Desired,
+    name: String,
+    now: Moment,
+    memory: &mut ClusterMemory,
+) -> kube::Result<()> {
     // The watch shows the version of a Secret without its contents. ConfigMaps are read again after
     // a while.
     let shown = |name: &str| ctx.secret_meta(&desired.key.namespace, name).and_then(|s| s.resource_version());
@@ -217,7 +239,7 @@ async fn read_client_authorities(
     ctx: &Ctx,
     desired: &Desired,
     source: &AuthoritySource,
-) -> Result<std::result::Result<String, String>> {
+) -> kube::Result<Result<String, String>> {
     let (client, namespace) = (ctx.clients.api.clone(), &desired.key.namespace);
     let (kind, text) = if source.is_config_map {
         let live = Api::<ConfigMap>::namespaced(client, namespace).get_opt(&source.name).await?;

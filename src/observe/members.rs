@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use kube::ResourceExt;
 
 use super::{kubernetes, node_services, transfers};
-use crate::error::{Error, Result};
+use crate::error::Error;
 use crate::kubernetes::watch::triggers::owning_cluster;
-use crate::model::{ClusterKey, Desired, KubernetesState, Pod, PodName};
+use crate::model::{ClusterKey, Desired, FailedRead, KubernetesState, Pod, PodName};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 
@@ -18,23 +18,29 @@ pub(super) struct CachedPods {
     pub pods: BTreeMap<PodName, Pod>,
     /// The names of all other Pods of this operator.
     pub other_names: BTreeSet<PodName>,
+    /// The Pods of this cluster that cannot be parsed, and are missing from `pods`.
+    unreadable: Vec<FailedRead>,
 }
 
 /// Returns the Pods in the namespace of a cluster. Marks those that their workers are about to
 /// stop.
-pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey) -> Result<CachedPods> {
+pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey) -> CachedPods {
     let all = ctx.pods_in(&key.namespace);
     let owned = all.iter().filter(|pod| owning_cluster(&***pod).is_some_and(|o| o.uid == key.uid));
     // Only the metadata of an unreadable Pod is known.
-    if let Some(pod) = owned.clone().find(|pod| pod.spec.is_none()) {
-        return Err(Error::Unreadable(pod.name_any()));
+    let mut unreadable = Vec::new();
+    for pod in owned.clone().filter(|pod| pod.spec.is_none()) {
+        let error = Error::Unreadable(pod.name_any());
+        ctx.metrics.count_error(error.reason());
+        unreadable.push(FailedRead { message: error.to_string(), is_essential: true });
     }
+    let readable = owned.filter(|pod| pod.spec.is_some());
     let mut pods: BTreeMap<PodName, Pod> =
-        owned.filter_map(|p| kubernetes::observed_pod(p)).map(|p| (p.name.clone(), p)).collect();
+        readable.filter_map(|p| kubernetes::observed_pod(p)).map(|p| (p.name.clone(), p)).collect();
     let workers: Vec<_> = pods.values().filter_map(|pod| ctx.worker(pod.worker.as_ref()?)).collect();
     kubernetes::mark_pods_on_stopping_workers(&mut pods, workers.iter().map(|n| &**n));
     let names = all.iter().map(|pod| PodName::new(pod.name_any()));
-    Ok(CachedPods { other_names: names.filter(|name| !pods.contains_key(name)).collect(), pods })
+    CachedPods { other_names: names.filter(|name| !pods.contains_key(name)).collect(), pods, unreadable }
 }
 
 /// Returns the Pods together with the transfers, the Services and the workers that can run members.
@@ -47,10 +53,12 @@ pub(super) fn kubernetes_state(
     let mut state = KubernetesState {
         transfers: transfers::observe_transfers(ctx, &desired.key, memory),
         pods: cached.pods,
+        failed_reads: cached.unreadable,
         unavailable_pod_names: &cached.other_names | &memory.taken_names,
         workers: ctx.converted_workers.for_template(&ctx.workers(), &desired.template),
         ..KubernetesState::default()
     };
+    state.failed_reads.extend(memory.credentials.certificates.unread.clone());
     state.services = node_services::cached_services(ctx, desired, state.is_deserted());
     state
 }

@@ -26,33 +26,35 @@ use std::collections::BTreeMap;
 
 pub(crate) use self::objects::{endpoint_slice_changes, surplus_budgets};
 use crate::api::ValkeyCluster;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::model::{
-    Desired, NodeReport, ObservationHistory, Observed, PodUid, SecretState, Snapshot, ValkeyState,
+    Desired, FailedRead, NodeReport, ObservationHistory, Observed, PodUid, SecretState, Snapshot, ValkeyState,
 };
 use crate::resources;
 use crate::state::ClusterMemory;
+use crate::state::api_wait::ApiWait;
 use crate::state::context::Ctx;
 use crate::util::mutex::lock;
 
 /// Returns the facts of one pass over one cluster, and records them for the next one.
 ///
 /// # Errors
-/// If the API server does not give the passwords, certificates or objects that are not known yet,
-/// or if a Pod of the cluster cannot be read.
+/// If the API server does not give the system users' passwords, without which no node can be asked. Any other
+/// failed read is recorded in the snapshot.
 pub async fn observe(
     ctx: &Ctx,
     cluster: &ValkeyCluster,
     spec: Desired,
     memory: &mut ClusterMemory,
 ) -> Result<Snapshot> {
+    let api_wait = ApiWait::new(ctx, &spec, memory);
     let ObservedMembers { mut snapshot, is_urgent } =
-        Box::pin(observe_members(ctx, cluster, spec, memory)).await?;
+        Box::pin(observe_members(ctx, cluster, spec, &api_wait, memory)).await?;
     // What is read from here on depends on the reports of the members.
     podless::add_podless_nodes(ctx, &mut snapshot, memory, is_urgent).await;
     if !is_urgent {
-        objects::add_outdated_objects(ctx, &mut snapshot).await?;
-        node_services::add_missing_services(ctx, &mut snapshot).await?;
+        api_wait.run(Box::pin(objects::add_outdated_objects(ctx, &mut snapshot))).await;
+        api_wait.run(Box::pin(node_services::add_missing_services(ctx, &mut snapshot))).await;
     }
     nodes::add_functions(ctx, &mut snapshot, memory).await;
     snapshot.leadership = ctx.leadership.state();
@@ -88,14 +90,15 @@ async fn observe_members(
     ctx: &Ctx,
     cluster: &ValkeyCluster,
     spec: Desired,
+    api_wait: &ApiWait<'_>,
     memory: &mut ClusterMemory,
 ) -> Result<ObservedMembers> {
     let now = ctx.clock.now();
 
     // Gather what is needed to connect to the nodes.
     secrets::ensure_credentials(ctx, &spec, memory).await?;
-    let mut cached = members::cached_pods(ctx, &spec.key)?;
-    certificates::ensure_transport(ctx, &spec, &cached.pods, now, memory).await?;
+    let mut cached = members::cached_pods(ctx, &spec.key);
+    certificates::ensure_transport(ctx, &spec, &cached.pods, now, memory).await;
 
     // Probe the nodes.
     memory.take_over_pod_names(cluster.status.as_ref(), now);
@@ -107,8 +110,11 @@ async fn observe_members(
 
     let is_urgent = nodes::is_failover_urgent(&spec, &nodes, &history, now);
     if !is_urgent {
-        pod_events::explain_slow_starts(ctx, &spec.key.namespace, now, &mut cached.pods, memory).await;
-        certificates::refresh_certificates(ctx, &spec, &cached.pods, now, memory).await;
+        let reads = async {
+            pod_events::explain_slow_starts(ctx, &spec.key.namespace, now, &mut cached.pods, memory).await;
+            certificates::refresh_certificates(ctx, &spec, &cached.pods, now, memory).await;
+        };
+        api_wait.run(Box::pin(reads)).await;
     }
 
     let certificates = certificates::known_certificates(&spec, &cached.pods, memory);
@@ -122,7 +128,11 @@ async fn observe_members(
         resources::external::with_present_protection(desired, &kubernetes, &valkey, &recorded, system_secret);
     let desired = resources::addresses::with_present_addresses(desired, &kubernetes, &recorded);
 
-    let passwords = secrets::observe_passwords(ctx, &desired, memory, is_urgent).await;
+    let passwords =
+        match api_wait.run(Box::pin(secrets::observe_passwords(ctx, &desired, memory, is_urgent))).await {
+            Some(passwords) => passwords,
+            None => secrets::observe_passwords(ctx, &desired, memory, true).await,
+        };
     let snapshot = Snapshot {
         now,
         revision: resources::pod_revision(&desired),
@@ -171,4 +181,14 @@ fn low_timeout_budget(ctx: &Ctx, desired: &Desired, formation_complete: bool) ->
         return 0;
     }
     ctx.memory.reserve_low_timeout(uid, desired.members())
+}
+
+/// Counts a failed read of an object, and describes it for the status.
+fn failed_read(ctx: &Ctx, object: &str, error: kube::Error) -> FailedRead {
+    let message = match &error {
+        kube::Error::Api(status) => format!("{object} cannot be read: {}", status.message),
+        other => format!("{object} cannot be read: {other}"),
+    };
+    ctx.metrics.count_error(Error::from(error).reason());
+    FailedRead { message, is_essential: false }
 }

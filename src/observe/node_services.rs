@@ -7,7 +7,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::Service;
 use kube::Api;
 
-use crate::error::Result;
+use super::failed_read;
 use crate::model::addresses::PodAddresses;
 use crate::model::external::{ServiceState, ServiceTarget};
 use crate::model::{ClusterKey, Desired, Snapshot};
@@ -43,19 +43,25 @@ pub(super) fn cached_services(
 
 /// Adds to the snapshot whether the names of the next missing Services are free. The cache contains
 /// only objects with the operator's label, so they are read from the API server.
-pub(super) async fn add_missing_services(ctx: &Ctx, s: &mut Snapshot) -> Result<()> {
+pub(super) async fn add_missing_services(ctx: &Ctx, s: &mut Snapshot) {
     let wanted = wanted_targets(&ClusterView::new(s)).into_iter();
     let missing: Vec<ServiceTarget> =
         wanted.filter(|target| !s.kubernetes.services.contains_key(target)).take(MOST_IN_A_PASS).collect();
     let key = &s.desired.key;
     let api: Api<Service> = Api::namespaced(ctx.clients.api.clone(), &key.namespace);
     for target in missing {
-        let live = api.get_metadata_opt(&service_name(&key.name, target)).await?;
+        let name = service_name(&key.name, target);
+        let live = match api.get_metadata_opt(&name).await {
+            Ok(live) => live,
+            Err(error) => {
+                s.kubernetes.failed_reads.push(failed_read(ctx, &format!("Service {name}"), error));
+                return;
+            }
+        };
         let conflict = live.and_then(|live| {
             ownership::other_cluster_conflict("Service", &live.metadata, &key.name)
                 .or_else(|| ownership::ownership_conflict("Service", &live.metadata, &key.uid))
         });
         s.kubernetes.services.insert(target, conflict.map_or(ServiceState::Absent, ServiceState::Foreign));
     }
-    Ok(())
 }

@@ -10,8 +10,8 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::error::Result;
-use crate::model::{Desired, Object, Shard, Snapshot};
+use super::failed_read;
+use crate::model::{Desired, FailedRead, Object, Shard, Snapshot};
 use crate::resources::{self, disruption_budgets, endpoint_slices, labels, ownership};
 use crate::state::context::Ctx;
 
@@ -35,29 +35,31 @@ enum Comparison {
     Same,
     /// It is missing or differs.
     Outdated,
+    /// It is not in the cache, and reading it failed.
+    Unknown(FailedRead),
     /// It is not the operator's, as the sentence says.
     Foreign(String),
 }
 
 /// Adds to the snapshot which of the operator's objects are missing or differ from the desired
 /// state, and why an object with one of their names must be left alone.
-pub(super) async fn add_outdated_objects(ctx: &Ctx, s: &mut Snapshot) -> Result<()> {
+pub(super) async fn add_outdated_objects(ctx: &Ctx, s: &mut Snapshot) {
     let desired = &s.desired;
     let (namespace, name) = (&desired.key.namespace, labels::common_name(&desired.key.name));
     let mut services = Comparison::Same;
     for wanted in resources::build_services(desired, s.is_deserted()) {
         let cached = ctx.service(namespace, &wanted.name_any());
-        services = services.max(compare_object(ctx, desired, &wanted, cached).await?);
+        services = services.max(compare_object(ctx, desired, &wanted, cached).await);
     }
     let file =
         compare_object(ctx, desired, &resources::build_config_map(desired), ctx.config_map(namespace, &name))
-            .await?;
+            .await;
     let all = [
         (Object::Service, services),
         (Object::ConfigMap, file),
-        (Object::Policy, compare_policies(ctx, desired).await?),
+        (Object::Policy, compare_policies(ctx, desired).await),
         (Object::Secret, compare_system_secret(ctx, s)),
-        (Object::Budget, compare_disruption_budgets(ctx, s).await?),
+        (Object::Budget, compare_disruption_budgets(ctx, s).await),
         (Object::Endpoints, compare_endpoint_slices(ctx, s)),
     ];
     let certificates = || foreign_secret(ctx, desired, &labels::certificates_name(&desired.key.name));
@@ -67,12 +69,12 @@ pub(super) async fn add_outdated_objects(ctx: &Ctx, s: &mut Snapshot) -> Result<
         match comparison {
             Comparison::Same => {}
             Comparison::Outdated => drop(outdated.insert(object)),
+            Comparison::Unknown(read) => s.kubernetes.failed_reads.push(read),
             Comparison::Foreign(why) => foreign = foreign.or(Some(why)),
         }
     }
     s.kubernetes.outdated_objects = outdated;
     s.kubernetes.conflicting_manager = foreign;
-    Ok(())
 }
 
 /// Compares one object. The caches contain only objects with the operator's label, so a missing one
@@ -82,22 +84,28 @@ async fn compare_object<K: Owned>(
     desired: &Desired,
     wanted: &K,
     cached: Option<Arc<K>>,
-) -> Result<Comparison> {
+) -> Comparison {
     if let Some(live) = cached {
         if let Some(why) = ownership::other_cluster_conflict(&K::kind(&()), live.meta(), &desired.key.name) {
-            return Ok(Comparison::Foreign(why));
+            return Comparison::Foreign(why);
         }
-        return Ok(if resources::has_drifted(wanted, live.as_ref()) {
+        return if resources::has_drifted(wanted, live.as_ref()) {
             Comparison::Outdated
         } else {
             Comparison::Same
-        });
+        };
     }
     let api: Api<K> = Api::namespaced(ctx.clients.api.clone(), &desired.key.namespace);
-    let live = api.get_metadata_opt(&wanted.name_any()).await?;
+    let live = match api.get_metadata_opt(&wanted.name_any()).await {
+        Ok(live) => live,
+        Err(error) => {
+            let object = format!("{} {}", K::kind(&()), wanted.name_any());
+            return Comparison::Unknown(failed_read(ctx, &object, error));
+        }
+    };
     let conflict =
         live.and_then(|live| ownership::ownership_conflict(&K::kind(&()), &live.metadata, &desired.key.uid));
-    Ok(conflict.map_or(Comparison::Outdated, Comparison::Foreign))
+    conflict.map_or(Comparison::Outdated, Comparison::Foreign)
 }
 
 /// Compares an object that the spec may not want. It should not exist then.
@@ -106,33 +114,33 @@ async fn compare_optional<K: Owned>(
     desired: &Desired,
     wanted: Option<K>,
     cached: Option<Arc<K>>,
-) -> Result<Comparison> {
+) -> Comparison {
     match (wanted, cached) {
         (Some(wanted), live) => compare_object(ctx, desired, &wanted, live).await,
-        (None, Some(live)) if live.meta().deletion_timestamp.is_none() => Ok(Comparison::Outdated),
-        (None, _) => Ok(Comparison::Same),
+        (None, Some(live)) if live.meta().deletion_timestamp.is_none() => Comparison::Outdated,
+        (None, _) => Comparison::Same,
     }
 }
 
 /// Compares the `NetworkPolicies` of members and of transfers.
-async fn compare_policies(ctx: &Ctx, desired: &Desired) -> Result<Comparison> {
+async fn compare_policies(ctx: &Ctx, desired: &Desired) -> Comparison {
     let cached = |name: fn(&str) -> String| ctx.policy(&desired.key.namespace, &name(&desired.key.name));
     let wanted = resources::build_network_policy(desired);
-    let of_members = compare_object(ctx, desired, &wanted, cached(labels::common_name)).await?;
+    let of_members = compare_object(ctx, desired, &wanted, cached(labels::common_name)).await;
     let wanted = resources::build_transfer_policy(desired);
-    let of_transfers = compare_optional(ctx, desired, wanted, cached(labels::transfer_policy_name)).await?;
-    Ok(of_members.max(of_transfers))
+    let of_transfers = compare_optional(ctx, desired, wanted, cached(labels::transfer_policy_name)).await;
+    of_members.max(of_transfers)
 }
 
-async fn compare_disruption_budgets(ctx: &Ctx, s: &Snapshot) -> Result<Comparison> {
+async fn compare_disruption_budgets(ctx: &Ctx, s: &Snapshot) -> Comparison {
     let has_surplus = !surplus_budgets(ctx, s).is_empty();
     let mut worst = if has_surplus { Comparison::Outdated } else { Comparison::Same };
     for shard in disruption_budgets::protected_shards(s) {
         let wanted = disruption_budgets::build(&s.desired, shard);
         let cached = ctx.budget(&s.desired.key.namespace, &wanted.name_any());
-        worst = worst.max(compare_object(ctx, &s.desired, &wanted, cached).await?);
+        worst = worst.max(compare_object(ctx, &s.desired, &wanted, cached).await);
     }
-    Ok(worst)
+    worst
 }
 
 /// Returns the names of the `PodDisruptionBudgets` that are not wanted, the highest shard first.

@@ -1,11 +1,11 @@
-//! Keeps a pass from waiting for an unresponsive API server while Valkey may hold an election. With `Safe`, a later
-//! pass has to pause writes on the candidates before that election ends.
+//! Keeps a pass from waiting for an unresponsive API server after a node has been lost. A later pass has to force a
+//! failover, reset a fence or, with `Safe`, pause writes on the candidates of an election.
 
 use std::time::Duration;
 
 use super::ClusterMemory;
 use super::context::Ctx;
-use crate::model::{Desired, Snapshot};
+use crate::model::{ClusterKey, Desired};
 
 /// The API server counts as unresponsive once a Lease request, which is sent every 2 s, is a second overdue.
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
@@ -14,9 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Decides for how long one pass waits for the API server.
 pub(crate) struct ApiWait<'a> {
     ctx: &'a Ctx,
-    desired: &'a Desired,
-    /// Whether the cluster uses `Safe`, and has enough shards for an election.
-    is_limited: bool,
+    key: ClusterKey,
     /// Whether a node became unreachable so recently that it may still accept writes.
     has_recent_loss: bool,
     /// The number of connections that the monitors had lost when the pass began.
@@ -24,15 +22,14 @@ pub(crate) struct ApiWait<'a> {
 }
 
 impl<'a> ApiWait<'a> {
-    pub(crate) fn new(ctx: &'a Ctx, snapshot: &'a Snapshot, memory: &ClusterMemory) -> Self {
-        let (desired, past) = (&snapshot.desired, &memory.history.observations);
+    pub(crate) fn new(ctx: &'a Ctx, desired: &Desired, memory: &ClusterMemory) -> Self {
+        let past = &memory.history.observations;
         let latest = past.unreachable_since.values().chain(past.contested_since.values()).max();
         let stops_after_ms = desired.minority_stops_after_ms();
         Self {
             ctx,
-            desired,
-            is_limited: desired.failover.is_safe && snapshot.recorded.in_sync.len() >= 3,
-            has_recent_loss: latest.is_some_and(|since| snapshot.now.since(*since) < stops_after_ms),
+            key: desired.key.clone(),
+            has_recent_loss: latest.is_some_and(|since| ctx.clock.now().since(*since) < stops_after_ms),
             losses: memory.last_pass.map_or(0, |(_, losses)| losses),
         }
     }
@@ -42,15 +39,14 @@ impl<'a> ApiWait<'a> {
         tokio::select! {
             biased;
             result = requests => Some(result),
-            () = self.expired(), if self.is_limited => None,
+            () = self.expired() => None,
         }
     }
 
     async fn expired(&self) {
         loop {
-            let may_elect =
-                self.has_recent_loss || self.ctx.monitors.losses(&self.desired.key) != self.losses;
-            if may_elect && self.ctx.leadership.api_silence() > UNRESPONSIVE_AFTER {
+            let has_loss = self.has_recent_loss || self.ctx.monitors.losses(&self.key) != self.losses;
+            if has_loss && self.ctx.leadership.api_silence() > UNRESPONSIVE_AFTER {
                 return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -2,7 +2,9 @@
 //! history as the operator.
 
 use super::sampling::{ReportSampler, ShardMembership};
-use crate::model::{FailureBackoff, Moment, ObservationHistory, Outcome, Plan, Snapshot, StepResult};
+use crate::model::{
+    FailureBackoff, Moment, ObservationHistory, Outcome, Plan, Snapshot, SpecSource, StepResult,
+};
 use crate::view::history::record_snapshot;
 
 /// What earlier passes have observed and tried.
@@ -16,6 +18,8 @@ pub struct PassHistory {
     pub sampler: ReportSampler,
     /// Generation of the spec to which `failures` belong.
     generation: i64,
+    /// Whether they belong to the previous Pod template.
+    had_previous_template: bool,
 }
 
 impl PassHistory {
@@ -23,7 +27,11 @@ impl PassHistory {
     /// once.
     pub fn record_observation(&mut self, snapshot: &Snapshot) {
         record_snapshot(&mut self.observations, snapshot);
-        if self.generation != snapshot.desired.generation {
+        let has_previous_template = snapshot.desired.source == SpecSource::PreviousTemplate;
+        if self.generation != snapshot.desired.generation
+            || self.had_previous_template != has_previous_template
+        {
+            self.had_previous_template = has_previous_template;
             self.generation = snapshot.desired.generation;
             self.failures.clear();
         }

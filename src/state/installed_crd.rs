@@ -11,7 +11,7 @@ pub enum InstalledCrd {
     WithoutLineages,
     /// It lacks the continuous backup.
     WithoutJournal,
-    /// It lacks the source of a refill and the last segment.
+    /// It lacks the source of a refill, the last segment and the last working spec.
     WithoutRefillSource,
     /// The CRD of this release.
     Current,
@@ -32,9 +32,12 @@ impl InstalledCrd {
     /// Returns the status without the fields that this CRD lacks.
     pub fn declared(self, status: &ValkeyClusterStatus) -> ValkeyClusterStatus {
         let mut status = status.clone();
-        if let Some(backup) = status.backup.as_mut().filter(|_| self <= Self::WithoutRefillSource) {
-            backup.refill_from = None;
-            backup.continuous.iter_mut().for_each(|continuous| continuous.last_segment = None);
+        if self <= Self::WithoutRefillSource {
+            status.last_working_spec = None;
+            if let Some(backup) = &mut status.backup {
+                backup.refill_from = None;
+                backup.continuous.iter_mut().for_each(|continuous| continuous.last_segment = None);
+            }
         }
         if self <= Self::WithoutJournal {
             status.backup.iter_mut().for_each(|backup| backup.continuous = None);

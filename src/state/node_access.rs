@@ -7,7 +7,7 @@ use kube::ResourceExt;
 
 use crate::model::certificates::AuthoritySource;
 use crate::model::{
-    CertificateSet, Certificates, ClusterKey, Fingerprint, Moment, Pod, PodName, PodUid,
+    CertificateSet, Certificates, ClusterKey, FailedRead, Fingerprint, Moment, Pod, PodName, PodUid,
     PublishedCertificates,
 };
 use crate::resources::tls::certificates::{self, Authority, CertificateStore};
@@ -44,6 +44,8 @@ pub struct CertificateState {
     pub(crate) source: Option<Source>,
     /// Secret with the certificates of the nodes.
     pub(crate) node_secret: Option<NodeSecret>,
+    /// Why this process has not been able to read that Secret yet.
+    pub(crate) unread: Option<FailedRead>,
     /// CAs that may sign certificates of nodes: those of the Secret that the spec names, when it
     /// was last usable. The published CAs include those that are for clients only.
     authorities: BTreeMap<Fingerprint, Authority>,
@@ -64,6 +66,21 @@ pub(crate) struct Source {
     pub(crate) clients: (Vec<AuthoritySource>, Vec<Option<String>>),
     /// CAs that may sign the certificates of clients only.
     pub(crate) only_clients: BTreeSet<Fingerprint>,
+}
+
+impl Source {
+    /// Returns a source that could not be read. It matches no spec, so the next pass tries again.
+    pub(crate) fn unread(why: String) -> Self {
+        Self {
+            at: Moment(0),
+            name: String::new(),
+            version: None,
+            host_domain: None,
+            held: Err(why),
+            clients: (Vec::new(), Vec::new()),
+            only_clients: BTreeSet::new(),
+        }
+    }
 }
 
 /// Secret with the certificates of the nodes, as last read.

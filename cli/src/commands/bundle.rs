@@ -132,6 +132,7 @@ fn redact_secrets(value: &mut Value, in_server: bool) {
             let in_server = in_server || fields.get("name").is_some_and(|name| name == SERVER);
             fields.remove("managedFields");
             fields.remove(APPLIED);
+            fields.remove("lastWorkingSpec");
             for list in ["env", "httpHeaders"] {
                 let variables = fields.get_mut(list).and_then(Value::as_array_mut);
                 let values = variables.into_iter().flatten().filter_map(|variable| variable.get_mut("value"));

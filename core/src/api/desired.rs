@@ -18,13 +18,13 @@ use crate::api::annotations;
 use crate::model::ambient_mesh::DATAPLANE_MODE;
 use crate::model::external::Access;
 use crate::model::fence::SAFE_NODE_TIMEOUT_MS;
-use crate::model::{ClusterKey, Desired, Template, TlsSettings};
+use crate::model::{ClusterKey, Desired, SpecSource, Template, TlsSettings};
 
 /// Returns what the custom resource asks for.
 ///
 /// # Errors
-/// A sentence for the user when a part of the spec cannot be carried out. Admission refuses all of
-/// these, so they occur only for an object that was stored before the rule existed.
+/// A sentence for the user when a part of the spec cannot be carried out. Admission does not check the
+/// Pod fragments, such as sidecars, nor objects that were stored before a rule existed.
 pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
     let spec = &cr.spec;
     if let Some(why) = &spec.unreadable {
@@ -56,6 +56,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
     let desired = Desired {
         key,
         generation: cr.metadata.generation.unwrap_or_default(),
+        source: SpecSource::Current,
         shards: in_range("shards", spec.shards, 1, 1000)?,
         replicas,
         template: Template {

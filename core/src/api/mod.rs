@@ -34,6 +34,7 @@ pub mod unsupported_fields;
 pub mod users;
 pub mod validation;
 pub mod valkey_io;
+pub mod working_spec;
 
 /// Module names of earlier releases, kept for compatibility.
 #[doc(hidden)]

@@ -148,7 +148,8 @@ reasons! {
              any missing ServiceAccount or PriorityClass";
         PodDeleteFailed: "The API server rejected a Pod deletion.",
             "fix the policy or webhook that blocks the deletion";
-        ApplyFailed: "The API server rejected one of the cluster's objects, such as its Service.",
+        ApplyFailed: "The API server rejected one of the cluster's objects, such as its Service, or the operator \
+            cannot read it.",
             "raise the quota that blocks the object, or exempt the operator from the policy; if the object \
              is invalid, fix `spec.networking`";
         StatusFailed: "The API server rejected a status update.",
@@ -177,7 +178,8 @@ reasons! {
             "check the operator's log: `kubectl valkey logs NAME -n NAMESPACE --operator`";
         NoProgress: "The current stage is taking longer than expected.",
             "investigate with `kubectl valkey check NAME -n NAMESPACE` and `kubectl get events -n NAMESPACE`";
-        InvalidSpec: "The spec is invalid. The Pods are left unchanged, and the state is `Failed`.",
+        InvalidSpec: "The spec is invalid, and the state is `Failed`. Failovers and repairs continue with the last \
+            spec that worked.",
             "fix the invalid field: `kubectl edit vkc NAME -n NAMESPACE`";
     }
     Mistake {

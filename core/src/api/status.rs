@@ -139,6 +139,10 @@ pub struct ValkeyClusterStatus {
     #[schemars(schema_with = "functions_schema")]
     pub functions: BTreeMap<String, String>,
 
+    /// The last spec that worked, as JSON. Repairs use it while the spec is invalid or its Pods cannot start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_working_spec: Option<String>,
+
     /// Each shard's slots, Pods and workers. Workers are omitted if their names exceed 384 KiB
     /// (over 1,500 Pods).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

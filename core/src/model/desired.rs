@@ -16,6 +16,7 @@ use super::external::Access;
 use super::failover_settings::FailoverSettings;
 use super::ids::{ClusterKey, Shard, Zone};
 use super::modules::Module;
+use super::spec_source::SpecSource;
 use super::transfer::{BackupSettings, RestoreSettings};
 
 /// Milliseconds after the node timeout by which a primary has found itself in a minority: its next ping, and the
@@ -29,8 +30,10 @@ const MINORITY_MARGIN_MS: i64 = 1_000;
 pub struct Desired {
     /// Namespace, name and UID of the custom resource.
     pub key: ClusterKey,
-    /// `metadata.generation` of the spec that this was built from.
+    /// `metadata.generation` of the custom resource.
     pub generation: i64,
+    /// Whether this is the current spec or a fallback.
+    pub source: SpecSource,
     /// Number of shards, at least 1.
     pub shards: u16,
     /// Replicas of each primary. With 0, the data of a lost primary is lost.

@@ -15,6 +15,7 @@ use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
 use super::lost_writes::LossHistory;
 use super::plan::Outcome;
 use super::progress::Progress;
+use super::spec_source::TemplateFallback;
 use super::stalls::Stalls;
 use super::step::{FailoverBasis, NodeStep, Step, StepKind};
 
@@ -99,6 +100,8 @@ pub struct ObservationHistory {
     pub prestart_given_up: Option<Moment>,
     /// The latest series of refusals of a member's Pod by a quota.
     pub quota_refusals: Option<QuotaRefusals>,
+    /// Whether repairs use the previous Pod template.
+    pub template_fallback: TemplateFallback,
     /// Pod name → when a Pod last had it. Clients may still have its address in a DNS cache.
     pub pod_names: BTreeMap<PodName, Moment>,
     /// Failed and measured syncs, deposed primaries, and replicas that lack writes.
@@ -195,8 +198,9 @@ impl QuotaRefusals {
 }
 
 impl ObservationHistory {
-    /// Records whether a quota has refused the Pod of a member.
+    /// Records whether the API server has refused the Pod of a member.
     fn record_creation(&mut self, outcome: &Outcome, now: Moment) {
+        self.template_fallback.was_rejected = matches!(outcome, Outcome::Failed(_));
         match outcome {
             Outcome::Done => self.quota_refusals = None,
             Outcome::Failed(error) if error.contains("exceeded quota") => {

@@ -41,6 +41,7 @@ pub mod setting_values;
 pub mod slot_migration;
 pub mod slots;
 pub mod snapshot;
+pub mod spec_source;
 pub mod stalls;
 pub mod step;
 pub mod tls_mode;
@@ -74,7 +75,10 @@ pub use plan::{
 pub use pod::{Phase, Pod, PodPlacement, PodProblem};
 pub use slot_migration::{Memory, MigrationState, OpenSlots, SlotMigration};
 pub use slots::{SLOTS, SlotRange, Slots};
-pub use snapshot::{KubernetesState, RecordedState, SecretState, Snapshot, UserRequests, ValkeyState};
+pub use snapshot::{
+    FailedRead, KubernetesState, RecordedState, SecretState, Snapshot, UserRequests, ValkeyState,
+};
+pub use spec_source::SpecSource;
 pub use step::{ApiStep, ExecutionLane, NodeStep, Object, Step, StepKind, Target};
 pub use tls_mode::TlsMode;
 pub use worker::Worker;

@@ -158,6 +158,10 @@ pub enum BlockReason {
     CredentialsLost,
     /// Objects with the names of this cluster's objects belong to another manager.
     ForeignOperator,
+    /// An object of the cluster cannot be read.
+    Unreadable,
+    /// The spec is invalid, and no earlier one is stored.
+    InvalidSpec,
     /// The certificate that the spec names is missing or cannot be used.
     CertificateRefused,
     /// The cluster is open or too old for the external access of its spec.

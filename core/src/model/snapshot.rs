@@ -75,6 +75,17 @@ pub struct KubernetesState {
     /// The other manager of objects with the names of this cluster's objects, as a sentence.
     /// Nothing is changed then.
     pub conflicting_manager: Option<String>,
+    /// What could not be read in this pass.
+    pub failed_reads: Vec<FailedRead>,
+}
+
+/// An object that could not be read.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct FailedRead {
+    /// The object and the error, as a sentence.
+    pub message: String,
+    /// Whether members must not be changed without it. Otherwise, only the object itself is left alone.
+    pub is_essential: bool,
 }
 
 impl KubernetesState {
@@ -232,6 +243,11 @@ impl Snapshot {
     /// that the spec needs.
     pub fn is_outdated(&self, pod: &Pod) -> bool {
         pod.revision != self.revision || (self.desired.host_names.is_some() && !pod.has_host_name)
+    }
+
+    /// Whether a Pod that was made from the present spec is in service.
+    pub fn is_revision_in_service(&self) -> bool {
+        self.kubernetes.pods.values().any(|pod| pod.revision == self.revision && pod.gate == Some(true))
     }
 
     /// Returns where the nodes run that announce stable addresses.

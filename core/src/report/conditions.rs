@@ -72,8 +72,12 @@ pub(super) fn all_conditions(
         .map(|n| draft_condition(n.reason.as_str(), true, n.reason.as_str(), n.message));
     let unbalanced = unbalanced(health, previous)
         .map(|(reason, message)| draft_condition(StatusReason::Unbalanced.as_str(), true, reason, message));
-    let all = all.chain(notices).chain(unbalanced);
-    all.map(|v| with_times(v, s.desired.generation, s.now, previous)).collect()
+    let mut all: Vec<ConditionDraft> = all.chain(notices).chain(unbalanced).collect();
+    if let Some(sentence) = s.desired.source.error() {
+        all.retain(|draft| !is_about_spec(&draft.type_));
+        all.extend(stalled_conditions(sentence));
+    }
+    all.into_iter().map(|v| with_times(v, s.desired.generation, s.now, previous)).collect()
 }
 
 /// Returns the conditions for a spec that cannot be planned for. All other conditions of the
@@ -84,13 +88,20 @@ pub(super) fn invalid_spec_conditions(
     now: Moment,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<Condition> {
-    let renewed = [("Ready", false), ("Progressing", false), (STALLED, true)]
-        .map(|(type_, status)| draft_condition(type_, status, StatusReason::InvalidSpec.as_str(), sentence));
-    let is_kept = |c: &&Condition| c.type_ != RECONCILING && renewed.iter().all(|v| v.type_ != c.type_);
-    let kept = previous.iter().flat_map(|p| &p.conditions).filter(is_kept);
+    let kept = previous.iter().flat_map(|p| &p.conditions).filter(|c| !is_about_spec(&c.type_));
     let mut all: Vec<Condition> = kept.cloned().collect();
-    all.extend(renewed.into_iter().map(|v| with_times(v, generation, now, previous)));
+    all.extend(stalled_conditions(sentence).map(|v| with_times(v, generation, now, previous)));
     all
+}
+
+fn stalled_conditions(sentence: &str) -> [ConditionDraft; 3] {
+    [("Ready", false), ("Progressing", false), (STALLED, true)]
+        .map(|(type_, status)| draft_condition(type_, status, StatusReason::InvalidSpec.as_str(), sentence))
+}
+
+/// Whether the condition says how far the spec has been carried out.
+fn is_about_spec(type_: &str) -> bool {
+    ["Ready", "Progressing", RECONCILING, STALLED].contains(&type_)
 }
 
 /// Returns state, reason and message. The state is Ready while the condition Ready is true; a
@@ -109,6 +120,11 @@ pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition])
         State::Initializing
     };
     let (degraded, ready) = (holds("Degraded"), holds("Ready"));
+    if let Some(stalled) = holds(STALLED) {
+        let others = degraded.into_iter().chain(holds("Paused"));
+        let messages: Vec<&str> = [stalled].into_iter().chain(others).map(|c| c.message.as_str()).collect();
+        return (State::Failed, stalled.reason.clone(), messages.join("; also: "));
+    }
     let state = match (degraded, ready) {
         (_, Some(_)) => State::Ready,
         (Some(_), None) => State::Degraded,

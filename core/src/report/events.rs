@@ -129,6 +129,7 @@ fn transition_events(
     if let Some(ready) = find_condition(&status.conditions, "Ready").filter(|c| has_changed(c, before)) {
         match (ready.status.as_str(), ready.reason.as_str()) {
             ("True", _) => all.push(normal_event("ClusterReady", ready.message.clone())),
+            (_, "InvalidSpec") => all.push(warning_event(&StatusReason::InvalidSpec, ready.message.clone())),
             (_, "MissingShards") => all.push(normal_event("WaitingForShards", ready.message.clone())),
             (_, "MissingReplicas") => all.push(normal_event("WaitingForReplicas", ready.message.clone())),
             _ => {}

@@ -105,6 +105,7 @@ pub fn report(
         hand_over: hand_over_status(&view),
         gone: declared_dead_nodes(&view),
         functions: snapshot.valkey.functions.agreement(),
+        last_working_spec: previous.and_then(|previous| previous.last_working_spec.clone()),
         topology: topology::cluster_topology(&health, previous),
         conditions,
     };
@@ -175,7 +176,7 @@ fn declared_dead_nodes(view: &ClusterView<'_>) -> Vec<GoneNode> {
     nodes.collect()
 }
 
-/// Returns the status of a spec that cannot be planned for. `sentence` describes what to change.
+/// Returns the status of an invalid spec without a fallback. `sentence` describes what to change.
 /// All other facts of the previous status stay.
 pub fn invalid_spec_status(cr: &ValkeyCluster, sentence: &str, now: Moment) -> ValkeyClusterStatus {
     let previous = cr.status.as_ref();

@@ -277,6 +277,8 @@ impl From<BlockReason> for StatusReason {
             BlockReason::UserRefused => Self::UserRefused,
             BlockReason::CredentialsLost => Self::CredentialsLost,
             BlockReason::ForeignOperator => Self::ForeignOperator,
+            BlockReason::Unreadable => Self::ApplyFailed,
+            BlockReason::InvalidSpec => Self::InvalidSpec,
             BlockReason::CertificateRefused => Self::CertificateRefused,
             BlockReason::ExternalRefused => Self::ExternalRefused,
             BlockReason::AddressUnusable => Self::AddressUnusable,

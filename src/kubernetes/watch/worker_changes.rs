@@ -55,7 +55,7 @@ pub(super) fn matters_to(change: &ObjectChange<Node>, cluster: &ValkeyCluster) -
         let seen = |node: &Node| (runs_linux(node), worker_from_node(node, &desired.template));
         seen(old) != seen(new)
     };
-    !same_state(old, new) || api::desired(cluster).is_ok_and(differs)
+    !same_state(old, new) || api::desired(cluster).ok().is_none_or(differs)
 }
 
 fn same_worker(old: &Node, new: &Node) -> bool {

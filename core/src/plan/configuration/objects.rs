@@ -10,6 +10,9 @@ pub(crate) fn apply_objects(v: &ClusterView<'_>) -> Plan {
     if let Some(sentence) = &v.snapshot.kubernetes.conflicting_manager {
         plan.block(BlockReason::ForeignOperator, None, sentence.clone());
     }
+    for read in &v.snapshot.kubernetes.failed_reads {
+        plan.block(BlockReason::Unreadable, None, read.message.clone());
+    }
     for object in &v.snapshot.kubernetes.outdated_objects {
         let note = match object {
             Object::Secret if are_credentials_lost(v) => {

@@ -14,6 +14,7 @@ mod disruption_budget;
 mod duplicates;
 mod hand_overs;
 mod in_sync;
+mod incomplete_input;
 mod leadership;
 mod migrations;
 mod ownership;
@@ -44,6 +45,7 @@ const LIMITS: &[Limit] = &[
     ownership::respect_other_owner,
     deletion::stop_changes,
     pause::stop_changes,
+    incomplete_input::allow_only_failovers,
     deposed_primaries::wait_for_successor,
     certificates::require_certificate,
     backoff::delay_failed_steps,

@@ -17,7 +17,7 @@ pub(super) fn stop_changes(v: &ClusterView<'_>, review: &mut Review<'_>) {
 }
 
 /// Valkey still fails over during a pause, and clients must find the nodes that serve afterwards.
-fn protects_clients(proposal: &Proposal) -> bool {
+pub(super) fn protects_clients(proposal: &Proposal) -> bool {
     match &proposal.step {
         Step::Api(ApiStep::SetGate { .. } | ApiStep::Apply(Object::Endpoints))
         | Step::Node(NodeStep::CloseClients { .. }) => true,
@@ -26,7 +26,7 @@ fn protects_clients(proposal: &Proposal) -> bool {
     }
 }
 
-fn protects_data(v: &ClusterView<'_>, proposal: &Proposal) -> bool {
+pub(super) fn protects_data(v: &ClusterView<'_>, proposal: &Proposal) -> bool {
     match &proposal.step {
         // The PodDisruptionBudgets keep a drain from evicting the last copy of a shard.
         Step::Api(ApiStep::Apply(Object::Budget)) => v.snapshot.recorded.formation_complete,

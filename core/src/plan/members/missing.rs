@@ -2,7 +2,7 @@
 //!
 //! Pod names are deterministic, so creating a member twice yields one Pod. Names still in use are skipped.
 
-use crate::model::{Phase, Plan, Reason, Shard, Stage, Waiting};
+use crate::model::{Phase, Plan, Reason, Shard, SpecSource, Stage, Waiting};
 use crate::plan::analysis::layout_check::wanted_shards;
 use crate::plan::analysis::members;
 use crate::plan::analysis::replacement_backoff;
@@ -27,6 +27,10 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
                 plan.steps.extend(create_step(v, shard, round - have, why, note));
             }
         }
+    }
+    if v.snapshot.desired.source == SpecSource::PreviousTemplate {
+        let message = "Repairing with the previous Pod template, because Pods with the new one do not start";
+        plan.wait(None, Stage::AddingPods, message.to_owned());
     }
     let missing = plan.steps.len();
     if missing > 0 {

@@ -310,6 +310,8 @@ impl World {
             | BlockReason::CrashLoop
             | BlockReason::CredentialsLost
             | BlockReason::ForeignOperator
+            | BlockReason::Unreadable
+            | BlockReason::InvalidSpec
             | BlockReason::ExternalRefused
             | BlockReason::StaleCopy
             | BlockReason::AddressUnusable

@@ -1,0 +1,116 @@
+//! The last spec that worked, which the operator falls back to so that a mistake blocks only its own change. Pure.
+//!
+//! It is stored as JSON in `status.lastWorkingSpec`. A `ConfigMap` would let anyone who can edit it bypass the
+//! admission policies for specs. Its Pod template lags behind the spec until a Pod with the new one is in service.
+
+use super::{ValkeyCluster, ValkeyClusterSpec, desired};
+use crate::model::{Desired, SpecSource};
+
+/// The largest spec that is stored, in bytes. `kubectl apply` has the same limit.
+const LARGEST: usize = 256 << 10;
+
+/// Returns the spec to reconcile. `stored` is `status.lastWorkingSpec`, and `needs_previous_template` says that a
+/// repair is waiting for Pods that do not start.
+///
+/// # Errors
+/// A sentence for the user, if the spec is invalid and there is nothing to fall back to.
+pub fn choose(
+    cluster: &ValkeyCluster,
+    stored: Option<&str>,
+    needs_previous_template: bool,
+) -> Result<Desired, String> {
+    let stored = parse(stored);
+    let current = match desired(cluster) {
+        Ok(current) => current,
+        Err(why) => return instead_of_invalid(cluster, stored, &why).ok_or(why),
+    };
+    Ok(match with_stored_template(cluster, stored) {
+        Some((_, previous)) if needs_previous_template => {
+            Desired { source: SpecSource::PreviousTemplate, ..previous }
+        }
+        Some(_) => Desired { source: SpecSource::UntriedTemplate, ..current },
+        None => current,
+    })
+}
+
+/// Returns the next value of `status.lastWorkingSpec`. `is_in_service` says whether a Pod of the chosen spec is.
+pub fn to_store(
+    cluster: &ValkeyCluster,
+    stored: Option<&str>,
+    source: &SpecSource,
+    is_in_service: bool,
+) -> Option<String> {
+    let text = match source {
+        SpecSource::LastWorking(_) | SpecSource::Partial(_) => return stored.map(str::to_owned),
+        SpecSource::Current => serde_json::to_string(&cluster.spec),
+        SpecSource::UntriedTemplate if is_in_service => serde_json::to_string(&cluster.spec),
+        SpecSource::UntriedTemplate | SpecSource::PreviousTemplate => {
+            serde_json::to_string(&with_stored_template(cluster, parse(stored))?.0)
+        }
+    };
+    text.ok().filter(|text| text.len() <= LARGEST)
+}
+
+fn parse(stored: Option<&str>) -> Option<ValkeyClusterSpec> {
+    serde_json::from_str(stored?).ok()
+}
+
+fn instead_of_invalid(
+    cluster: &ValkeyCluster,
+    stored: Option<ValkeyClusterSpec>,
+    why: &str,
+) -> Option<Desired> {
+    let Some(mut spec) = stored else { return without_pod_fragments(cluster, why) };
+    // A user must be able to pause the operator without finding the mistake first.
+    if cluster.spec.unreadable.is_none() {
+        spec.paused = cluster.spec.paused;
+    }
+    Some(Desired { source: SpecSource::LastWorking(why.to_owned()), ..desired_with(cluster, spec)? })
+}
+
+/// Handles a spec that was already invalid under a release that stored none, by omitting the fields that the
+/// CRD does not validate.
+fn without_pod_fragments(cluster: &ValkeyCluster, why: &str) -> Option<Desired> {
+    if !cluster.status.as_ref()?.formed {
+        return None;
+    }
+    let spec = ValkeyClusterSpec {
+        containers: Vec::new(),
+        exporter: None,
+        scheduling: None,
+        ..cluster.spec.clone()
+    };
+    Some(Desired { source: SpecSource::Partial(why.to_owned()), ..desired_with(cluster, spec)? })
+}
+
+/// Returns the spec with the stored Pod template, if that differs and the combination is valid.
+fn with_stored_template(
+    cluster: &ValkeyCluster,
+    stored: Option<ValkeyClusterSpec>,
+) -> Option<(ValkeyClusterSpec, Desired)> {
+    // Each switch between two templates would purge the keys.
+    let stored = stored.filter(|_| !cluster.spec.purge_keys_on_rebalance)?;
+    let spec = ValkeyClusterSpec {
+        image: stored.image,
+        image_pull_secrets: stored.image_pull_secrets,
+        modules: stored.modules,
+        resources: stored.resources,
+        pod_security_context: stored.pod_security_context,
+        service_account_name: stored.service_account_name,
+        restarted_at: stored.restarted_at,
+        scheduling: stored.scheduling,
+        exporter: stored.exporter,
+        containers: stored.containers,
+        termination_grace_period_seconds: stored.termination_grace_period_seconds,
+        ..cluster.spec.clone()
+    };
+    if spec == cluster.spec {
+        return None;
+    }
+    let previous = desired_with(cluster, spec.clone())?;
+    Some((spec, previous))
+}
+
+fn desired_with(cluster: &ValkeyCluster, spec: ValkeyClusterSpec) -> Option<Desired> {
+    desired(&ValkeyCluster { metadata: cluster.metadata.clone(), spec, status: None }).ok()
+}
