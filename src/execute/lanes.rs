@@ -1,4 +1,4 @@
-//! Runs the steps of a plan in order: first the urgent ones, then those that all others depend on,
+//! Runs the steps of a plan in order: first the urgent ones, then those that others depend on,
 //! then one lane per shard in parallel.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ const PARALLEL: usize = 16;
 /// over a large cluster ends within about two seconds of the default rate limit.
 pub const API_STEPS: usize = 200;
 
-/// Runs the steps. If a step of the first lane is not done, the pass ends. If a step of another
+/// Runs the steps. If a step of the first lane is not done, those that need it are skipped. If a step of another
 /// lane is not done, that lane ends, unless no other step depends on it. A lane also ends at a
 /// step beyond [`API_STEPS`], and the next pass plans the rest again.
 pub async fn run_in_lanes<'a, F, O>(steps: &'a [Proposal], effect: F) -> Vec<StepResult>
@@ -35,11 +35,12 @@ where
     }
     if let Some(first) = lanes.remove(&ExecutionLane::First) {
         let first = run_lane(first, &effect, &api_steps).await;
-        let go_on = first.iter().all(|d| d.outcome == Outcome::Done);
-        done.extend(first);
-        if !go_on {
-            return done;
+        for failed in first.iter().filter(|result| result.outcome != Outcome::Done) {
+            for steps in lanes.values_mut() {
+                steps.retain(|later| !failed.proposal.step.is_needed_by(&later.step));
+            }
         }
+        done.extend(first);
     }
     let mut runs: Vec<BoxFuture<'_, Vec<StepResult>>> = Vec::with_capacity(lanes.len());
     for steps in lanes.into_values() {
@@ -87,15 +88,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn first_lane_runs_first_and_ends_the_pass_when_it_fails() {
-        let steps =
-            of(vec![delete(0), Step::Api(ApiStep::Apply(Object::Secret)), Step::Api(ApiStep::MarkFormed)]);
-        let done = run_in_lanes(&steps, |s| {
-            let fails = *s == Step::Api(ApiStep::Apply(Object::Secret));
-            async move { if fails { Outcome::Failed("no".into()) } else { Outcome::Done } }
-        })
-        .await;
-        assert_eq!(done.iter().map(|d| d.proposal.step.to_string()).collect::<Vec<_>>(), ["apply Secret"]);
+    async fn a_failure_in_the_first_lane_skips_only_dependent_steps() {
+        let (service, mark) = (Step::Api(ApiStep::Apply(Object::Service)), Step::Api(ApiStep::MarkFormed));
+        let steps = of(vec![delete(0), service.clone(), mark.clone()]);
+        for (failing, reached) in [(&service, 3), (&mark, 2)] {
+            let done = run_in_lanes(&steps, |step| async move {
+                if step == failing { Outcome::Failed("no".into()) } else { Outcome::Done }
+            })
+            .await;
+            assert_eq!((&done[0].proposal.step, done.len()), (&service, reached));
+        }
     }
 
     #[tokio::test]

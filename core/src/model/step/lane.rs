@@ -1,6 +1,7 @@
 //! The order in which the steps of a plan are executed.
 
 use super::{ApiStep, NodeStep, Object, Step};
+use crate::model::announcement::ENDPOINT_TYPE;
 use crate::model::full_sync::SyncPermission;
 use crate::model::ids::{NodeId, Shard};
 
@@ -11,7 +12,7 @@ pub enum ExecutionLane {
     /// Runs before all other lanes, and the pass continues even if it fails: replacing a dead
     /// primary must not wait.
     Urgent,
-    /// Runs before the remaining lanes. If a step fails, the pass ends.
+    /// Runs before the remaining lanes. If a step fails, those that [need it](Step::is_needed_by) are skipped.
     First,
     /// The change of the in-sync sets, for which writers may be waiting.
     InSync,
@@ -48,6 +49,28 @@ impl Step {
         }
     }
 
+    /// Whether `later` must not run unless this step of the first lane is done. The running nodes depend on none of
+    /// these objects, so one that the API server rejects does not hold back their recovery.
+    pub fn is_needed_by(&self, later: &Step) -> bool {
+        match self {
+            Step::Api(ApiStep::MarkFormed) => {
+                !matches!(later.lane(), ExecutionLane::First | ExecutionLane::Urgent)
+            }
+            // Pods mount these.
+            Step::Api(
+                ApiStep::Apply(Object::Secret | Object::ConfigMap) | ApiStep::PublishCertificates(_),
+            ) => {
+                matches!(later, Step::Api(ApiStep::CreatePod { .. }))
+            }
+            // Hostnames resolve through a Service.
+            Step::Api(ApiStep::Apply(Object::Service)) => match later {
+                Step::Node(NodeStep::Configure { settings, .. }) => settings.contains_key(ENDPOINT_TYPE),
+                _ => false,
+            },
+            _ => false,
+        }
+    }
+
     /// Whether the other steps of the lane continue if this one is not done.
     ///
     /// Without its guard a full sync waits, whereas a slot migration would fork all the same.
@@ -62,7 +85,9 @@ impl Step {
                     | ApiStep::CreatePod { .. }
                     | ApiStep::DeletePod { .. }
                     | ApiStep::PurgeKeys { .. }
-                    | ApiStep::Apply(Object::Budget | Object::Endpoints)
+                    | ApiStep::Apply(_)
+                    | ApiStep::PublishCertificates(_)
+                    | ApiStep::MarkFormed
                     | ApiStep::ApplyService { .. }
                     | ApiStep::RouteService { .. }
                     | ApiStep::DeleteService { .. }

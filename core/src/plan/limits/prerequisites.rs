@@ -16,8 +16,8 @@ pub(super) fn wait_for_failed_prerequisites(_: &ClusterView<'_>, review: &mut Re
 
 #[derive(Default)]
 struct FailedPrerequisites {
-    /// Whether a step of the first lane has failed, such as writing the Secret that all Pods mount.
-    first_lane: bool,
+    /// The failed steps of the first lane, such as writing the Secret that all Pods mount.
+    first_lane: Vec<Step>,
     /// The settings, by Pod, whose original value could not be saved.
     unsaved_settings: BTreeSet<(PodUid, String)>,
     /// The Pods whose fork guard could not be started.
@@ -40,7 +40,7 @@ impl FailedPrerequisites {
                 Step::Node(NodeStep::GuardFork { on, .. }) => {
                     failed.unguarded_pods.insert(on.uid.clone());
                 }
-                step if step.lane() == ExecutionLane::First => failed.first_lane = true,
+                step if step.lane() == ExecutionLane::First => failed.first_lane.push(step.clone()),
                 _ => {}
             }
         }
@@ -48,8 +48,7 @@ impl FailedPrerequisites {
     }
 
     fn are_needed_by(&self, step: &Step) -> bool {
-        // Every other lane depends on the first one, except for forced failovers.
-        if self.first_lane && !matches!(step.lane(), ExecutionLane::First | ExecutionLane::Urgent) {
+        if self.first_lane.iter().any(|failed| failed.is_needed_by(step)) {
             return true;
         }
         match step {

@@ -230,12 +230,14 @@ impl World {
             if matches!(outcome, Outcome::Failed(_)) {
                 operator.failures_until = Some(self.now + ticks(30_000));
             }
+            if outcome != Outcome::Done && lane == ExecutionLane::First {
+                for steps in lanes.values_mut() {
+                    steps.retain(|later| !proposal.step.is_needed_by(&later.step));
+                }
+            }
             let result = StepResult { proposal, outcome };
             operator.history.record_result(&result, self.moment());
             done.push(result);
-            if ends && lane == ExecutionLane::First {
-                break;
-            }
             if ends {
                 lanes.remove(&lane);
             }
