@@ -50,7 +50,7 @@ pub(super) async fn probe_members(
     let options = ProbeOptions {
         settings: &valkey_config::settings_to_read(spec, pods.values()),
         access: &access,
-        connector: ctx.connector.as_ref(),
+        connector: &ctx.member_connector(&spec.key),
         kept: &memory.connections.observation,
         pod_addresses: &node_services::pod_addresses(ctx, &spec.key, &past.clients.pod_addresses),
         bounds: ProbeLimits::default(),

@@ -31,6 +31,7 @@ use crate::resources::PodIds;
 use crate::telemetry::Metrics;
 use crate::util::clock::Clock;
 use crate::util::mutex::lock;
+use crate::valkey::reserve::ReserveConnector;
 use crate::valkey::{Change, Connector, Event, FredConnector, HealthMonitors, LinkSettings, Ports};
 
 /// Context of every pass; one for the whole process.
@@ -130,6 +131,11 @@ impl Ctx {
         };
         let mut containers = pod.spec.into_iter().flat_map(|spec| spec.containers);
         Ok(containers.find(|c| c.name == CONTAINER).and_then(|c| c.image))
+    }
+
+    /// Returns a connector that also reaches the members of this cluster that admit no new connection.
+    pub fn member_connector(&self, key: &ClusterKey) -> ReserveConnector {
+        ReserveConnector { connector: Arc::clone(&self.connector), reserve: self.monitors.reserve(key) }
     }
 
     /// Returns the Pods whose controller is the `ValkeyCluster` with this UID, sorted by name.

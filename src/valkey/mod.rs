@@ -17,6 +17,7 @@ pub mod monitor;
 pub mod pause;
 pub mod pool;
 pub mod release;
+pub mod reserve;
 pub mod tls;
 
 pub use self::fred::FredConnector;

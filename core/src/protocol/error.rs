@@ -21,7 +21,7 @@ pub enum ValkeyError {
     /// There was no reply in time.
     #[error("request timed out")]
     Timeout,
-    /// `WRONGPASS` or `NOAUTH`: the node does not accept the user or its password.
+    /// The node does not accept the user or its password (`WRONGPASS`, `NOAUTH`), or the client certificate.
     #[error("authentication failed: {}", shortened_message(.0))]
     Auth(String),
     /// `NOPERM`: the user lacks the permission.
@@ -92,6 +92,11 @@ impl ValkeyError {
     /// Whether the connection is unusable; a new one may work.
     pub fn is_connection(&self) -> bool {
         matches!(self, Self::Refused | Self::Unreachable | Self::Reset | Self::Timeout | Self::Auth(_))
+    }
+
+    /// Whether a process accepted the TCP connection, and then replied or closed it.
+    pub fn has_reached_server(&self) -> bool {
+        !matches!(self, Self::Refused | Self::Unreachable | Self::Timeout)
     }
 
     /// Returns why a probe of a node with this error has failed.

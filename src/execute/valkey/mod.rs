@@ -75,6 +75,8 @@ pub struct ExecutorOptions {
 /// Executes the Valkey steps of one pass over one cluster.
 pub struct ValkeyExecutor {
     pub(super) connector: Arc<dyn Connector>,
+    /// Opens the connections that the steps of a pass share.
+    shared_connector: Arc<dyn Connector>,
     pub(super) access: ConnectOptions,
     pub(super) ports: Ports,
     applied: Arc<Mutex<AppliedValues>>,
@@ -103,6 +105,7 @@ impl ValkeyExecutor {
         // A node that has just replied does so again at once, or not at all.
         let limits = CommandTimeouts { connect: CommandTimeouts::brief().connect, ..options.access.limits };
         Self {
+            shared_connector: Arc::clone(&options.connector),
             connector: options.connector,
             access: ConnectOptions { limits, ..options.access },
             ports: options.ports,
@@ -122,6 +125,12 @@ impl ValkeyExecutor {
     #[must_use]
     pub fn with_guards(self, guards: ForkGuards) -> Self {
         Self { guards, ..self }
+    }
+
+    /// Returns the executor with another source for the connections that its steps share.
+    #[must_use]
+    pub fn with_shared_connector(self, shared_connector: Arc<dyn Connector>) -> Self {
+        Self { shared_connector, ..self }
     }
 
     /// Returns the executor for nodes that announce stable addresses instead of these.
@@ -297,7 +306,7 @@ impl ValkeyExecutor {
             return Ok(Arc::clone(node));
         }
         let addr = SocketAddr::new(ip, self.ports.client);
-        let node: Arc<dyn Connection> = Arc::from(self.connector.connect(addr, &self.access).await?);
+        let node: Arc<dyn Connection> = Arc::from(self.shared_connector.connect(addr, &self.access).await?);
         *held = Some(Arc::clone(&node));
         Ok(node)
     }

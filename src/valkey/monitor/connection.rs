@@ -7,7 +7,7 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
@@ -154,10 +154,18 @@ impl LatencyWindow {
     }
 }
 
+/// What a monitor shares with the passes.
+pub(super) struct Link {
+    /// The options for its next connection.
+    pub(super) access: ConnectOptions,
+    /// Its last connection.
+    pub(super) connection: Option<Weak<dyn Connection>>,
+}
+
 /// Monitors one node until it is dropped.
 pub(crate) struct HealthMonitor {
     pub(crate) addr: SocketAddr,
-    pub(crate) access: ConnectOptions,
+    pub(super) link: Arc<Mutex<Link>>,
     pub(crate) settings: LinkSettings,
     pub(crate) connector: Arc<dyn Connector>,
     /// Gets each reply to `INFO`.
@@ -170,20 +178,22 @@ pub(crate) struct HealthMonitor {
 
 impl HealthMonitor {
     /// Connects, monitors the node, reports changes, and connects again after a loss.
-    pub(crate) async fn run(mut self, mut report: impl FnMut(Change)) {
-        self.access.limits = CommandTimeouts {
-            connect: self.settings.timeout,
-            reply: self.settings.timeout,
-            ..self.access.limits
-        };
-        self.access.ack_timeout = Some(self.settings.ack_timeout);
+    pub(crate) async fn run(self, mut report: impl FnMut(Change)) {
         loop {
-            let node = self.open().await;
+            let node: Arc<dyn Connection> = self.open().await.into();
+            lock(&self.link).connection = Some(Arc::downgrade(&node));
             report(Change::Up);
             let why = self.watch(node.as_ref(), &mut report).await;
             drop(node);
             report(Change::Lost(why));
         }
+    }
+
+    fn access(&self) -> ConnectOptions {
+        let access = lock(&self.link).access.clone();
+        let limits =
+            CommandTimeouts { connect: self.settings.timeout, reply: self.settings.timeout, ..access.limits };
+        ConnectOptions { limits, ack_timeout: Some(self.settings.ack_timeout), ..access }
     }
 
     async fn open(&self) -> Box<dyn Connection> {
@@ -193,7 +203,7 @@ impl HealthMonitor {
             // The semaphore is never closed. If it were, connecting without a permit would be
             // correct.
             let turn = self.opening.acquire().await;
-            let outcome = self.connector.connect(self.addr, &self.access).await;
+            let outcome = self.connector.connect(self.addr, &self.access()).await;
             drop(turn);
             match outcome {
                 Ok(node) => return node,

@@ -14,9 +14,10 @@ use tokio::time::Instant;
 
 use super::connection::{ConnectOptions, Connector};
 use super::protocol::error::ValkeyError;
+use super::reserve::Reserve;
 use crate::model::fence::LastContact;
 use crate::util::mutex::lock;
-use connection::{Change, Event, HealthMonitor, LinkSettings};
+use connection::{Change, Event, HealthMonitor, Link, LinkSettings};
 use contact::ContactLog;
 
 /// Connections that are opened at the same time: enough for a thousand nodes per second, few enough
@@ -41,7 +42,7 @@ pub struct HealthMonitors<C, M> {
 
 struct Kept {
     addr: SocketAddr,
-    access: ConnectOptions,
+    link: Arc<Mutex<Link>>,
     task: AbortHandle,
     state: Arc<Mutex<State>>,
     contact: Arc<Mutex<ContactLog>>,
@@ -109,26 +110,30 @@ where
     }
 
     /// Makes the monitors of `cluster` equal to `wanted`: starts those that are missing, drops
-    /// those that are not wanted any more, and replaces those with another address or other
-    /// credentials. All others keep their connections.
+    /// those that are not wanted any more, and replaces those with another address. New credentials apply from
+    /// the next connection on, because the node may not admit another one.
     pub fn keep(&self, cluster: &C, wanted: &[(M, SocketAddr)], access: &ConnectOptions) {
         let mut all = lock(&self.kept);
         let links = all.entry(cluster.clone()).or_default();
-        links.retain(|member, kept| {
-            let stays = wanted.iter().any(|(m, addr)| m == member && *addr == kept.addr);
-            stays && kept.access == options_for_member(access, kept.addr)
-        });
+        links.retain(|member, kept| wanted.iter().any(|(m, addr)| m == member && *addr == kept.addr));
         for (member, addr) in wanted {
-            if !links.contains_key(member) {
-                links.insert(
-                    member.clone(),
-                    self.start(cluster, member, *addr, &options_for_member(access, *addr)),
-                );
+            let access = options_for_member(access, *addr);
+            if let Some(kept) = links.get(member) {
+                lock(&kept.link).access = access;
+            } else {
+                links.insert(member.clone(), self.start(cluster, member, *addr, access));
             }
         }
         if links.is_empty() {
             all.remove(cluster);
         }
+    }
+
+    /// Returns the connections to the members of this cluster.
+    pub fn reserve(&self, cluster: &C) -> Reserve {
+        let all = lock(&self.kept);
+        let monitors = all.get(cluster).into_iter().flat_map(BTreeMap::values);
+        monitors.filter_map(|kept| Some((kept.addr, lock(&kept.link).connection.clone()?))).collect()
     }
 
     /// Drops all monitors of a deleted cluster.
@@ -208,12 +213,13 @@ where
         }
     }
 
-    fn start(&self, cluster: &C, member: &M, addr: SocketAddr, access: &ConnectOptions) -> Kept {
+    fn start(&self, cluster: &C, member: &M, addr: SocketAddr, access: ConnectOptions) -> Kept {
         let contact = Arc::<Mutex<ContactLog>>::default();
-        let link = HealthMonitor {
+        let link = Arc::new(Mutex::new(Link { access, connection: None }));
+        let monitor = HealthMonitor {
             contact: Arc::clone(&contact),
             addr,
-            access: access.clone(),
+            link: Arc::clone(&link),
             settings: self.settings,
             connector: Arc::clone(&self.connector),
             opening: Arc::clone(&self.opening),
@@ -235,19 +241,16 @@ where
             // The receiver is closed only while the operator stops.
             let _ = events.send(event);
         };
-        let task = tokio::spawn(link.run(report)).abort_handle();
-        Kept { addr, access: access.clone(), task, state, contact }
+        let task = tokio::spawn(monitor.run(report)).abort_handle();
+        Kept { addr, link, task, state, contact }
     }
 }
 
-/// Returns the options for one member. Those for others are removed, so that their changes do not
-/// reopen its connection.
+/// Returns the options for one member. Those for others are removed, to save memory in a large cluster.
 fn options_for_member(access: &ConnectOptions, addr: SocketAddr) -> ConnectOptions {
     let mut exceptions = access.exceptions.clone();
     exceptions.plain_text.retain(|ip| *ip == addr.ip());
-    // Which port is tried first does not matter to an open connection.
-    exceptions.separate_port_first =
-        exceptions.separate_port_first.keys().filter(|ip| **ip == addr.ip()).map(|ip| (*ip, true)).collect();
+    exceptions.separate_port_first.retain(|ip, _| *ip == addr.ip());
     ConnectOptions { exceptions, ..access.clone() }
 }
 

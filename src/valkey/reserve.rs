@@ -1,0 +1,62 @@
+//! Falls back to a monitor's open connection when a node admits no new one: it has reached `maxclients`, its
+//! certificate has expired, or the passwords no longer match.
+//!
+//! The monitor authenticated that node when it connected, and is never idle long enough for the node's `timeout`.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+
+use super::{ConnectOptions, Connection, Connector, Reply, ValkeyError};
+
+/// Opens connections, or shares an open one. It must not be used for blocking commands.
+pub struct ReserveConnector {
+    /// Opens new connections.
+    pub connector: Arc<dyn Connector>,
+    /// The monitors' connections to the nodes of one cluster.
+    pub reserve: Reserve,
+}
+
+/// Open connections that may be shared, by address.
+pub type Reserve = BTreeMap<SocketAddr, Weak<dyn Connection>>;
+
+impl Connector for ReserveConnector {
+    fn connect<'a>(
+        &'a self,
+        addr: SocketAddr,
+        access: &'a ConnectOptions,
+    ) -> BoxFuture<'a, Result<Box<dyn Connection>, ValkeyError>> {
+        Box::pin(async move {
+            let refusal = match self.connector.connect(addr, access).await {
+                Err(why) if why.has_reached_server() => why,
+                other => return other,
+            };
+            match self.reserve.get(&addr).and_then(Weak::upgrade) {
+                Some(open) if open.closed().now_or_never().is_none() => Ok(Box::new(Shared(open))),
+                _ => Err(refusal),
+            }
+        })
+    }
+}
+
+struct Shared(Arc<dyn Connection>);
+
+impl Connection for Shared {
+    fn call<'a>(&'a self, argv: &'a [&'a str]) -> BoxFuture<'a, Result<Reply, ValkeyError>> {
+        self.0.call(argv)
+    }
+
+    fn call_many_bytes<'a>(
+        &'a self,
+        commands: &'a [Vec<&'a [u8]>],
+    ) -> BoxFuture<'a, Vec<Result<Reply, ValkeyError>>> {
+        self.0.call_many_bytes(commands)
+    }
+
+    fn closed(&self) -> BoxFuture<'_, ValkeyError> {
+        self.0.closed()
+    }
+}
