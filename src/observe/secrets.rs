@@ -32,10 +32,16 @@ pub(super) async fn ensure_credentials(
     if memory.credentials.system_users.is_none()
         && let Some(secret) = read_system_secret(ctx, desired).await?
     {
-        let found = Credentials::from_secret(&secret).map_err(|e| anyhow::anyhow!("{e}"))?;
-        memory.store_system_secret(secret, found);
+        store_usable(secret, memory);
     }
     Ok(())
+}
+
+fn store_usable(secret: Secret, memory: &mut ClusterMemory) {
+    match Credentials::from_secret(&secret) {
+        Ok(found) => memory.store_system_secret(secret, found),
+        Err(why) => tracing::warn!(%why, "failed to read the system user passwords"),
+    }
 }
 
 async fn read_system_secret(ctx: &Ctx, desired: &Desired) -> kube::Result<Option<Secret>> {
@@ -89,10 +95,7 @@ async fn refresh_system_secret(ctx: &Ctx, desired: &Desired, memory: &mut Cluste
         return;
     }
     match read_system_secret(ctx, desired).await {
-        Ok(Some(secret)) => match Credentials::from_secret(&secret) {
-            Ok(found) => memory.store_system_secret(secret, found),
-            Err(why) => tracing::warn!(%why, "failed to read the system user passwords"),
-        },
+        Ok(Some(secret)) => store_usable(secret, memory),
         Ok(None) => {}
         Err(error) => tracing::warn!(%error, "failed to read the system user passwords"),
     }

@@ -222,7 +222,11 @@ pub fn tls_client(
     let leaves: Vec<_> = stock.leaves.values().filter_map(|l| l.chain.first().cloned()).collect();
     let names: Vec<String> = stock.leaves.values().flat_map(|l| l.names.clone()).collect();
     let leaf = stock.leaves.get(own)?;
-    match valkey::Tls::new(&authorities, &leaves, &names, (&leaf.chain, &leaf.key)) {
+    let mut tls = valkey::Tls::new(&authorities, &leaves, &names, (&leaf.chain, &leaf.key));
+    for (_, other) in stock.leaves.iter().filter(|(id, _)| *id != own) {
+        tls = tls.and_then(|tls| tls.or_presenting(&other.chain, &other.key));
+    }
+    match tls {
         Ok(tls) => Some(tls),
         Err(why) => {
             tracing::warn!(why, "validated certificates could not be loaded");

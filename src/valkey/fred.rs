@@ -31,6 +31,7 @@ use ::fred::types::config::{
 use ::fred::types::{Builder, ClusterHash, CustomCommand, RespVersion, Value};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use rustls::ClientConfig;
 use tokio::task::AbortHandle;
 
 use super::connection::{CommandTimeouts, ConnectOptions, Connection, Connector, words};
@@ -58,7 +59,7 @@ impl Connector for FredConnector {
             let (access, at) = access.towards(addr);
             let mut said = ValkeyError::Refused;
             for at in at {
-                match log_in(at, &access).await {
+                match open(at, &access).await {
                     Ok(node) => return Ok(Box::new(node) as Box<dyn Connection>),
                     // Only the error at the common port counts.
                     Err(why) if at == addr => said = why,
@@ -70,13 +71,36 @@ impl Connector for FredConnector {
     }
 }
 
+/// Connects with the first client certificate that the node accepts. With TLS 1.3, a rejection arrives after the
+/// handshake, and may look like a closed connection.
+async fn open(addr: SocketAddr, access: &ConnectOptions) -> Result<FredNode, ValkeyError> {
+    let Some(tls) = &access.tls else { return log_in(addr, access, None).await };
+    let mut failure = ValkeyError::Reset;
+    for config in tls.attempts() {
+        match log_in(addr, access, Some(config)).await {
+            Ok(node) => {
+                tls.record_accepted(config);
+                return Ok(node);
+            }
+            Err(ValkeyError::Reset) => {}
+            Err(why @ ValkeyError::Auth(_)) => failure = why,
+            Err(why) => return Err(why),
+        }
+    }
+    Err(failure)
+}
+
 /// Connects with the current or the previous password: during a rotation it is unknown which one
 /// this node accepts.
-async fn log_in(addr: SocketAddr, access: &ConnectOptions) -> Result<FredNode, ValkeyError> {
-    match (FredNode::connect(addr, access).await, &access.former) {
+async fn log_in(
+    addr: SocketAddr,
+    access: &ConnectOptions,
+    tls: Option<&ClientConfig>,
+) -> Result<FredNode, ValkeyError> {
+    match (FredNode::connect(addr, access, tls).await, &access.former) {
         (Err(ValkeyError::Auth(_)), Some(former)) => {
             let access = ConnectOptions { password: Some(former.clone()), ..access.clone() };
-            FredNode::connect(addr, &access).await
+            FredNode::connect(addr, &access, tls).await
         }
         (node, _) => node,
     }
@@ -100,8 +124,12 @@ impl Drop for FredNode {
 }
 
 impl FredNode {
-    async fn connect(addr: SocketAddr, access: &ConnectOptions) -> Result<Self, ValkeyError> {
-        let client = build_client(addr, access).map_err(|e| from_fred(&e))?;
+    async fn connect(
+        addr: SocketAddr,
+        access: &ConnectOptions,
+        tls: Option<&ClientConfig>,
+    ) -> Result<Self, ValkeyError> {
+        let client = build_client(addr, access, tls).map_err(|e| from_fred(&e))?;
         let waits = client.clone();
         let mut open = Box::pin(async move { waits.wait_for_connect().await });
         // The first poll starts to listen; there is no event yet.
@@ -215,7 +243,11 @@ impl Connection for FredNode {
     }
 }
 
-fn build_client(addr: SocketAddr, access: &ConnectOptions) -> Result<Client, Error> {
+fn build_client(
+    addr: SocketAddr,
+    access: &ConnectOptions,
+    tls: Option<&ClientConfig>,
+) -> Result<Client, Error> {
     // fred joins host and port with a colon and parses the result.
     let host = match addr.ip() {
         IpAddr::V4(ip) => ip.to_string(),
@@ -224,9 +256,8 @@ fn build_client(addr: SocketAddr, access: &ConnectOptions) -> Result<Client, Err
     let mut server = Server::new(host, addr.port());
     // A placeholder: an address in brackets is no valid server name, and the operator's own
     // verifier ignores the name (see `tls`).
-    server.tls_server_name = access.tls.as_ref().map(|_| "valkey".into());
-    let tls =
-        access.tls.as_ref().map(|tls| TlsConfig::from(TlsConnector::from(tls.config().as_ref().clone())));
+    server.tls_server_name = tls.map(|_| "valkey".into());
+    let tls = tls.map(|config| TlsConfig::from(TlsConnector::from(config.clone())));
     let config = Config {
         fail_fast: true,
         username: access.username.clone(),
@@ -310,6 +341,7 @@ fn from_fred(error: &Error) -> ValkeyError {
     match error.kind() {
         ErrorKind::Timeout => ValkeyError::Timeout,
         ErrorKind::Auth => ValkeyError::Auth(text.to_owned()),
+        ErrorKind::IO if text.contains("AlertReceived") => ValkeyError::Auth(text.to_owned()),
         ErrorKind::IO if text.contains("ConnectionRefused") => ValkeyError::Refused,
         // `TimedOut` comes from the kernel: the other host has acknowledged nothing.
         ErrorKind::IO if text.contains("Unreachable") || text.contains("TimedOut") => {

@@ -6,10 +6,11 @@
 //! of the given ones.
 //!
 //! An exact match needs no valid date: nodes whose certificate has expired must be reachable to get
-//! a new one.
+//! a new one. They reject the same certificate from a client, so the operator then presents its renewal, or none.
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
@@ -17,6 +18,7 @@ use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use sha2::{Digest, Sha256};
 
@@ -26,6 +28,10 @@ use sha2::{Digest, Sha256};
 pub struct Tls {
     id: Vec<u8>,
     config: Arc<ClientConfig>,
+    /// Configurations that verify nodes in the same way, but present another certificate or none.
+    alternatives: Vec<Arc<ClientConfig>>,
+    /// The position in [`Tls::identities`] of the one that a node accepted last.
+    accepted: Arc<AtomicUsize>,
 }
 
 impl Tls {
@@ -61,23 +67,68 @@ impl Tls {
         let names = names.iter().filter_map(|n| ServerName::try_from(name_for_wildcard(n)).ok()).collect();
         let algorithms = provider.signature_verification_algorithms;
         let verifier = ClusterCertificateVerifier { leaves: leaves.to_vec(), names, by_ca, algorithms };
-        let mut config = ClientConfig::builder_with_provider(provider)
+        let mut anonymous = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|e| e.to_string())?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
-            .with_client_auth_cert(own.0.to_vec(), own.1.clone_key())
-            .map_err(|e| format!("the operator cannot use its certificate: {e}"))?;
+            .with_no_client_auth();
         // Every connection is verified: nodes share a name, so the session ticket of one would be
         // offered to another.
-        config.resumption = Resumption::disabled();
-        Ok(Self { id: hash.finalize().to_vec(), config: Arc::new(config) })
+        anonymous.resumption = Resumption::disabled();
+        let config = presenting(&anonymous, own.0, own.1)?;
+        let alternatives = vec![Arc::new(anonymous)];
+        Ok(Self { id: hash.finalize().to_vec(), config, alternatives, accepted: Arc::default() })
     }
 
-    /// Returns the configuration for a connection.
-    pub fn config(&self) -> &Arc<ClientConfig> {
-        &self.config
+    /// Adds a certificate to present if a node rejects the first one.
+    ///
+    /// # Errors
+    /// A sentence, if the certificate or the key is invalid.
+    pub fn or_presenting(
+        mut self,
+        chain: &[CertificateDer<'static>],
+        key: &PrivateKeyDer<'static>,
+    ) -> Result<Self, String> {
+        self.alternatives.insert(0, presenting(&self.config, chain, key)?);
+        self.id.extend(chain.iter().flat_map(Sha256::digest));
+        Ok(self)
     }
+
+    /// Returns the configuration that a node accepted last.
+    pub fn config(&self) -> &Arc<ClientConfig> {
+        self.identities().nth(self.accepted.load(Ordering::Relaxed)).unwrap_or(&self.config)
+    }
+
+    /// Returns the configurations to try for a connection, starting with [`Self::config`].
+    pub(super) fn attempts(&self) -> Vec<&Arc<ClientConfig>> {
+        let mut all: Vec<_> = self.identities().collect();
+        all.rotate_left(self.accepted.load(Ordering::Relaxed));
+        all
+    }
+
+    /// Records that a node has accepted this configuration.
+    pub(super) fn record_accepted(&self, config: &Arc<ClientConfig>) {
+        let position = self.identities().position(|known| Arc::ptr_eq(known, config));
+        self.accepted.store(position.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    fn identities(&self) -> impl Iterator<Item = &Arc<ClientConfig>> {
+        [&self.config].into_iter().chain(&self.alternatives)
+    }
+}
+
+/// Returns the configuration with this client certificate.
+fn presenting(
+    config: &ClientConfig,
+    chain: &[CertificateDer<'static>],
+    key: &PrivateKeyDer<'static>,
+) -> Result<Arc<ClientConfig>, String> {
+    let certified = CertifiedKey::from_der(chain.to_vec(), key.clone_key(), config.crypto_provider())
+        .map_err(|e| format!("the operator cannot use its certificate: {e}"))?;
+    let mut config = config.clone();
+    config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certified));
+    Ok(Arc::new(config))
 }
 
 /// Whether this CA has issued the first certificate of a chain for a server, and it is valid now.

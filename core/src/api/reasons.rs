@@ -120,7 +120,8 @@ reasons! {
              function with `function kill`; if the node is loading data, wait, because deleting its Pod \
              discards its copy";
         NodeRejectsOperator: "The operator has been unable to authenticate to a node for 10 s.",
-            "revert manual changes to the `_operator` user, or delete the Pod if its shard has another copy";
+            "revert manual changes to the `_operator` user or its Secret, and renew an expired certificate; see \
+             \"The operator is locked out\" in the manual";
         NodeUnclear: "A node has not returned a valid Valkey response for 10 s.", "check `spec.image`";
         NodeClusterDown: "A node has been returning `CLUSTERDOWN` for 10 s because it cannot reach a \
             majority of primaries.",
@@ -157,12 +158,13 @@ reasons! {
         PasswordsFailed: "The API server rejected the system users' password Secret.",
             "allow the operator to write Secrets in this namespace, in its role and in any quota, policy or webhook";
         SwitchFailed: "The nodes failed to switch between plaintext and TLS. The operator retries.", "";
-        CertificateRefused: "The TLS Secret is missing or invalid. The cluster stays Ready as long as its \
-            nodes have a previous certificate.",
+        CertificateRefused: "The TLS Secret is missing or invalid, or the certificate has expired. The cluster stays \
+            Ready as long as its nodes have a valid one.",
             "store a valid certificate with all required DNS names in the TLS Secret, under `tls.crt`, \
              `tls.key` and `ca.crt`";
-        CredentialsLost: "The system users' Secret is missing, and the operator cannot recover its contents.",
-            "restore the Secret, or delete the Pods and lose their data";
+        CredentialsLost: "The system users' Secret is missing or damaged, and the operator cannot recover its contents.",
+            "restore the Secret, or set a new password as described under \"The operator is locked out\" in the \
+             manual";
         ForeignOperator: "A name that the cluster needs is taken by an object this operator did not create. \
             The object is left untouched.",
             "remove the conflicting object if nothing else uses it; if the cluster has no data yet, you can \

@@ -1,6 +1,7 @@
 //! Busy primaries. A primary that does not reply for a moment, or that evidently runs, is busy and
 //! not lost: it runs a script, refuses connections, or is out of reach for the operator alone.
 
+use super::lockout::is_locked_out;
 use super::types::short_list;
 use crate::model::{NodeId, Observed, Peer, Phase, ProbeFailure, Shard};
 use crate::view::{ClusterView, Member};
@@ -21,7 +22,8 @@ pub(super) fn busy_primaries_message(v: &ClusterView<'_>, without_primary: &[Sha
 /// as long as a busy node is.
 pub(super) fn is_busy(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.snapshot.recorded.formation_complete
-        && silent_primaries(v, shard).any(|m| v.is_alive(m) || is_silent_for_a_moment(v, m))
+        && silent_primaries(v, shard)
+            .any(|m| v.is_alive(m) || is_locked_out(v, m) || is_silent_for_a_moment(v, m))
 }
 
 /// Whether the primary of the shard has only just stopped replying.

@@ -19,6 +19,7 @@ mod health;
 mod import;
 mod in_sync;
 mod journal;
+mod lockout;
 mod losses;
 mod modules;
 mod notices;

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::busy_primary::is_busy;
 use super::failed_steps::{failing_steps, reason_of};
 use super::health::Health;
+use super::lockout::{expired_at, expired_certificate};
 use super::refused_writes::refused_writes;
 use super::restore::refilling_problem;
 use super::scheduler_messages::with_related_fields;
@@ -31,11 +32,13 @@ const UNOWNED_MS: i64 = 1_000;
 
 impl Problem {
     /// Whether all clients are served. A refused certificate has no effect while the nodes have an
-    /// earlier one.
+    /// earlier one that is still valid.
     pub(crate) fn is_mild(&self, view: &ClusterView<'_>) -> bool {
         let certified = || view.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.published.is_some());
         self.reason.severity() == Severity::Mistake
-            || (self.reason == StatusReason::CertificateRefused && certified())
+            || (self.reason == StatusReason::CertificateRefused
+                && certified()
+                && expired_at(view.snapshot).is_none())
     }
 }
 
@@ -95,7 +98,8 @@ fn only_a_round_is_left(health: &Health<'_, '_>) -> bool {
 
 /// Returns all problems, the worst first. Their texts stay the same while the facts do.
 pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
-    let mut all: Vec<Problem> = primary_lost(health).into_iter().collect();
+    let mut all: Vec<Problem> =
+        expired_certificate(health.view).into_iter().chain(primary_lost(health)).collect();
     let scheduling = &health.view.snapshot.desired.template.scheduling;
     let (for_addresses, failed): (BTreeSet<StepFailure>, BTreeSet<StepFailure>) =
         failing_steps(health).partition(|failure| failure.is_for_address);

@@ -71,9 +71,9 @@ pub(super) struct FenceConnection {
     armed: Option<Session>,
     /// The last fence with its commands. Finding the key for a replica takes a millisecond.
     commands: Option<(Fence, Burst)>,
-    /// The certificates, with a configuration that resumes the sessions of this node. A full
+    /// The TLS configuration, and a copy that resumes the sessions of this node. A full
     /// handshake would take its main thread a millisecond or more.
-    tls: Option<(Tls, Arc<ClientConfig>)>,
+    tls: Option<(Arc<ClientConfig>, Arc<ClientConfig>)>,
 }
 
 impl FenceConnection {
@@ -121,16 +121,16 @@ impl FenceConnection {
         socket.set_nodelay(true)?;
         // A reset leaves no entry in TIME_WAIT, neither on the hosts nor in a table of connections.
         socket.set_zero_linger()?;
-        let Some(tls) = tls else { return Ok(Box::new(socket)) };
+        let Some(tls) = tls.map(Tls::config) else { return Ok(Box::new(socket)) };
         if let Some((cached, _)) = &self.tls
-            && cached != tls
+            && !Arc::ptr_eq(cached, tls)
         {
             self.tls = None;
         }
         let (_, config) = self.tls.get_or_insert_with(|| {
-            let mut config = ClientConfig::clone(tls.config());
+            let mut config = ClientConfig::clone(tls);
             config.resumption = Resumption::in_memory_sessions(SESSIONS);
-            (tls.clone(), Arc::new(config))
+            (Arc::clone(tls), Arc::new(config))
         });
         let connector = TlsConnector::from(Arc::clone(config));
         Ok(Box::new(connector.connect(ServerName::from(addr.ip()), socket).await?))

@@ -76,6 +76,10 @@ pub(crate) fn give_up_advice(v: &ClusterView<'_>, member: &Member<'_>, price: &s
     if let Some(worker) = v.snapshot.worker_of(member.pod).filter(|worker| worker.is_given_up()) {
         return taint_advice(&worker.name, price);
     }
+    if !matches!(member.observed, Observed::Unreachable(ProbeFailure::Timeout | ProbeFailure::Refused)) {
+        return "it may still be serving, so keep its Pod, and check certificates, passwords and maxclients"
+            .to_owned();
+    }
     let (pod, namespace) = (&member.pod.name, &v.snapshot.desired.key.namespace);
     format!(
         "its worker is not known to be down, so first check the network to the Pod and whether the server \

@@ -20,8 +20,8 @@ pub(crate) fn apply_objects(v: &ClusterView<'_>) -> Plan {
                     BlockReason::CredentialsLost,
                     None,
                     format!(
-                        "Secret {} is missing, but running Pods use its passwords: restore it, \
-                         or delete the Pods to form the cluster again",
+                        "Secret {} is missing or has no usable _operator password, but running Pods use its passwords: \
+                         restore it, or set a new password on the nodes; they keep serving meanwhile",
                         secret_name(&v.snapshot.desired.key.name)
                     ),
                 );
