@@ -18,6 +18,7 @@ use crate::api::annotations;
 use crate::model::ambient_mesh::DATAPLANE_MODE;
 use crate::model::external::Access;
 use crate::model::fence::SAFE_NODE_TIMEOUT_MS;
+use crate::model::setting_names::with_main_names;
 use crate::model::{ClusterKey, Desired, SpecSource, Template, TlsSettings};
 
 /// Returns what the custom resource asks for.
@@ -84,7 +85,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
         },
         max_disrupted_shards: max_disrupted(&spec.max_disrupted_shards, spec.shards)?,
         budget: spec.pod_disruption_budget.mode == DisruptionBudgetMode::Cluster,
-        config: spec.config.clone(),
+        config: with_main_names(spec.config.clone()),
         purge: spec.purge_keys_on_rebalance,
         users: users::desired_users(&cr.name_any(), &valkey_io::users(&spec.users, spec.acl.as_ref())?)?,
         host_names: host_names(&networking),

@@ -189,7 +189,7 @@ reasons! {
             "check for an overloaded worker or long-running commands";
         PodUpdateFailed: "The API server rejected a change to a Pod's labels or annotations.",
             "fix the policy or webhook that blocks the change";
-        SettingRefused: "Valkey rejected a setting. The previous value stays in effect.",
+        SettingRefused: "Valkey or the operator rejected a setting. The previous value stays in effect.",
             "correct `spec.config`";
         UserRefused: "A user cannot be configured as specified. The message explains why.",
             "correct the user or its Secret";

@@ -45,7 +45,7 @@ pub struct Desired {
     pub budget: bool,
     /// Everything that a Pod is made from.
     pub template: Template,
-    /// `spec.config` as written. Names and values were validated at admission.
+    /// `spec.config`, with [aliases](super::setting_names) renamed. Names and values were validated at admission.
     pub config: BTreeMap<String, String>,
     /// `spec.purgeKeysOnRebalance`: delete all keys, once, before a change of the number of shards
     /// or of the Pod revision.

@@ -18,7 +18,7 @@ use crate::model::valkey_config::{
     SERVE_STALE_DATA, SYNC_DELAY, SYNC_LOAD, SYNCS_WAIT, WITHOUT_FILES, WITHOUT_SWAP, check_start_value,
     is_in_effect, is_live, is_live_on, is_marked_by_guard, is_read_once, stored_refusal,
 };
-use crate::model::{NodeReport, setting_values};
+use crate::model::{NodeReport, harmful_settings, setting_values};
 use crate::plan::algorithms::setting_spelling::corrected_spelling;
 use crate::resources::{quantity, start_settings, valkey_conf};
 use crate::view::{ClusterView, Member};
@@ -42,6 +42,9 @@ pub(crate) fn setting_change(
     value: &str,
 ) -> SettingChange {
     let value = setting_values::without_quotes(value);
+    if let Some(why) = harmful_settings::refusal(&v.snapshot.desired, key, value) {
+        return SettingChange::Refused(why);
+    }
     let comes_with_pods = is_in_file(v, key);
     let Some(shown) = node.config.get(key) else {
         let comes_with_module = is_module_setting(key) && v.snapshot.is_outdated(member.pod);

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::certificates::{AUTH_CLIENTS, AUTH_CLIENTS_USER, CertificateLogin};
 use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS};
+use crate::model::setting_names::main_name;
 use crate::model::valkey_config::{
     self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, NODE_TIMEOUT, PING_INTERVAL, SERVE_STALE_DATA,
     SLOT_STATISTICS, is_in_effect, managed_settings,
@@ -247,7 +248,11 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
     for (key, before) in
         member.pod.original_config.iter().filter(|(key, _)| !still.contains_key(key.as_str()))
     {
-        if ours.contains_key(key)
+        if let Some(name) = main_name(key) {
+            // An earlier release recorded the value under an alias.
+            save_original(plan, member, name, Some(before), "it was saved under another name");
+            save_original(plan, member, key, None, "it was saved under another name");
+        } else if ours.contains_key(key)
             || [PING_INTERVAL, SERVE_STALE_DATA].contains(&key.as_str())
             || settings::is_overridden(v, member, key)
             || !node.config.contains_key(key)
