@@ -42,7 +42,10 @@ impl PassHistory {
         let step = &result.proposal.step;
         self.observations.record_outcome(step, &result.outcome, now);
         match &result.outcome {
-            Outcome::Done => self.failures.record_success(step),
+            Outcome::Done => {
+                self.failures.record_success(step);
+                self.observations.repeats.record(&result.proposal, now);
+            }
             Outcome::Stale(_) => {}
             Outcome::Failed(error) => self.failures.record_failure(step, now, error),
         }

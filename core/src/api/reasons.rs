@@ -176,7 +176,7 @@ reasons! {
             retries.",
             "fix the source, its Secret or the spec; the operator retries automatically, and the shards stay \
              closed until their data is loaded";
-        StepFails: "A step has been failing for 15 s. The operator keeps retrying.",
+        StepFails: "A step has been failing for 15 s, or its effect keeps being undone. The operator keeps retrying.",
             "check the operator's log: `kubectl valkey logs NAME -n NAMESPACE --operator`";
         NoProgress: "The current stage is taking longer than expected.",
             "investigate with `kubectl valkey check NAME -n NAMESPACE` and `kubectl get events -n NAMESPACE`";
@@ -300,7 +300,7 @@ reasons! {
         Deleting: "The cluster is being deleted.", "";
         PrimaryBusy: "A primary is running but briefly unresponsive to the operator. Reported in the `Ready` \
             condition.", "";
-        BackingOff: "A step failed and is retried with exponential backoff, doubling from 0.5 s up to 30 \
+        BackingOff: "A step failed or was undone, and is retried with exponential backoff, doubling from 0.5 s up to 30 \
             s.", "";
         DisruptionBudget: "A shard is waiting for other shards (`spec.maxDisruptedShards`).", "";
         WouldLoseCopy: "A member cannot leave until another replica is in sync.", "";

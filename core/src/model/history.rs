@@ -15,6 +15,7 @@ use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
 use super::lost_writes::LossHistory;
 use super::plan::Outcome;
 use super::progress::Progress;
+use super::repeats::Repeats;
 use super::spec_source::TemplateFallback;
 use super::stalls::Stalls;
 use super::step::{FailoverBasis, NodeStep, Step, StepKind};
@@ -94,6 +95,8 @@ pub struct ObservationHistory {
     pub slots_unowned_since: Option<Moment>,
     /// Whether the plans get anywhere.
     pub progress: Progress,
+    /// Changes that keep being undone.
+    pub repeats: Repeats,
     /// Workers that the scheduler did not give to a member that was to move there.
     pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
     /// When a prestarted Pod was last refused, unschedulable, or ending before it was in service.

@@ -38,6 +38,7 @@ pub mod placement;
 pub mod plan;
 pub mod pod;
 pub mod progress;
+pub mod repeats;
 pub mod setting_names;
 pub mod setting_values;
 pub mod slot_migration;

@@ -10,7 +10,7 @@ use super::lockout::{expired_at, expired_certificate};
 use super::refused_writes::refused_writes;
 use super::restore::refilling_problem;
 use super::scheduler_messages::with_related_fields;
-use super::standstill::{failing_step, no_progress};
+use super::standstill::{failing_step, no_progress, undone_step};
 use crate::api::{Severity, StatusReason};
 use crate::model::{
     BlockReason, Blocked, Moment, Observed, Outcome, Phase, Pod, ProbeFailure, Proposal, Scheduling, Stage,
@@ -115,6 +115,7 @@ pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
     all.extend(refused_writes(health.view));
     all.extend(refilling_problem(health.view));
     all.extend(failing_step(health));
+    all.extend(undone_step(health.view));
     // Any other failure explains why nothing goes on.
     if all.iter().all(|problem| problem.is_mild(health.view)) {
         all.extend(no_progress(health));

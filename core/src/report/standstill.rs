@@ -4,7 +4,7 @@ use super::failed_steps::{failing_steps, reason_of};
 use super::health::Health;
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
-use crate::model::{BlockReason, Outcome, Shard, Stage};
+use crate::model::{BlockReason, NodeStep, Outcome, Shard, Stage, Step};
 use crate::view::ClusterView;
 
 /// How long steps may fail without any progress, in milliseconds: five attempts.
@@ -24,6 +24,21 @@ pub(super) fn failing_step(health: &Health<'_, '_>) -> Option<Problem> {
     standstill_s(health)?;
     let failure = failing_steps(health).filter(|failure| reason_of(failure).is_none()).min()?;
     let message = format!("{} keeps failing: {}", failure.activity, failure.error);
+    Some(Problem::new(StatusReason::StepFails, message))
+}
+
+/// Returns the problem of a change that keeps being undone.
+pub(super) fn undone_step(v: &ClusterView<'_>) -> Option<Problem> {
+    let step = v.snapshot.history.repeats.undone()?;
+    let subject = match step {
+        Step::Node(NodeStep::Configure { settings, .. } | NodeStep::KeepServing { settings, .. }) => {
+            format!("{} ({})", step.activity(), short_list(settings.keys().cloned().collect()))
+        }
+        _ => step.activity(),
+    };
+    let message = format!(
+        "{subject} keeps being undone; stop the tool or client that is reverting it, or put its value in the spec"
+    );
     Some(Problem::new(StatusReason::StepFails, message))
 }
 

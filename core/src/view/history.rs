@@ -47,6 +47,7 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
     record_refused_workers(past, s);
     record_given_up_prestarts(past, s);
     record_pod_names(past, s);
+    past.repeats.observe(s);
     past.template_fallback.record(s);
     let longest = HAND_OVER_MS.max(vote_cooldown_ms(s));
     past.role_changes.retain(|c| s.now < c.at.plus_ms(longest));

@@ -50,8 +50,12 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
         }
         if needs_spec_settings(v, node) {
             let settings = WriteCondition::of_spec(&v.snapshot.desired).settings();
-            let why = "its fence has tripped, or its settings differ from the spec";
-            plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, Reason::Settings, why));
+            let (reason, note) = if is_closed(v, node) {
+                (Reason::Repair, "its fence has tripped")
+            } else {
+                (Reason::Settings, "its settings differ from the spec")
+            };
+            plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, reason, note));
         }
     }
     plan

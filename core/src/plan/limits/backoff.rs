@@ -1,7 +1,8 @@
-//! A step that has failed is retried after a growing delay. Until then, the status shows its error.
+//! A step that has failed or keeps being undone is retried after a growing delay. Until then, the status
+//! shows why.
 
 use super::review::{Review, Verdict};
-use crate::model::{BlockReason, Blocked, StepFailure};
+use crate::model::{BlockReason, Blocked, Step, StepFailure};
 use crate::view::ClusterView;
 
 pub(super) fn delay_failed_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
@@ -19,4 +20,17 @@ pub(super) fn delay_failed_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
             failure: Some(failure),
         })
     });
+}
+
+pub(super) fn delay_undone_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
+    let s = v.snapshot;
+    let plan = &mut review.plan;
+    let is_needed = |step: &Step| plan.steps.iter().any(|later| step.is_needed_by(&later.step));
+    let repeated = plan.steps.iter().filter(|proposal| s.history.repeats.delays(proposal, s));
+    let delayed: Vec<Step> =
+        repeated.map(|proposal| &proposal.step).filter(|step| !is_needed(step)).cloned().collect();
+    plan.steps.retain(|proposal| !delayed.contains(&proposal.step));
+    if let Some(step) = delayed.first() {
+        plan.block(BlockReason::BackingOff, None, format!("{} had no lasting effect", step.activity()));
+    }
 }

@@ -49,6 +49,7 @@ const LIMITS: &[Limit] = &[
     deposed_primaries::wait_for_successor,
     certificates::require_certificate,
     backoff::delay_failed_steps,
+    backoff::delay_undone_steps,
     prerequisites::wait_for_failed_prerequisites,
     in_sync::record_first,
     // Steps that compete with each other. These come late, so that a rejected step takes nobody's turn.

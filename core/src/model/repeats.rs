@@ -1,0 +1,99 @@
+//! Changes that keep being undone: the same step succeeds again and again, although neither the spec nor the
+//! members have changed.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use super::backoff::doubled_delay;
+use super::{Moment, Observed, Proposal, Reason, Snapshot, Step, StepKind};
+
+/// How often a step is repeated without a delay. A lagging watch causes a few repeats too.
+const UNDELAYED: u32 = 5;
+/// The number of repeats from which a step is reported. The delays before them add up to 15 s.
+const REPORTED: u32 = 10;
+/// The first delay in milliseconds. It doubles with each repeat.
+const FIRST_MS: i64 = 500;
+/// The longest delay in milliseconds.
+const LONGEST_MS: i64 = 30_000;
+/// Milliseconds without a repeat after which a change has lasted.
+const LASTING_MS: i64 = 75_000;
+
+/// The recent steps that correct drift.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Repeats {
+    circumstances: u64,
+    series: BTreeMap<Step, Series>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Series {
+    count: u32,
+    last: Moment,
+}
+
+impl Repeats {
+    /// Forgets the changes that have lasted. After a failover or any other event, it forgets all of them, so
+    /// that a repair is never delayed.
+    pub fn observe(&mut self, s: &Snapshot) {
+        let before = std::mem::replace(&mut self.circumstances, circumstances(s));
+        self.series.retain(|_, series| before == self.circumstances && s.now.since(series.last) < LASTING_MS);
+    }
+
+    /// Records a step that has succeeded.
+    pub fn record(&mut self, proposal: &Proposal, now: Moment) {
+        if corrects_drift(proposal) {
+            let series = self.series.entry(proposal.step.clone()).or_insert(Series { count: 0, last: now });
+            *series = Series { count: series.count.saturating_add(1), last: now };
+        }
+    }
+
+    /// Whether the step must wait before it is repeated.
+    pub fn delays(&self, proposal: &Proposal, s: &Snapshot) -> bool {
+        let Some(series) = self.series.get(&proposal.step) else { return false };
+        let Some(doublings) = series.count.checked_sub(UNDELAYED) else { return false };
+        corrects_drift(proposal)
+            && s.now.since(series.last) < doubled_delay(FIRST_MS, doublings, LONGEST_MS)
+            && self.circumstances == circumstances(s)
+    }
+
+    /// Returns a step that keeps being undone.
+    pub fn undone(&self) -> Option<&Step> {
+        self.series.iter().find(|(_, series)| series.count >= REPORTED).map(|(step, _)| step)
+    }
+}
+
+/// Whether the step sets something that should then stay as it is. A fence may trip any number of times.
+fn corrects_drift(proposal: &Proposal) -> bool {
+    match proposal.step.kind() {
+        StepKind::KeepServing => proposal.why == Reason::Settings,
+        StepKind::Apply
+        | StepKind::ApplyService
+        | StepKind::RouteService
+        | StepKind::DeleteService
+        | StepKind::PublishCertificates
+        | StepKind::SaveOriginalSetting
+        | StepKind::SetRole
+        | StepKind::SetAntiAffinityLabel
+        | StepKind::SetMetadata
+        | StepKind::RotatePasswords
+        | StepKind::Configure
+        | StepKind::SetUser
+        | StepKind::RemoveUser
+        | StepKind::UpdateReplicationPassword
+        | StepKind::Library => true,
+        _ => false,
+    }
+}
+
+/// Returns a hash of everything that justifies repeating a step.
+fn circumstances(s: &Snapshot) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (s.desired.generation, s.kubernetes.transfers.backup.is_some(), s.recorded.restore.is_some())
+        .hash(&mut hasher);
+    for pod in s.kubernetes.pods.values() {
+        let node = s.valkey.nodes.get(&pod.uid).and_then(Observed::reported);
+        let state = node.map(|node| (node.slots().len(), node.syncs.forks));
+        (pod.uid.as_str(), pod.gate, pod.unready, pod.terminating, state).hash(&mut hasher);
+    }
+    hasher.finish()
+}
