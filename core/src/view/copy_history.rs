@@ -64,8 +64,8 @@ fn primary_of<'a>(node: &NodeReport, nodes: &Nodes<'a>) -> Option<&'a NodeReport
     nodes.get(of).map(|(_, primary)| *primary)
 }
 
-/// Counts the full syncs of each slot owner beyond the first one of each member. While a backup
-/// runs and no member lacks its copy, they are those of the backup.
+/// Counts the full syncs of each slot owner beyond the first one of each member. While no member lacks
+/// its copy or has been disconnected for lagging, they are those of a backup or an export.
 fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let (now, has_backup) = (s.now, s.kubernetes.transfers.backup.is_some());
     let mut shards: BTreeMap<Shard, Vec<&NodeReport>> = BTreeMap::new();
@@ -85,9 +85,14 @@ fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
             attempts.expected += u64::from(attempts.members.insert(node.id.clone()));
         }
         let requests = syncs.requested.saturating_sub(attempts.requested);
-        let is_backup = has_backup && others.iter().all(|node| is_linked(node));
-        let has_failed = !is_backup
-            && requests > attempts.expected
+        let is_for_member =
+            || s.kubernetes.pods.values().any(|pod| pod.ip.is_some() && syncs.receivers.contains(&pod.ip));
+        let is_for_client = || {
+            others.iter().all(|node| is_linked(node))
+                && (has_backup || (syncs.overflows == attempts.overflows && !is_for_member()))
+        };
+        let has_failed = requests > attempts.expected
+            && !is_for_client()
             && (attempts.failures == 0 || syncs.forks != attempts.forks);
         attempts.requested = syncs.requested;
         attempts.expected = attempts.expected.saturating_sub(requests);

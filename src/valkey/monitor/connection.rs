@@ -89,8 +89,8 @@ pub enum Change {
     Lost(ValkeyError),
     /// Whether the node has become slow, or is no longer so.
     Slow(bool),
-    /// The node shows one of the [`UNSETTLED`] signs and did not before, or a [`WATCHED`] value has
-    /// changed.
+    /// The node shows one of the [`UNSETTLED`] signs and did not before, a [`WATCHED`] value has
+    /// changed, or a full sync is still waiting for its fork.
     Unsettled,
 }
 
@@ -272,7 +272,9 @@ impl HealthMonitor {
             has_replicas.store(info.contains("slave0:"), Ordering::Relaxed);
             let before = std::mem::replace(&mut signs, UNSETTLED.map(|sign| info.contains(sign)));
             let has_changed = watched.replace(watched_lines(&info)).is_some_and(|last| Some(last) != watched);
-            if has_changed || signs.iter().zip(before).any(|(now, before)| *now && !before) {
+            // The next sync may already be waiting when the last one ends, or a backoff may end.
+            let awaits_fork = info.contains("state=wait_bgsave") && info.contains("rdb_bgsave_in_progress:0");
+            if has_changed || awaits_fork || signs.iter().zip(before).any(|(now, before)| *now && !before) {
                 report(Change::Unsettled);
             }
             if let Some(slow) = pace.see(asked.elapsed() >= self.settings.slow) {
