@@ -68,6 +68,8 @@ struct Task {
     releaser: Option<Releaser>,
     /// The dead man's switch. Dropping it closes its connection, which disarms it.
     switch: Option<AbortOnDropHandle<()>>,
+    /// Whether the last attempt to arm a switch succeeded.
+    is_switch_renewed: bool,
     shared: Arc<Shared>,
     guard: ForkGuard,
     /// Waits until the order is in force.
@@ -90,6 +92,7 @@ pub(super) async fn guard_until_copied(
         primary,
         releaser: None,
         switch: None,
+        is_switch_renewed: false,
         shared,
         guard: ForkGuard::new(Owner::Operator, order, is_marked),
         reply: Some(reply),
@@ -190,10 +193,14 @@ impl Task {
             Action::AdmitBatch(pause_ms) => self.admit_batch(pause_ms).await?,
             Action::Mark(is_guarded) => pause::send(node, &guard_commands::mark(is_guarded)).await?,
             Action::AllowSync(allows) => {
-                pause::send(node, &guard_commands::allow_sync(allows)).await?;
+                pause::send(node, &guard_commands::allow_sync(allows && self.is_switch_renewed)).await?;
                 self.shared.update(|state| state.allows_sync = allows);
             }
-            Action::Arm => self.switch = self.arm_switch().await,
+            Action::Arm => {
+                let renewed = self.arm_switch().await;
+                self.is_switch_renewed = renewed.is_some();
+                self.switch = renewed.or(self.switch.take());
+            }
             Action::Disarm => self.switch = None,
             Action::EndCopy => {
                 let syncs = &self.reading.syncs;
@@ -224,9 +231,7 @@ impl Task {
 
     /// Arms a dead man's switch on a new connection. Returns `None` if connecting fails.
     ///
-    /// The caller drops the previous switch either way, so the node then has none until a renewal
-    /// succeeds. Throttled writes still have their pause. Unthrottled writes have no protection if the
-    /// guard also freezes, although their fork fitted with every page copied at the last reading.
+    /// No sync may start then. The previous switch stays, and aborts a running fork unless a renewal succeeds in time.
     async fn arm_switch(&self) -> Option<AbortOnDropHandle<()>> {
         let Primary { connector, addr, access, .. } = &self.primary;
         let mut access = access.clone();

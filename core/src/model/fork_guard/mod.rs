@@ -41,7 +41,7 @@
 //!   tells the next operator that it may take over that pause.
 //! * **The backup Pod is killed.** The child exits with its reader, and the pause expires.
 //!
-//! The protection has gaps, which `docs/contribute/design/memory.md` lists under "Remaining risks".
+//! The protection has gaps, which `docs/reference/guarantees.md` lists.
 //! In particular, `AllowSync(true)` does not expire. If the guard is killed before it withdraws the
 //! permission, later syncs fork unguarded until an operator resets the setting.
 
@@ -70,8 +70,6 @@ pub const CHILD_EXIT_MS: u64 = 2000;
 const FIRST_SAMPLES: u32 = 2;
 /// Time between two renewals of the dead man's switch, in milliseconds.
 const RENEWAL_MS: u64 = 500;
-/// An unthrottled node that uses at most the memory limit divided by this gets no dead man's switch.
-const HARMLESS_SHARE: u64 = 8;
 
 /// What a guard is asked to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -381,11 +379,9 @@ impl ForkGuard {
         Some(Action::AllowSync(false))
     }
 
-    /// Keeps the dead man's switch armed for as long as a fork could exceed the memory limit.
+    /// Keeps the dead man's switch armed during any fork, because new data can outgrow even a small one.
     fn renew_switch(&mut self, now: &ForkSample) -> Option<Action> {
-        let is_large = now.allocated > self.order.limits.memory / HARMLESS_SHARE;
-        let needs_switch = self.fork.is_some() && (is_large || self.writers.are_paced());
-        if !needs_switch {
+        if self.fork.is_none() {
             return self.disarm_switch();
         }
         if let Some(armed_at_ms) = self.armed_at_ms
