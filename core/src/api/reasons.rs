@@ -210,7 +210,8 @@ reasons! {
             "set `spec.image` to a release that fixes the bug";
         FunctionsDiffer: "A function library differs between primaries.",
             "load the correct function library on all primaries, or delete it from all of them";
-        MemoryOvercommitted: "The settings in `spec.config` could push a node over its memory limit.",
+        MemoryOvercommitted: "The settings in `spec.config`, or a primary that is larger than its replicas, could push a \
+            node over its memory limit.",
             "raise `spec.resources.limits.memory`, or remove the memory settings from `spec.config`";
         GracePeriodTooShort: "A full sync takes longer than a terminating Pod keeps serving.",
             "raise `spec.terminationGracePeriodSeconds`";

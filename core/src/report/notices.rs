@@ -10,8 +10,10 @@ use super::restore::ignored_restore;
 use super::types::Problem;
 use crate::api::StatusReason;
 use crate::model::functions::Newest;
+use crate::model::valkey_config::MAXMEMORY;
 use crate::plan::analysis::faults::{running_faults, upgrade_faults};
 use crate::plan::analysis::forks;
+use crate::plan::analysis::shard_memory::{overfull_member, smallest_limit};
 use crate::view::ClusterView;
 
 /// Returns all current notices. The reason of each is also the type of its condition.
@@ -21,7 +23,7 @@ pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = P
     let all = [
         (StatusReason::KnownFault, (!faults.is_empty()).then(|| faults.join("; "))),
         (StatusReason::FunctionsDiffer, functions_differ(v)),
-        (StatusReason::MemoryOvercommitted, memory_overcommitted(v)),
+        (StatusReason::MemoryOvercommitted, replica_too_small(v).or_else(|| memory_overcommitted(v))),
         (StatusReason::GracePeriodTooShort, grace_period_too_short(v)),
         (StatusReason::DrainBlocked, blocked_drain(health)),
         (StatusReason::WritesSlowed, writes_slowed(v)),
@@ -55,6 +57,26 @@ fn functions_differ(v: &ClusterView<'_>) -> Option<String> {
             super::types::short_list(names)
         )
     })
+}
+
+/// Returns a message if a shard holds more data than its smallest member is sized for. A rolling update to a
+/// lower limit has its own check.
+fn replica_too_small(v: &ClusterView<'_>) -> Option<String> {
+    let overfull = v.shards().filter_map(|(shard, _)| overfull_member(v, shard));
+    for pod in overfull.map(|member| member.pod).filter(|pod| !v.snapshot.is_outdated(pod)) {
+        let smallest = smallest_limit(v, pod.shard)?;
+        if pod.memory_limit.is_none_or(|own| own > smallest)
+            && !v.snapshot.desired.config.contains_key(MAXMEMORY)
+        {
+            return Some(format!(
+                "{} holds more data than a replica with a memory limit of {} MiB is sized for, so replicas may be \
+             OOMKilled; raise spec.resources.limits.memory, or delete keys",
+                pod.name,
+                smallest >> 20
+            ));
+        }
+    }
+    None
 }
 
 /// Returns a message if values of `spec.config` let a node use more than its memory limit.

@@ -35,6 +35,7 @@ pub mod requested_hand_over;
 pub(crate) mod rival_epochs;
 pub(crate) mod safe_fences;
 pub(crate) mod settings;
+pub(crate) mod shard_memory;
 pub(crate) mod shards;
 pub mod slot_ownership;
 pub(crate) mod slot_sizes;

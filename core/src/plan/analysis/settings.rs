@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::closed_shards::{admits_restore, closed_shards, wanted_load};
 use super::forks;
 use super::journal::journal_settings;
+use super::shard_memory::{default_maxmemory, smallest_limit};
 use crate::model::fence::is_setting_of_fence;
 use crate::model::memory_budget::MemoryBudget;
 use crate::model::modules::is_module_setting;
@@ -140,11 +141,9 @@ pub(crate) fn memory_settings(
     }
     if let Some(budget) = forks::member_budget(member, desired) {
         all.extend(budget.buffer_settings(&desired.config));
-        let own = || MemoryBudget::new(budget.limit, &BTreeMap::new()).data;
-        all.extend(
-            maxmemory_follows_limit(v, member, node, budget.limit)
-                .then(|| (MAXMEMORY.to_owned(), own().to_string())),
-        );
+        if maxmemory_follows_limit(v, member, node, budget.limit) {
+            all.insert(MAXMEMORY.to_owned(), default_maxmemory(v, member, budget.limit).to_string());
+        }
     }
     let is_gated = forks::are_syncs_gated(v, member);
     let delay = if is_gated { SYNCS_WAIT.to_owned() } else { forks::sync_delay_s(v, node).to_string() };
@@ -218,7 +217,7 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
     match key {
         SYNC_LOAD => true,
         TERMS => v.snapshot.desired.has_journal(),
-        MAXMEMORY => maxmemory_for_replay(v, member).is_some(),
+        MAXMEMORY => maxmemory_for_replay(v, member).is_some() || waits_for_smaller_member(v, member),
         SERVE_STALE_DATA => lacks_data(member),
         DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.allow_sync_beside_keys()),
         SYNC_DELAY | GUARD_MARK => forks::are_syncs_gated(v, member),
@@ -238,7 +237,17 @@ fn maxmemory_follows_limit(v: &ClusterView<'_>, member: &Member<'_>, node: &Node
     let is_taken = setting_values::parse_bytes(asked).is_some()
         && maxmemory_refusal(v, member, MAXMEMORY, asked).is_none();
     let now = node.config.get(MAXMEMORY).and_then(|now| setting_values::parse_bytes(now));
-    !is_taken && !now.is_some_and(|now| (1..=limit).contains(&now))
+    waits_for_smaller_member(v, member) || (!is_taken && !now.is_some_and(|now| (1..=limit).contains(&now)))
+}
+
+/// Whether the spec's `maxmemory` fits this member, but not another one of its shard.
+fn waits_for_smaller_member(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let Some(asked) = v.snapshot.desired.config.get(MAXMEMORY) else { return false };
+    let Some(asked) = setting_values::parse_bytes(setting_values::without_quotes(asked)) else {
+        return false;
+    };
+    lower_memory_limit(v, member).is_some_and(|own| asked <= own)
+        && smallest_limit(v, member.pod.shard).is_some_and(|smallest| asked > smallest)
 }
 
 /// Returns why the cluster keeps more databases than the spec asks for.

@@ -1,0 +1,52 @@
+//! Keeps a shard's data within its smallest member. Replicas ignore `maxmemory`, so one with a lower memory limit
+//! than its primary is `OOMKilled` instead of rejecting writes.
+
+use std::collections::BTreeMap;
+
+use super::members::is_leaving;
+use crate::model::Shard;
+use crate::model::memory_budget::MemoryBudget;
+use crate::model::setting_values::parse_bytes;
+use crate::model::valkey_config::MAXMEMORY;
+use crate::view::{ClusterView, Member};
+
+/// Returns the lowest memory limit of the shard's staying members, in bytes.
+pub(crate) fn smallest_limit(v: &ClusterView<'_>, shard: Shard) -> Option<u64> {
+    v.staying(shard).filter(|member| !is_leaving(member)).filter_map(|member| member.pod.memory_limit).min()
+}
+
+/// Returns the `maxmemory` for a member with this memory limit, in bytes. Replicas follow the same rule, because they
+/// can be promoted at any time.
+pub(crate) fn default_maxmemory(v: &ClusterView<'_>, member: &Member<'_>, limit: u64) -> u64 {
+    let shard = member.pod.shard;
+    // Lowering it below the data would evict keys or stop writes.
+    let mut most = match overfull_member(v, shard).and_then(present_maxmemory) {
+        Some(present) => present,
+        None => data_share(smallest_limit(v, shard).unwrap_or(limit)),
+    };
+    // The limit of a missing replica is unknown until its Pod exists.
+    if v.staying(shard).filter(|member| !is_leaving(member)).count() < v.snapshot.desired.copies() {
+        most = present_maxmemory(member).map_or(most, |present| present.min(most));
+    }
+    most.min(data_share(limit))
+}
+
+/// Returns a member that already holds more than the smallest one of its shard is sized for.
+pub(crate) fn overfull_member<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Option<&'v Member<'a>> {
+    let share = data_share(smallest_limit(v, shard)?);
+    let overfull = v.members(shard).iter().filter(|member| {
+        let used = member.node().and_then(|node| node.memory).map_or(0, |memory| memory.used);
+        used > share && present_maxmemory(member) > Some(share)
+    });
+    overfull.max_by_key(|member| present_maxmemory(member))
+}
+
+/// Returns the node's `maxmemory` in bytes; `u64::MAX` if it is unlimited.
+fn present_maxmemory(member: &Member<'_>) -> Option<u64> {
+    let bytes = parse_bytes(member.node()?.config.get(MAXMEMORY)?)?;
+    Some(if bytes == 0 { u64::MAX } else { bytes })
+}
+
+fn data_share(limit: u64) -> u64 {
+    MemoryBudget::new(limit, &BTreeMap::new()).data
+}
