@@ -223,7 +223,10 @@ impl ObservationHistory {
         if step.is_prestart() && matches!(outcome, Outcome::Failed(_)) {
             self.prestart_given_up = Some(now);
         }
-        if step.kind() == StepKind::CreatePod && !step.is_prestart() {
+        if let (Some(worker), Outcome::Failed(_)) = (step.move_target(), outcome) {
+            self.record_refusal(worker, now);
+        }
+        if step.kind() == StepKind::CreatePod && !step.creates_optional_pod() {
             self.record_creation(outcome, now);
         }
         if let (Step::Node(NodeStep::Configure { on, .. }), Outcome::Stale(_)) = (step, outcome)

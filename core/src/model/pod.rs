@@ -5,6 +5,9 @@ use std::net::IpAddr;
 
 use crate::model::ids::{Fingerprint, Moment, PodName, PodRef, PodUid, Revision, Shard, WorkerName, Zone};
 
+/// Milliseconds that the Pod of an optional move gets to start, including the image pull.
+const MOVE_START_MS: i64 = 120_000;
+
 /// A Pod as the API server reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are facts of their own")]
@@ -138,6 +141,16 @@ impl Pod {
     /// Whether the scheduler finds no worker for it.
     pub fn is_unschedulable(&self) -> bool {
         self.worker.is_none() && self.problem.as_ref().is_some_and(|t| t.reason == "Unschedulable")
+    }
+
+    /// Whether it replaces a member that was to move, and has exited or is taking too long to start.
+    pub fn is_failed_move(&self, now: Moment) -> bool {
+        let has_failed = match self.phase {
+            Phase::Pending => now.since(self.created) >= MOVE_START_MS,
+            Phase::Running => false,
+            Phase::Finished { .. } => self.gate.is_none(),
+        };
+        self.placement.replaces.is_some() && has_failed
     }
 
     /// Whether it replaces a member that was to move, and the scheduler did not give it the worker

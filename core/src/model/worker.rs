@@ -17,6 +17,8 @@ pub struct Worker {
     pub schedulable: bool,
     /// Whether it is cordoned, or tainted by an autoscaler that removes it.
     pub draining: bool,
+    /// Since when it has been Ready; `None` if it is not, or if that is not known.
+    pub ready_since: Option<Moment>,
     /// Since when its kubelet has been unreachable (condition Ready is Unknown).
     pub unreachable_since: Option<Moment>,
     /// Whether a user or controller has declared it as shut down with the taint

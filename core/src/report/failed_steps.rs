@@ -4,9 +4,9 @@ use super::health::Health;
 use crate::api::StatusReason;
 use crate::model::{Outcome, Step, StepFailure, StepKind, StepResult};
 
-/// Returns the steps that have failed in this pass, except backups and prestarts.
+/// Returns the steps that have failed in this pass, except backups and optional Pods.
 pub(super) fn just_failed(done: &[StepResult]) -> impl Iterator<Item = StepFailure> {
-    let is_needed = |step: &Step| !step.is_for_backup() && !step.is_prestart();
+    let is_needed = |step: &Step| !step.is_for_backup() && !step.creates_optional_pod();
     done.iter().filter(move |result| is_needed(&result.proposal.step)).filter_map(|result| {
         match &result.outcome {
             Outcome::Failed(error) => Some(StepFailure::new(&result.proposal.step, error)),

@@ -17,7 +17,7 @@ use crate::model::{
     StepFailure, StepKind, StepResult,
 };
 use crate::report::types::{Problem, short_list};
-use crate::view::ClusterView;
+use crate::view::{ClusterView, Member};
 
 /// A Pod that has not started after this time is reported, even if Kubernetes gives no reason. In
 /// milliseconds.
@@ -303,6 +303,7 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
         .all_members()
         // It is deleted, and the upgrade goes on without it.
         .filter(|m| !(m.is_prestarted() && m.pod.is_unschedulable()))
+        .filter(|m| !is_for_optional_move(view, m.pod))
         .map(|m| m.pod)
         .filter(|p| (p.phase == Phase::Pending || beside(p)) && !p.terminating);
     for problem in waiting.filter_map(|pod| stuck_pod_problem(view, pod)) {
@@ -320,6 +321,14 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
         .into_iter()
         .map(|(Problem { reason, message }, more)| Problem { reason, message: message + &others(more) })
         .collect()
+}
+
+/// Whether the Pod is starting only to improve the spread, and its shard is fully replicated without it.
+fn is_for_optional_move(view: &ClusterView<'_>, pod: &Pod) -> bool {
+    let is_replaced = |member: &Member<'_>| pod.placement.replaces.as_ref() == Some(&member.pod.uid);
+    pod.phase == Phase::Pending
+        && view.staying(pod.shard).any(is_replaced)
+        && view.synced_replicas(pod.shard).len() >= usize::from(view.snapshot.desired.replicas)
 }
 
 fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {

@@ -267,6 +267,6 @@ pub(super) fn failure_event(d: &StepResult) -> Option<Note> {
     let user = matches!(step, Step::Node(NodeStep::SetUser { .. }));
     let refused = setting.then_some(StatusReason::SettingFailed).or(user.then_some(StatusReason::UserFailed));
     let failure = StepFailure::new(step, error);
-    let reason = reason_of(&failure).filter(|_| !step.is_prestart()).or(refused)?;
+    let reason = reason_of(&failure).filter(|_| !step.creates_optional_pod()).or(refused)?;
     Some((warning_event(&reason, failure.to_string()).0, pod_of(step).cloned()))
 }

@@ -212,9 +212,9 @@ fn record_unowned_slots(past: &mut ObservationHistory, s: &Snapshot, reports: &[
     past.slots_unowned_since = is_unowned.then(|| past.slots_unowned_since.unwrap_or(s.now));
 }
 
-/// Records the workers that the scheduler did not give to a member that was to move there.
+/// Records the workers on which a member that was to move there was not scheduled, or did not start.
 fn record_refused_workers(past: &mut ObservationHistory, s: &Snapshot) {
-    for pod in s.kubernetes.pods.values().filter(|p| p.missed_its_worker()) {
+    for pod in s.kubernetes.pods.values().filter(|p| p.missed_its_worker() || p.is_failed_move(s.now)) {
         if let Some(worker) = &pod.placement.requested_worker {
             past.record_refusal(worker, pod.created);
         }

@@ -18,6 +18,7 @@ pub fn worker(name: &str, zone: Option<Zone>) -> Worker {
         zone,
         schedulable: true,
         draining: false,
+        ready_since: None,
         unreachable_since: None,
         out_of_service: false,
         avoid: false,

@@ -15,7 +15,7 @@ mod target;
 use std::fmt;
 
 use super::announcement::address_in;
-use super::ids::{PodName, Shard};
+use super::ids::{PodName, Shard, WorkerName};
 use super::transfer::TransferKind;
 
 pub use api::ApiStep;
@@ -93,6 +93,21 @@ impl Step {
     /// problem of the cluster if the step is refused.
     pub fn is_prestart(&self) -> bool {
         matches!(self, Self::Api(ApiStep::CreatePod { constraints, .. }) if constraints.prestarted)
+    }
+
+    /// Returns the worker, if the step creates a Pod only to improve the spread.
+    pub fn move_target(&self) -> Option<&WorkerName> {
+        match self {
+            Self::Api(ApiStep::CreatePod { constraints, worker, .. }) if constraints.replaces.is_some() => {
+                worker.as_ref()
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether the step creates a Pod that the cluster can do without.
+    pub fn creates_optional_pod(&self) -> bool {
+        self.is_prestart() || self.move_target().is_some()
     }
 
     /// Whether the step only adjusts when a node accepts writes, which changes nothing about the cluster.

@@ -33,10 +33,11 @@ pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<Misplaced> {
 }
 
 /// Returns the relocation in progress, identified by a replacement that refers to its member. It is abandoned
-/// if the replacement is unschedulable or lands on a worker that is no better. If the shard has since lost
+/// if the replacement does not start or lands on a worker that is no better. If the shard has since lost
 /// another member, the replacement takes that member's place.
 fn relocation_under_way(v: &ClusterView<'_>) -> Option<Misplaced> {
-    v.all_members().filter(|m| m.is_staying() && !m.pod.is_unschedulable()).find_map(|m| {
+    let can_start = |m: &&Member<'_>| !m.pod.is_unschedulable() && !m.pod.is_failed_move(v.snapshot.now);
+    v.all_members().filter(|m| m.is_staying()).filter(can_start).find_map(|m| {
         let uid = m.pod.placement.replaces.as_ref().filter(|_| is_surplus(v, m.pod.shard))?;
         let old = v.staying(m.pod.shard).find(|old| old.pod.uid == *uid)?;
         let to = actual_or_requested_worker(m)?;
@@ -181,11 +182,19 @@ fn relocation_of(
     if fine && !in_wrong_zone {
         return None;
     }
-    let to = best_worker_to_move_to(v, occupancy, shard, &constraints).filter(|w| *w != here.name)?;
+    let to = best_worker_to_move_to(v, occupancy, shard, &constraints)
+        .filter(|w| *w != here.name && has_settled(v, w))?;
     let gain = spread_improvement(v, occupancy, shard, here, &to);
     let misplaced = Misplaced { uid: m.pod.uid.clone(), to };
     let of_primary = m.link().is_none();
     (gain > SpreadImprovement::default()).then_some(Relocation { gain, of_primary, misplaced })
+}
+
+/// Whether the worker has been Ready for a while. After a partition, its kubelet reports that before its watches
+/// have recovered, and does not see new Pods yet.
+fn has_settled(v: &ClusterView<'_>, worker: &WorkerName) -> bool {
+    let ready_since = v.snapshot.kubernetes.workers.get(worker).and_then(|worker| worker.ready_since);
+    ready_since.is_none_or(|since| v.snapshot.now.since(since) >= PAUSE_MS)
 }
 
 /// Returns what a copy of the shard gains on the second worker compared with the first. `occupancy`

@@ -46,9 +46,8 @@ pub fn worker_from_node(n: &Node, template: &Template) -> Worker {
     let ready = state.is_some_and(|c| c.status == "True");
     // The node controller writes Unknown when the kubelet has not reported for its grace period.
     let lost = state.filter(|c| c.status == "Unknown");
-    let lost_since = lost.map(|c| {
-        c.last_transition_time.as_ref().map_or_else(Moment::default, |t| Moment(t.0.as_millisecond()))
-    });
+    let changed_at =
+        state.and_then(|c| c.last_transition_time.as_ref()).map(|t| Moment(t.0.as_millisecond()));
     let cordoned = spec.unschedulable.unwrap_or(false);
     let untolerated =
         spec.taints.iter().flatten().filter(|taint| !is_tolerated(taint, &scheduling.tolerations));
@@ -62,7 +61,8 @@ pub fn worker_from_node(n: &Node, template: &Template) -> Worker {
         zone: labels.get(ZONE).map(Zone::new),
         schedulable: ready && repelling.is_empty() && !cordoned && excluded_by.is_none(),
         draining: cordoned || spec.taints.iter().flatten().any(|t| DRAINING.contains(&t.key.as_str())),
-        unreachable_since: lost_since,
+        ready_since: changed_at.filter(|_| ready),
+        unreachable_since: lost.map(|_| changed_at.unwrap_or_default()),
         avoid: spec.taints.iter().flatten().any(|t| AVOIDED.contains(&t.key.as_str())) || repels_softly,
         is_of_karpenter: labels.contains_key(NODE_POOL),
         capacity: fit::member_capacity(n, &template.resources),

@@ -271,6 +271,9 @@ impl Kubernetes {
                 continue;
             }
             let late = object.away_since.is_some_and(|since| now - since >= ticks(GRACE_MS));
+            if !late && object.worker.unreachable_since.is_some() {
+                object.worker.ready_since = Some(Moment(now * TICK_MS));
+            }
             object.worker.unreachable_since =
                 if late { object.worker.unreachable_since.or(Some(Moment(now * TICK_MS))) } else { None };
             let free = object.is_open() && !away && object.capacity >= ROOM;

@@ -180,6 +180,7 @@ fn machine(s: &mut Snapshot, name: &str, word: &str) -> Done {
         "cordoned" => (entry.schedulable, entry.draining) = (false, true),
         "zone" => entry.zone = Some(Zone::new(value)),
         // lost=<ms ago>
+        "back" => entry.ready_since = Some(Moment(NOW - parse::<i64>(value)?)),
         "lost" => entry.unreachable_since = Some(Moment(NOW - parse::<i64>(value)?)),
         "out-of-service" => entry.out_of_service = true,
         "karpenter" => entry.is_of_karpenter = true,
