@@ -12,11 +12,21 @@ use super::{Finding, Level};
 pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClusterStatus) -> Vec<Finding> {
     let mut all = Vec::new();
     if let Some(worker) = worker_with_half_of_the_primaries(status).filter(|_| desired.replicas > 0) {
-        let text = format!(
-            "at least half of the primaries are on {worker}: if it is lost, an operator on another worker \
-             promotes their replicas"
-        );
-        all.push(Finding::new(name, Level::Ok, text));
+        let premise = format!("at least half of the primaries are on {worker}: if it is lost");
+        all.push(if desired.failover.is_unfenced {
+            Finding::new(
+                name,
+                Level::Warning,
+                format!("{premise}, their shards stay down until you declare it dead"),
+            )
+            .with_next_step("remove spec.failoverPolicy.fencing, or use three shards on three workers")
+        } else {
+            Finding::new(
+                name,
+                Level::Ok,
+                format!("{premise}, an operator on another worker promotes their replicas"),
+            )
+        });
     }
     for shard in status.shards_without_promotable_replica().filter(|_| desired.replicas > 0) {
         let text = format!("no replica of shard {shard} may be promoted, because none is in sync");

@@ -14,7 +14,9 @@ pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
                 .to_owned(),
         );
     }
-    if was.is_safe && !is.is_safe {
+    if is.is_unfenced && !was.is_unfenced {
+        notes.push("if a lost worker has at least half of the primaries, their shards stay down until you declare it dead".to_owned());
+    } else if was.is_safe && !is.is_safe {
         notes.push(
             "in a network partition, two nodes can accept writes for one slot for up to 3 s".to_owned(),
         );

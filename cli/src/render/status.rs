@@ -69,6 +69,7 @@ fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
 fn failover_lines(cluster: &ValkeyCluster) -> Vec<String> {
     let settings = desired(cluster).map(|desired| desired.failover).unwrap_or_default();
     let safe = settings.is_safe.then(|| "A replica is promoted only after its primary is fenced".to_owned());
+    let unfenced = settings.is_unfenced.then(|| "Fencing is off: an unreachable primary is replaced only by an election, or once it is proven dead".to_owned());
     let give_up = settings
         .give_up_after_ms
         .map(|ms| format!("A shard without a reachable copy is given up after {} s", ms / 1000));
@@ -79,7 +80,7 @@ fn failover_lines(cluster: &ValkeyCluster) -> Vec<String> {
         .collect();
     let alone =
         (!shards.is_empty()).then(|| format!("No replica may be promoted in shard {}", shards.join(", ")));
-    safe.into_iter().chain(give_up).chain(alone).collect()
+    safe.into_iter().chain(unfenced).chain(give_up).chain(alone).collect()
 }
 
 /// Returns the lines about problems, operation, waiting and refused steps, and the next action.

@@ -17,6 +17,13 @@ pub(super) const SAFE_NODE_TIMEOUT: (&str, &str) = (
      replica before its primary is fenced; raise it in config, or omit it",
 );
 
+/// The rule that the safe mode keeps its fences, and what to write instead.
+pub(super) const SAFE_FENCING: (&str, &str) = (
+    "!has(self.failoverPolicy) || !has(self.failoverPolicy.mode) || self.failoverPolicy.mode != 'Safe' \
+     || !has(self.failoverPolicy.fencing) || self.failoverPolicy.fencing",
+    "failoverPolicy.mode Safe depends on fencing; remove failoverPolicy.fencing, or use Fast",
+);
+
 /// What the loss of a worker may cost.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -27,6 +34,12 @@ pub struct FailoverSpec {
     /// `cluster-node-timeout` of at least 5000, and writes may stall briefly when a replica fails.
     #[serde(default)]
     pub mode: FailoverMode,
+
+    /// For caches with `Fast`: if false, a primary never rejects writes because it lost the operator
+    /// and its replicas. In return, an unreachable primary is only replaced by an election after
+    /// the node timeout, or once it is proven dead. Default: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fencing: Option<bool>,
 
     /// For caches: time (at least the node timeout) after which a shard with no reachable copy
     /// restarts WITHOUT its keys, or is refilled according to `spec.backup.onShardLoss`. If no
@@ -50,7 +63,7 @@ pub enum FailoverMode {
 /// Returns the settings that the field asks for.
 ///
 /// # Errors
-/// A sentence for the user, if the time is out of range.
+/// A sentence for the user, if the time is out of range or `Safe` lacks fencing.
 pub(super) fn desired_failover(given: FailoverSpec) -> Result<FailoverSettings, String> {
     if let Some(seconds) = given.give_up_shard_after_seconds.filter(|s| !(1..=86_400).contains(s)) {
         return Err(format!(
@@ -58,8 +71,13 @@ pub(super) fn desired_failover(given: FailoverSpec) -> Result<FailoverSettings, 
              or omit it"
         ));
     }
+    let (is_safe, is_unfenced) = (given.mode == FailoverMode::Safe, given.fencing == Some(false));
+    if is_safe && is_unfenced {
+        return Err(format!("spec.{}", SAFE_FENCING.1));
+    }
     Ok(FailoverSettings {
-        is_safe: given.mode == FailoverMode::Safe,
+        is_safe,
+        is_unfenced,
         give_up_after_ms: given.give_up_shard_after_seconds.map(|seconds| i64::from(seconds) * 1000),
     })
 }

@@ -43,7 +43,7 @@ pub fn all() -> Vec<Placed> {
     ]);
     rules.extend([modules_once(), modules_outside(), config_names(), config_name_length()]);
     rules.extend(MANAGED.iter().map(managed_settings_rule));
-    rules.extend([node_timeout(), safe_node_timeout(), diskless_load()]);
+    rules.extend([node_timeout(), safe_node_timeout(), safe_fencing(), diskless_load()]);
     rules.extend([user_names(), user_permissions(), user_passwords(), user_databases()]);
     rules.extend([acl_user_names(), acl_user_permissions(), acl_user_fields(), acl_user_databases()]);
     rules.extend([replicas_once(), users_once()]);
@@ -298,6 +298,10 @@ fn config_name_length() -> Placed {
         "self.all(k, k.size() <= 64)",
         "config: setting names must be at most 64 characters; no Valkey setting has a longer name",
     )
+}
+
+fn safe_fencing() -> Placed {
+    rule_at("safe-fencing", SPEC, failover::SAFE_FENCING.0, failover::SAFE_FENCING.1)
 }
 
 fn safe_node_timeout() -> Placed {

@@ -36,7 +36,7 @@ pub(crate) fn decide_takeover<'a>(
 ) -> Takeover {
     let s = v.snapshot;
     let Some(since) = s.history.lost_primaries.get(primary.id).copied() else { return Takeover::Never };
-    if domains.lost_domain().is_none() {
+    if domains.lost_domain().is_none() || s.desired.failover.is_unfenced {
         return Takeover::Never;
     }
     let stop = if s.desired.failover.is_safe {

@@ -35,7 +35,9 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
     // After a switch from `Safe`, a fence leaves the record before it is lowered.
     for member in v.all_members().filter(|member| recorded_fence(v.snapshot, member) == 0) {
         let Some((node, on)) = member.node().zip(member.target()) else {
-            plan.fences.insert(member.pod.uid.clone(), FenceOrder::LetClose);
+            if !v.snapshot.desired.failover.is_unfenced {
+                plan.fences.insert(member.pod.uid.clone(), FenceOrder::LetClose);
+            }
             continue;
         };
         match decide(v, &domains, spread, member, node) {
@@ -80,7 +82,7 @@ fn decide<'a>(
     node: &NodeReport,
 ) -> Decision {
     let s = v.snapshot;
-    if !s.recorded.formation_complete {
+    if !s.recorded.formation_complete || s.desired.failover.is_unfenced {
         return Decision::Remove;
     }
     let Some((_, primary)) = v.primary(member.pod.shard) else {

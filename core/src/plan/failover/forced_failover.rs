@@ -231,7 +231,7 @@ fn lost_by_majority(
     if primary.is_suspected(v) {
         return Some(FailoverBasis::MajoritySuspects);
     }
-    if s.desired.failover.is_safe || !primary.is_host_unreachable(v) {
+    if s.desired.failover.is_safe || s.desired.failover.is_unfenced || !primary.is_host_unreachable(v) {
         return None;
     }
     // A brief partition must not lose data that two nodes had, and an unresponsive replica may still

@@ -135,6 +135,7 @@ fn spec(s: &mut Snapshot, word: &str) -> Done {
         "shards" => s.desired.shards = parse(value)?,
         "replicas" => s.desired.replicas = parse(value)?,
         "maxDisruptedShards" => s.desired.max_disrupted_shards = parse(value)?,
+        "fencing" => s.desired.failover.is_unfenced = !parse::<bool>(value)?,
         "safe" => s.desired.failover.is_safe = parse(value)?,
         "give-up" => s.desired.failover.give_up_after_ms = Some(parse(value)?),
         "purge" => s.desired.purge = parse(value)?,
