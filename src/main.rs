@@ -15,7 +15,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use valkey_cluster_operator::cli::{Command, Flags};
-use valkey_cluster_operator::controller::{self, cleanup, reconcile};
+use valkey_cluster_operator::controller::{self, cleanup, last_pass, reconcile};
 use valkey_cluster_operator::installation::TOKEN_REFUSED;
 use valkey_cluster_operator::kubernetes::client::{self, Timeouts};
 use valkey_cluster_operator::kubernetes::leader_election::{Election, Ended, Leadership, LeaseSettings};
@@ -145,7 +145,8 @@ async fn run_operator(flags: &Flags) -> anyhow::Result<ExitCode> {
     let ctx = Arc::new(Ctx { network_defaults, ..ctx });
     let inventory = OperatorInventory { ctx: Arc::clone(&ctx), ready };
     node_pages.set(Arc::new(NodePages::new(inventory, flags.node_metrics.detail())));
-    let code = supervise_controllers(flags, ctx, election, watching, &mut signals).await;
+    let code = supervise_controllers(flags, Arc::clone(&ctx), election, watching, &mut signals).await;
+    last_pass::reset_fences(&ctx).await;
     stop_serving.cancel();
     // The server limits this wait itself.
     let _ = served.await;

@@ -5,6 +5,7 @@
 //! turns, and those that may have to force a failover have turns of their own.
 
 pub mod cleanup;
+pub mod last_pass;
 mod log;
 pub mod namespace_deletion;
 pub mod publish;

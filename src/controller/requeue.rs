@@ -8,10 +8,13 @@ use super::standby::STANDBY_INTERVAL;
 use super::status::PROGRESS_INTERVAL;
 use crate::api::State;
 use crate::model::backoff::doubled_delay;
+use crate::model::fence::FenceOrder;
 use crate::model::{
     BlockReason, Blocked, LeadershipState, Outcome, Phase, Plan, Pod, Snapshot, Stage, StepKind, StepResult,
 };
 use crate::plan::analysis::backups::next_backup;
+use crate::plan::analysis::fences::has_tripped_fence;
+use crate::plan::analysis::fences::may_hold_fences;
 use crate::plan::analysis::journal::{journal_report, journal_settings};
 use crate::state::ClusterMemory;
 
@@ -79,6 +82,11 @@ pub(super) fn requeue_delay(
     }
     // No monitor notices a partition between two nodes, and writers then wait for the in-sync set to shrink.
     if snapshot.desired.failover.is_safe {
+        delay = delay.min(SLOWEST);
+    }
+    // Without the Lease, a fence is only renewed or reset after a recent observation.
+    let is_renewing = plan.fences.values().any(|order| matches!(order, FenceOrder::Arm(_)));
+    if !may_hold_fences(snapshot) && (is_renewing || has_tripped_fence(snapshot)) {
         delay = delay.min(SLOWEST);
     }
     if !memory.history.observations.contested_since.is_empty() {

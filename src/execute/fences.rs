@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::model::fence::{FenceOrder, HOLD_MS};
 use crate::model::{Plan, Snapshot};
+use crate::plan::analysis::fences::may_hold_fences;
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::valkey::fence::{Permit, Renewal};
@@ -34,10 +35,16 @@ pub(super) fn keep_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &
 
 /// Returns the permit for renewals. It ends when the Lease is not renewed, and when a worker is lost
 /// that the plan does not know of: this process may be cut off, and its next pass may hang.
+///
+/// A plan without the Lease only arms fences whose replicas it saw following, and ends when that is no longer recent.
 fn permit(ctx: &Ctx, snapshot: &Snapshot) -> Permit {
     let leadership = ctx.leadership.clone();
     let has_lost_host =
         ctx.monitors.unacknowledged_beyond(&snapshot.desired.key, &snapshot.history.unacknowledged);
     let hold = Duration::from_millis(HOLD_MS.unsigned_abs());
+    if !may_hold_fences(snapshot) {
+        let planned_at = Instant::now();
+        return Arc::new(move || planned_at.elapsed() <= hold && !has_lost_host());
+    }
     Arc::new(move || leadership.holds_lease() && leadership.api_silence() <= hold && !has_lost_host())
 }

@@ -108,7 +108,7 @@ async fn observe_members(
     // Read after the nodes: if one of them owns slots, the mark was written before.
     recorded.formation_started |= records::is_marked_as_formed(ctx, &spec.key);
 
-    let is_urgent = nodes::is_failover_urgent(&spec, &nodes, &history, now);
+    let is_urgent = memory.is_last_pass || nodes::is_failover_urgent(&spec, &nodes, &history, now);
     if !is_urgent {
         let reads = async {
             pod_events::explain_slow_starts(ctx, &spec.key.namespace, now, &mut cached.pods, memory).await;

@@ -82,6 +82,8 @@ pub struct ClusterMemory {
     /// Whether the namespace is being deleted. The API server also reports this when it refuses to
     /// create an object.
     pub is_namespace_deleted: bool,
+    /// Whether the process is exiting, and has no time for the API server.
+    pub is_last_pass: bool,
 }
 
 /// Open connections to the nodes.

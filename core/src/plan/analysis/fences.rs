@@ -7,7 +7,7 @@ use super::missing_primaries::{
 };
 use crate::model::fence::{HOLD_MS, SUSPENDED_TIMEOUT_MS, WriteCondition};
 use crate::model::valkey_config::NODE_TIMEOUT;
-use crate::model::{LeadershipState, NodeId, NodeReport, Slots, Snapshot};
+use crate::model::{LeadershipState, NodeId, NodeReport, Observed, Peer, Shard, Slots, Snapshot};
 use crate::view::{ClusterView, Member};
 
 /// The other copies of a member's shard.
@@ -82,16 +82,35 @@ pub(crate) fn is_linked(member: &Member<'_>, primary: &NodeReport) -> bool {
     node.id == primary.id || (follows && is_online && !node.loading)
 }
 
+/// Whether the replicas that are in sync with the shard's primary also get its replies on the cluster bus. Their
+/// replication links alone stay up for many seconds after a partition.
+pub(crate) fn is_followed(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let Some((_, primary)) = v.primary(shard) else { return false };
+    let linked = v.replicas_of(&primary.id).iter().filter(|replica| is_linked(replica, primary));
+    linked
+        .filter_map(Member::node)
+        .all(|replica| replica.peers.get(&primary.id).is_some_and(Peer::is_reached))
+}
+
 /// Whether this process may keep a node serving whose rivals it cannot see. No other process can
 /// get the Lease before the fences that it renews have closed.
-pub(crate) fn may_hold_fences(s: &Snapshot) -> bool {
+pub fn may_hold_fences(s: &Snapshot) -> bool {
     s.leadership == LeadershipState::Leader && s.api_silence_ms <= HOLD_MS
 }
 
 /// Whether the node has the settings of a closed fence, and not those of the spec.
 pub(crate) fn is_closed(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    shows_closed_fence(v.snapshot, node)
+}
+
+/// Whether any responding node has such settings.
+pub fn has_tripped_fence(s: &Snapshot) -> bool {
+    s.valkey.nodes.values().filter_map(Observed::reported).any(|node| shows_closed_fence(s, node))
+}
+
+fn shows_closed_fence(s: &Snapshot, node: &NodeReport) -> bool {
     let Some(shown) = WriteCondition::in_settings(&node.config) else { return false };
-    let open = WriteCondition::of_spec(&v.snapshot.desired);
+    let open = WriteCondition::of_spec(&s.desired);
     shown != open && shown == open.closed(shown.replicas.max(1))
 }
 

@@ -13,7 +13,7 @@ pub(crate) mod external;
 pub(crate) mod failover_candidates;
 pub(crate) mod failure_domains;
 pub mod faults;
-pub(crate) mod fences;
+pub mod fences;
 pub mod forks;
 pub mod formation;
 pub(crate) mod given_up;

@@ -1,14 +1,14 @@
 //! The fences of `Fast`: arms one on every primary that a replica could replace during a network partition,
 //! and reopens a closed fence once its node may accept writes again.
 //!
-//! A node may accept writes if no copy of its shard can be promoted unnoticed, if it belongs to a
+//! A node may accept writes if all copies of its shard are seen following the primary, if it belongs to a
 //! majority that cannot be replaced, or if this process has just renewed the Lease. Only the last case
-//! depends on the operator.
+//! depends on the API server.
 
 use crate::model::fence::{Fence, FenceOrder, WriteCondition};
-use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
+use crate::model::{LeadershipState, NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
-use crate::plan::analysis::fences::{Rivals, is_closed, is_linked, may_hold_fences};
+use crate::plan::analysis::fences::{Rivals, is_closed, is_followed, is_linked, may_hold_fences};
 use crate::plan::analysis::in_sync::unseen_successor;
 use crate::plan::analysis::safe_fences::recorded_fence;
 use crate::plan::analysis::shards::has_disputed_slots;
@@ -112,7 +112,13 @@ fn decide<'a>(
         if would_block_writes && domains.is_with_wide_majority(node) {
             return Decision::Remove;
         }
-        return Decision::LetClose;
+        if rivals.silent > 0 || !is_followed(v, member.pod.shard) {
+            return Decision::LetClose;
+        }
+        // The standby leaves arming to the leader, which may still be running.
+        if s.leadership == LeadershipState::Standby {
+            return Decision::Remove;
+        }
     }
     if lacks_replicas && domains.is_with_wide_majority(node) {
         return Decision::Remove;

@@ -1,0 +1,49 @@
+//! The last pass of an exiting process. It resets the fences that have tripped, because there may be no other
+//! operator to do that before a replica fails.
+
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use kube::ResourceExt;
+
+use super::log;
+use super::reconcile::choose_spec;
+use crate::api::ValkeyCluster;
+use crate::execute::execute;
+use crate::model::{FailureBackoff, LeadershipState, Plan, StepKind};
+use crate::observe::observe;
+use crate::plan::plan;
+use crate::state::context::Ctx;
+use crate::valkey::fence::Fences;
+
+/// Clusters that are handled at the same time.
+const PARALLEL: usize = 32;
+/// The time for all clusters. It is what the earlier stages of a shutdown leave of the Pod's grace period.
+const LIMIT: Duration = Duration::from_secs(4);
+
+/// Disarms this process's fences, and resets those that a standby may reset.
+pub async fn reset_fences(ctx: &Ctx) {
+    let clusters = stream::iter(ctx.stores.clusters.state());
+    let resets = clusters.for_each_concurrent(PARALLEL, async |cluster| reset_fences_of(ctx, &cluster).await);
+    if tokio::time::timeout(LIMIT, resets).await.is_err() {
+        tracing::warn!(timeout = ?LIMIT, "not all fences were checked before exiting");
+    }
+}
+
+async fn reset_fences_of(ctx: &Ctx, cluster: &ValkeyCluster) {
+    let memory = &mut *ctx.memory.lock_cluster(&cluster.uid().unwrap_or_default()).await;
+    // Disarm first, so that no fence trips after the observation.
+    memory.connections.fences = Fences::default();
+    memory.is_last_pass = true;
+    let Ok(spec) = choose_spec(ctx, cluster, memory) else { return };
+    if spec.failover.is_safe || memory.access().is_none() {
+        return;
+    }
+    let Ok(mut snapshot) = Box::pin(observe(ctx, cluster, spec, memory)).await else { return };
+    snapshot.leadership = LeadershipState::Standby;
+    let mut steps = plan(&snapshot, &FailureBackoff::default()).steps;
+    steps.retain(|proposal| proposal.step.kind() == StepKind::KeepServing);
+    for result in Box::pin(execute(ctx, &snapshot, &Plan { steps, ..Plan::default() }, memory)).await {
+        log::log_result(&result);
+    }
+}
