@@ -32,8 +32,10 @@ pub(super) async fn publish(
     for result in results {
         publish_result(ctx, cr, result);
     }
+    let (namespace, name) = (cr.namespace().unwrap_or_default(), cr.name_any());
+    let tripped = report.gauges.tripped_fences;
+    ctx.metrics.show_fences(&namespace, &name, (tripped > 0 || publishes_metrics(ctx)).then_some(tripped));
     if publishes_metrics(ctx) {
-        let (namespace, name) = (cr.namespace().unwrap_or_default(), cr.name_any());
         ctx.metrics.show_cluster(&namespace, &name, &cluster_gauges(plan, &report));
         ctx.metrics.show_conditions(&namespace, &name, &report.status.conditions);
     }
@@ -42,7 +44,7 @@ pub(super) async fn publish(
         return Ok(());
     }
     for _ in 0..report.unwanted_losses {
-        ctx.metrics.shard_lost(&cr.namespace().unwrap_or_default(), &cr.name_any());
+        ctx.metrics.shard_lost(&namespace, &name);
     }
     for note in &report.events {
         queue_event(ctx, cr, note);

@@ -22,6 +22,8 @@ const SHARDS_HELP: &str = "Shards by state: `ready` (a primary with all replicas
     or sooner if other nodes suspect it. `short` and `lost` are 0 during cluster deletion.";
 const MEMBERS_HELP: &str = "Members by state: `pending` (Pod not running yet), `joining` (not ready yet), \
     `ready`, `silent` (node unresponsive), `leaving` (Pod terminating) or `ended` (Pod finished).";
+const FENCES_HELP: &str = "Primaries whose fence has tripped and cannot be reset. The standby also publishes \
+    this while it is not 0, because there may be no leader, so aggregate it with `max`.";
 const EXPIRES_HELP: &str = "Expiry time of the node certificate or its CA, whichever is earlier.";
 const LAST_BACKUP_HELP: &str =
     "Completion time of the latest successful backup. Subtract it from `time()` to get its age.";
@@ -62,6 +64,7 @@ pub(super) struct GaugeFamilies {
     shards: IntGaugeVec,
     members: IntGaugeVec,
     spread: IntGaugeVec,
+    fences: IntGaugeVec,
     expires: IntGaugeVec,
     last_backup: IntGaugeVec,
     backup_due: IntGaugeVec,
@@ -93,6 +96,7 @@ impl GaugeFamilies {
             shards: gauge("shards", SHARDS_HELP, &["state"])?,
             members: gauge("members", MEMBERS_HELP, &["state"])?,
             spread: gauge("worker_primaries_spread", SPREAD_HELP, &[])?,
+            fences: gauge("fences_tripped", FENCES_HELP, &[])?,
             expires: gauge("certificate_expires_timestamp_seconds", EXPIRES_HELP, &[])?,
             last_backup: gauge("last_backup_timestamp_seconds", LAST_BACKUP_HELP, &[])?,
             backup_due: gauge("backup_due", BACKUP_DUE_HELP, &[])?,
@@ -104,7 +108,7 @@ impl GaugeFamilies {
 
     pub(super) fn collectors(&self) -> impl Iterator<Item = Box<dyn Collector>> {
         let labelled = [&self.conditions, &self.blocked, &self.shards, &self.members];
-        let all = labelled.into_iter().chain(self.single_gauges());
+        let all = labelled.into_iter().chain(self.single_gauges()).chain([&self.fences]);
         all.map(|gauge| Box::new(gauge.clone()) as Box<dyn Collector>).chain(self.load.collectors())
     }
 
@@ -130,10 +134,7 @@ impl GaugeFamilies {
         ];
         let labels = cluster_labels(namespace, cluster, &[]);
         for (gauge, value) in self.single_gauges().into_iter().zip(values) {
-            match value {
-                Some(value) => gauge.with_label_values(&labels).set(value),
-                None => drop(gauge.remove_label_values(&labels)),
-            }
+            set_or_remove(gauge, &labels, value);
         }
     }
 
@@ -145,8 +146,14 @@ impl GaugeFamilies {
         replace(&self.conditions, namespace, cluster, &mut old.conditions, &now);
     }
 
+    /// Sets the number of a cluster's tripped fences, or removes its series.
+    pub(super) fn show_fences(&self, namespace: &str, cluster: &str, tripped: Option<i64>) {
+        set_or_remove(&self.fences, &cluster_labels(namespace, cluster, &[]), tripped);
+    }
+
     /// Removes all series of a cluster.
     pub(super) fn forget(&self, namespace: &str, cluster: &str) {
+        self.show_fences(namespace, cluster, None);
         let mut shown = lock(&self.shown);
         let Some(mut old) = shown.remove(&(namespace.to_owned(), cluster.to_owned())) else { return };
         let none = BTreeMap::new();
@@ -158,6 +165,13 @@ impl GaugeFamilies {
         for gauge in self.single_gauges() {
             let _ = gauge.remove_label_values(&cluster_labels(namespace, cluster, &[]));
         }
+    }
+}
+
+fn set_or_remove(gauge: &IntGaugeVec, labels: &[&str], value: Option<i64>) {
+    match value {
+        Some(value) => gauge.with_label_values(labels).set(value),
+        None => drop(gauge.remove_label_values(labels)),
     }
 }
 

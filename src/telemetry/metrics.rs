@@ -253,6 +253,11 @@ impl Metrics {
         self.gauges.show_conditions(namespace, cluster, conditions);
     }
 
+    /// Publishes the number of a cluster's tripped fences; `None` removes it.
+    pub fn show_fences(&self, namespace: &str, cluster: &str, tripped: Option<i64>) {
+        self.gauges.show_fences(namespace, cluster, tripped);
+    }
+
     /// Removes all series of a deleted cluster, and marks it as deleted.
     pub fn forget_cluster(&self, namespace: &str, cluster: &str) {
         // An error means that the series does not exist.

@@ -219,6 +219,10 @@ reasons! {
             and no replacement can start.",
             "allow a replacement to start: add a worker, raise the quota, or resume the cluster if it is \
              paused";
+        FenceTripped: "A primary rejects writes without its replicas, because the operator cannot rule out that \
+            one of them is taking over.",
+            "restore the replicas' network and the operator's access to the API server; the `ValkeyFenceTripped` \
+             runbook describes a manual reset";
         WritesSlowed: "The operator is throttling writes to a full or very busy node.",
             "wait for the sync or snapshot to finish; if throttling persists, add memory or shards";
         ModulesNotLoaded: "The image is `valkey-bundle`, but the spec loads none of its modules.",

@@ -110,6 +110,7 @@ impl<'v, 'a> Health<'v, 'a> {
             shards: shards.map(|(state, number)| (state.to_owned(), count(number))).into(),
             members,
             worker_spread: self.worker_spread(),
+            tripped_fences: 0,
             backup: None,
             journal_lag: None,
             certificate_expires: self

@@ -15,6 +15,7 @@ mod delayed_steps;
 mod event_notes;
 mod events;
 mod failed_steps;
+mod fences;
 mod health;
 mod import;
 mod in_sync;
@@ -117,6 +118,7 @@ pub fn report(
     let gauges = Gauges {
         backup: backup::backup_gauges(snapshot, status.backup.as_ref()),
         journal_lag: journal::journal_lag(snapshot, &status),
+        tripped_fences: count(fences::tripped_primaries(&health).len()).into(),
         ..health.gauges()
     };
     let unwanted_losses = losses.iter().filter(|loss| loss.reason != StatusReason::KeysPurged).count();

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::blocked_drain::blocked_drain;
+use super::fences::tripped_fences;
 use super::health::Health;
 use super::modules::{module_limits, modules_not_loaded};
 use super::restore::ignored_restore;
@@ -26,6 +27,7 @@ pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = P
         (StatusReason::MemoryOvercommitted, replica_too_small(v).or_else(|| memory_overcommitted(v))),
         (StatusReason::GracePeriodTooShort, grace_period_too_short(v)),
         (StatusReason::DrainBlocked, blocked_drain(health)),
+        (StatusReason::FenceTripped, tripped_fences(health)),
         (StatusReason::WritesSlowed, writes_slowed(v)),
         (StatusReason::ModulesNotLoaded, modules_not_loaded(&v.snapshot.desired)),
         (StatusReason::ModuleLimited, module_limits(v)),

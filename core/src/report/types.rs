@@ -34,6 +34,8 @@ pub struct Gauges {
     pub members: BTreeMap<String, i64>,
     /// Most primaries on a worker minus the fewest on a schedulable one.
     pub worker_spread: i64,
+    /// Primaries whose fence has tripped.
+    pub tripped_fences: i64,
     /// Expiry of the certificate in seconds since 1970; `None` without TLS.
     pub certificate_expires: Option<i64>,
     /// The state of the backups; `None` without `spec.backup`.

@@ -29,6 +29,15 @@ const CLUSTERS: &[Alert] = &[
         description: "Their keys cannot be read or written. Check the ValkeyCluster status for the affected \
                       shards and the reason.",
     },
+    Alert {
+        name: "ValkeyFenceTripped",
+        severity: Critical,
+        minutes: 1,
+        expression: "max by (@) (valkey_operator_fences_tripped) > 0",
+        summary: "{{ $value }} primaries in @ are fenced",
+        description: "They reject writes without their replicas. Check the replicas' network, and the operator's \
+                      access to the API server.",
+    },
     // A new leader may count a loss before Prometheus has read its counter. Then the counter has no
     // increase, but it is new and not 0.
     Alert {

@@ -1,0 +1,56 @@
+//! Fences that have tripped and that this pass could not reset.
+
+use super::health::Health;
+use super::types::short_list;
+use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
+use crate::model::{ApiStep, NodeReport, NodeStep, Outcome, Step};
+use crate::plan::analysis::fences::is_closed;
+use crate::plan::analysis::safe_fences::recorded_fence;
+use crate::view::Member;
+
+/// Returns the names of the primaries with such a fence.
+pub(super) fn tripped_primaries(health: &Health<'_, '_>) -> Vec<String> {
+    let v = health.view;
+    let primaries = v.shards().filter_map(|(shard, _)| v.primary(shard));
+    let tripped =
+        primaries.filter(|(member, node)| has_tripped(health, member, node) && !was_reset(health, member));
+    tripped.map(|(member, _)| member.pod.name.to_string()).collect()
+}
+
+/// Returns a message about them, if there are any.
+pub(super) fn tripped_fences(health: &Health<'_, '_>) -> Option<String> {
+    let pods = tripped_primaries(health);
+    (!pods.is_empty()).then(|| {
+        format!(
+            "The fence of {} has tripped: writes fail with NOREPLICAS while its replicas are unreachable, because \
+             one of them could take over",
+            short_list(pods)
+        )
+    })
+}
+
+fn has_tripped(health: &Health<'_, '_>, member: &Member<'_>, node: &NodeReport) -> bool {
+    let v = health.view;
+    if !is_closed(v, node) {
+        return false;
+    }
+    // A recorded fence is always set, and also rejects writes for a moment after a planned failover.
+    if v.snapshot.desired.failover.is_safe || recorded_fence(v.snapshot, member) > 0 {
+        return matches!(node.write_refusal(), Some(WriteRefusal::TooFewReplicas { .. }))
+            && v.members(member.pod.shard)
+                .iter()
+                .any(|other| other.is_in_service() && other.node().is_none());
+    }
+    true
+}
+
+fn was_reset(health: &Health<'_, '_>, member: &Member<'_>) -> bool {
+    let mut done = health.done.iter().filter(|result| result.outcome == Outcome::Done);
+    done.any(|result| match &result.proposal.step {
+        Step::Node(NodeStep::KeepServing { on, settings }) => {
+            on.uid == member.pod.uid && settings.contains_key(MIN_REPLICAS)
+        }
+        Step::Api(ApiStep::RecordInSync(changes)) => changes.contains_key(&member.pod.shard),
+        _ => false,
+    })
+}
