@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::sync::OnceCell;
 
-use crate::model::{ApiStep, Outcome, Plan, Snapshot, Step, StepKind, StepResult};
+use crate::model::{ApiStep, LeadershipState, Outcome, Plan, Snapshot, Step, StepKind, StepResult};
 use crate::plan::analysis::in_sync::claim_before;
 use crate::state::ClusterMemory;
 use crate::state::api_wait::ApiWait;
@@ -83,7 +83,10 @@ struct Executor<'a> {
 
 impl Executor<'_> {
     async fn run_step(&self, step: &Step) -> Outcome {
-        if !self.ctx.leadership.holds_lease() && !step.needs_no_lease() {
+        // A plan that was made without the Lease has only steps that are safe without it.
+        let has_lost_lease =
+            self.snapshot.leadership == LeadershipState::Leader && !self.ctx.leadership.holds_lease();
+        if has_lost_lease && !step.needs_no_lease() {
             return Outcome::Stale("this operator does not hold the lease".to_owned());
         }
         if let Some(claim) = claim_before(self.snapshot, step) {

@@ -5,16 +5,24 @@
 //! decide, and a repeated request is safe. So if the leader fails together with a primary, the
 //! failover does not wait for a leader election.
 //!
+//! With `Fast`, a crashed primary is also replaced where nobody is left to vote, if every process would choose the
+//! same replica.
+//!
 //! A process that has never been the leader gives the leader a head start: two processes that ask
 //! different replicas at the same time could split the votes.
 
 use super::review::Review;
-use crate::model::{LeadershipState, Snapshot};
+use crate::model::step::{DeathEvidence, FailoverBasis};
+use crate::model::{LeadershipState, NodeStep, Slots, Snapshot, Step};
+use crate::plan::analysis::missing_primaries::{evidence_about, possibly_alive_replicas};
 use crate::view::ClusterView;
 
 /// Head start of the leader after a primary has failed, in milliseconds. The leader needs about
 /// 100 ms.
 const HEAD_START_MS: i64 = 300;
+/// For how many milliseconds after losing a primary a process without the Lease may replace it. If it has been
+/// isolated for longer, the shard may have new members that it does not know.
+const RECENT_CRASH_MS: i64 = 10_000;
 
 pub(super) fn restrict_to_role(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let role = v.snapshot.leadership;
@@ -23,12 +31,36 @@ pub(super) fn restrict_to_role(v: &ClusterView<'_>, review: &mut Review<'_>) {
     }
     let plan = &mut review.plan;
     plan.balance_record = None;
-    plan.steps.retain(|proposal| proposal.step.needs_no_lease());
+    plan.steps.retain(|proposal| is_safe_without_lease(v, &proposal.step));
     if role == LeadershipState::Standby && !is_head_start_over(v.snapshot) {
         // Every remaining step either keeps a node serving or forces a failover.
         plan.is_left_to_leader = plan.steps.iter().any(|proposal| !proposal.step.keeps_serving());
         plan.steps.retain(|proposal| proposal.step.keeps_serving());
     }
+}
+
+fn is_safe_without_lease(v: &ClusterView<'_>, step: &Step) -> bool {
+    let s = v.snapshot;
+    let Step::Node(NodeStep::ForceFailover { on, dead, by: FailoverBasis::WithoutVotes(proof), .. }) = step
+    else {
+        return step.needs_no_lease();
+    };
+    // Another leader may have removed the replica from its in-sync set.
+    if s.desired.records_in_sync_sets() {
+        return false;
+    }
+    let is_proven = match proof {
+        DeathEvidence::ContainerExited => true,
+        // A standby behind a firewall would overrule a healthy leader.
+        DeathEvidence::Refused => s.leadership == LeadershipState::LeaseExpired,
+        _ => false,
+    };
+    let is_recent = s.history.primary_missing_since.is_none_or(|since| s.now.since(since) < RECENT_CRASH_MS);
+    let was_in_sync = s.history.synced_with(&on.node, dead).is_some()
+        && !s.history.copies.unlinked_since.contains_key(&on.node)
+        && !s.history.copies.behind.contains(&on.node);
+    let primary = evidence_about(v, dead, Slots::none());
+    is_proven && is_recent && was_in_sync && possibly_alive_replicas(v, &primary).next().is_none()
 }
 
 fn is_head_start_over(snapshot: &Snapshot) -> bool {
