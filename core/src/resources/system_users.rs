@@ -70,6 +70,11 @@ pub const IMPORT_PERMISSION: &str = "+cluster|syncslots";
 /// Permissions for full and partial syncs on Valkey 8.0.1 and 9.1.2. Dual-channel replication needs
 /// `SYNC` for its second connection.
 const REPLICATION_PERMISSIONS: &str = "resetchannels -@all +psync +sync +replconf";
+/// Permission with which the preStop hook asks a replica to take over. `Safe` withholds it, because its promotions
+/// must follow the record.
+pub const HAND_OVER_PERMISSION: &str = "+cluster|failover";
+/// Permission with which that hook finds the replicas.
+const ROLE_PERMISSION: &str = "+role";
 /// Permissions to read metrics and nothing else. Without `config|get`, which shows the password of
 /// replication, and without `slowlog|get`, which shows commands of clients. An exporter works
 /// without both if it is configured so (`redis_exporter`: `--config-command=-`).
@@ -104,7 +109,7 @@ pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<
             HELD_BURST_PERMISSIONS,
             FENCE_PERMISSIONS,
         ],
-        REPLICATION_USER => &[REPLICATION_PERMISSIONS],
+        REPLICATION_USER => &[REPLICATION_PERMISSIONS, ROLE_PERMISSION, HAND_OVER_PERMISSION],
         BACKUP_USER => &[BACKUP_PERMISSIONS, PACING_PERMISSIONS, SWITCH_PERMISSIONS],
         RESTORE_USER => &[RESTORE_PERMISSIONS, REPLAY_PERMISSIONS, READ_PERMISSIONS],
         JOURNAL_USER => &[JOURNAL_PERMISSIONS],

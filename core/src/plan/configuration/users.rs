@@ -15,8 +15,8 @@ use crate::plan::analysis::journal::{has_outdated_journal, journal_settings};
 use crate::plan::analysis::users::{DEFAULT_USER, UserChange, UserRules, user_problems};
 use crate::plan::configuration::password_rotation::{fully_rotated_users, hash_of, rotate_passwords};
 use crate::resources::system_users::{
-    BACKUP_USER, IMPORT_PERMISSIONS, JOURNAL_USER, OPERATOR_USER, REPLICATION_USER, RESTORE_USER,
-    SYSTEM_USERS, transfer_permissions, user_permissions,
+    BACKUP_USER, HAND_OVER_PERMISSION, IMPORT_PERMISSIONS, JOURNAL_USER, OPERATOR_USER, REPLICATION_USER,
+    RESTORE_USER, SYSTEM_USERS, transfer_permissions, user_permissions,
 };
 use crate::view::{ClusterView, Member};
 
@@ -62,7 +62,7 @@ fn apply_system_users<'a>(
     };
     for user in SYSTEM_USERS {
         let own = wanted_system_user(accounts, node, shown, user, rotated.contains(user));
-        let rules = known.entry(own).or_insert_with_key(SystemUser::rules);
+        let rules = known.entry(own).or_insert_with_key(|own| own.rules(v.snapshot.desired.failover.is_safe));
         if !is_in_effect(&node.id, user, shown.get(user), rules, &v.snapshot.valkey.applied) {
             set_user(member, user, rules.words.clone(), "operator system user", plan);
         }
@@ -150,8 +150,12 @@ struct SystemUser<'a> {
 }
 
 impl SystemUser<'_> {
-    fn rules(&self) -> AclRules {
-        AclRules::new(system_rules(self.user, self.on, self.imports, &self.digests))
+    fn rules(&self, is_safe: bool) -> AclRules {
+        let mut rules = system_rules(self.user, self.on, self.imports, &self.digests);
+        if is_safe && self.on {
+            rules.retain(|rule| rule != HAND_OVER_PERMISSION);
+        }
+        AclRules::new(rules)
     }
 }
 

@@ -1,10 +1,10 @@
 //! Builds the preStop hook, which keeps a terminating Pod serving until the operator releases it. This module
 //! is pure.
 //!
-//! The hook works with any image that has `sh` and `sleep`, and requires no password or network. It looks for
+//! The hook works with any image that has `sh` and `sleep`, and waits without a password or network. It looks for
 //! the release marker in `nodes.conf` on /dev/shm, where Valkey 8.0 to 9.1 immediately write any change to
 //! `cluster-announce-human-nodename` (measured). Without `timeout` or `valkey-cli` it still works, but cannot
-//! detect a hung node.
+//! detect a hung node or hand over.
 //!
 //! The hook's requirements are checked before the node starts. Otherwise, a broken hook would go unnoticed
 //! until data was lost.
@@ -12,10 +12,11 @@
 use k8s_openapi::api::core::v1::{ExecAction, Lifecycle, LifecycleHandler};
 
 use crate::model::node::RELEASED;
-use crate::resources::valkey_conf::SOCKET;
+use crate::resources::tls::secret;
+use crate::resources::valkey_conf::{ACCESS_DIR, CLIENT_PORT, PRIMARY_FILE, SOCKET};
 
-/// How many seconds before the grace period expires the hook gives up. This leaves the node time for its own
-/// failover (`shutdown-on-sigterm failover`, Valkey 9.0 and newer). If the hook never exited, the node would
+/// How many seconds before the grace period expires the hook gives up. This leaves time for [`HAND_OVER`], and
+/// for the node to shut down. If the hook never exited, the node would
 /// get only 2 s (measured).
 const RESERVED_SECONDS: i64 = 15;
 
@@ -71,6 +72,39 @@ while read -r now _ < /proc/uptime && [ "${now%.*}" -lt "$end" ]; do
 done
 "#;
 
+/// The rest of the hook, which runs if no operator has released the node in time. A primary asks its replicas in turn
+/// for a planned failover, which loses no write. `shutdown-on-sigterm failover` is no substitute, because the
+/// exiting node may be needed as a voter.
+///
+/// `ROLE` lists the address, port and offset of each connected replica. The journal Pod has no port. A Pod with
+/// certificates only sends the password over TLS.
+const HAND_OVER: &str = r#"end=$(( end + 7 )) tls=
+while read -r key value; do
+  case $key in primaryuser) user=$value ;; primaryauth) export REDISCLI_AUTH="$value" ;; esac
+done < CREDENTIALS
+[ -e TLS_CONF ] && while read -r key value; do
+  case $key in
+    tls-ca-cert-file) tls="$tls --tls --cacert $value" ;;
+    tls-cert-file) tls="$tls --cert $value" ;;
+    tls-key-file) tls="$tls --key $value" ;;
+  esac
+done < TLS_CONF
+cli() { timeout 2 valkey-cli --user "$user" "$@" 2> /dev/null; }
+set -- $(cli -s SOCKET role)
+[ "$1" = master ] || exit 0
+shift 2
+while [ $# -ge 3 ]; do
+  if [ "$2" = PORT ] && [ "$(cli $tls -h "$1" -p "$2" cluster failover)" = OK ]; then
+    for _ in 1 2 3 4 5; do
+      sleep 1
+      case $(cli -s SOCKET role) in slave*) exit 0 ;; esac
+    done
+  fi
+  read -r now _ < /proc/uptime && [ "${now%.*}" -lt "$end" ] || exit 0
+  shift 3
+done
+"#;
+
 /// Returns the command that runs this program with these arguments in a container, after a test
 /// that the hook can run there.
 pub(crate) fn guarded_command(program_and_arguments: &[&str]) -> Vec<String> {
@@ -89,7 +123,13 @@ pub(crate) fn serving_seconds(asked: i64) -> i64 {
 
 /// Returns the hook of a Pod with this grace period, in seconds.
 pub(crate) fn pre_stop_lifecycle(grace_seconds: i64) -> Lifecycle {
-    let script = SCRIPT.replace("MARK", RELEASED).replace("SOCKET", SOCKET);
+    let script = [SCRIPT, HAND_OVER]
+        .concat()
+        .replace("MARK", RELEASED)
+        .replace("SOCKET", SOCKET)
+        .replace("CREDENTIALS", &format!("{ACCESS_DIR}/{PRIMARY_FILE}"))
+        .replace("TLS_CONF", &format!("{}/{}", secret::DIR, secret::CONF))
+        .replace("PORT", &CLIENT_PORT.to_string());
     let seconds = (grace_seconds - RESERVED_SECONDS).max(0).to_string();
     let command = ["sh", "-c", &script, "hold", &seconds].map(str::to_owned).to_vec();
     Lifecycle {
