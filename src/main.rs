@@ -15,7 +15,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use valkey_cluster_operator::cli::{Command, Flags};
-use valkey_cluster_operator::controller::{self, cleanup, last_pass, reconcile};
+use valkey_cluster_operator::controller::{self, cleanup, last_pass, own_pods, reconcile};
 use valkey_cluster_operator::installation::TOKEN_REFUSED;
 use valkey_cluster_operator::kubernetes::client::{self, Timeouts};
 use valkey_cluster_operator::kubernetes::leader_election::{Election, Ended, Leadership, LeaseSettings};
@@ -250,7 +250,10 @@ async fn run_controllers(ctx: Arc<Ctx>, concurrency: std::num::NonZeroU16, stop:
             () = stop.cancelled() => return,
         }
         ctx.reconcile_all();
-        cleanup::run(Arc::clone(&ctx), stop.clone()).await;
+        tokio::join!(
+            cleanup::run(Arc::clone(&ctx), stop.clone()),
+            stop.run_until_cancelled(own_pods::keep_apart(&ctx))
+        );
     };
     tokio::join!(passes, leading);
 }

@@ -8,6 +8,7 @@ pub mod cleanup;
 pub mod last_pass;
 mod log;
 pub mod namespace_deletion;
+pub mod own_pods;
 pub mod publish;
 pub mod reconcile;
 mod requeue;

@@ -4,6 +4,7 @@
 mod clients;
 mod namespaces;
 pub mod rbac;
+pub mod spread;
 
 pub use clients::parse_default_clients;
 pub use namespaces::parse_namespaces;

@@ -105,7 +105,8 @@ pub const OWN: &[Permission] = &[
     Permission::new(
         "",
         &["pods"],
-        &["get"],
-        "Look up the operator's own image, which exporters and backups also use.",
+        &["get", "list", "delete"],
+        "Look up the operator's own image, which exporters and backups also use, and move the standby off the \
+         leader's worker.",
     ),
 ];

@@ -49,11 +49,12 @@ pub(super) fn operator_deployment(namespaces: &[String]) -> Deployment {
 }
 
 fn pod_spec(namespaces: &[String]) -> PodSpec {
-    // A preference, so that both replicas also run on a cluster with a single worker.
+    // Tainted and cordoned workers do not count, so both replicas run if only one worker can take them.
     let spread = TopologySpreadConstraint {
         max_skew: 1,
         topology_key: HOSTNAME.to_owned(),
-        when_unsatisfiable: "ScheduleAnyway".to_owned(),
+        when_unsatisfiable: "DoNotSchedule".to_owned(),
+        node_taints_policy: Some("Honor".to_owned()),
         label_selector: Some(label_selector(operator_selector())),
         match_label_keys: Some(vec!["pod-template-hash".to_owned()]),
         ..Default::default()

@@ -109,11 +109,12 @@ spec:
               drop:
                 - ALL
           terminationMessagePolicy: FallbackToLogsOnError
-      # Only a preference, so that all replicas also run on a cluster with a single worker.
+      # Tainted and cordoned workers do not count, so all replicas run if only one worker can take them.
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
           matchLabelKeys:
             - pod-template-hash
           labelSelector:

@@ -1,0 +1,78 @@
+//! Decides when an operator Pod must leave the leader's worker. Pure.
+//!
+//! The scheduler separates the Pods if it can, but never revisits Pods that it had to put together during a drain.
+
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::ResourceExt;
+
+use crate::model::{Scheduling, Template};
+use crate::resources::worker::worker_from_node;
+
+/// Returns a standby to delete, if all operator Pods run on the leader's worker although another one could take it.
+pub fn standby_to_move<'p, 'w>(
+    leader: &str,
+    pods: &'p [Pod],
+    workers: impl IntoIterator<Item = &'w Node>,
+) -> Option<&'p Pod> {
+    let own = pods.iter().find(|pod| pod.name_any() == leader)?;
+    let spec = own.spec.as_ref()?;
+    // Pods of another ReplicaSet, or terminating ones, mean that a rolling update or a drain is under way.
+    let is_beside_leader = |pod: &Pod| {
+        pod.owner_references() == own.owner_references()
+            && pod.metadata.deletion_timestamp.is_none()
+            && pod.spec.as_ref().is_some_and(|other| other.node_name == spec.node_name)
+    };
+    let mut active = pods.iter().filter(|pod| !has_finished(pod));
+    if own.owner_references().is_empty() || !active.clone().all(is_beside_leader) {
+        return None;
+    }
+    let scheduling = Scheduling {
+        node_selector: spec.node_selector.clone().unwrap_or_default(),
+        tolerations: spec.tolerations.clone().unwrap_or_default(),
+        affinity: spec.affinity.clone(),
+        ..Scheduling::default()
+    };
+    let template = Template { scheduling, ..Template::default() };
+    let mut others = workers.into_iter().filter(|worker| worker.metadata.name != spec.node_name);
+    if !others.any(|worker| worker_from_node(worker, &template).schedulable) {
+        return None;
+    }
+    active.find(|pod| pod.name_any() != leader)
+}
+
+fn has_finished(pod: &Pod) -> bool {
+    matches!(pod.status.as_ref().and_then(|status| status.phase.as_deref()), Some("Failed" | "Succeeded"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    fn pod(name: &str, worker: &str, set: &str) -> Pod {
+        let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": set, "uid": set});
+        let spec = json!({"nodeName": worker, "containers": []});
+        from_value(json!({"metadata": {"name": name, "ownerReferences": [owner]}, "spec": spec})).unwrap()
+    }
+
+    fn worker(name: &str, spec: &Value) -> Node {
+        let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+        from_value(json!({"metadata": {"name": name}, "spec": spec, "status": status})).unwrap()
+    }
+
+    #[test]
+    fn moves_the_standby_only_if_another_worker_can_take_it() {
+        let moved = |standby: Pod, second: Value| {
+            let workers = [worker("w1", &json!({})), worker("w2", &second)];
+            standby_to_move("a", &[pod("a", "w1", "new"), standby], &workers).map(ResourceExt::name_any)
+        };
+        assert_eq!(moved(pod("b", "w1", "new"), json!({})).as_deref(), Some("b"));
+        assert_eq!(moved(pod("b", "w2", "new"), json!({})), None);
+        assert_eq!(moved(pod("b", "w1", "old"), json!({})), None);
+        assert_eq!(moved(pod("b", "w1", "new"), json!({"unschedulable": true})), None);
+        let tainted =
+            json!({"taints": [{"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}]});
+        assert_eq!(moved(pod("b", "w1", "new"), tainted), None);
+    }
+}

@@ -1,0 +1,52 @@
+//! Keeps the operator's own Pods on different workers, so that one worker's failure leaves an operator running.
+
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DeleteParams, ListParams, Preconditions};
+use kube::core::Selector;
+use kube::{Api, ResourceExt};
+
+use crate::installation::spread::standby_to_move;
+use crate::model::backoff::doubled_delay;
+use crate::resources::labels::operator_selector;
+use crate::state::context::Ctx;
+
+/// The time between two checks.
+const INTERVAL: Duration = Duration::from_secs(15);
+/// The longest time between them, while they fail or the standby keeps returning to the same worker.
+const LONGEST: Duration = Duration::from_hours(1);
+
+/// Deletes the standby whenever its replacement could run on another worker than the leader. Never returns.
+pub async fn keep_apart(ctx: &Ctx) {
+    let mut attempts = 0;
+    loop {
+        tokio::time::sleep(doubled_delay(INTERVAL, attempts, LONGEST)).await;
+        if !ctx.leadership.holds_lease() {
+            continue;
+        }
+        match move_standby(ctx).await {
+            Ok(false) => attempts = 0,
+            Ok(true) => attempts += 1,
+            Err(error) => {
+                tracing::warn!(%error, "failed to check that the operator Pods are on different workers");
+                attempts += 1;
+            }
+        }
+    }
+}
+
+/// Returns whether a standby was deleted.
+async fn move_standby(ctx: &Ctx) -> kube::Result<bool> {
+    let api = Api::<Pod>::default_namespaced(ctx.clients.api.clone());
+    let selector: Selector = operator_selector().into_iter().collect();
+    let pods = api.list(&ListParams::default().labels_from(&selector)).await?.items;
+    let workers = ctx.workers();
+    let Some(standby) = standby_to_move(&ctx.instance, &pods, workers.iter().map(AsRef::as_ref)) else {
+        return Ok(false);
+    };
+    tracing::info!(pod = standby.name_any(), "moving the standby off the leader's worker");
+    let exactly = Preconditions { uid: standby.uid(), resource_version: None };
+    api.delete(&standby.name_any(), &DeleteParams::default().preconditions(exactly)).await?;
+    Ok(true)
+}
