@@ -10,7 +10,8 @@ use super::log;
 use super::reconcile::choose_spec;
 use crate::api::ValkeyCluster;
 use crate::execute::execute;
-use crate::model::{FailureBackoff, LeadershipState, Plan, StepKind};
+use crate::model::writes::MIN_REPLICAS;
+use crate::model::{FailureBackoff, LeadershipState, NodeStep, Plan, Snapshot, Step};
 use crate::observe::observe;
 use crate::plan::plan;
 use crate::state::context::Ctx;
@@ -40,10 +41,19 @@ async fn reset_fences_of(ctx: &Ctx, cluster: &ValkeyCluster) {
         return;
     }
     let Ok(mut snapshot) = Box::pin(observe(ctx, cluster, spec, memory)).await else { return };
-    snapshot.leadership = LeadershipState::Standby;
-    let mut steps = plan(&snapshot, &FailureBackoff::default()).steps;
-    steps.retain(|proposal| proposal.step.kind() == StepKind::KeepServing);
-    for result in Box::pin(execute(ctx, &snapshot, &Plan { steps, ..Plan::default() }, memory)).await {
+    let resets = plan_resets(&mut snapshot);
+    for result in Box::pin(execute(ctx, &snapshot, &resets, memory)).await {
         log::log_result(&result);
     }
+}
+
+/// Makes the snapshot that of a standby, since this process renews no fence any more, and plans the resets.
+pub fn plan_resets(snapshot: &mut Snapshot) -> Plan {
+    snapshot.leadership = LeadershipState::Standby;
+    let mut steps = plan(snapshot, &FailureBackoff::default()).steps;
+    steps.retain(|proposal| match &proposal.step {
+        Step::Node(NodeStep::KeepServing { settings, .. }) => settings.contains_key(MIN_REPLICAS),
+        _ => false,
+    });
+    Plan { steps, ..Plan::default() }
 }

@@ -39,7 +39,7 @@ mod tests {
     #[test]
     fn only_a_change_of_the_settings_is_noted() {
         let spec = |is_safe, give_up_after_ms| Desired {
-            failover: FailoverSettings { is_safe, give_up_after_ms },
+            failover: FailoverSettings { is_unfenced: false, is_safe, give_up_after_ms },
             ..Desired::default()
         };
         let (fast, safe, cache) = (spec(false, None), spec(true, None), spec(false, Some(30_000)));

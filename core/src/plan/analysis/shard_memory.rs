@@ -33,10 +33,10 @@ pub(crate) fn default_maxmemory(v: &ClusterView<'_>, member: &Member<'_>, limit:
 
 /// Returns a member that already holds more than the smallest one of its shard is sized for.
 pub(crate) fn overfull_member<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Option<&'v Member<'a>> {
-    let share = data_share(smallest_limit(v, shard)?);
+    let room = data_share(smallest_limit(v, shard)?);
     let overfull = v.members(shard).iter().filter(|member| {
         let used = member.node().and_then(|node| node.memory).map_or(0, |memory| memory.used);
-        used > share && present_maxmemory(member) > Some(share)
+        used > room && present_maxmemory(member) > Some(room)
     });
     overfull.max_by_key(|member| present_maxmemory(member))
 }

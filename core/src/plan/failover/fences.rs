@@ -52,12 +52,12 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
         }
         if needs_spec_settings(v, node) {
             let settings = WriteCondition::of_spec(&v.snapshot.desired).settings();
-            let (reason, note) = if is_closed(v, node) {
+            let (reason, why) = if is_closed(v, node) {
                 (Reason::Repair, "its fence has tripped")
             } else {
                 (Reason::Settings, "its settings differ from the spec")
             };
-            plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, reason, note));
+            plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, reason, why));
         }
     }
     plan

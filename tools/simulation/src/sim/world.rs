@@ -45,6 +45,8 @@ pub struct Resource {
     pub(crate) whole: bool,
     /// The shards with slots in `status.topology`.
     pub(crate) served: BTreeSet<Shard>,
+    /// The image in `status.lastWorkingSpec`.
+    pub(crate) working_image: Option<String>,
     /// The content of `status.shape`.
     pub(crate) shape: Option<DataLayout>,
     /// The content of `status.balance`.
@@ -170,6 +172,7 @@ impl World {
                 whole: false,
                 served: BTreeSet::new(),
                 shape: None,
+                working_image: None,
                 balance: None,
                 status: None,
                 declared_dead: BTreeSet::new(),
@@ -244,6 +247,9 @@ impl World {
                 Kubelet::Crash(name) => self.end(&name),
                 Kubelet::Stop(name) => {
                     if let Some(id) = self.process(&name).map(|n| n.id.clone()) {
+                        if self.kube.pods[&name].pod.terminating && !self.kube.pods[&name].let_go {
+                            self.valkey.hand_over_from_hook(&id, self.now, &mut self.rng);
+                        }
                         self.valkey.hand_over(&id, self.now, &mut self.rng);
                     }
                     if !self.kube.pods[&name].let_go {

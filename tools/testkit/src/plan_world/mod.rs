@@ -12,7 +12,7 @@
 //! spread node.shard=Required     # node|zone . shard|primaries|pods; pinned=a,b
 //! refused hz=abc no integer      # the reply of every node to CONFIG SET
 //! worker w4 open zone=a          # closed, cordoned, shunned, karpenter, room=<n>, lost=<ms ago>,
-//!                                # out-of-service, removed, selector=<k>=<v>
+//!                                # back=<ms ago>, out-of-service, removed, selector=<k>=<v>
 //! node 1-0 silent=Timeout        # primary, replica, epoch, keys, link, isolated, admitted, state,
 //!                                # loading, version, config.<key>, says=<id>: the id it reports
 //! peer 0-0 1-0 failed            # how the first node lists the second: absent, handshake, failed,
@@ -59,8 +59,8 @@
 //! past cut-off 1-0 500           # the same, and this primary has been lost for so many ms
 //! past armed 1-0                 # its fence was armed at the last contact
 //! past epoch 3                   # the highest epoch when a primary was lost
-//! past api 3000                  # the API server last answered so many ms ago; or `past standby`
-//! spec safe=true give-up=20000   # spec.failoverPolicy; in ms
+//! past api 3000                  # the API server last answered so many ms ago; or `past standby`, `past expired`
+//! spec safe=true give-up=20000   # spec.failoverPolicy; in ms; fencing=false
 //! suspected 1-0                  # by all other nodes
 //! unanswered 1-0                 # all other nodes wait for its reply to a ping
 //! declared-dead n1-0                   # declared dead by annotation
@@ -98,7 +98,8 @@ mod places;
 mod transfers;
 mod words;
 
-use valkey_cluster_core::model::Snapshot;
+use valkey_cluster_core::model::{Observed, Snapshot};
+use valkey_cluster_core::resources::system_users::{HAND_OVER_PERMISSION, REPLICATION_USER};
 
 use self::base::cluster;
 pub use self::transfers::execute;
@@ -120,5 +121,21 @@ pub fn parse_world(lines: &[&str]) -> Result<Snapshot, String> {
 /// # Errors
 /// As [`parse_world`].
 pub fn change_world(s: &mut Snapshot, lines: &[&str]) -> Result<(), String> {
-    lines.iter().try_for_each(|line| apply::line(s, line).map_err(|why| format!("{line:?}: {why}")))
+    lines.iter().try_for_each(|line| apply::line(s, line).map_err(|why| format!("{line:?}: {why}")))?;
+    if s.desired.failover.is_safe {
+        withhold_hand_overs(s);
+    }
+    Ok(())
+}
+
+/// Gives the nodes the replication user that they have with `Safe`.
+fn withhold_hand_overs(s: &mut Snapshot) {
+    for seen in s.valkey.nodes.values_mut() {
+        if let Observed::Reported(node) = seen
+            && node.replication_enabled
+            && let Some(rules) = node.users.as_mut().and_then(|users| users.get_mut(REPLICATION_USER))
+        {
+            *rules = rules.replace(&format!(" {HAND_OVER_PERMISSION}"), "");
+        }
+    }
 }

@@ -133,6 +133,7 @@ impl World {
             .or_else(|| self.lasting_overlap())
             .or_else(|| self.unreported_cut_off_writes())
             .or_else(|| self.needless_fence())
+            .or_else(|| self.needless_outage())
     }
 
     fn unfenced_primary(&mut self) -> Option<String> {

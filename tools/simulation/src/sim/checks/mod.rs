@@ -1,5 +1,6 @@
 //! What must hold in every run: invariants, operations that do not overlap, and a true status.
 
+mod availability;
 mod balance;
 pub(crate) mod copies;
 pub(crate) mod cuts;

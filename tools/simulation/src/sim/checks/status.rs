@@ -6,7 +6,7 @@
 //! unknown.
 
 use valkey_cluster_operator::api::ValkeyClusterStatus;
-use valkey_cluster_operator::model::{BlockReason, Blocked, Snapshot};
+use valkey_cluster_operator::model::{BlockReason, Blocked, Snapshot, SpecSource};
 use valkey_cluster_operator::report::types::Report;
 use valkey_cluster_operator::report::{can_write_status, recorded_state, report};
 
@@ -50,6 +50,9 @@ impl World {
         // The result for an old spec must not replace the result for a newer one.
         if snapshot.desired.generation == self.resource.desired.generation && can_write_status(done) {
             self.write(status.clone());
+            if snapshot.desired.source != SpecSource::UntriedTemplate || snapshot.is_revision_in_service() {
+                self.resource.working_image = Some(snapshot.desired.template.image.clone());
+            }
         }
         let missing = self.unreported(&status, pass).or_else(|| self.waits_unnamed(&status, snapshot));
         // Checking the whole world is expensive: only for a change to Ready, and from time to time.

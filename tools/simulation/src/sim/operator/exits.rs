@@ -1,5 +1,10 @@
-//! Simulates operator processes that exit cleanly: they close their connections and release the Lease.
+//! Simulates operator processes that exit cleanly: they reset tripped fences, close their connections and release the Lease.
 
+use std::sync::Arc;
+
+use valkey_cluster_operator::controller::last_pass::plan_resets;
+
+use crate::sim::state::operator::Operator;
 use crate::sim::ticks;
 use crate::sim::world::World;
 
@@ -41,8 +46,20 @@ impl World {
         }
     }
 
+    fn last_pass(&mut self, number: usize, operator: &mut Operator) {
+        self.acting = number;
+        let mut snapshot = Arc::unwrap_or_clone(self.observe(operator).0);
+        for proposal in plan_resets(&mut snapshot).steps {
+            self.execute(&proposal.step, &snapshot, &mut operator.applied);
+        }
+    }
+
     fn exit(&mut self, number: usize) {
-        let ended = std::mem::take(&mut self.operators[number]);
+        self.note_clean_exit(number);
+        let mut ended = std::mem::take(&mut self.operators[number]);
+        if self.runs(&self.processes[number]) && !ended.blind {
+            self.last_pass(number, &mut ended);
+        }
         self.operators[number] = self.successor(number, ended);
         let process = &mut self.processes[number];
         // Releasing the Lease takes the API server.

@@ -21,6 +21,7 @@ use valkey_cluster_operator::model::{
     BlockReason, ExecutionLane, FailureBackoff, LeadershipState, NodeReport, Observed, Outcome, Plan,
     Proposal, SecretState, Snapshot, StepResult, ValkeyState,
 };
+use valkey_cluster_operator::plan::analysis::fences::may_hold_fences;
 
 use crate::sim::operator::reorder::{with_reversed_uids, without_lane_order};
 use crate::sim::run::tally;
@@ -75,6 +76,7 @@ impl World {
         }
         self.processes[number].orders.clone_from(&plan.fences);
         self.processes[number].known_lost.clone_from(&snapshot.history.unacknowledged);
+        self.processes[number].planned_without_lease_at = (!may_hold_fences(&snapshot)).then_some(self.now);
         self.disarm_without_order(number);
         let sees_now = fresh && self.operator_faults.slow == 0;
         let (results, crashed) = self.execute_plan((number, sees_now), &plan, &snapshot, &mut operator);

@@ -13,9 +13,9 @@ use valkey_cluster_operator::model::node::{self, ClusterCounters};
 use valkey_cluster_operator::model::node_summary::ProbeResult;
 use valkey_cluster_operator::model::pod::running_pods_by_address;
 use valkey_cluster_operator::model::{
-    KubernetesState, NodeId, NodeReport, Object, ObservationHistory, Observed, Peer, Peers, Pod, PodName,
-    PodUid, ProbeFailure, RecordedState, ReplicationLink, Role, SecretState, Snapshot, UserRequests,
-    ValkeyState, WriteState, valkey_config,
+    Desired, KubernetesState, NodeId, NodeReport, Object, ObservationHistory, Observed, Peer, Peers, Pod,
+    PodName, PodUid, ProbeFailure, RecordedState, ReplicationLink, Role, SecretState, Snapshot, SpecSource,
+    UserRequests, ValkeyState, WriteState, valkey_config,
 };
 use valkey_cluster_operator::report::{hand_over_request, recorded_state};
 use valkey_cluster_operator::state::history::PassHistory;
@@ -49,6 +49,7 @@ impl World {
         let nodes = self.ask_pods(&pods, past, &located, looks);
         let podless_nodes = self.podless_nodes(&nodes, &located);
         let (desired, certificates) = self.secured(&pods);
+        let desired = self.with_working_image(desired, past);
         let mut snapshot = Snapshot {
             now: self.moment(),
             revision: Self::revision(&desired),
@@ -103,6 +104,20 @@ impl World {
             snapshot.valkey.podless_nodes.extend(returned);
         }
         snapshot
+    }
+
+    /// Returns the spec that a pass follows. Of the Pod template, only the image can be broken here.
+    fn with_working_image(&self, mut desired: Desired, past: &ObservationHistory) -> Desired {
+        let Some(working) = &self.resource.working_image else { return desired };
+        if *working == desired.template.image || desired.purge {
+            return desired;
+        }
+        desired.source = SpecSource::UntriedTemplate;
+        if past.template_fallback.is_needed(desired.generation) {
+            desired.source = SpecSource::PreviousTemplate;
+            desired.template.image.clone_from(working);
+        }
+        desired
     }
 
     /// Observes the node of every running Pod.
@@ -178,7 +193,7 @@ impl World {
                 Observed::Unreachable(ProbeFailure::Refused)
             }
             Some(n)
-                if self.now < n.no_connections_until
+                if !self.talks_to(self.acting_process(), n)
                     && !n.is_blocked()
                     && self.reaches_worker(self.acting_process(), &n.worker) =>
             {

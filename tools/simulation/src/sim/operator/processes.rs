@@ -122,9 +122,9 @@ impl World {
         self.processes[number].api_at = self.now;
     }
 
-    /// Whether a process can talk to a node.
+    /// Whether a process can talk to a node, on a new connection or on its monitor's.
     pub(crate) fn talks_to(&self, process: &Process, node: &Node) -> bool {
-        self.now >= node.no_connections_until
+        (self.now >= node.no_connections_until || process.links.contains(&node.uid))
             && !node.is_blocked()
             && self.reaches_worker(process, &node.worker)
     }
@@ -154,6 +154,7 @@ impl World {
     pub(crate) fn close_fence_connections(&mut self, number: usize) {
         self.processes[number].orders.clear();
         self.processes[number].contacts.clear();
+        self.processes[number].links.clear();
         self.disarm_without_order(number);
     }
 
@@ -173,9 +174,10 @@ impl World {
 
     fn renew_fences(&mut self, number: usize) {
         let process = &self.processes[number];
-        let holds_lease = !process.is_standby && (self.now - process.api_at) * TICK_MS <= HOLD_MS;
+        let permitted_at = process.planned_without_lease_at.unwrap_or(process.api_at);
+        let is_permitted = !process.is_standby && (self.now - permitted_at) * TICK_MS <= HOLD_MS;
         if process.orders.is_empty()
-            || !holds_lease
+            || !is_permitted
             || !self.lost_hosts(process).is_subset(&process.known_lost)
         {
             return;
@@ -186,7 +188,7 @@ impl World {
             let is_due = process.fences.get(&node.id).is_none_or(|armed| {
                 armed.fence != *fence || self.now - armed.renewed_at >= ticks(RENEWAL_MS.cast_signed())
             });
-            if is_due && self.talks_to(process, node) {
+            if is_due && self.now >= node.no_connections_until && self.talks_to(process, node) {
                 renewed.push((node.id.clone(), ArmedFence { fence: *fence, renewed_at: self.now }));
             }
         }
@@ -236,6 +238,7 @@ impl World {
             (node.uid.clone(), LastContact { was_armed, changes: node.write_history.changes })
         });
         let read: Vec<_> = read.collect();
+        self.processes[number].links = read.iter().map(|(uid, _)| uid.clone()).collect();
         self.processes[number].contacts.extend(read);
     }
 

@@ -1,4 +1,5 @@
-//! Searches pairs of overlapping faults in small clusters with a continuous backup.
+//! Searches pairs of overlapping faults in small clusters. The modes `safe` and `fast` have a continuous backup,
+//! whereas `cache` is `Fast` without one, and `unfenced` also has no fences.
 //!
 //! Most faults hit shard 0. The journal runs beside its primary, the standby beside its replica, and the
 //! leader on the third worker, which also has the primary of shard 2. Clients wait in `BLPOP` throughout.
@@ -62,6 +63,12 @@ struct Cluster {
     mode: &'static str,
 }
 
+impl Cluster {
+    fn has_journal(self) -> bool {
+        matches!(self.mode, "safe" | "fast")
+    }
+}
+
 /// Two faults in one cluster. It prints as a name such as `1x1/safe/leader-exit/1.5/cut-primary`.
 #[derive(Clone, Debug)]
 pub struct Pair {
@@ -96,6 +103,10 @@ impl Pair {
         }
         let hits_storage =
             self.faults.iter().any(|(_, fault, _)| matches!(fault, Fault::Storage | Fault::Key));
+        if !self.cluster.has_journal() {
+            let is_searched = size == (1, 1) || (size == (1, 2) && mode == "cache");
+            return is_searched && has_room && !hits_storage && self.gap != AFTER_FIRST_PASS;
+        }
         match size {
             (_, 0) => hits_storage && self.faults.iter().all(|(.., who)| matches!(who, Who::Primary(_))),
             (1, 1) if has_room && mode == "safe" => true,
@@ -124,7 +135,7 @@ pub fn shuffled_pairs(seed: u64) -> Vec<Pair> {
     for (size, has_room) in
         [((1, 0), true), ((1, 1), true), ((1, 1), false), ((1, 2), true), ((3, 1), true), ((3, 1), false)]
     {
-        for cluster in ["safe", "fast"].map(|mode| Cluster { size, has_room, mode }) {
+        for cluster in ["safe", "fast", "cache", "unfenced"].map(|mode| Cluster { size, has_room, mode }) {
             for first in &FAULTS {
                 for second in &FAULTS {
                     pairs.extend(GAPS.map(|gap| Pair { cluster, faults: [first, second], gap }));
@@ -162,6 +173,7 @@ impl PairRunner {
 
 fn settle(cluster: Cluster) -> World {
     let Cluster { size: (shards, replicas), has_room, mode } = cluster;
+    let mode = if mode == "cache" { "fast" } else { mode };
     let spread = if has_room { "" } else { "strict" };
     let text = format!("cluster {shards}x{replicas} {spread}\nat 0 failover {mode}");
     let formed = run_script(&text.parse().expect("the script is valid"), Trace::default());
@@ -170,18 +182,22 @@ fn settle(cluster: Cluster) -> World {
     let primary = worker_of(&world, &Who::Primary(0)).expect("it has formed");
     let replica = worker_of(&world, &Who::Replica(0)).unwrap_or(primary % 3 + 1);
     let third = (1..=3).find(|w| ![primary, replica].contains(w)).expect("there are three workers");
-    let mut actions = vec![
-        Action::PlaceOperators(third, replica),
-        Action::BlockClients,
-        Action::Transfer(TransferAction::PlaceJournal(primary)),
-        Action::Transfer(TransferAction::BackUpContinuously),
-    ];
+    let mut actions = vec![Action::PlaceOperators(third, replica), Action::BlockClients];
+    if cluster.has_journal() {
+        actions.extend(
+            [TransferAction::PlaceJournal(primary), TransferAction::BackUpContinuously].map(Action::Transfer),
+        );
+    }
     if !has_room {
         actions.push(Action::Capacity(third, 0));
     }
     let settled = run_events(world, actions.into_iter().map(|action| (When::At(0), action)).collect());
     assert_eq!(settled.failure, None, "{cluster:?} does not settle");
-    assert!(!settled.world.watch.guarantees.confirmed.is_empty(), "{cluster:?} confirms no writes");
+    assert_ne!(
+        settled.world.watch.guarantees.confirmed.is_empty(),
+        cluster.has_journal(),
+        "{cluster:?}: confirmed writes"
+    );
     settled.world
 }
 

@@ -25,7 +25,9 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
         events.push((FORMED_AT - 50, Action::PlaceOperators(workers[0], workers[1])));
     }
     let give_up_after_ms = rng.random_bool(0.15).then(|| rng.random_range(5..=30) * 1000);
-    events.push((0, Action::Failover(FailoverSettings { is_safe: rng.random_bool(0.3), give_up_after_ms })));
+    let is_safe = rng.random_bool(0.3);
+    let is_unfenced = !is_safe && start.seed.is_multiple_of(7);
+    events.push((0, Action::Failover(FailoverSettings { is_safe, is_unfenced, give_up_after_ms })));
 
     workers.shuffle(rng);
     let (first, second) = (workers[0], workers[1]);

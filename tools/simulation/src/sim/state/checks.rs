@@ -62,6 +62,8 @@ pub(crate) struct Cuts {
     pub given_up: BTreeSet<NodeId>,
     /// When each replica last followed a primary that had ended, or had a fence of `Safe`.
     pub fenced_as_replica_at: BTreeMap<NodeId, i64>,
+    /// For how many ticks an operator process could have reset each tripped fence.
+    pub resettable_for: BTreeMap<NodeId, i64>,
     /// When a server last exited because its grace period had expired.
     pub grace_expired_at: i64,
     /// Since when two nodes accept writes for one slot.

@@ -26,10 +26,14 @@ pub(crate) struct Process {
     pub asks_from: i64,
     /// The orders of its last plan.
     pub orders: BTreeMap<PodUid, FenceOrder>,
+    /// The tick of that plan, if it was made without the Lease.
+    pub planned_without_lease_at: Option<i64>,
     /// The Pods on lost workers that this plan knew of.
     pub known_lost: BTreeSet<PodUid>,
     /// The fences that wait on its connections.
     pub fences: BTreeMap<NodeId, ArmedFence>,
+    /// The Pods to which its monitors are connected.
+    pub links: BTreeSet<PodUid>,
     /// What its monitors have last read.
     pub contacts: BTreeMap<PodUid, LastContact>,
 }

@@ -3,6 +3,7 @@
 use rand::Rng;
 use rand::rngs::StdRng;
 use valkey_cluster_operator::model::{NodeId, Slots, Version};
+use valkey_cluster_operator::resources::system_users::{HAND_OVER_PERMISSION, REPLICATION_USER};
 
 use crate::sim::ticks;
 use crate::sim::valkey::{Node, Replication, Valkey};
@@ -166,12 +167,31 @@ impl Valkey {
         let Some(replica) = replica.map(|n| n.id.clone()) else { return };
         let sees =
             |n: &&Node| n.leads() && n.view.get(&replica).is_some_and(|e| e.replica_of.as_ref() == Some(id));
-        if self.nodes.values().filter(reached).filter(sees).count() < needed {
+        // It has exited before the replica asks for its vote.
+        if self.nodes.values().filter(reached).filter(sees).filter(|n| n.id != *id).count() < needed {
             return;
         }
         let epoch = self.nodes.values().map(|n| n.current_epoch).max().unwrap_or(0) + 1;
         self.get_mut(&replica).current_epoch = epoch;
         self.promote(&replica, epoch, &slots, now, rng);
+    }
+
+    /// The end of a preStop hook that no operator has released: it asks the connected replicas in turn to take over.
+    pub(crate) fn hand_over_from_hook(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
+        let Some(primary) = self.nodes.get(id).filter(|node| !node.is_blocked()) else { return };
+        let can_be_asked = |node: &&Node| {
+            node.repl.up
+                && node.of.as_ref() == Some(id)
+                && self.replies(node, Some(&primary.worker))
+                && node.users.get(REPLICATION_USER).is_some_and(|rules| rules.contains(HAND_OVER_PERMISSION))
+        };
+        let replicas: Vec<NodeId> =
+            self.nodes.values().filter(can_be_asked).map(|node| node.id.clone()).collect();
+        for replica in replicas {
+            if self.failover(&replica, now, rng) == Ok(true) {
+                return;
+            }
+        }
     }
 
     /// `CLUSTER FAILOVER` on a replica: the primary pauses its writes, the replica reads the rest

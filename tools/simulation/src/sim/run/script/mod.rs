@@ -15,7 +15,7 @@
 //! quiet back up                         # sets spec.backup with refills, and requests a backup
 //! quiet restore into 2                  # creates the cluster again from it, with 2 shards
 //! quiet import into 2                   # or from a server, until `stop writers` and `end import`
-//! quiet failover safe give-up 20        # or fast; give-up: seconds, optional
+//! quiet failover safe give-up 20        # or fast, unfenced; give-up: seconds, optional
 //! quiet leader on w1 standby on w2      # otherwise the operator runs beside the API server
 //! quiet cut w1 with w2                  # both are cut off, and reach each other
 //! at 0 follow advice 1                  # from now on, applies the second remedy of each problem
@@ -370,7 +370,8 @@ impl fmt::Display for Action {
             Action::Paused(yes) => write!(f, "paused {yes}"),
             Action::Purge(yes) => write!(f, "purge {yes}"),
             Action::Failover(settings) => {
-                write!(f, "failover {}", if settings.is_safe { "safe" } else { "fast" })?;
+                let fast = if settings.is_unfenced { "unfenced" } else { "fast" };
+                write!(f, "failover {}", if settings.is_safe { "safe" } else { fast })?;
                 settings.give_up_after_ms.map_or(Ok(()), |ms| write!(f, " give-up {}", ms / 1000))
             }
             Action::CutTogether(first, second) => write!(f, "cut w{first} with w{second}"),

@@ -116,10 +116,13 @@ fn action(text: &str) -> Result<Action, String> {
         }
         ["paused", yes] => Action::Paused(yes.parse().map_err(|_| format!("true or false: {text:?}"))?),
         ["purge", yes] => Action::Purge(yes.parse().map_err(|_| format!("true or false: {text:?}"))?),
-        ["failover", mode @ ("fast" | "safe"), rest @ ..] => Action::Failover(FailoverSettings {
-            is_safe: *mode == "safe",
-            give_up_after_ms: if rest.is_empty() { None } else { Some(i64::from(short(3)?) * 1000) },
-        }),
+        ["failover", mode @ ("fast" | "safe" | "unfenced"), rest @ ..] => {
+            Action::Failover(FailoverSettings {
+                is_safe: *mode == "safe",
+                is_unfenced: *mode == "unfenced",
+                give_up_after_ms: if rest.is_empty() { None } else { Some(i64::from(short(3)?) * 1000) },
+            })
+        }
         ["cut", _, "with", _] => Action::CutTogether(short(1)?, short(3)?),
         ["leader", "on", _, "standby", "on", _] => Action::PlaceOperators(short(2)?, short(5)?),
         ["freeze", "the", "operator", "for", _] => Action::FreezeOperator(short(4)?.into()),

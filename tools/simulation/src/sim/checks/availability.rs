@@ -1,0 +1,114 @@
+//! Checks that the operator is never worse than none: if plain Valkey would serve a slot, and no takeover is under
+//! way, the cluster serves it.
+//!
+//! The exception for `Fast` is a fence that no operator process has had the chance to reset. The stalls of `Safe` are
+//! checked in `cuts` and `guarantees`.
+
+use valkey_cluster_operator::model::fence::WriteCondition;
+use valkey_cluster_operator::model::{NodeId, Phase};
+
+use crate::sim::valkey::Node;
+use crate::sim::world::World;
+
+/// Ticks within which a process resets a fence. After a partition, its nodes have to reconnect first.
+const RESET_TICKS: i64 = 60;
+
+impl World {
+    /// Returns an error if a fence rejects writes although an operator could have reset it.
+    pub(crate) fn needless_outage(&mut self) -> Option<String> {
+        let before = std::mem::take(&mut self.watch.cuts.resettable_for);
+        for id in self.tripped_primaries() {
+            let node = &self.valkey.nodes[&id];
+            let mut ticks = before.get(&id).copied().unwrap_or(0);
+            if (0..self.processes.len()).any(|number| self.can_reset(number, node)) {
+                ticks += 1;
+            } else if ticks <= RESET_TICKS {
+                ticks = 0;
+            }
+            let would_serve = node.state_ok && !node.is_blocked();
+            if ticks > RESET_TICKS && would_serve && node.lacks_replicas(self.now) {
+                return Some(format!(
+                    "plain Valkey would serve the slots of {id}, but its fence was not reset"
+                ));
+            }
+            self.watch.cuts.resettable_for.insert(id, ticks);
+        }
+        None
+    }
+
+    /// Notes the fences that an exiting process has to reset.
+    pub(crate) fn note_clean_exit(&mut self, number: usize) {
+        for id in self.tripped_primaries() {
+            let node = &self.valkey.nodes[&id];
+            if self.can_reset(number, node)
+                && self.sees_all_following(number, node)
+                && !node.lacks_replicas(self.now)
+            {
+                self.watch.cuts.resettable_for.insert(id, RESET_TICKS + 1);
+            }
+        }
+    }
+
+    fn tripped_primaries(&self) -> Vec<NodeId> {
+        let sets = self.resource.status.iter().flat_map(|status| &status.in_sync);
+        let has_recorded_fences =
+            sets.flat_map(|set| &set.members).any(|member| member.min_replicas.is_some());
+        if self.resource.desired.failover.is_safe || has_recorded_fences {
+            return Vec::new();
+        }
+        let asked = WriteCondition::of_spec(&self.resource.desired).replicas;
+        let is_tripped = |node: &&Node| {
+            WriteCondition::in_settings(&node.config).is_some_and(|shown| shown.replicas > asked)
+        };
+        let primaries = self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.leads());
+        primaries.filter(is_tripped).map(|node| node.id.clone()).collect()
+    }
+
+    /// Whether this process works, reaches the primary, and can tell that no replica is taking over.
+    fn can_reset(&self, number: usize, primary: &Node) -> bool {
+        let (process, operator, faults) =
+            (&self.processes[number], &self.operators[number], &self.operator_faults);
+        let is_hindered = operator.blind
+            || operator.failures_until.is_some_and(|until| self.now < until)
+            || faults.refuse + faults.lose + faults.slow > 0
+            || faults.stale.or(faults.stale_pods).is_some();
+        let watched = process.cut_off.as_ref().or(self.away.as_ref());
+        let is_known = self.kube.by_uid(&primary.uid).is_some_and(|object| {
+            watched.is_none_or(|old| {
+                old.pods.get(&object.pod.name).is_some_and(|pod| pod.phase == Phase::Running)
+            })
+        });
+        if is_hindered || !is_known || !self.runs(process) || !self.talks_to(process, primary) {
+            return false;
+        }
+        let is_leader = !process.is_standby && process.api_at == self.now;
+        let mut owners = self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.leads());
+        let is_undisputed = owners.all(|other| {
+            other.id == primary.id || (!other.slots.overlaps(&primary.slots) && self.talks_to(process, other))
+        });
+        let controls_takeovers = is_leader && is_undisputed && self.valkey.hears_majority(&primary.id);
+        self.resource.desired.failover.is_unfenced
+            || controls_takeovers
+            || self.sees_all_following(number, primary)
+    }
+
+    /// Whether the process knows and reaches every other member of the shard, and each follows this primary.
+    fn sees_all_following(&self, number: usize, primary: &Node) -> bool {
+        let process = &self.processes[number];
+        let Some(shard) = self.kube.by_uid(&primary.uid).map(|object| object.pod.shard) else { return false };
+        let follows = |node: &Node| {
+            node.id == primary.id
+                || (node.repl.up
+                    && node.of.as_ref() == Some(&primary.id)
+                    && self.talks_to(process, node)
+                    && self.valkey.replies(node, Some(&primary.worker))
+                    && self.valkey.replies(primary, Some(&node.worker)))
+        };
+        let mut members = self.kube.pods.values().filter(|object| object.pod.shard == shard);
+        let mut listed =
+            primary.view.iter().filter(|(_, entry)| entry.replica_of.as_ref() == Some(&primary.id));
+        members.all(|object| {
+            object.pod.gate == Some(true) && self.process(&object.pod.name).is_some_and(follows)
+        }) && listed.all(|(id, _)| self.valkey.nodes.get(id).is_some_and(follows))
+    }
+}
