@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use anyhow::{Result, bail};
 use ledger::resp::tag_for;
 use valkey_cluster_core::api::users::UserSpec;
+use valkey_cluster_core::api::working_spec::in_effect;
 use valkey_cluster_core::api::{ValkeyCluster, desired, valkey_io};
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::acl::{Passwords, User};
@@ -89,7 +90,7 @@ pub fn spec_users(cluster: &ValkeyCluster) -> Cow<'_, [UserSpec]> {
 
 /// Returns the sentence for a command without `--user`, if the cluster needs a login.
 pub fn missing_login(cluster: &ValkeyCluster) -> Option<String> {
-    let users = desired(cluster).ok()?.users;
+    let users = desired(&in_effect(cluster)).ok()?.users;
     let default = users.get("default")?;
     if default.enabled && default.is_open() {
         return None;

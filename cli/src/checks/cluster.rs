@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use valkey_cluster_core::api::working_spec::in_effect;
 use valkey_cluster_core::api::{
     ShardTopology, State, StatusReason, ValkeyCluster, ValkeyClusterStatus, desired,
 };
@@ -70,7 +71,7 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         Err(why) => all.push(Finding::new(&name, Level::Unchecked, format!("workers: {why}"))),
     }
     // The status names what is wrong with an invalid spec.
-    if let Ok(desired) = desired(&found.cluster) {
+    if let Ok(desired) = desired(&in_effect(&found.cluster)) {
         if desired.replicas == 0 {
             all.push(single_copy_warning(&name));
         } else {

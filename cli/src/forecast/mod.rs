@@ -15,6 +15,7 @@ mod wrong_types;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use valkey_cluster_core::api::working_spec::in_effect;
 use valkey_cluster_core::api::{OperationKind, ValkeyCluster, ValkeyClusterSpec, desired};
 use valkey_cluster_core::model::modules::SEARCH;
 use valkey_cluster_core::model::valkey_config::{DATABASES, is_live_on};
@@ -100,6 +101,7 @@ pub fn forecast_change(
     measured: &Measured,
     running: Option<Version>,
 ) -> Forecast {
+    let old = &*in_effect(old);
     let (before, after) = match (desired(old), desired(new)) {
         (Ok(before), Ok(after)) => (before, after),
         (_, Err(why)) | (Err(why), _) => return Forecast { refused: vec![why], ..Forecast::default() },

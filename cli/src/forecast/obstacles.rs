@@ -8,7 +8,7 @@ use valkey_cluster_core::api::external::OPEN;
 use valkey_cluster_core::model::external::CLIENT_PORTS_SINCE;
 use valkey_cluster_core::model::valkey_config::MAXMEMORY;
 use valkey_cluster_core::model::{
-    Desired, Moment, SpreadMode, Version, Worker, known_faults, setting_values,
+    Desired, Moment, SpreadMode, Version, Worker, harmful_settings, known_faults, setting_values,
 };
 use valkey_cluster_core::plan::algorithms::setting_spelling::corrected_spelling;
 use valkey_cluster_core::resources::tls::certificates::{check_external_names, read_wanted_certificates};
@@ -26,6 +26,9 @@ pub fn spec_obstacles(desired: &Desired) -> Vec<String> {
     let old = is_too_old.then(|| format!("image {image} is older than Valkey 8.0; choose a newer one"));
     old.into_iter()
         .chain(maxmemory_obstacle(desired))
+        .chain(
+            desired.config.iter().filter_map(|(key, value)| harmful_settings::refusal(desired, key, value)),
+        )
         .chain(external_obstacle(desired))
         .chain(journal::obstacle(desired))
         .collect()

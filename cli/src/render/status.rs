@@ -8,6 +8,7 @@ use valkey_cluster_core::api::desired;
 use valkey_cluster_core::api::journal_status::CONTINUOUS_BACKUP_READY;
 use valkey_cluster_core::api::networking::AddressesSpec;
 use valkey_cluster_core::api::status::{DataLoss, DelayedStep, GoneState, HandOverState};
+use valkey_cluster_core::api::working_spec::in_effect;
 use valkey_cluster_core::api::{
     Operation, OperationKind, Severity, ShardTopology, State, StatusReason, ValkeyCluster,
     ValkeyClusterStatus, valkey_io,
@@ -58,7 +59,7 @@ fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
         AddressesSpec::Service => "stable addresses",
         AddressesSpec::Pod => "Pod addresses",
     };
-    let has_primary = desired(cluster).is_ok_and(|desired| desired.access.has_primary_service);
+    let has_primary = desired(&in_effect(cluster)).is_ok_and(|desired| desired.access.has_primary_service);
     let primary = has_primary.then(|| service_name(&cluster.name_any(), ServiceTarget::Primary));
     let more =
         primary.map(|name| format!("; without cluster mode they connect to {name}")).unwrap_or_default();
@@ -67,7 +68,7 @@ fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
 
 /// Returns how `spec.failoverPolicy` differs from the default, and which shards could not fail over.
 fn failover_lines(cluster: &ValkeyCluster) -> Vec<String> {
-    let settings = desired(cluster).map(|desired| desired.failover).unwrap_or_default();
+    let settings = desired(&in_effect(cluster)).map(|desired| desired.failover).unwrap_or_default();
     let safe = settings.is_safe.then(|| "A replica is promoted only after its primary is fenced".to_owned());
     let unfenced = settings.is_unfenced.then(|| "Fencing is off: an unreachable primary is replaced only by an election, or once it is proven dead".to_owned());
     let give_up = settings
@@ -104,7 +105,9 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
         );
     };
     let mut all: Vec<Entry> = problem_conditions(status).map(problem_entry).chain(loss).collect();
-    let advice = desired(cluster).map(|spec| spec_advice(&spec, clients_of_spec(&spec))).unwrap_or_default();
+    let advice = desired(&in_effect(cluster))
+        .map(|spec| spec_advice(&spec, clients_of_spec(&spec)))
+        .unwrap_or_default();
     all.extend(advice.iter().map(|advice| busy("Warning", advice.problem.clone())));
     all.extend(
         status

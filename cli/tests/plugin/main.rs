@@ -163,11 +163,21 @@ fn changes_have_a_cost() {
         &["config.io-threads=2"],
         &["config.maxmemory=100Mi"],
         &["config.maxmemory=2gb"],
+        &["config.maxclients=5"],
         &["image=valkey/valkey:7.2"],
     ] {
         lines.extend(planned(&old, change, &Measured { sizes: sizes(), load: None }));
     }
     expect("plan", &lines);
+}
+
+#[test]
+fn the_fix_for_an_invalid_spec_is_compared_with_the_last_working_one() {
+    let (fixed, mut invalid) = (healthy(), healthy());
+    invalid.spec.shards = 0;
+    invalid.status.as_mut().unwrap().last_working_spec = serde_json::to_string(&fixed.spec).ok();
+    let cost = forecast_change(&invalid, &fixed, &Measured { sizes: sizes(), load: None }, None);
+    assert_eq!((cost.refused, cost.kept, cost.added), (vec![], 6, 0));
 }
 
 #[test]

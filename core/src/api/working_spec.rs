@@ -3,6 +3,8 @@
 //! It is stored as JSON in `status.lastWorkingSpec`. A `ConfigMap` would let anyone who can edit it bypass the
 //! admission policies for specs. Its Pod template lags behind the spec until a Pod with the new one is in service.
 
+use std::borrow::Cow;
+
 use super::{ValkeyCluster, ValkeyClusterSpec, desired};
 use crate::model::{Desired, SpecSource};
 
@@ -51,6 +53,25 @@ pub fn to_store(
     text.ok().filter(|text| text.len() <= LARGEST)
 }
 
+/// Returns the cluster as the operator runs it: with the last spec that worked, if its own is invalid.
+pub fn in_effect(cluster: &ValkeyCluster) -> Cow<'_, ValkeyCluster> {
+    let stored = parse(cluster.status.as_ref().and_then(|status| status.last_working_spec.as_deref()));
+    match stored {
+        Some(spec) if desired(cluster).is_err() => {
+            Cow::Owned(ValkeyCluster { spec: with_current_pause(cluster, spec), ..cluster.clone() })
+        }
+        _ => Cow::Borrowed(cluster),
+    }
+}
+
+/// A user must be able to pause the operator without finding the mistake first.
+fn with_current_pause(cluster: &ValkeyCluster, mut stored: ValkeyClusterSpec) -> ValkeyClusterSpec {
+    if cluster.spec.unreadable.is_none() {
+        stored.paused = cluster.spec.paused;
+    }
+    stored
+}
+
 fn parse(stored: Option<&str>) -> Option<ValkeyClusterSpec> {
     serde_json::from_str(stored?).ok()
 }
@@ -60,11 +81,8 @@ fn instead_of_invalid(
     stored: Option<ValkeyClusterSpec>,
     why: &str,
 ) -> Option<Desired> {
-    let Some(mut spec) = stored else { return without_pod_fragments(cluster, why) };
-    // A user must be able to pause the operator without finding the mistake first.
-    if cluster.spec.unreadable.is_none() {
-        spec.paused = cluster.spec.paused;
-    }
+    let Some(stored) = stored else { return without_pod_fragments(cluster, why) };
+    let spec = with_current_pause(cluster, stored);
     Some(Desired { source: SpecSource::LastWorking(why.to_owned()), ..desired_with(cluster, spec)? })
 }
 
