@@ -245,6 +245,11 @@ impl Snapshot {
         pod.revision != self.revision || (self.desired.host_names.is_some() && !pod.has_host_name)
     }
 
+    /// Returns when the nodes' certificate or its CA expired, if it has.
+    pub fn certificate_expired_at(&self) -> Option<Moment> {
+        self.secrets.certificates.as_ref()?.expires.filter(|at| *at < self.now)
+    }
+
     /// Whether a Pod that was made from the present spec is in service.
     pub fn is_revision_in_service(&self) -> bool {
         self.kubernetes.pods.values().any(|pod| pod.revision == self.revision && pod.gate == Some(true))

@@ -3,18 +3,13 @@
 
 use super::types::{Problem, api_time};
 use crate::api::StatusReason;
-use crate::model::{Moment, Observed, ProbeFailure, Snapshot};
+use crate::model::{Observed, ProbeFailure};
 use crate::resources::valkey_conf::SOCKET;
 use crate::view::{ClusterView, Member};
 
-/// Returns when the nodes' certificate or its CA expired, if it has.
-pub(super) fn expired_at(s: &Snapshot) -> Option<Moment> {
-    s.secrets.certificates.as_ref()?.expires.filter(|at| *at < s.now)
-}
-
 /// Returns the problem of an expired certificate.
 pub(super) fn expired_certificate(v: &ClusterView<'_>) -> Option<Problem> {
-    let at = api_time(expired_at(v.snapshot)?).0;
+    let at = api_time(v.snapshot.certificate_expired_at()?).0;
     let is_renewed = v.snapshot.secrets.certificates.as_ref()?.wanted.is_ok();
     let remedy = match v.all_members().find(|member| rejects_handshake(member)) {
         Some(member) if is_renewed => format!(

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::busy_primary::is_busy;
 use super::failed_steps::{failing_steps, reason_of};
 use super::health::Health;
-use super::lockout::{expired_at, expired_certificate};
+use super::lockout::expired_certificate;
 use super::refused_writes::refused_writes;
 use super::restore::refilling_problem;
 use super::scheduler_messages::with_related_fields;
@@ -38,7 +38,7 @@ impl Problem {
         self.reason.severity() == Severity::Mistake
             || (self.reason == StatusReason::CertificateRefused
                 && certified()
-                && expired_at(view.snapshot).is_none())
+                && view.snapshot.certificate_expired_at().is_none())
     }
 }
 

@@ -300,7 +300,10 @@ pub(crate) fn load_certificates(
     let (Some(published), Some(on), true) = (published, member.target(), member.pod.has_certificates) else {
         return;
     };
-    let auth = v.snapshot.desired.template.tls.as_ref().map(|tls| secret::auth_clients(tls.client_auth));
+    // Requiring client certificates would lock out an operator whose own has expired.
+    let tls =
+        v.snapshot.desired.template.tls.as_ref().filter(|_| v.snapshot.certificate_expired_at().is_none());
+    let auth = tls.map(|tls| secret::auth_clients(tls.client_auth));
     let mut why = "the client certificate policy in the spec changed";
     if !certificate_settings_to_set(v, node, &published.current).is_empty() {
         why = "new certificates were published";
