@@ -76,7 +76,6 @@ pub(super) async fn write_changed_status(
 /// Whether both agree in all that a pass reads back, and in the last loss of data.
 fn has_same_records(a: &ValkeyClusterStatus, b: &ValkeyClusterStatus) -> bool {
     recorded_state(a) == recorded_state(b)
-        && a.last_working_spec == b.last_working_spec
         && (&a.hand_over, &a.functions, &a.last_loss) == (&b.hand_over, &b.functions, &b.last_loss)
 }
 

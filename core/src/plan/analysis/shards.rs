@@ -113,6 +113,10 @@ pub(crate) fn is_late_shard(v: &ClusterView<'_>, shard: Shard) -> bool {
 /// Returns the member that will own the slots of the shard: the one that already has replicas, or
 /// else the one that spreads the primaries evenly over the workers.
 pub(crate) fn designated_primary<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Option<&'v Member<'a>> {
+    // Otherwise a typo such as `shards: 1000` would slow down every pass, and failovers with it.
+    if v.members(shard).is_empty() {
+        return None;
+    }
     let followers = |id: &crate::model::NodeId| {
         v.members(shard).iter().filter(|m| m.link().is_some_and(|(of, _)| of == id)).count()
     };
