@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::{Api, ResourceExt};
 
-use super::failed_read;
+use super::failed_reads::failed_read;
 use crate::model::certificates::AuthoritySource;
 use crate::model::{
     Certificates, Desired, FailedRead, Moment, NodeReport, Observed, Phase, Pod, PodName, PodUid, TlsMode,

@@ -6,6 +6,7 @@
 pub mod certificates;
 mod container_exit;
 mod effective_spec;
+mod failed_reads;
 pub mod functions;
 pub mod kubernetes;
 mod load;
@@ -26,9 +27,9 @@ use std::collections::BTreeMap;
 
 pub(crate) use self::objects::{endpoint_slice_changes, surplus_budgets};
 use crate::api::ValkeyCluster;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::model::{
-    Desired, FailedRead, NodeReport, ObservationHistory, Observed, PodUid, SecretState, Snapshot, ValkeyState,
+    Desired, NodeReport, ObservationHistory, Observed, PodUid, SecretState, Snapshot, ValkeyState,
 };
 use crate::resources;
 use crate::state::ClusterMemory;
@@ -181,14 +182,4 @@ fn low_timeout_budget(ctx: &Ctx, desired: &Desired, formation_complete: bool) ->
         return 0;
     }
     ctx.memory.reserve_low_timeout(uid, desired.members())
-}
-
-/// Counts a failed read of an object, and describes it for the status.
-fn failed_read(ctx: &Ctx, object: &str, error: kube::Error) -> FailedRead {
-    let message = match &error {
-        kube::Error::Api(status) => format!("{object} cannot be read: {}", status.message),
-        other => format!("{object} cannot be read: {other}"),
-    };
-    ctx.metrics.count_error(Error::from(error).reason());
-    FailedRead { message, is_essential: false }
 }

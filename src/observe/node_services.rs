@@ -7,7 +7,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::Service;
 use kube::Api;
 
-use super::failed_read;
+use super::failed_reads::failed_read;
 use crate::model::addresses::PodAddresses;
 use crate::model::external::{ServiceState, ServiceTarget};
 use crate::model::{ClusterKey, Desired, Snapshot};

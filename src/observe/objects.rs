@@ -10,7 +10,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::failed_read;
+use super::failed_reads::failed_read;
 use crate::model::{Desired, FailedRead, Object, Shard, Snapshot};
 use crate::resources::{self, disruption_budgets, endpoint_slices, labels, ownership};
 use crate::state::context::Ctx;

@@ -2,10 +2,9 @@
 //! members have changed.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::backoff::doubled_delay;
-use super::{Moment, Observed, Proposal, Reason, Snapshot, Step, StepKind};
+use super::{Moment, Proposal, Reason, Step, StepKind};
 
 /// How often a step is repeated without a delay. A lagging watch causes a few repeats too.
 const UNDELAYED: u32 = 5;
@@ -21,6 +20,7 @@ const LASTING_MS: i64 = 75_000;
 /// The recent steps that correct drift.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Repeats {
+    /// A hash of everything that justifies repeating a step.
     circumstances: u64,
     series: BTreeMap<Step, Series>,
 }
@@ -34,9 +34,9 @@ struct Series {
 impl Repeats {
     /// Forgets the changes that have lasted. After a failover or any other event, it forgets all of them, so
     /// that a repair is never delayed.
-    pub fn observe(&mut self, s: &Snapshot) {
-        let before = std::mem::replace(&mut self.circumstances, circumstances(s));
-        self.series.retain(|_, series| before == self.circumstances && s.now.since(series.last) < LASTING_MS);
+    pub fn observe(&mut self, circumstances: u64, now: Moment) {
+        let before = std::mem::replace(&mut self.circumstances, circumstances);
+        self.series.retain(|_, series| before == self.circumstances && now.since(series.last) < LASTING_MS);
     }
 
     /// Records a step that has succeeded.
@@ -48,12 +48,12 @@ impl Repeats {
     }
 
     /// Whether the step must wait before it is repeated.
-    pub fn delays(&self, proposal: &Proposal, s: &Snapshot) -> bool {
+    pub fn delays(&self, proposal: &Proposal, circumstances: u64, now: Moment) -> bool {
         let Some(series) = self.series.get(&proposal.step) else { return false };
         let Some(doublings) = series.count.checked_sub(UNDELAYED) else { return false };
         corrects_drift(proposal)
-            && s.now.since(series.last) < doubled_delay(FIRST_MS, doublings, LONGEST_MS)
-            && self.circumstances == circumstances(s)
+            && now.since(series.last) < doubled_delay(FIRST_MS, doublings, LONGEST_MS)
+            && self.circumstances == circumstances
     }
 
     /// Returns a step that keeps being undone.
@@ -83,17 +83,4 @@ fn corrects_drift(proposal: &Proposal) -> bool {
         | StepKind::Library => true,
         _ => false,
     }
-}
-
-/// Returns a hash of everything that justifies repeating a step.
-fn circumstances(s: &Snapshot) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    (s.desired.generation, s.kubernetes.transfers.backup.is_some(), s.recorded.restore.is_some())
-        .hash(&mut hasher);
-    for pod in s.kubernetes.pods.values() {
-        let node = s.valkey.nodes.get(&pod.uid).and_then(Observed::reported);
-        let state = node.map(|node| (node.slots().len(), node.syncs.forks));
-        (pod.uid.as_str(), pod.gate, pod.unready, pod.terminating, state).hash(&mut hasher);
-    }
-    hasher.finish()
 }

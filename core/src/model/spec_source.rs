@@ -1,13 +1,8 @@
-//! Which spec the operator is following, and when repairs fall back to the previous Pod template.
+//! Which spec the operator is following, and whether repairs fall back to the previous Pod template.
 
-use super::{Moment, Phase, Pod, Snapshot};
+use super::ids::Moment;
 
-/// Milliseconds for which a Pod may be stuck before its template counts as failing.
-const STUCK_MS: i64 = 10_000;
-/// Milliseconds after which the new template is tried again if the previous one gives no running Pod either.
-const RETRY_MS: i64 = 120_000;
-
-/// Where a [`Desired`](super::Desired) comes from.
+/// Where a `Desired` comes from.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum SpecSource {
     /// The spec.
@@ -38,9 +33,9 @@ impl SpecSource {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TemplateFallback {
     /// Whether the API server rejected the last new Pod.
-    pub(super) was_rejected: bool,
-    generation: i64,
-    since: Option<Moment>,
+    pub(crate) was_rejected: bool,
+    pub(crate) generation: i64,
+    pub(crate) since: Option<Moment>,
 }
 
 impl TemplateFallback {
@@ -48,46 +43,4 @@ impl TemplateFallback {
     pub fn is_needed(&self, generation: i64) -> bool {
         self.since.is_some() && self.generation == generation
     }
-
-    /// Starts or ends the fallback after an observation.
-    pub fn record(&mut self, s: &Snapshot) {
-        let fresh = Self { generation: s.desired.generation, ..Self::default() };
-        let mut pods = s.kubernetes.pods.values();
-        if self.generation != s.desired.generation {
-            *self = fresh;
-        } else if let Some(since) = self.since {
-            let is_joining = pods.any(|pod| pod.phase == Phase::Running && pod.gate != Some(true));
-            if !needs_new_pod(s) || (s.now.since(since) >= RETRY_MS && !is_joining) {
-                *self = fresh;
-            }
-        } else if s.desired.source == SpecSource::UntriedTemplate && !s.is_revision_in_service() {
-            let is_failing = self.was_rejected || pods.any(|pod| has_failed_to_start(s, pod));
-            if is_failing && needs_new_pod(s) {
-                self.since = Some(s.now);
-            }
-        }
-    }
-}
-
-fn has_failed_to_start(s: &Snapshot, pod: &Pod) -> bool {
-    let is_stuck = match pod.phase {
-        Phase::Pending => pod.problem.is_some() && s.now.since(pod.created) >= STUCK_MS,
-        Phase::Running => false,
-        Phase::Finished { .. } => true,
-    };
-    is_stuck && pod.revision == s.revision
-}
-
-/// Whether a shard with data is short of a copy, or is about to lose one to a drain or a deletion.
-fn needs_new_pod(s: &Snapshot) -> bool {
-    let is_serving = |pod: &&Pod| {
-        pod.gate == Some(true) && s.valkey.nodes.get(&pod.uid).is_some_and(|node| node.reported().is_some())
-    };
-    let is_leaving = |pod: &&Pod| {
-        pod.terminating || pod.disrupted || s.worker_of(pod).is_some_and(|worker| worker.draining)
-    };
-    let serving: Vec<&Pod> = s.kubernetes.pods.values().filter(is_serving).collect();
-    let mut shards = s.recorded.shards_with_slots.iter().filter(|shard| s.desired.wants(**shard));
-    serving.iter().any(is_leaving)
-        || shards.any(|shard| serving.iter().filter(|pod| pod.shard == *shard).count() < s.desired.copies())
 }

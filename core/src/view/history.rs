@@ -2,9 +2,10 @@
 //! both.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
-use super::{ClusterView, client_history, copy_history, isolation_history, loss_history};
+use super::{ClusterView, client_history, copy_history, isolation_history, loss_history, template_history};
 use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, one_per_peer_list};
@@ -47,8 +48,8 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
     record_refused_workers(past, s);
     record_given_up_prestarts(past, s);
     record_pod_names(past, s);
-    past.repeats.observe(s);
-    past.template_fallback.record(s);
+    past.repeats.observe(circumstances(s), s.now);
+    template_history::record(&mut past.template_fallback, s);
     let longest = HAND_OVER_MS.max(vote_cooldown_ms(s));
     past.role_changes.retain(|c| s.now < c.at.plus_ms(longest));
 }
@@ -261,4 +262,17 @@ pub fn shards_in_vote_cooldown(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let old = v.responding().any(|(_, n)| n.version < Version::new(8, 1, 0));
     let recent = v.snapshot.history.role_changes.iter().filter(|c| old && c.dead.is_none());
     recent.filter(|c| v.snapshot.now < c.at.plus_ms(vote_cooldown_ms(v.snapshot))).map(|c| c.shard).collect()
+}
+
+/// Returns a hash of everything that justifies repeating a step.
+pub fn circumstances(s: &Snapshot) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (s.desired.generation, s.kubernetes.transfers.backup.is_some(), s.recorded.restore.is_some())
+        .hash(&mut hasher);
+    for pod in s.kubernetes.pods.values() {
+        let node = s.valkey.nodes.get(&pod.uid).and_then(Observed::reported);
+        let state = node.map(|node| (node.slots().len(), node.syncs.forks));
+        (pod.uid.as_str(), pod.gate, pod.unready, pod.terminating, state).hash(&mut hasher);
+    }
+    hasher.finish()
 }

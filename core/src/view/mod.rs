@@ -9,6 +9,7 @@ mod isolation_history;
 mod loss_history;
 pub mod member;
 pub mod peer_lists;
+mod template_history;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

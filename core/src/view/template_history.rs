@@ -1,0 +1,51 @@
+//! Decides when repairs fall back to the previous Pod template.
+
+use crate::model::spec_source::TemplateFallback;
+use crate::model::{Phase, Pod, Snapshot, SpecSource};
+
+/// Milliseconds for which a Pod may be stuck before its template counts as failing.
+const STUCK_MS: i64 = 10_000;
+/// Milliseconds after which the new template is tried again if the previous one gives no running Pod either.
+const RETRY_MS: i64 = 120_000;
+
+/// Starts or ends the fallback after an observation.
+pub(super) fn record(fallback: &mut TemplateFallback, s: &Snapshot) {
+    let fresh = TemplateFallback { generation: s.desired.generation, ..TemplateFallback::default() };
+    let mut pods = s.kubernetes.pods.values();
+    if fallback.generation != s.desired.generation {
+        *fallback = fresh;
+    } else if let Some(since) = fallback.since {
+        let is_joining = pods.any(|pod| pod.phase == Phase::Running && pod.gate != Some(true));
+        if !needs_new_pod(s) || (s.now.since(since) >= RETRY_MS && !is_joining) {
+            *fallback = fresh;
+        }
+    } else if s.desired.source == SpecSource::UntriedTemplate && !s.is_revision_in_service() {
+        let is_failing = fallback.was_rejected || pods.any(|pod| has_failed_to_start(s, pod));
+        if is_failing && needs_new_pod(s) {
+            fallback.since = Some(s.now);
+        }
+    }
+}
+
+fn has_failed_to_start(s: &Snapshot, pod: &Pod) -> bool {
+    let is_stuck = match pod.phase {
+        Phase::Pending => pod.problem.is_some() && s.now.since(pod.created) >= STUCK_MS,
+        Phase::Running => false,
+        Phase::Finished { .. } => true,
+    };
+    is_stuck && pod.revision == s.revision
+}
+
+/// Whether a shard with data is short of a copy, or is about to lose one to a drain or a deletion.
+fn needs_new_pod(s: &Snapshot) -> bool {
+    let is_serving = |pod: &&Pod| {
+        pod.gate == Some(true) && s.valkey.nodes.get(&pod.uid).is_some_and(|node| node.reported().is_some())
+    };
+    let is_leaving = |pod: &&Pod| {
+        pod.terminating || pod.disrupted || s.worker_of(pod).is_some_and(|worker| worker.draining)
+    };
+    let serving: Vec<&Pod> = s.kubernetes.pods.values().filter(is_serving).collect();
+    let mut shards = s.recorded.shards_with_slots.iter().filter(|shard| s.desired.wants(**shard));
+    serving.iter().any(is_leaving)
+        || shards.any(|shard| serving.iter().filter(|pod| pod.shard == *shard).count() < s.desired.copies())
+}
