@@ -1036,6 +1036,10 @@ spec:
                   Applied live.
                 nullable: true
                 properties:
+                  fencing:
+                    description: "For caches with `Fast`: if false, a primary never rejects writes because it lost the operator and its replicas. In return, an unreachable primary is only replaced by an election after the node timeout, or once it is proven dead. Default: true."
+                    nullable: true
+                    type: boolean
                   giveUpShardAfterSeconds:
                     description: "For caches: time (at least the node timeout) after which a shard with no reachable copy restarts WITHOUT its keys, or is refilled according to `spec.backup.onShardLoss`. If no primary responds, the worker must also be NotReady. If unset, the operator waits until a copy returns or you declare its worker dead."
                     format: int32
@@ -3169,6 +3173,10 @@ spec:
                 Valkey could elect a replica before its primary is fenced; raise it in config, or
                 omit it
               rule: "!has(self.failoverPolicy) || !has(self.failoverPolicy.mode) || self.failoverPolicy.mode != 'Safe' || !has(self.config) || !('cluster-node-timeout' in self.config) || !string(self.config['cluster-node-timeout']).matches('^0*[0-4]?[0-9]{1,3}$')"
+            - message: >-
+                failoverPolicy.mode Safe depends on fencing; remove failoverPolicy.fencing, or
+                use Fast
+              rule: "!has(self.failoverPolicy) || !has(self.failoverPolicy.mode) || self.failoverPolicy.mode != 'Safe' || !has(self.failoverPolicy.fencing) || self.failoverPolicy.fencing"
             - message: replicas and replicasPerShard are aliases; remove one of them
               rule: "!has(self.replicasPerShard) || !has(self.replicas) || self.replicas == 0 || self.replicas == self.replicasPerShard"
             - message: users and acl.users both define users; move all of them to one list
@@ -3848,6 +3856,12 @@ spec:
                 - result
                 - run
                 type: object
+              lastWorkingSpec:
+                description: >-
+                  The last spec that worked, as JSON. Repairs use it while the spec is invalid or
+                  its Pods cannot start.
+                nullable: true
+                type: string
               message:
                 description: What the reason means for this cluster, and what to do.
                 type: string

@@ -222,6 +222,8 @@ rules:
   - pods
   verbs:
   - get
+  - list
+  - delete
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -360,6 +362,8 @@ spec:
       - pods
       verbs:
       - get
+      - list
+      - delete
     subjects:
     - kind: ServiceAccount
       serviceAccount:
@@ -496,8 +500,9 @@ spec:
         matchLabelKeys:
         - pod-template-hash
         maxSkew: 1
+        nodeTaintsPolicy: Honor
         topologyKey: kubernetes.io/hostname
-        whenUnsatisfiable: ScheduleAnyway
+        whenUnsatisfiable: DoNotSchedule
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -16,6 +16,19 @@ groups:
       cluster: "{{ $labels.valkey_cluster }}"
       namespace: "{{ $labels.valkey_namespace }}"
       severity: critical
+  - alert: ValkeyFenceTripped
+    annotations:
+      description: >-
+        They reject writes without their replicas. Check the replicas' network, and the
+        operator's access to the API server.
+      runbook_url: docs/runbooks/ValkeyFenceTripped.md
+      summary: "{{ $value }} primaries in {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} are fenced"
+    expr: max by (valkey_namespace, valkey_cluster) (valkey_operator_fences_tripped) > 0
+    for: 1m
+    labels:
+      cluster: "{{ $labels.valkey_cluster }}"
+      namespace: "{{ $labels.valkey_namespace }}"
+      severity: critical
   - alert: ValkeyShardDataLost
     annotations:
       description: >-

@@ -152,6 +152,8 @@ ownNamespace:
   - pods
   verbs:
   - get
+  - list
+  - delete
 view:
 - apiGroups:
   - valkey.io
