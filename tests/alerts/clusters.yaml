@@ -88,3 +88,14 @@ tests:
     - {labels: '{alertname="ValkeyChangeBlocked", cluster="b", code="WouldNotFit"}', value: 1}
     - {labels: '{alertname="ValkeyChangeBlocked", cluster="c", code="BackingOff"}', value: 1}
   - {eval_time: 30m, expr: *firing}
+
+- name: a fence that stays tripped, as reported by both operator Pods
+  interval: 30s
+  input_series:
+  - *leader
+  - {series: 'valkey_operator_fences_tripped{valkey_namespace="a", valkey_cluster="b", pod="x"}', values: 0x3 1 0x5 1x5 0x5}
+  - {series: 'valkey_operator_fences_tripped{valkey_namespace="a", valkey_cluster="b", pod="y"}', values: _x11 1x5 stale}
+  promql_expr_test:
+  - *silent
+  - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyFenceTripped", cluster="b"}', value: 1}]}
+  - {eval_time: 10m, expr: *firing}

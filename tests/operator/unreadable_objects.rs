@@ -128,7 +128,7 @@ async fn a_spec_that_cannot_be_read_is_named_harms_nothing_and_is_corrected_at_o
     let refused = status(&server, "a");
     let sentence = refused["message"].as_str().unwrap();
     let field = "spec.networking.allowedClients[0].podSelector.matchLabels.a: invalid type: boolean `true`";
-    assert!(sentence.starts_with(field) && sentence.ends_with("; correct it"), "{sentence}");
+    assert!(sentence.starts_with(field) && sentence.contains("; correct it"), "{sentence}");
     assert_eq!(refused["reason"], "InvalidSpec");
     assert_ne!(refused["observedGeneration"], generation);
     sleep(Duration::from_mins(3)).await;

@@ -74,7 +74,7 @@ const REPLICATION_PERMISSIONS: &str = "resetchannels -@all +psync +sync +replcon
 /// must follow the record.
 pub const HAND_OVER_PERMISSION: &str = "+cluster|failover";
 /// Permission with which that hook finds the replicas.
-const ROLE_PERMISSION: &str = "+role";
+pub const ROLE_PERMISSION: &str = "+role";
 /// Permissions to read metrics and nothing else. Without `config|get`, which shows the password of
 /// replication, and without `slowlog|get`, which shows commands of clients. An exporter works
 /// without both if it is configured so (`redis_exporter`: `--config-command=-`).

@@ -111,6 +111,31 @@ spec:
               fi
               sleep 0.1 2> /dev/null || sleep 1
             done
+            end=$(( end + 7 )) tls=
+            while read -r key value; do
+              case $key in primaryuser) user=$value ;; primaryauth) export REDISCLI_AUTH="$value" ;; esac
+            done < /etc/valkey-access/primary.conf
+            [ -e /etc/valkey-certificates/tls.conf ] && while read -r key value; do
+              case $key in
+                tls-ca-cert-file) tls="$tls --tls --cacert $value" ;;
+                tls-cert-file) tls="$tls --cert $value" ;;
+                tls-key-file) tls="$tls --key $value" ;;
+              esac
+            done < /etc/valkey-certificates/tls.conf
+            cli() { timeout 2 valkey-cli --user "$user" "$@" 2> /dev/null; }
+            set -- $(cli -s /dev/shm/valkey.sock role)
+            [ "$1" = master ] || exit 0
+            shift 2
+            while [ $# -ge 3 ]; do
+              if [ "$2" = 6379 ] && [ "$(cli $tls -h "$1" -p "$2" cluster failover)" = OK ]; then
+                for _ in 1 2 3 4 5; do
+                  sleep 1
+                  case $(cli -s /dev/shm/valkey.sock role) in slave*) exit 0 ;; esac
+                done
+              fi
+              read -r now _ < /proc/uptime && [ "${now%.*}" -lt "$end" ] || exit 0
+              shift 3
+            done
           - hold
           - "15"
     name: server

@@ -15,6 +15,7 @@
     reason = "clusters of tests have many flags and short names"
 )]
 
+mod any_spec;
 mod backup_histories;
 mod failed_migrations;
 mod initial_primaries;

@@ -25,6 +25,7 @@ mod gauges;
 mod losses;
 mod modules;
 mod notices;
+mod own_troubles;
 mod passes;
 mod prestarts;
 mod refusals;

@@ -128,13 +128,13 @@ async fn wanted_links_are_kept_untouched_and_others_closed() {
     one.until_open(1).await;
     assert!(links.is_up(&"a", &1) && !links.is_up(&"a", &2));
 
-    // The same member at another address, or with other credentials, needs a new connection.
+    // The same member needs a new connection at another address, but not with other credentials.
     links.keep(&"a", &[(1, two.addr)], &access());
     assert_eq!(next(&mut events).await.member, 1);
     one.until_open(0).await;
     let other = ConnectOptions { password: Some("new".to_owned()), ..access() };
     links.keep(&"a", &[(1, two.addr)], &other);
-    assert_eq!(next(&mut events).await.change, Change::Up);
+    assert!(links.is_up(&"a", &1));
 
     links.forget(&"a");
     links.keep(&"b", &[], &access());

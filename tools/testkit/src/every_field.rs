@@ -88,7 +88,7 @@ fn placed_spec() -> Value {
         "shards": 2, "replicas": 1, "maxDisruptedShards": 1, "paused": false, "purgeKeysOnRebalance": false,
         "deletionProtection": false, "restartedAt": "today", "terminationGracePeriodSeconds": 60,
         "config": { "maxmemory-policy": "noeviction" }, "podDisruptionBudget": { "mode": "Cluster" },
-        "failoverPolicy": { "mode": "Fast", "giveUpShardAfterSeconds": 600 },
+        "failoverPolicy": { "mode": "Fast", "fencing": false, "giveUpShardAfterSeconds": 600 },
         "balance": { "by": "CPU", "mode": "Report", "tolerancePercent": 25, "windowSeconds": 300 },
         "scheduling": {
             "node": { "spread": spread }, "zone": { "spread": spread, "pinning": { "zones": ["a"] } },

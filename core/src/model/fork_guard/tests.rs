@@ -67,7 +67,7 @@ fn a_guard_that_stops_leaves_a_copy_alone_that_fits_with_free_writers() {
     let (mut guard, mut small) = (guard_of(Owner::Operator, false), full(0, Some(1)));
     small.sample.allocated = 10 * MIB;
     guard.next_actions(&small);
-    assert_eq!(guard.stop(), [Action::AllowSync(false)]);
+    assert_eq!(guard.stop(), [Action::AllowSync(false), Action::Disarm]);
     assert!(guard.has_ended());
 }
 

@@ -55,6 +55,7 @@ pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
         }
         ["epoch", epoch] => s.history.epoch_before_loss = Some(parse(epoch)?),
         ["api", ms] => s.api_silence_ms = parse(ms)?,
+        ["expired"] => (s.leadership, s.api_silence_ms) = (LeadershipState::LeaseExpired, 15_000),
         ["standby"] => s.leadership = LeadershipState::Standby,
         ["sync", bytes, ms] => {
             s.history.copies.measured = Some(MeasuredSync { bytes: parse(bytes)?, ms: parse(ms)? });

@@ -17,6 +17,7 @@ pub(super) fn silence(text: &str) -> Result<ProbeFailure, String> {
     Ok(match text {
         "Refused" => ProbeFailure::Refused,
         "Timeout" => ProbeFailure::Timeout,
+        "Reset" => ProbeFailure::Reset,
         "Auth" => ProbeFailure::Auth,
         "TooManyClients" => ProbeFailure::TooManyClients,
         "Busy" => ProbeFailure::Busy,

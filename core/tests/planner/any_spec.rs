@@ -1,0 +1,100 @@
+//! A property test: no spec that the CRD accepts, valid or not, changes the outcome of a primary's crash.
+//!
+//! The specs follow the CRD's schema but not its validation rules, so they include some that admission refuses.
+
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use serde_json::{Value, from_value, json};
+use testkit::objects::generate_object;
+use testkit::plan_world::parse_world;
+use valkey_cluster_core::api::{self, Salvage, ValkeyCluster, working_spec};
+use valkey_cluster_core::model::{Desired, FailureBackoff, NodeStep, Snapshot, SpecSource, Step, StepKind};
+use valkey_cluster_core::plan::plan;
+use valkey_cluster_core::resources::pod_revision;
+
+const SPECS: usize = 900;
+
+/// Reads the object as the operator's watch does.
+fn cluster(spec: &Value) -> ValkeyCluster {
+    let metadata = json!({"name": "c", "namespace": "ns", "uid": "u", "generation": 2});
+    ValkeyCluster::salvage(from_value(metadata).unwrap(), &json!({"spec": spec, "status": {"formed": true}}))
+        .0
+}
+
+fn store(spec: &Value) -> Option<String> {
+    working_spec::to_store(&cluster(spec), None, &SpecSource::Current, true)
+}
+
+fn crashed(shards: u16) -> Snapshot {
+    parse_world(&[&format!("cluster {shards}x1 healthy"), "dead 0-0 Refused", "pod 0-0 finished=900000:100"])
+        .unwrap()
+}
+
+fn steps_with(mut s: Snapshot, desired: Desired) -> Vec<Step> {
+    s.revision = pod_revision(&desired);
+    s.desired = desired;
+    plan(&s, &FailureBackoff::default()).steps.into_iter().map(|proposal| proposal.step).collect()
+}
+
+fn promoted(steps: &[Step]) -> Option<&str> {
+    steps.iter().find_map(|step| match step {
+        Step::Node(NodeStep::ForceFailover { on, .. }) => Some(on.pod.as_str()),
+        _ => None,
+    })
+}
+
+#[test]
+fn no_spec_changes_the_outcome_of_a_crash() {
+    let crd = serde_json::to_value(api::crd()).unwrap();
+    let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    let (mut rng, mut invalid) = (StdRng::seed_from_u64(1), 0);
+    for shards in [1, 2, 3].into_iter().cycle().take(SPECS) {
+        let before = json!({"shards": shards, "replicas": 1});
+        let mut spec = before.clone();
+        let made = generate_object(schema, &mut |n| rng.random_range(0..n)).object;
+        // A pause is the one way to ask for no failovers.
+        for (field, value) in made["spec"].as_object().unwrap() {
+            if field != "paused" && rng.random_bool(0.3) {
+                spec[field] = value.clone();
+            }
+        }
+        let desired = working_spec::choose(&cluster(&spec), store(&before).as_deref(), false).unwrap();
+        let is_invalid = desired.source.error().is_some();
+        let steps = steps_with(crashed(shards), desired);
+        assert_eq!(promoted(&steps), Some("valkey-c-0-1"), "{spec}");
+        if is_invalid {
+            invalid += 1;
+            assert_eq!(
+                steps,
+                steps_with(crashed(shards), api::desired(&cluster(&before)).unwrap()),
+                "{spec}"
+            );
+        } else {
+            let restored =
+                working_spec::choose(&cluster(&json!({"shards": 0})), store(&spec).as_deref(), false);
+            let restored = Desired { source: SpecSource::Current, ..restored.unwrap() };
+            assert_eq!(Ok(restored), api::desired(&cluster(&spec)), "it changes when it is stored: {spec}");
+        }
+    }
+    assert!((SPECS / 5..SPECS * 4 / 5).contains(&invalid), "{invalid} of {SPECS} specs are invalid");
+}
+
+#[test]
+fn an_invalid_spec_without_a_stored_one_fails_over_but_changes_no_pod() {
+    let sidecar = json!({"name": "agent", "image": "agent", "env": [{"name": "DEBUG", "value": true}]});
+    let spec = json!({"shards": 1, "replicas": 1, "containers": [sidecar]});
+    let steps = steps_with(crashed(1), working_spec::choose(&cluster(&spec), None, false).unwrap());
+    assert_eq!(promoted(&steps), Some("valkey-c-0-1"));
+    assert!(!steps.iter().any(|step| matches!(step.kind(), StepKind::CreatePod | StepKind::DeletePod)));
+}
+
+#[test]
+fn a_pod_template_is_stored_only_once_it_has_worked() {
+    let stored = store(&json!({"shards": 1, "image": "old"}));
+    let changed = cluster(&json!({"shards": 2, "image": "new"}));
+    let source = working_spec::choose(&changed, stored.as_deref(), false).unwrap().source;
+    for (is_in_service, image) in [(false, "old"), (true, "new")] {
+        let next = working_spec::to_store(&changed, stored.as_deref(), &source, is_in_service);
+        assert_eq!(next, store(&json!({"shards": 2, "image": image})));
+    }
+}

@@ -1,0 +1,156 @@
+//! Tests what the operator does and reports when it is locked out, overruled or given a bad input.
+
+use testkit::plan_world::{change_world, parse_world};
+use valkey_cluster_core::api::{State, ValkeyClusterStatus};
+use valkey_cluster_core::model::{NodeStep, Observed, Snapshot, SpecSource, Step};
+use valkey_cluster_core::view::history::record_snapshot;
+
+use super::clusters::{planned, said};
+
+fn condition<'s>(status: &'s ValkeyClusterStatus, type_: &str) -> Option<&'s str> {
+    status.conditions.iter().find(|c| c.type_ == type_ && c.status == "True").map(|c| c.message.as_str())
+}
+
+fn observe(s: &mut Snapshot) {
+    let mut history = s.history.clone();
+    record_snapshot(&mut history, s);
+    s.history = history;
+}
+
+#[test]
+fn an_invalid_spec_does_not_hide_a_lost_primary() {
+    let mut s = parse_world(&["cluster 1x1 healthy", "dead 0-0 Refused"]).unwrap();
+    s.desired.source = SpecSource::LastWorking("a typo".to_owned());
+    let status = said(&s, None).status;
+    assert_eq!((status.state, status.reason.as_str()), (Some(State::Failed), "InvalidSpec"));
+    assert!(status.message.starts_with("a typo; also: No primary"), "{}", status.message);
+}
+
+#[test]
+fn an_expired_certificate_comes_first_and_no_pod_is_to_be_deleted() {
+    for failure in ["Auth", "Reset"] {
+        let silent = format!("all nodes silent={failure}");
+        let mut s = parse_world(&["cluster 1x1 healthy", "tls wanted=b/m given=a/l", &silent]).unwrap();
+        s.secrets.certificates.as_mut().unwrap().expires = Some(s.now);
+        observe(&mut s);
+        s.now = s.now.plus_ms(60_000);
+        let status = said(&s, None).status;
+        assert_eq!((status.state, status.reason.as_str()), (Some(State::Degraded), "CertificateRefused"));
+        let text = serde_json::to_string(&status).unwrap();
+        assert!(
+            text.contains("tls-auth-clients no") && !text.contains("delete") && !text.contains("No primary"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_tripped_fence_has_a_condition_and_a_gauge() {
+    let mut s = parse_world(&["cluster 1x1 healthy", "past expired", "node 0-1 silent=Timeout"]).unwrap();
+    assert_eq!(said(&s, None).gauges.tripped_fences, 0);
+    change_world(&mut s, &["node 0-0 config.min-replicas-to-write=1 config.min-replicas-max-lag=2"]).unwrap();
+    let report = said(&s, None);
+    assert!(condition(&report.status, "FenceTripped").unwrap().contains("valkey-c-0-0"));
+    assert_eq!(report.gauges.tripped_fences, 1);
+}
+
+#[test]
+fn a_change_that_keeps_being_undone_backs_off_and_is_reported() {
+    let lines = [
+        "cluster 1x1 healthy",
+        "spec config.hz=20",
+        "all nodes config.hz=20",
+        "node 0-0 config.hz=10",
+        "pod 0-0 before.hz=10",
+    ];
+    let (mut s, mut attempts) = (parse_world(&lines).unwrap(), 0);
+    for _ in 0..600 {
+        s.now = s.now.plus_ms(100);
+        observe(&mut s);
+        for proposal in planned(&s).steps {
+            s.history.repeats.record(&proposal, s.now);
+            attempts += 1;
+        }
+    }
+    assert_eq!(attempts, 11, "in a minute");
+    let report = said(&s, None);
+    assert!(
+        report.events.iter().any(|event| event.warning && event.note.contains("(hz) keeps being undone"))
+    );
+
+    change_world(&mut s, &["node 0-0 config.hz=20"]).unwrap();
+    s.now = s.now.plus_ms(75_000);
+    observe(&mut s);
+    assert_eq!(said(&s, None).status.state, Some(State::Ready));
+}
+
+#[test]
+fn a_slow_optional_move_is_not_degraded() {
+    let moving = "pod 0-2 worker=w4 asked=w4 instead-of=0-1 age=30000 trouble=SlowStart";
+    let mut s = parse_world(&["cluster 3x1 healthy", "worker w4 open", "pod 0-2 pending", moving]).unwrap();
+    assert_eq!(condition(&said(&s, None).status, "Degraded"), None);
+    change_world(&mut s, &["dead 0-1 Refused"]).unwrap();
+    assert_eq!(said(&s, None).status.reason, "SlowStart", "now the Pod is needed");
+}
+
+/// Returns a 96Mi cluster whose primary was resized to 512Mi.
+fn resized(more: &[&str]) -> Snapshot {
+    let lines = [
+        "cluster 1x1 healthy",
+        "pod 0-0 memory=536870912",
+        "pod 0-1 memory=100663296",
+        "all nodes config.maxmemory=65431142",
+    ];
+    parse_world(&[&lines, more].concat()).unwrap()
+}
+
+fn new_maxmemory_of_primary(s: &Snapshot) -> Option<String> {
+    planned(s).steps.into_iter().find_map(|proposal| match proposal.step {
+        Step::Node(NodeStep::Configure { on, mut settings, .. }) if on.pod.as_str() == "valkey-c-0-0" => {
+            settings.remove("maxmemory")
+        }
+        _ => None,
+    })
+}
+
+#[test]
+fn maxmemory_rises_only_with_the_smallest_replica() {
+    assert_eq!(new_maxmemory_of_primary(&resized(&[])), None);
+    assert_eq!(
+        new_maxmemory_of_primary(&resized(&["dead 0-1 Refused", "pod 0-1 finished=900000:100"])),
+        None
+    );
+    assert_eq!(new_maxmemory_of_primary(&resized(&["spec config.maxmemory=300mb"])), None);
+    assert_eq!(
+        new_maxmemory_of_primary(&resized(&["pod 0-1 memory=536870912"])).as_deref(),
+        Some("348966092")
+    );
+}
+
+#[test]
+fn maxmemory_is_lowered_only_if_that_evicts_nothing() {
+    let light = resized(&["node 0-0 config.maxmemory=348966092 used=10000000"]);
+    assert_eq!(new_maxmemory_of_primary(&light).as_deref(), Some("65431142"));
+    let full = resized(&["node 0-0 config.maxmemory=348966092 used=150000000"]);
+    assert_eq!(new_maxmemory_of_primary(&full), None);
+    assert!(condition(&said(&full, None).status, "MemoryOvercommitted").unwrap().contains("96 MiB"));
+}
+
+#[test]
+fn exports_do_not_delay_each_other() {
+    let mut s =
+        parse_world(&["cluster 1x0 healthy", "pod 0-0 memory=134217728", "node 0-0 waiting=127.0.0.1"])
+            .unwrap();
+    for _ in 0..6 {
+        let Some(Observed::Reported(node)) = s.valkey.nodes.values_mut().next() else { panic!("no report") };
+        node.syncs.requested += 1;
+        node.syncs.forks += 1;
+        observe(&mut s);
+        assert!(
+            planned(&s)
+                .steps
+                .iter()
+                .any(|proposal| matches!(proposal.step, Step::Node(NodeStep::GuardFork { .. })))
+        );
+    }
+}
