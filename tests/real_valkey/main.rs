@@ -16,8 +16,11 @@
     reason = "clusters of tests have many flags and short names"
 )]
 
+mod bad_inputs;
+mod every_setting;
 mod forced_failover;
 mod formation;
+mod lockouts;
 mod monitor_connections;
 mod observation_cost;
 mod scripts;

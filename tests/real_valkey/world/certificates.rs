@@ -2,6 +2,7 @@
 //! for each pair.
 
 use std::collections::BTreeMap;
+use std::time::SystemTime;
 
 use certificates::{Ca, request};
 use k8s_openapi::ByteString;
@@ -41,6 +42,14 @@ impl Issued {
         let bytes = |(key, text): (&str, String)| (key.to_owned(), ByteString(text.into_bytes()));
         secret.data = Some(data.into_iter().map(bytes).collect());
         secret
+    }
+
+    /// Issues a certificate that expires at this time.
+    pub(crate) fn issue_until(&mut self, leaf: &str, authority: &str, end: SystemTime) {
+        let mut request = request(leaf, &[NAME.to_owned()]).unwrap();
+        request.not_after = end.into();
+        let issued = self.authority(authority).issue(&request).unwrap();
+        self.leaves.insert((leaf.to_owned(), authority.to_owned()), issued);
     }
 
     fn authority(&mut self, name: &str) -> &Ca {

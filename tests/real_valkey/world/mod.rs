@@ -4,6 +4,7 @@
 mod certificates;
 mod clients;
 mod events;
+mod one_shard;
 mod operator;
 mod operator_faults;
 mod user;
@@ -33,7 +34,7 @@ use crate::world::user::User;
 use crate::world::workers::Machines;
 
 /// The namespace of the cluster.
-const NAMESPACE: &str = "ns";
+pub(crate) const NAMESPACE: &str = "ns";
 /// Pause between two checks of this test.
 const LOOK: Duration = Duration::from_millis(40);
 /// If no operator makes a new plan for this long, nothing more is expected, even on a busy machine.
@@ -53,8 +54,8 @@ pub(crate) struct World {
     pub clients: Clients,
     pub began: Instant,
     operators: Vec<Operator>,
-    faults: Arc<Mutex<PendingFaults>>,
-    api: ApiServer,
+    pub faults: Arc<Mutex<PendingFaults>>,
+    pub api: ApiServer,
     brief: bool,
     log: Log,
     /// The settings that [`World::nodes`] reads.
@@ -64,9 +65,15 @@ pub(crate) struct World {
 impl World {
     /// Creates a cluster and starts an operator.
     pub(crate) fn new(start: &Start, asked: Vec<String>) -> Self {
+        let mut this = Self::without_operator(start, asked);
+        this.set_operators(1);
+        this
+    }
+
+    fn without_operator(start: &Start, asked: Vec<String>) -> Self {
         let api = ApiServer::default();
         api.keep_time();
-        let mut this = Self {
+        Self {
             machines: Machines::new(api.second_door(), start, programs_by_version()),
             user: User::new(&api.second_door(), start),
             operators: Vec::new(),
@@ -77,9 +84,7 @@ impl World {
             log: Arc::default(),
             asked,
             began: Instant::now(),
-        };
-        this.set_operators(1);
-        this
+        }
     }
 
     /// Like [`World::new`], for three shards with one replica each on three workers.

@@ -38,6 +38,8 @@ pub(crate) struct PendingFaults {
     pub slow: usize,
     /// Whether the API server is unreachable for the operators.
     pub api_away: bool,
+    /// Names of the objects that the operators may not read.
+    pub forbidden: BTreeSet<&'static str>,
     /// Addresses that do not reply to the operators.
     pub hidden: BTreeSet<IpAddr>,
 }
@@ -126,6 +128,9 @@ impl Process {
         }
         if lock(&self.shared).api_away {
             return Some(Fault::Break);
+        }
+        if call.verb == "get" && lock(&self.shared).forbidden.contains(call.name.as_str()) {
+            return Some(Fault::Refuse(403, "Forbidden"));
         }
         // Events, leases and status updates are not steps.
         let is_report = ["events", "leases", "valkeyclusters/status"].contains(&call.resource.as_str());

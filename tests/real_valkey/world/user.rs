@@ -14,7 +14,7 @@ use crate::world::NAMESPACE;
 use crate::world::certificates::{Issued, SECRET};
 
 /// The name of the cluster.
-const NAME: &str = "c";
+pub(crate) const NAME: &str = "c";
 
 /// A user with a separate client.
 pub(crate) struct User {
@@ -110,7 +110,8 @@ impl User {
         self.patch(json!({ "metadata": { "annotations": { key: value } } })).await;
     }
 
-    async fn patch(&self, body: Value) {
+    /// Merges this into the `ValkeyCluster`.
+    pub(crate) async fn patch(&self, body: Value) {
         let api: Api<ValkeyCluster> = Api::namespaced(self.client.clone(), NAMESPACE);
         api.patch(NAME, &PatchParams::default(), &Patch::Merge(body)).await.unwrap();
     }

@@ -1,0 +1,132 @@
+//! Sets every setting that `spec.config` accepts, under each of its names. The cluster then settles without further
+//! commands, and each setting is in effect or reported.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use serde_json::json;
+use simulation::sim::run::script::Who;
+use testkit::suite::is_full_suite;
+use testkit::valkey::programs_by_version;
+use valkey_cluster_operator::api::config_keys::{Owner, owner};
+use valkey_cluster_operator::model::setting_names::main_name;
+use valkey_cluster_operator::model::setting_values::is_same_value;
+use valkey_cluster_operator::model::valkey_config::{
+    DATABASES, GUARD_MARK, PING_INTERVAL, SYNC_DELAY, SYNC_LOAD, UNCOUNTED_REPLIES,
+};
+use valkey_cluster_operator::valkey::{ConnectOptions, Connection, Connector, FredConnector, ValkeyError};
+
+use crate::world::World;
+
+type Settings = BTreeMap<String, String>;
+
+/// Settings that `CONFIG GET *` does not list.
+const HIDDEN: [&str; 6] = [
+    PING_INTERVAL,
+    "debug-context",
+    "key-load-delay",
+    "rdb-key-save-delay",
+    "loading-process-events-interval-bytes",
+    "use-exit-on-panic",
+];
+/// Settings that the manual lists as ignored, at least under a memory limit.
+const IGNORED: [&str; 4] = [DATABASES, GUARD_MARK, SYNC_DELAY, SYNC_LOAD];
+/// Settings whose other values need something from the kernel.
+const HOST_DEPENDENT: [&str; 3] = ["mptcp", "repl-mptcp", "socket-mark-id"];
+
+async fn connect(world: &mut World, who: Who) -> Box<dyn Connection> {
+    FredConnector.connect(world.member(who).await.1, &ConnectOptions::default()).await.unwrap()
+}
+
+async fn accepted_settings(node: &dyn Connection) -> Settings {
+    let command = [&["CONFIG", "GET", "*"][..], &HIDDEN, &UNCOUNTED_REPLIES].concat();
+    let mut all = node.call(&command).await.unwrap().text_fields().unwrap();
+    // Admission refuses names with an underscore.
+    all.retain(|key, _| !matches!(owner(key), Owner::Managed(_)) && !key.contains('_'));
+    all
+}
+
+/// Returns a value other than the present one, if its form or the node's error message suggests one.
+async fn other_value(node: &dyn Connection, key: &str, present: &str) -> String {
+    match (present, present.parse::<i64>()) {
+        _ if HOST_DEPENDENT.contains(&key) => present.to_owned(),
+        ("yes", _) => "no".to_owned(),
+        ("no", _) => "yes".to_owned(),
+        (_, Ok(number)) => (number + 1).to_string(),
+        _ => {
+            let reply =
+                node.call_many(&[vec!["CONFIG", "SET", key, "?"], vec!["CONFIG", "SET", key, present]]).await;
+            let Err(ValkeyError::Server(error)) = &reply[0] else { return present.to_owned() };
+            let choices = error.split_once("one of the following: ").map_or(present, |(_, list)| list);
+            choices.split(", ").find(|choice| *choice != present).unwrap_or(present).to_owned()
+        }
+    }
+}
+
+/// Returns other values for all settings. Checks that the settings which change together are the known aliases.
+async fn other_values(node: &dyn Connection) -> Settings {
+    let (before, mut others) = (accepted_settings(node).await, Settings::new());
+    for (key, present) in &before {
+        let other = other_value(node, key, present).await;
+        if other != *present && node.call(&["CONFIG", "SET", key, &other]).await.is_ok() {
+            let after = accepted_settings(node).await;
+            node.call(&["CONFIG", "SET", key, present]).await.unwrap();
+            let changed = after.keys().filter(|name| after[*name] != before[*name]);
+            let names: BTreeSet<&str> = changed.map(|name| main_name(name).unwrap_or(name)).collect();
+            assert!(names.len() <= 1, "unknown aliases: {names:?}");
+        }
+        others.insert(key.clone(), other);
+    }
+    others
+}
+
+async fn apply_and_check(world: &mut World, config: &Settings) {
+    world.set_operators(0);
+    world.user.patch(json!({"spec": {"config": null}})).await;
+    world.user.patch(json!({"spec": {"config": config}})).await;
+    world.restart_operator();
+    world.settle(Instant::now()).await;
+
+    let steps =
+        |world: &World| ["Configure", "KeepServing", "SetUser", "Note"].map(|step| world.steps_done(step));
+    let (before, poked) = (steps(world), Instant::now());
+    world.user.patch(json!({"metadata": {"annotations": {"poked": format!("{poked:?}")}}})).await;
+    world.settle(poked).await;
+    assert_eq!(steps(world), before, "{}", world.plan_log());
+    let status = world.status();
+    assert!(["ClusterHealthy", "SettingRefused"].contains(&status.reason.as_str()), "{}", status.message);
+
+    let reported = serde_json::to_string(&status.conditions).unwrap();
+    for who in [Who::Primary(0), Who::Replica(0)] {
+        let shown = accepted_settings(connect(world, who).await.as_ref()).await;
+        for (key, value) in config.iter().filter(|(key, _)| !IGNORED.contains(&key.as_str())) {
+            let is_reported = reported.contains(&format!(" {} ", main_name(key).unwrap_or(key)));
+            assert!(
+                is_same_value(key, &shown[key], value) || is_reported,
+                "{key} is {}, not {value}: {reported}",
+                shown[key]
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn every_setting_settles_or_is_reported() {
+    let _alone = crate::ALONE.lock().await;
+    let versions = if is_full_suite() { usize::MAX } else { 1 };
+    for version in programs_by_version().into_keys().rev().take(versions) {
+        let mut world =
+            World::one_shard(Some(version), json!({"resources": {"limits": {"memory": "256Mi"}}})).await;
+        world.restart_operator();
+        world.settle(Instant::now()).await;
+        world.set_operators(0);
+        let all = other_values(connect(&mut world, Who::Primary(0)).await.as_ref()).await;
+        let (aliases, main): (Settings, Settings) =
+            all.into_iter().partition(|(key, _)| main_name(key).is_some());
+        println!("Valkey {version}: {} settings and {} aliases", main.len(), aliases.len());
+        assert!(main.len() > 100 && aliases.len() > 10);
+        apply_and_check(&mut world, &aliases).await;
+        apply_and_check(&mut world, &main).await;
+    }
+}

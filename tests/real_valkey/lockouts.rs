@@ -1,0 +1,124 @@
+//! Tests that certificates, passwords and `maxclients` do not lock out the operator, and the manual remedies for
+//! the cases in which Valkey admits no connection.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use serde_json::json;
+use simulation::sim::run::script::Who;
+use valkey_cluster_operator::resources::labels::{CLUSTER_UID, secret_name};
+use valkey_cluster_operator::valkey::{ConnectOptions, Connector, FredConnector};
+
+use crate::world::{NAMESPACE, World};
+
+const PASSWORD: &str = "ChosenByTheUser0123456789";
+
+fn assert_suggests_no_deletion(world: &World) {
+    let status = serde_json::to_string(&world.status()).unwrap();
+    assert!(!status.contains("delete") && !status.contains("PrimaryLost"), "{status}");
+}
+
+/// Lets the certificate expire while no operator has a connection, and renews it with this CA.
+async fn expire_and_renew(world: &mut World, round: &str, from: &str, to: &str) {
+    let (expiring, end) = (format!("{round}-expiring"), SystemTime::now() + Duration::from_secs(8));
+    world.user.issued.issue_until(&expiring, from, end);
+    let changed = Instant::now();
+    world.user.certify(&expiring, &[from.to_owned()]).await;
+    world.settle(changed).await;
+    world.until("the expiry", async |_| SystemTime::now() > end + Duration::from_secs(1)).await;
+    world.restart_operator();
+    world
+        .until("its report", async |world| world.status().message.starts_with("The nodes' certificate"))
+        .await;
+    assert_suggests_no_deletion(world);
+    world.user.certify(&format!("{round}-renewed"), &[to.to_owned()]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn an_expired_certificate_is_renewed() {
+    let _alone = crate::ALONE.lock().await;
+    let mut world = World::one_shard(None, json!({})).await;
+    world.user.certify("0", &["a".to_owned()]).await;
+    world.restart_operator();
+    world.until_reason("ClusterHealthy").await;
+    let pods = world.machines.running();
+
+    expire_and_renew(&mut world, "1", "a", "b").await;
+    world.until_reason("ClusterHealthy").await;
+
+    world.user.patch(json!({"spec": {"networking": {"tls": {"clientAuth": "Required"}}}})).await;
+    expire_and_renew(&mut world, "2", "b", "b").await;
+    world.until_reason("ClusterHealthy").await;
+
+    // The nodes now accept no certificate that the operator has.
+    expire_and_renew(&mut world, "3", "b", "c").await;
+    let remedy = "config set tls-auth-clients no";
+    world.until("the remedy", async |world| world.status().message.contains(remedy)).await;
+    assert_suggests_no_deletion(&world);
+    world.exec_everywhere(remedy);
+    world.until_reason("ClusterHealthy").await;
+    assert_eq!(world.machines.running(), pods);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn replaced_and_lost_passwords_are_recovered() {
+    let _alone = crate::ALONE.lock().await;
+    let mut world = World::one_shard(None, json!({})).await;
+    world.restart_operator();
+    world.until_reason("ClusterHealthy").await;
+    let (pods, name) = (world.machines.running(), secret_name("c"));
+
+    // As after a restore of the Secret from an old backup: the nodes accept neither password.
+    let mut secret: Secret = world.api.find(NAMESPACE, &name).unwrap();
+    for key in ["_operator", "_operator.previous"] {
+        secret
+            .data
+            .as_mut()
+            .unwrap()
+            .insert(key.to_owned(), ByteString(b"FromAnOldBackup0123456789".to_vec()));
+    }
+    world.api.put(&secret);
+    world.settle(Instant::now()).await;
+    world.restart_operator();
+    world.settle(Instant::now()).await;
+    assert_eq!(world.status().reason, "ClusterHealthy");
+
+    world.set_operators(0);
+    world.api.remove::<Secret>(NAMESPACE, &name);
+    world.restart_operator();
+    world.until_reason("CredentialsLost").await;
+    assert_suggests_no_deletion(&world);
+    world.exec_everywhere(&format!("acl setuser _operator on >{PASSWORD}"));
+    let annotations = json!({CLUSTER_UID: secret.metadata.annotations.unwrap()[CLUSTER_UID]});
+    let labels = json!({"app.kubernetes.io/managed-by": "valkey-cluster-operator"});
+    world.api.put_value::<Secret>(&json!({
+        "apiVersion": "v1", "kind": "Secret",
+        "metadata": {"name": name, "namespace": NAMESPACE, "annotations": annotations, "labels": labels},
+        "data": {"_operator": ByteString(PASSWORD.into())},
+    }));
+    world.until_reason("ClusterHealthy").await;
+    assert_eq!(world.machines.running(), pods);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn a_node_at_maxclients_is_still_managed() {
+    let _alone = crate::ALONE.lock().await;
+    let mut world = World::one_shard(None, json!({})).await;
+    world.restart_operator();
+    world.settle(Instant::now()).await;
+    let (_, primary) = world.member(Who::Primary(0)).await;
+    let admin = FredConnector.connect(primary, &ConnectOptions::default()).await.unwrap();
+    let setting = async |key: &str| {
+        admin.call(&["CONFIG", "GET", key]).await.unwrap().text_fields().unwrap()[key].clone()
+    };
+
+    let tripped = ["min-replicas-to-write", "1", "min-replicas-max-lag", "2"];
+    admin.call(&[["CONFIG", "SET", "maxclients", "1"], tripped].concat()).await.unwrap();
+    world.until("the reset", async |_| setting("min-replicas-to-write").await == "0").await;
+    world.user.patch(json!({"spec": {"config": {"maxclients": "500"}}})).await;
+    world.until("the higher limit", async |_| setting("maxclients").await == "500").await;
+}
