@@ -21,7 +21,8 @@ use futures::future::join_all;
 use ledger::resp::{Access as Login, Connection, Credentials, Reply, tag_for};
 use sandbox::valkey_releases::ValkeyRoot;
 use valkey_cluster_operator::resources::system_users::{
-    EXPORTER_USER, IMPORT_PERMISSIONS, OPERATOR_USER, REPLICATION_USER, user_permissions,
+    EXPORTER_USER, HAND_OVER_PERMISSION, IMPORT_PERMISSIONS, OPERATOR_USER, REPLICATION_USER,
+    ROLE_PERMISSION, user_permissions,
 };
 use valkey_cluster_operator::valkey::protocol::guard_commands;
 use valkey_cluster_operator::valkey::{
@@ -197,7 +198,11 @@ async fn without_any_one_of_its_permissions_replication_is_refused() {
          repl-diskless-sync-delay 0\ndual-channel-replication-enabled yes\n"
     );
     for root in all_versions() {
-        for right in user_permissions(REPLICATION_USER).filter(|right| right.starts_with('+')) {
+        // The scenario `operator_absent` tests those of the preStop hook.
+        let of_hook = [ROLE_PERMISSION, HAND_OVER_PERMISSION];
+        for right in user_permissions(REPLICATION_USER)
+            .filter(|right| right.starts_with('+') && !of_hook.contains(right))
+        {
             let servers = servers(root, REPLICATION_USER, right, &lines);
             let (primary, replica) = (servers.addr(0), servers.addr(1));
             call_node(replica, &["REPLICAOF", &primary.ip().to_string(), &primary.port().to_string()]).await;

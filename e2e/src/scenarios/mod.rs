@@ -134,6 +134,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         operator::leader_failover::SCENARIO,
         operator::operator_upgrade::SCENARIO,
         operator::operator_absent::SCENARIO,
+        operator::operator_spread::SCENARIO,
         operator::killed_during_creation::SCENARIO,
         operator::killed_during_scaling::SCENARIO,
         operator::killed_during_changes::SCENARIO,
@@ -208,7 +209,7 @@ const FULL_ONLY: [&str; 39] = [
 
 /// Scenarios that mostly wait, and can run beside any other. The rest start Pods or move data all
 /// the time, and need [`CORES`] each.
-const WAITING: [&str; 30] = [
+const WAITING: [&str; 31] = [
     "alerts",
     "broken_installations",
     "busy_api_server",
@@ -233,6 +234,7 @@ const WAITING: [&str; 30] = [
     "network_policy",
     "one_shard",
     "operator_absent",
+    "operator_spread",
     "operator_upgrade",
     "ownership_conflict",
     "shared_cluster",

@@ -6,6 +6,7 @@ pub(crate) mod killed_during_creation;
 pub(crate) mod killed_during_scaling;
 pub(crate) mod leader_failover;
 pub(crate) mod operator_absent;
+pub(crate) mod operator_spread;
 pub(crate) mod operator_upgrade;
 pub(crate) mod ownership_conflict;
 pub(crate) mod secrets;

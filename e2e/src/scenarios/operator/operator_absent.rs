@@ -16,7 +16,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a primary is evicted while no operator runs: 9.x hands over as it stops, 8.x is followed by an election",
+    about: "a primary is evicted while no operator runs: it hands over before it stops, even as the only voter",
     run: |context| run(context).boxed_local(),
 };
 
@@ -30,17 +30,15 @@ const ELECTED: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
     context.own_operator("stops the operator").await?;
-    // 9.0 and later have `shutdown-on-sigterm failover`, so nothing may be lost; for 8.x the loss
-    // is reported.
-    evicted(context, "docker.io/valkey/valkey:9.1.2", true).await?;
+    evicted(context, "docker.io/valkey/valkey:9.1.2", 1).await?;
     if context.suite == Suite::Full {
-        evicted(context, "docker.io/valkey/valkey:8.1.1", false).await?;
+        evicted(context, "docker.io/valkey/valkey:8.1.1", 3).await?;
     }
     Ok(())
 }
 
-async fn evicted(context: &TestContext, image: &str, hands_over: bool) -> Result<()> {
-    let spec = json!({ "shards": 3, "replicas": 1, "image": image, "terminationGracePeriodSeconds": SHORT_GRACE,
+async fn evicted(context: &TestContext, image: &str, shards: usize) -> Result<()> {
+    let spec = json!({ "shards": shards, "replicas": 1, "image": image, "terminationGracePeriodSeconds": SHORT_GRACE,
         "config": { "cluster-node-timeout": NODE_TIMEOUT } });
     let cluster = context.cluster(spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -61,11 +59,11 @@ async fn evicted(context: &TestContext, image: &str, hands_over: bool) -> Result
     load.flowing().await?;
     operator_install::scale_operator(&context.client, 2).await?;
     let gone = alone?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.whole(shards, 1, LIMIT).await?;
     let what = format!("{image} without an operator, gone after {:.1} s", gone.as_secs_f64());
     let (report, _) = load.end(context, &what).await?;
     let gap = report.longest_gap();
     ensure!(gap < context.bound(ELECTED), "the longest gap is {gap:?}: {}", report.summary());
-    ensure!(!hands_over || report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
+    ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
     Ok(())
 }
