@@ -13,8 +13,7 @@ use crate::model::{
     BlockReason, Blocked, LeadershipState, Outcome, Phase, Plan, Pod, Snapshot, Stage, StepKind, StepResult,
 };
 use crate::plan::analysis::backups::next_backup;
-use crate::plan::analysis::fences::has_tripped_fence;
-use crate::plan::analysis::fences::may_hold_fences;
+use crate::plan::analysis::fences::{has_tripped_fence, may_hold_fences};
 use crate::plan::analysis::journal::{journal_report, journal_settings};
 use crate::state::ClusterMemory;
 

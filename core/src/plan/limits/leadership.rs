@@ -13,7 +13,7 @@
 
 use super::review::Review;
 use crate::model::step::{DeathEvidence, FailoverBasis};
-use crate::model::{LeadershipState, NodeStep, Slots, Snapshot, Step};
+use crate::model::{LeadershipState, NodeStep, Phase, Slots, Snapshot, Step};
 use crate::plan::analysis::missing_primaries::{evidence_about, possibly_alive_replicas};
 use crate::view::ClusterView;
 
@@ -60,7 +60,11 @@ fn is_safe_without_lease(v: &ClusterView<'_>, step: &Step) -> bool {
         && !s.history.copies.unlinked_since.contains_key(&on.node)
         && !s.history.copies.behind.contains(&on.node);
     let primary = evidence_about(v, dead, Slots::none());
-    is_proven && is_recent && was_in_sync && possibly_alive_replicas(v, &primary).next().is_none()
+    // A replica that refuses this process may be behind a firewall, and be chosen by another one.
+    let mut others = v.members(on.shard).iter().filter(|member| member.pod.ip != primary.address);
+    let has_rival = others.any(|member| member.pod.phase == Phase::Running && member.node().is_none())
+        || possibly_alive_replicas(v, &primary).next().is_some();
+    is_proven && is_recent && was_in_sync && !has_rival
 }
 
 fn is_head_start_over(snapshot: &Snapshot) -> bool {
