@@ -73,8 +73,8 @@ pub struct ObservationHistory {
     pub outnumbered_since: BTreeMap<NodeId, Moment>,
     /// Shard → when its recorded primary was last missing, and no other node had its slots yet.
     pub unserved_at: BTreeMap<Shard, Moment>,
-    /// Shard → the replica that this process told to take over, until the in-sync set shows the outcome. After a
-    /// crash, `Fast` does not record it beforehand.
+    /// Shard → the replica that this process told to take over, until the in-sync set shows the outcome, or
+    /// another node does if there is no set. After a crash, `Fast` does not record it beforehand.
     pub unrecorded_successors: BTreeMap<Shard, NodeId>,
     /// Worker → when a Pod on it was last unresponsive, if that was recently.
     pub unresponsive_workers: BTreeMap<WorkerName, Moment>,
@@ -234,10 +234,15 @@ impl ObservationHistory {
         {
             self.clients.tried_at.insert(on.node.clone(), now);
         }
-        if let Step::Node(NodeStep::ForceFailover { on, by: FailoverBasis::WithoutVotes(_), .. }) = step
-            && !matches!(outcome, Outcome::Stale(_))
-        {
-            self.unrecorded_successors.insert(on.shard, on.node.clone());
+        if let Step::Node(NodeStep::ForceFailover { on, by, .. }) = step {
+            let may_lead = match by {
+                FailoverBasis::WithoutVotes(_) => !matches!(outcome, Outcome::Stale(_)),
+                FailoverBasis::WithoutMajority(_) => *outcome == Outcome::Done,
+                _ => false,
+            };
+            if may_lead {
+                self.unrecorded_successors.insert(on.shard, on.node.clone());
+            }
         }
         self.stalls.record(step, outcome, now);
         let begun = match outcome {

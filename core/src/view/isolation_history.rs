@@ -103,12 +103,15 @@ fn record_unserved_shards(past: &mut ObservationHistory, s: &Snapshot, reports: 
     }
 }
 
-/// Forgets a successor once the in-sync set has caught up with it, or it turns out to be a replica.
+/// Forgets a successor once the in-sync set or its peers have caught up with it, or it turns out to be a replica.
 fn drop_settled_takeovers(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     past.unrecorded_successors.retain(|shard, id| {
-        let Some(set) = s.recorded.in_sync.get(shard) else { return false };
         let is_replica = reports.iter().any(|node| node.id == *id && node.slots().is_empty());
-        set.primary != *id && set.members.contains_key(id) && !is_replica
+        let is_known = match s.recorded.in_sync.get(shard) {
+            Some(set) => set.primary == *id || !set.members.contains_key(id),
+            None => reports.iter().filter_map(|node| node.peers.get(id)).any(|peer| !peer.slots.is_empty()),
+        };
+        !is_known && !is_replica
     });
 }
 

@@ -31,7 +31,11 @@ pub(crate) fn delete_unreachable_members(v: &ClusterView<'_>) -> Plan {
     if epoch_to_exceed(v).is_some() {
         return plan;
     }
-    let missing_owners: Vec<_> = missing_primaries(v).iter().filter_map(|primary| primary.address).collect();
+    let mut missing_owners: Vec<_> =
+        missing_primaries(v).iter().filter_map(|primary| primary.address).collect();
+    // So would a successor that the returned primary still lists as its replica.
+    let successors = v.snapshot.history.unrecorded_successors.values();
+    missing_owners.extend(successors.filter_map(|id| v.peer_lists().address(id)));
     for member in v.all_members() {
         let owns_slots = member.pod.ip.is_some_and(|ip| missing_owners.contains(&ip));
         if !owns_slots {
