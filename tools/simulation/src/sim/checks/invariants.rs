@@ -8,7 +8,7 @@ use valkey_cluster_operator::model::valkey_config::{
 };
 use valkey_cluster_operator::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_operator::model::{
-    Blocked, NodeId, Phase, Plan, PodName, Shard, Slots, SpreadMode, WorkerName,
+    BlockReason, Blocked, NodeId, Phase, Plan, PodName, Shard, Slots, SpreadMode, WorkerName,
 };
 use valkey_cluster_operator::plan::placement::relocate::PAUSE_MS;
 
@@ -242,7 +242,13 @@ impl World {
         if !self.kube.drifted.is_empty() {
             return Some(format!("{:?} differ from the spec", self.kube.drifted));
         }
-        let passes = |b: &Blocked| self.expected(b.code) || (going && self.is_retry_in_round(b));
+        // An address that an API outage has delayed is still reported by the pass that announces it.
+        let is_being_announced = |b: &Blocked| {
+            b.code == BlockReason::AddressUnusable && plan.steps.iter().any(|p| p.step.is_for_address())
+        };
+        let passes = |b: &Blocked| {
+            self.expected(b.code) || (going && (self.is_retry_in_round(b) || is_being_announced(b)))
+        };
         if let Some(b) = plan.blocked.iter().find(|b| !passes(b)) {
             return Some(format!("still blocked: {}", b.message));
         }
@@ -283,8 +289,7 @@ impl World {
     }
 
     /// Whether a blocked step is the result of the spec.
-    fn expected(&self, code: valkey_cluster_operator::model::BlockReason) -> bool {
-        use valkey_cluster_operator::model::BlockReason;
+    fn expected(&self, code: BlockReason) -> bool {
         match code {
             BlockReason::SettingRefused | BlockReason::BackingOff => !self.resource.desired.config.is_empty(),
             BlockReason::CertificateRefused => {
