@@ -186,9 +186,11 @@ async fn begin_script(cluster: &Cluster, pod: &str) -> Result<tokio::task::JoinH
 async fn disable_operator(cluster: &Cluster, pod: &str) -> Result<Connection> {
     let at = cluster.address(pod).await?;
     let mut connection = Connection::open(&cluster.access().await?, at, ANSWER).await?;
-    let user = ["ACL", "SETUSER", HELPER, "on", "nopass", "+acl|setuser"];
-    let commands: [&[&str]; 3] =
-        [&user, &["AUTH", HELPER, "none"], &["ACL", "SETUSER", OPERATOR_USER, "off"]];
+    let user = ["ACL", "SETUSER", HELPER, "on", "nopass", "+acl|setuser", "+client|kill"];
+    // With a connection left, the operator would enable its user again by itself.
+    let disconnect = ["CLIENT", "KILL", "USER", OPERATOR_USER];
+    let commands: [&[&str]; 4] =
+        [&user, &["AUTH", HELPER, "none"], &["ACL", "SETUSER", OPERATOR_USER, "off"], &disconnect];
     for answer in connection.pipeline(&commands, ANSWER).await? {
         ensure!(answer.error().is_none(), "{pod}: {:?}", answer.error());
     }
