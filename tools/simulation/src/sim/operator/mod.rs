@@ -166,12 +166,13 @@ impl World {
     /// Checks that the plan depends only on the facts: a second plan is the same, even if the facts
     /// come in another order. Only some passes are checked, because that doubles their cost.
     fn same_facts_same_plan(&mut self, snapshot: &Snapshot, attempts: &FailureBackoff, first: &Plan) {
+        let is_backing_off = first.blocked.iter().any(|blocked| blocked.code == BlockReason::BackingOff);
         match self.tally.of(tally::PASSES) % (2 * ASKED_AGAIN) {
             0 if self.mutant.plan(snapshot, attempts) != *first => {
                 self.watch.broken(self.now, "the same facts gave two plans".to_owned());
             }
-            // Recent failures are stored under names that the other order changes.
-            ASKED_AGAIN if *attempts == FailureBackoff::default() => {
+            // Recent failures and repeats are stored under names that the other order changes.
+            ASKED_AGAIN if *attempts == FailureBackoff::default() && !is_backing_off => {
                 let reversed = with_reversed_uids(snapshot);
                 let again = self.mutant.plan(&reversed, attempts);
                 let (here, there) =
