@@ -8,9 +8,9 @@ use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use kube::ResourceExt as _;
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::acl::{Passwords, User};
+use valkey_cluster_core::model::addresses::external::ExternalMode;
 use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::model::certificates::CertificateLogin;
-use valkey_cluster_core::model::external::ExternalMode;
 
 use crate::network_policies::contains;
 

@@ -10,10 +10,10 @@ use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::ResourceExt as _;
 use serde_json::Value;
 use valkey_cluster_core::api::ValkeyClusterStatus;
-use valkey_cluster_core::model::external::ServiceTarget;
+use valkey_cluster_core::model::addresses::external::ServiceTarget;
 use valkey_cluster_core::model::{ClientAuth, Desired, Slots};
+use valkey_cluster_core::resources::addresses::services::{recorded_route, service_name};
 use valkey_cluster_core::resources::labels;
-use valkey_cluster_core::resources::node_services::{recorded_route, service_name};
 use valkey_cluster_core::resources::valkey_conf::{CLIENT_PORT, SOCKET};
 
 use crate::in_pod::{NoReply, Nodes, Printed};

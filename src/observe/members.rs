@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kube::ResourceExt;
 
-use super::{kubernetes, node_services, transfers};
+use super::{addresses, kubernetes, transfers};
 use crate::error::Error;
 use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::model::{ClusterKey, Desired, FailedRead, KubernetesState, Pod, PodName};
@@ -59,6 +59,6 @@ pub(super) fn kubernetes_state(
         ..KubernetesState::default()
     };
     state.failed_reads.extend(memory.credentials.certificates.unread.clone());
-    state.services = node_services::cached_services(ctx, desired, state.is_deserted());
+    state.services = addresses::services::cached_services(ctx, desired, state.is_deserted());
     state
 }

@@ -3,6 +3,7 @@
 //!
 //! A node that does not reply is recorded and is not an error: it must not stop work on the others.
 
+mod addresses;
 pub mod certificates;
 mod container_exit;
 mod effective_spec;
@@ -11,7 +12,6 @@ pub mod functions;
 pub mod kubernetes;
 mod load;
 mod members;
-mod node_services;
 mod nodes;
 mod objects;
 mod pod_events;
@@ -55,7 +55,7 @@ pub async fn observe(
     podless::add_podless_nodes(ctx, &mut snapshot, memory, is_urgent).await;
     if !is_urgent {
         api_wait.run(Box::pin(objects::add_outdated_objects(ctx, &mut snapshot))).await;
-        api_wait.run(Box::pin(node_services::add_missing_services(ctx, &mut snapshot))).await;
+        api_wait.run(Box::pin(addresses::services::add_missing_services(ctx, &mut snapshot))).await;
     }
     nodes::add_functions(ctx, &mut snapshot, memory).await;
     snapshot.leadership = ctx.leadership.state();
@@ -125,8 +125,13 @@ async fn observe_members(
     let desired = effective_spec::effective_spec(ctx, spec, &cached.pods, &valkey, memory);
     let kubernetes = members::kubernetes_state(ctx, &desired, cached, memory);
     let system_secret = memory.credentials.system_secret.as_ref();
-    let desired =
-        resources::external::with_present_protection(desired, &kubernetes, &valkey, &recorded, system_secret);
+    let desired = resources::addresses::external::with_present_protection(
+        desired,
+        &kubernetes,
+        &valkey,
+        &recorded,
+        system_secret,
+    );
     let desired = resources::addresses::with_present_addresses(desired, &kubernetes, &recorded);
 
     let passwords =

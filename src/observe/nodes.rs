@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use super::sampled::{self, ProbeContext, ProbeOptions};
 use super::valkey::{Probe, ProbeLimits};
-use super::{certificates, functions, node_services};
+use super::{addresses, certificates, functions};
 use crate::model::history::UNREACHABLE_MS;
 use crate::model::node::one_per_peer_list;
 use crate::model::pod::running_pods_by_address;
@@ -52,7 +52,7 @@ pub(super) async fn probe_members(
         access: &access,
         connector: &ctx.member_connector(&spec.key),
         kept: &memory.connections.observation,
-        pod_addresses: &node_services::pod_addresses(ctx, &spec.key, &past.clients.pod_addresses),
+        pod_addresses: &addresses::services::pod_addresses(ctx, &spec.key, &past.clients.pod_addresses),
         bounds: ProbeLimits::default(),
         // During the formation, all nodes give full reports.
         sampling: Sampling {

@@ -12,7 +12,8 @@ use serde::de::DeserializeOwned;
 
 use super::failed_reads::failed_read;
 use crate::model::{Desired, FailedRead, Object, Shard, Snapshot};
-use crate::resources::{self, disruption_budgets, endpoint_slices, labels, ownership};
+use crate::resources::addresses::name_slices;
+use crate::resources::{self, disruption_budgets, labels, ownership};
 use crate::state::context::Ctx;
 
 /// A kind of object that the operator keeps for a cluster.
@@ -171,7 +172,7 @@ fn compare_endpoint_slices(ctx: &Ctx, s: &Snapshot) -> Comparison {
 pub(crate) fn endpoint_slice_changes(ctx: &Ctx, s: &Snapshot) -> (Vec<EndpointSlice>, Vec<String>) {
     let own = ctx.stores.endpoint_slices.state_filter(|slice| labels::is_of_cluster(slice, &s.desired.key));
     let mut live: BTreeMap<String, _> = own.into_iter().map(|slice| (slice.name_any(), slice)).collect();
-    let mut wanted = endpoint_slices::build_endpoint_slices(s);
+    let mut wanted = name_slices::build_endpoint_slices(s);
     wanted.retain(|slice| {
         live.remove(&slice.name_any()).is_none_or(|live| resources::has_drifted(slice, &live))
     });

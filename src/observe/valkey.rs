@@ -13,7 +13,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use crate::model::acl::Digest;
-use crate::model::endpoint::Endpoint;
+use crate::model::addresses::endpoint::Endpoint;
 use crate::model::node::{self, ClusterCounters};
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{

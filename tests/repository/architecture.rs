@@ -32,8 +32,8 @@ const LAYERS: [(&str, u8); 22] = [
     ("main", 9),
 ];
 /// Folders of `core/src/plan` that hold rules.
-const RULES: [&str; 7] =
-    ["configuration", "replication", "topology", "failover", "slots", "members", "transfer"];
+const RULES: [&str; 8] =
+    ["addresses", "configuration", "replication", "topology", "failover", "slots", "members", "transfer"];
 /// What rules of a directory share.
 const SHARED: [&str; 7] = [
     "migrate",

@@ -4,7 +4,7 @@
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use valkey_cluster_core::model::Desired;
-use valkey_cluster_core::model::external::ExternalMode;
+use valkey_cluster_core::model::addresses::external::ExternalMode;
 
 use super::{Finding, Level};
 use crate::advice::{spec_advice, unchecked_gateway, workers_are_not_admitted};

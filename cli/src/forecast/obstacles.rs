@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::{Node, Secret};
 use k8s_openapi::jiff::Timestamp;
 use valkey_cluster_core::api::external::OPEN;
-use valkey_cluster_core::model::external::CLIENT_PORTS_SINCE;
+use valkey_cluster_core::model::addresses::external::CLIENT_PORTS_SINCE;
 use valkey_cluster_core::model::valkey_config::MAXMEMORY;
 use valkey_cluster_core::model::{
     Desired, Moment, SpreadMode, Version, Worker, harmful_settings, known_faults, setting_values,

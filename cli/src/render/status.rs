@@ -14,9 +14,9 @@ use valkey_cluster_core::api::{
     ValkeyClusterStatus, valkey_io,
 };
 use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::addresses::external::ServiceTarget;
 use valkey_cluster_core::model::advice::Advice;
-use valkey_cluster_core::model::external::ServiceTarget;
-use valkey_cluster_core::resources::node_services::service_name;
+use valkey_cluster_core::resources::addresses::services::service_name;
 
 use super::backups::backup_entries;
 use super::import::{import_action, import_entries};

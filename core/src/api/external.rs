@@ -7,7 +7,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use super::schema;
-use crate::model::external::{External, ExternalMode};
+use crate::model::addresses::external::{External, ExternalMode};
 use crate::model::tls_mode::CLIENT_PORT;
 
 /// Longest domain, in characters: a DNS name has at most 253, and the name of a Pod 63.

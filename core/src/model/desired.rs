@@ -10,9 +10,9 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::api::networking::v1::{NetworkPolicyEgressRule, NetworkPolicyPeer};
 
 use super::acl::User;
+use super::addresses::external::Access;
 use super::balance::BalanceSettings;
 use super::certificates::ClientCertificates;
-use super::external::Access;
 use super::failover_settings::FailoverSettings;
 use super::ids::{ClusterKey, Shard, Zone};
 use super::modules::Module;

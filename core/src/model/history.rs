@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use super::addresses::history::ClientHistory;
 use super::backoff::doubled_delay;
-use super::client_history::ClientHistory;
 use super::fence::{LastContact, LostPrimaries};
 use super::full_sync::{CopyHistory, GuardState};
 use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};

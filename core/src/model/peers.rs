@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::endpoint::Endpoint;
+use super::addresses::endpoint::Endpoint;
 use super::ids::NodeId;
 use crate::model::slots::Slots;
 

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::acl::{AppliedValues, Digest, SystemUserHashes};
+use super::addresses::external::{ServiceState, ServiceTarget};
 use super::addresses::{Addresses, PodAddresses, Route};
 use super::balance::{BalanceRecord, Layout, LoadObservation, SizeObservation};
 use super::certificates::Certificates;
 use super::data_layout::DataLayout;
 use super::desired::Desired;
-use super::external::{ServiceState, ServiceTarget};
 use super::functions::Functions;
 use super::hand_over_request::HandOverRequest;
 use super::history::ObservationHistory;

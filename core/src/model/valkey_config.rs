@@ -234,7 +234,7 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
     ];
     let of_memory = WITHOUT_FILES.map(|(key, _)| key).into_iter().chain(UNCOUNTED_REPLIES);
     let managed: Vec<&str> = managed.into_iter().chain(of_memory).collect();
-    let announced = super::announcement::SETTINGS;
+    let announced = super::addresses::announcement::SETTINGS;
     let mut keys: Vec<String> = managed.iter().chain(&announced).map(|k| (*k).to_owned()).collect();
     let pods: Vec<&Pod> = pods.into_iter().collect();
     if desired.template.tls.is_some() || pods.iter().any(|p| p.has_certificates) {

@@ -7,6 +7,7 @@
 //! A new decision based on existing facts and steps needs a rule file, a line in `rules.rs` and cases
 //! in `core/tests/planner/cases/`.
 
+mod addresses;
 pub mod algorithms;
 pub mod analysis;
 pub mod configuration;

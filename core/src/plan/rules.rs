@@ -8,7 +8,7 @@
 //! 2. Where steps compete for the disruption budget, a planned failover or a worker, the earlier wins.
 //! 3. If two rules propose the same step, it is reported with the earlier rule's reason.
 
-use super::{configuration, failover, members, replication, slots, topology, transfer};
+use super::{addresses, configuration, failover, members, replication, slots, topology, transfer};
 use crate::model::Plan;
 use crate::view::ClusterView;
 
@@ -51,10 +51,10 @@ const ESSENTIALS: &[Rule] = &[
 const CONFIGURATION: &[Rule] = &[
     ("certificates", configuration::certificates::publish_certificates),
     ("live settings", configuration::settings::apply_live_settings),
-    ("routes of Services", configuration::routes::route_services),
-    ("close misled connections", configuration::connections::close_misled_connections),
-    ("host names and zones", configuration::announcements::update_announcements),
-    ("Services of nodes", configuration::node_services::apply_node_services),
+    ("routes of Services", addresses::routes::route_services),
+    ("close misled connections", addresses::connections::close_misled_connections),
+    ("host names and zones", addresses::announcements::update_announcements),
+    ("Services of nodes", addresses::services::apply_node_services),
     ("users", configuration::users::apply_users),
     ("function libraries", configuration::functions::copy_function_libraries),
     ("TLS mode", configuration::tls_mode::switch_tls_mode),

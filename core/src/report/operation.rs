@@ -8,9 +8,10 @@ use super::types::api_time;
 use crate::api::{Operation, OperationBytes, OperationKind, ValkeyClusterStatus};
 use crate::model::transfer::TransferKind;
 use crate::model::{BlockReason, Reason, SLOTS, Stage};
-use crate::plan::analysis::endpoints::WantedEndpoints;
-use crate::plan::analysis::settings::host_names;
-use crate::plan::analysis::{external, purge, slot_ownership, tls};
+use crate::plan::analysis::addresses::endpoints::WantedEndpoints;
+use crate::plan::analysis::addresses::external;
+use crate::plan::analysis::addresses::host_names;
+use crate::plan::analysis::{purge, slot_ownership, tls};
 use crate::view::{ClusterView, Member};
 
 /// Returns the current operation, if there is one. Its kind stays the same while the work

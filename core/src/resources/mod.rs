@@ -4,13 +4,10 @@
 pub mod addresses;
 pub mod diff;
 pub mod disruption_budgets;
-pub mod endpoint_slices;
-pub mod external;
 pub mod labels;
 pub mod metadata;
 pub mod needs;
 pub mod network_policy;
-pub mod node_services;
 pub mod objects;
 pub mod ownership;
 pub mod pod;

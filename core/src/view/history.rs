@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
-use super::{ClusterView, client_history, copy_history, isolation_history, loss_history, template_history};
+use super::{ClusterView, address_history, copy_history, isolation_history, loss_history, template_history};
 use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, one_per_peer_list};
@@ -29,9 +29,9 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
     }
     if past.worker_of_node.is_empty() {
         copy_history::record_former_primaries(&mut past.copies, s);
-        client_history::take_over(&mut past.clients, s);
+        address_history::take_over(&mut past.clients, s);
     }
-    client_history::record_clients(&mut past.clients, s);
+    address_history::record_clients(&mut past.clients, s);
     record_workers(past, s);
     record_replication(past, s, &reports);
     copy_history::record_copies(past, s);

@@ -2,7 +2,7 @@
 //!
 //! This is the only module that matches the state of Kubernetes with that of Valkey.
 
-mod client_history;
+mod address_history;
 mod copy_history;
 pub mod history;
 mod isolation_history;

@@ -5,7 +5,7 @@ use valkey_cluster_core::api::{OperationKind, State, ValkeyClusterStatus};
 use valkey_cluster_core::model::{FailureBackoff, Snapshot};
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::{recorded_state, report};
-use valkey_cluster_core::resources::external::with_present_protection;
+use valkey_cluster_core::resources::addresses::external::with_present_protection;
 use valkey_cluster_core::resources::objects::is_default_user_open;
 
 const TLS: &str = "tls given=a/l wanted=a/l";

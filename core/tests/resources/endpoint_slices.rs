@@ -3,7 +3,7 @@
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use kube::ResourceExt as _;
 use testkit::plan_world::parse_world;
-use valkey_cluster_core::resources::endpoint_slices::build_endpoint_slices;
+use valkey_cluster_core::resources::addresses::name_slices::build_endpoint_slices;
 
 /// Returns a line for each slice of a cluster with one shard and one replica.
 fn slices(differences: &[&str]) -> Vec<String> {

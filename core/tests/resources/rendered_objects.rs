@@ -9,12 +9,12 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde::Serialize;
 use serde_json::Value;
 use testkit::golden;
-use valkey_cluster_core::model::external::{External, ExternalMode, ServiceKind, ServiceTarget};
+use valkey_cluster_core::model::addresses::external::{External, ExternalMode, ServiceKind, ServiceTarget};
 use valkey_cluster_core::model::{
     ClientAuth, ClusterKey, Desired, Exporter, Metadata, PlacementConstraints, Scheduling, Shard, Spread,
     SpreadMode, Template, TlsSettings,
 };
-use valkey_cluster_core::resources::node_services::build_node_service;
+use valkey_cluster_core::resources::addresses::services::build_node_service;
 use valkey_cluster_core::resources::{self, Credentials, PodIds, PodPlan, labels};
 
 fn yaml(object: &impl Serialize) -> String {

@@ -12,8 +12,8 @@ use kube::{Api, Client, Resource, ResourceExt as _};
 use kubectl_valkey::port_forward::cluster_ip;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
+use valkey_cluster_operator::resources::addresses::services::recorded_route;
 use valkey_cluster_operator::resources::labels;
-use valkey_cluster_operator::resources::node_services::recorded_route;
 
 /// The present Services and Pods of a cluster. The watches end with the last clone.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! Dispatches the steps that write to the API server, and executes those that concern the whole cluster.
 
+mod addresses;
 mod in_sync;
-mod node_services;
 mod objects;
 mod pod_patches;
 pub(super) mod pods;

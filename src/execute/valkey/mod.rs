@@ -4,7 +4,7 @@
 //! All steps of a pass share one connection per node. It is bound to one process, so that no
 //! command reaches another node that gets the address in between.
 
-mod clients;
+mod addresses;
 mod epochs;
 pub mod failover;
 pub mod failover_guard;

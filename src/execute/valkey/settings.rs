@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::outcome::{Done, refusal_error, stale_error};
 use super::{Target, ValkeyExecutor, guard};
 use crate::model::acl::encode_refusal as not_taken;
-use crate::model::announcement::{BY_NAME, ENDPOINT_TYPE, address_in};
+use crate::model::addresses::announcement::{BY_NAME, ENDPOINT_TYPE, address_in};
 use crate::util::mutex::lock;
 use crate::valkey::commands;
 use crate::valkey::protocol::error::ValkeyError;

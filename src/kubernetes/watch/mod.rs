@@ -29,7 +29,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::client::WATCH_ROUND;
 use crate::api::{Salvage, ValkeyCluster};
-use crate::resources::{endpoint_slices, labels};
+use crate::resources::addresses::name_slices;
+use crate::resources::labels;
 use crate::telemetry::Metrics;
 use unreadable_items::{Item, Reader};
 
@@ -116,7 +117,7 @@ pub fn start_watches(
     let workers = Cache::<Node>::new([None]);
     let services = Cache::<Service>::new(scopes.clone());
     let slices = Cache::<EndpointSlice>::new(scopes.clone());
-    let own_slices = watcher_config().labels(&endpoint_slices::managed_selector());
+    let own_slices = watcher_config().labels(&name_slices::managed_selector());
     let config_maps = Cache::<ConfigMap>::new(scopes.clone());
     let budgets = Cache::<PodDisruptionBudget>::new(scopes.clone());
     let policies = Cache::<NetworkPolicy>::new(scopes.clone());

@@ -1,7 +1,7 @@
 //! The order in which the steps of a plan are executed.
 
 use super::{ApiStep, NodeStep, Object, Step};
-use crate::model::announcement::ENDPOINT_TYPE;
+use crate::model::addresses::announcement::ENDPOINT_TYPE;
 use crate::model::full_sync::SyncPermission;
 use crate::model::ids::{NodeId, Shard};
 

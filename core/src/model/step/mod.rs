@@ -14,7 +14,7 @@ mod target;
 
 use std::fmt;
 
-use super::announcement::address_in;
+use super::addresses::announcement::address_in;
 use super::ids::{PodName, Shard, WorkerName};
 use super::transfer::TransferKind;
 

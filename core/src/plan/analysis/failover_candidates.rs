@@ -22,11 +22,12 @@
 //! clients cannot reach its address, while it is missing users that the other members have, or while it is
 //! building its search indexes.
 
+use super::addresses;
+use super::addresses::host_names;
+use super::addresses::reach;
 use super::modules::is_indexing;
-use super::settings::host_names;
 use super::slot_ownership::is_migrating_slots;
 use super::users::admits_clients;
-use super::{addresses, reach};
 use crate::model::{NodeReport, Peer, Role, Shard};
 use crate::view::{ClusterView, Member};
 

@@ -1,15 +1,12 @@
 //! Answers to questions about the cluster, shared by the rules, the limits and the report. Nothing here
 //! builds a step or changes a plan.
 
-pub(crate) mod addresses;
+pub mod addresses;
 pub mod backups;
 pub(crate) mod closed_layout;
 pub mod closed_shards;
-pub(crate) mod connections;
 pub mod declared_dead;
 pub(crate) mod disrupted_shards;
-pub(crate) mod endpoints;
-pub(crate) mod external;
 pub(crate) mod failover_candidates;
 pub(crate) mod failure_domains;
 pub mod faults;
@@ -26,10 +23,8 @@ pub(crate) mod members;
 pub(crate) mod missing_primaries;
 pub(crate) mod missing_writes;
 pub(crate) mod modules;
-pub mod node_services;
 pub(crate) mod prestarted;
 pub mod purge;
-pub(crate) mod reach;
 pub(crate) mod replacement_backoff;
 pub mod requested_hand_over;
 pub(crate) mod rival_epochs;

@@ -1,8 +1,6 @@
 //! Compares the spec's settings with a node's: which are in effect, which must be set at runtime, and why the
 //! rest cannot be set.
 
-pub(crate) mod host_names;
-
 use std::collections::BTreeMap;
 
 use super::closed_shards::{admits_restore, closed_shards, wanted_load};

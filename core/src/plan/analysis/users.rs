@@ -8,9 +8,9 @@ use super::user_databases::{database_rules, unenforceable_limits};
 use crate::model::acl::{
     AclList, AclRules, Digest, Passwords, User, is_in_effect, is_open, rules_of, stored_refusal,
 };
-use crate::model::external::Hold;
+use crate::model::addresses::external::Hold;
 use crate::model::{BlockReason, Blocked, NodeReport, Shard};
-use crate::resources::external::requires_certificates;
+use crate::resources::addresses::external::requires_certificates;
 use crate::view::{ClusterView, Member};
 
 /// The user of clients that log in without a name.

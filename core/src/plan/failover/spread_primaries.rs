@@ -10,9 +10,10 @@ use std::collections::BTreeMap;
 
 use crate::model::{BlockReason, Blocked, Plan, Reason, Shard, SpreadMode, Stage};
 use crate::plan::algorithms::even_spread::{Location, even_out};
+use crate::plan::analysis::addresses::reach;
 use crate::plan::analysis::failover_candidates::{failover_candidates, has_stalled_link};
 use crate::plan::analysis::initial_primaries::{balance_scope, location_of};
-use crate::plan::analysis::{reach, requested_hand_over, shards};
+use crate::plan::analysis::{requested_hand_over, shards};
 use crate::plan::steps::hand_over::hand_over_step;
 use crate::view::{ClusterView, Member};
 

@@ -1,12 +1,13 @@
 //! Builds the step that creates a member, shared by the rules for missing, outdated and unreachable members.
 
-use crate::model::external::ServiceTarget;
+use crate::model::addresses::external::ServiceTarget;
 use crate::model::{ApiStep, PlacementConstraints, Proposal, Reason, Shard, known_faults};
+use crate::plan::analysis::addresses;
+use crate::plan::analysis::addresses::{external, services};
 use crate::plan::analysis::replacement_backoff;
-use crate::plan::analysis::{addresses, external, node_services};
-use crate::resources::external::has_external_services;
+use crate::resources::addresses::external::has_external_services;
+use crate::resources::addresses::services::usual_indexes;
 use crate::resources::labels::pod_name;
-use crate::resources::node_services::usual_indexes;
 use crate::view::ClusterView;
 
 /// Returns the step for the `nth` new member of the shard in this pass. `placement::assign` chooses
@@ -41,7 +42,7 @@ fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, why: Reason) -> Opt
         return None;
     }
     let indexes = Indexes { view: v, shard, wants_stable_addresses: addresses::are_wanted(v) };
-    if indexes.wants_stable_addresses || !node_services::carry_clients(v) {
+    if indexes.wants_stable_addresses || !services::carry_clients(v) {
         return indexes.unused().nth(nth);
     }
     indexes.nth_behind_service(nth, why)
@@ -128,6 +129,6 @@ impl Indexes<'_, '_> {
     }
 
     fn has_service_address(&self, index: u16) -> bool {
-        node_services::has_address(self.view, ServiceTarget::Member(self.shard, index))
+        services::has_address(self.view, ServiceTarget::Member(self.shard, index))
     }
 }

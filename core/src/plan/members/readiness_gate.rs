@@ -9,10 +9,10 @@
 //! must be restored before the first client write.
 
 use crate::model::{ApiStep, NodeReport, Plan, Proposal, Reason};
+use crate::plan::analysis::addresses::host_names;
+use crate::plan::analysis::addresses::{external, reach};
 use crate::plan::analysis::members::check_serving;
-use crate::plan::analysis::settings::host_names;
 use crate::plan::analysis::users::UserRules;
-use crate::plan::analysis::{external, reach};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn set_readiness_gates(v: &ClusterView<'_>) -> Plan {

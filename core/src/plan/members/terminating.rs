@@ -9,7 +9,7 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{
     NodeId, NodeReport, NodeStep, Phase, Plan, Proposal, Reason, Role, Shard, Slots, Stage, Waiting,
 };
-use crate::plan::analysis::connections::{is_still_redirecting, is_still_routed_to};
+use crate::plan::analysis::addresses::connections::{is_still_redirecting, is_still_routed_to};
 use crate::plan::analysis::failover_candidates::last_resort_candidates;
 use crate::plan::analysis::members::holds_obsolete_data;
 use crate::plan::analysis::shards::has_slots;

@@ -5,8 +5,9 @@
 //! exempt. Otherwise, a replica whose primary died during formation would follow the dead node forever.
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role, Shard, Stage, Waiting};
-use crate::plan::analysis::settings::host_names;
-use crate::plan::analysis::{addresses, modules, reach, shards};
+use crate::plan::analysis::addresses::host_names;
+use crate::plan::analysis::addresses::reach;
+use crate::plan::analysis::{addresses, modules, shards};
 use crate::plan::steps::fork_guard;
 use crate::view::{ClusterView, Member};
 

@@ -17,14 +17,14 @@ pub(crate) use self::references::missing_storage_secret;
 pub use self::references::{Reference, ReferenceKind};
 use self::references::{read_by_operator, references_of_pod, with_keys_of_transfer};
 pub use self::usage::Usage;
-use super::node_services::{build_node_service, usual_targets};
+use super::addresses::services::{build_node_service, usual_targets};
 use super::pod::sidecars::{wants_own_exporter, with_own_exporter};
 use super::pod::transfer::build_transfer_pod;
 use super::{
     PodIds, PodPlan, build_network_policy, build_pod, build_services, build_transfer_policy, labels,
     pod_revision,
 };
-use crate::model::external::{ServiceKind, ServiceTarget};
+use crate::model::addresses::external::{ServiceKind, ServiceTarget};
 use crate::model::transfer::{BackupSettings, Order, Origin, PodSettings, Task, Turn, Work};
 use crate::model::{Desired, PlacementConstraints, Shard, Slots};
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use valkey_cluster_operator::model::addresses::{Addresses, Route};
-use valkey_cluster_operator::model::announcement::address_in;
-use valkey_cluster_operator::model::external::{
+use valkey_cluster_operator::model::addresses::announcement::address_in;
+use valkey_cluster_operator::model::addresses::external::{
     KnownAddress, PresentService, ServiceKind, ServiceState, ServiceTarget,
 };
+use valkey_cluster_operator::model::addresses::{Addresses, Route};
 use valkey_cluster_operator::model::{Shard, Snapshot};
-use valkey_cluster_operator::plan::analysis::node_services::wanted_targets;
+use valkey_cluster_operator::plan::analysis::addresses::services::wanted_targets;
 use valkey_cluster_operator::resources::addresses::with_present_addresses;
 use valkey_cluster_operator::view::ClusterView;
 

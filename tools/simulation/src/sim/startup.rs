@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use valkey_cluster_operator::model::announcement::CLIENT_IPV4;
+use valkey_cluster_operator::model::addresses::announcement::CLIENT_IPV4;
 use valkey_cluster_operator::model::lost_writes::{StreamPosition, WriteHistory};
 use valkey_cluster_operator::model::node::NODENAME;
 use valkey_cluster_operator::model::node::PRIMARY_USER;

@@ -1,11 +1,13 @@
 //! Parses the lines about stable addresses, and about the connections of clients.
 
+use valkey_cluster_core::model::addresses::announcement::{HOST_NAME, address_settings};
+use valkey_cluster_core::model::addresses::external::{
+    PresentService, ServiceKind, ServiceState, ServiceTarget,
+};
+use valkey_cluster_core::model::addresses::history::{Announced, PrimaryRecord};
 use valkey_cluster_core::model::addresses::{Addresses, Holder, Route};
-use valkey_cluster_core::model::announcement::{HOST_NAME, address_settings};
-use valkey_cluster_core::model::client_history::{Announced, PrimaryRecord};
-use valkey_cluster_core::model::external::{PresentService, ServiceKind, ServiceState, ServiceTarget};
 use valkey_cluster_core::model::{Moment, NodeReport, Observed, Pod, PodUid, Shard, Snapshot};
-use valkey_cluster_core::plan::analysis::node_services::wanted_targets;
+use valkey_cluster_core::plan::analysis::addresses::services::wanted_targets;
 use valkey_cluster_core::view::ClusterView;
 
 use super::base::{NOW, acquaint, ip, node_id, pod_name, service_ip};

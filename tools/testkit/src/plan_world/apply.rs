@@ -1,7 +1,7 @@
 //! Parses the lines that change the initial cluster. Unknown words are errors, so that no case
 //! tests less than it states.
 
-use valkey_cluster_core::model::endpoint::Endpoint;
+use valkey_cluster_core::model::addresses::endpoint::Endpoint;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     Moment, NodeId, NodeReport, Object, Observed, Peer, Phase, PodName, PodProblem, PodUid, ReplicationLink,

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use valkey_cluster_core::model::acl::{AclList, SystemUserHashes, expected_line};
+use valkey_cluster_core::model::addresses::external::ServiceTarget;
 use valkey_cluster_core::model::balance::{SizeObservation, SlotSizes};
-use valkey_cluster_core::model::external::ServiceTarget;
 use valkey_cluster_core::model::lost_writes::WriteHistory;
 use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::pod::RoleLabel;

@@ -1,14 +1,15 @@
 //! Parses the lines about external access and about the Services of single nodes.
 
 use valkey_cluster_core::model::acl::{Passwords, User, expected_line};
-use valkey_cluster_core::model::endpoint::Endpoint;
-use valkey_cluster_core::model::external::{
+use valkey_cluster_core::model::addresses::endpoint::Endpoint;
+use valkey_cluster_core::model::addresses::external::{
     CLIENT_PORTS_SINCE, External, ExternalMode, PresentService, ServiceKind, ServiceState, ServiceTarget,
 };
 use valkey_cluster_core::model::{Desired, NodeReport, Observed, Snapshot};
-use valkey_cluster_core::plan::analysis::node_services::wanted_services;
+use valkey_cluster_core::plan::analysis::addresses::services::wanted_services;
 use valkey_cluster_core::plan::analysis::users::rules_of_user;
-use valkey_cluster_core::resources::{Credentials, build_password_secret, external, labels};
+use valkey_cluster_core::resources::addresses::external;
+use valkey_cluster_core::resources::{Credentials, build_password_secret, labels};
 use valkey_cluster_core::view::ClusterView;
 
 use super::base::{acquaint, service_ip};

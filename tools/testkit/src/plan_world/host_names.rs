@@ -1,6 +1,6 @@
 //! Parses what the spec and the nodes have to do with host names.
 
-use valkey_cluster_core::model::announcement::{ENDPOINT_TYPE, HOST_NAME};
+use valkey_cluster_core::model::addresses::announcement::{ENDPOINT_TYPE, HOST_NAME};
 use valkey_cluster_core::model::{Observed, PodUid, Snapshot};
 use valkey_cluster_core::resources::labels;
 

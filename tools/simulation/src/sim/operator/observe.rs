@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use testkit::defaults;
 use valkey_cluster_operator::model::addresses::PodAddresses;
-use valkey_cluster_operator::model::announcement::address_in;
+use valkey_cluster_operator::model::addresses::announcement::address_in;
 use valkey_cluster_operator::model::history::UNREACHABLE_MS;
 use valkey_cluster_operator::model::modules::LoadedModules;
 use valkey_cluster_operator::model::node::{self, ClusterCounters};

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use valkey_cluster_operator::model::Shard;
 use valkey_cluster_operator::model::addresses::Route;
-use valkey_cluster_operator::model::external::ServiceTarget;
+use valkey_cluster_operator::model::addresses::external::ServiceTarget;
 
 /// The Services in the API server.
 #[derive(Clone, PartialEq, Debug, Default)]

@@ -10,7 +10,7 @@
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use valkey_cluster_operator::model::announcement::address_in;
+use valkey_cluster_operator::model::addresses::announcement::address_in;
 use valkey_cluster_operator::model::{NodeId, Slots};
 
 use crate::sim::ticks;

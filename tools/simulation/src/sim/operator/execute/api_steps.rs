@@ -4,7 +4,7 @@ use valkey_cluster_operator::execute::valkey::guard;
 use valkey_cluster_operator::model::step::DeletionPrecondition;
 use valkey_cluster_operator::model::{ApiStep, Desired, Object, PodRef, Snapshot, SpreadMode};
 use valkey_cluster_operator::resources;
-use valkey_cluster_operator::resources::node_services::service_name;
+use valkey_cluster_operator::resources::addresses::services::service_name;
 
 use super::No;
 use crate::sim::evictions::wanted_budgets;

@@ -9,7 +9,7 @@ use rand::Rng;
 use valkey_cluster_operator::execute::valkey::failover_guard::{self, FailoverRequest};
 use valkey_cluster_operator::execute::valkey::guard;
 use valkey_cluster_operator::model::acl::encode_refusal;
-use valkey_cluster_operator::model::announcement::address_in;
+use valkey_cluster_operator::model::addresses::announcement::address_in;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
 use valkey_cluster_operator::model::step::{DeathEvidence, DeletionPrecondition, FailoverBasis};
 use valkey_cluster_operator::model::valkey_config::SERVE_STALE_DATA;

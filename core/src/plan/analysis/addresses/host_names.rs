@@ -1,10 +1,10 @@
 //! Hostnames: whether nodes redirect clients to them, and which nodes are known by name.
 
-use crate::model::announcement::{ENDPOINT_TYPE, HOST_NAME};
+use crate::model::addresses::announcement::{ENDPOINT_TYPE, HOST_NAME};
 use crate::model::{NodeReport, Phase};
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::tls::nodes_with_old_certificates;
-use crate::resources::external::is_external_name;
+use crate::resources::addresses::external::is_external_name;
 use crate::view::peer_lists::PeerList;
 use crate::view::{ClusterView, Member};
 

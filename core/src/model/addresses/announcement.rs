@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::endpoint::Endpoint;
-use super::node::NodeReport;
-use super::tls_mode::CLIENT_PORT;
+use crate::model::node::NodeReport;
+use crate::model::tls_mode::CLIENT_PORT;
 
 /// Setting with the host name of a node.
 pub const HOST_NAME: &str = "cluster-announce-hostname";

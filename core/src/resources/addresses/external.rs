@@ -8,15 +8,15 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::Secret;
 
-use super::labels;
-use super::tls::secret::auth_clients;
 use crate::model::acl::is_open;
+use crate::model::addresses::external::{Hold, ServiceState};
 use crate::model::certificates::AUTH_CLIENTS;
-use crate::model::external::{Hold, ServiceState};
 use crate::model::{
     ClientAuth, ClusterKey, Desired, KubernetesState, NodeReport, Observed, Phase, Pod, RecordedState,
     TlsMode, TlsSettings, ValkeyState,
 };
+use crate::resources::labels;
+use crate::resources::tls::secret::auth_clients;
 
 /// Whether this is the name of a member for clients outside Kubernetes.
 pub fn is_external_name(key: &ClusterKey, host: &str) -> bool {

@@ -7,12 +7,14 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::Service;
 use kube::Api;
 
-use super::failed_reads::failed_read;
 use crate::model::addresses::PodAddresses;
-use crate::model::external::{ServiceState, ServiceTarget};
+use crate::model::addresses::external::{ServiceState, ServiceTarget};
 use crate::model::{ClusterKey, Desired, Snapshot};
-use crate::plan::analysis::node_services::{MOST_IN_A_PASS, wanted_targets};
-use crate::resources::node_services::{observed_service, recorded_route, service_name, target_of_service};
+use crate::observe::failed_reads::failed_read;
+use crate::plan::analysis::addresses::services::{MOST_IN_A_PASS, wanted_targets};
+use crate::resources::addresses::services::{
+    observed_service, recorded_route, service_name, target_of_service,
+};
 use crate::resources::{labels, ownership};
 use crate::state::context::Ctx;
 use crate::view::ClusterView;
@@ -22,14 +24,14 @@ fn own_services(ctx: &Ctx, key: &ClusterKey) -> Vec<Arc<Service>> {
 }
 
 /// Returns where the nodes run that announce stable addresses, with those that are `remembered`.
-pub(super) fn pod_addresses(ctx: &Ctx, key: &ClusterKey, remembered: &PodAddresses) -> PodAddresses {
+pub(crate) fn pod_addresses(ctx: &Ctx, key: &ClusterKey, remembered: &PodAddresses) -> PodAddresses {
     let routes: Vec<_> = own_services(ctx, key).iter().filter_map(|live| recorded_route(live)).collect();
     remembered.with_holders(routes.iter())
 }
 
 /// Returns the Services of the cluster that the cache has. `publish_all` is as for the Service for
 /// clients.
-pub(super) fn cached_services(
+pub(crate) fn cached_services(
     ctx: &Ctx,
     desired: &Desired,
     publish_all: bool,
@@ -43,7 +45,7 @@ pub(super) fn cached_services(
 
 /// Adds to the snapshot whether the names of the next missing Services are free. The cache contains
 /// only objects with the operator's label, so they are read from the API server.
-pub(super) async fn add_missing_services(ctx: &Ctx, s: &mut Snapshot) {
+pub(crate) async fn add_missing_services(ctx: &Ctx, s: &mut Snapshot) {
     let wanted = wanted_targets(&ClusterView::new(s)).into_iter();
     let missing: Vec<ServiceTarget> =
         wanted.filter(|target| !s.kubernetes.services.contains_key(target)).take(MOST_IN_A_PASS).collect();

@@ -8,10 +8,11 @@ use kube::api::{Patch, PatchParams};
 use crate::execute::Executor;
 use crate::model::Outcome;
 use crate::model::addresses::Route;
-use crate::model::external::{KnownAddress, PresentService, ServiceKind, ServiceTarget};
+use crate::model::addresses::external::{KnownAddress, PresentService, ServiceKind, ServiceTarget};
 use crate::observe::endpoint_slice_changes;
-use crate::plan::analysis::node_services::MOST_IN_A_PASS;
-use crate::resources::{labels, node_services};
+use crate::plan::analysis::addresses::services::MOST_IN_A_PASS;
+use crate::resources::addresses::services;
+use crate::resources::labels;
 
 impl Executor<'_> {
     /// Applies a Service. A known address that is taken, or outside the range of the API server, is
@@ -23,13 +24,13 @@ impl Executor<'_> {
         known: KnownAddress,
     ) -> kube::Result<Outcome> {
         let s = self.snapshot;
-        let mut service = node_services::build_node_service(&s.desired, target, shape, s.is_deserted());
+        let mut service = services::build_node_service(&s.desired, target, shape, s.is_deserted());
         if let Some(present) = self.present_service(target) {
             service.metadata.resource_version.clone_from(&present.version);
             service.metadata.uid.clone_from(&present.uid);
         }
         if !known.is_empty() {
-            match self.apply(&node_services::with_known_address(service.clone(), known), &[]).await {
+            match self.apply(&services::with_known_address(service.clone(), known), &[]).await {
                 Err(kube::Error::Api(refusal)) if refusal.is_invalid() && known.is_awaited => {
                     return Ok(Outcome::Stale(format!(
                         "its previous address is not available: {}",
@@ -52,7 +53,7 @@ impl Executor<'_> {
         route: Option<&Route>,
     ) -> kube::Result<Outcome> {
         let version = self.present_service(target).and_then(|present| present.version.as_deref());
-        let patch = node_services::route_patch(&self.snapshot.desired, target, route, version);
+        let patch = services::route_patch(&self.snapshot.desired, target, route, version);
         let params =
             PatchParams { field_manager: Some(labels::OPERATOR.to_owned()), ..PatchParams::default() };
         let written = self.api::<Service>().patch_metadata(name, &params, &Patch::Merge(patch)).await;

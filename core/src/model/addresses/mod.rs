@@ -1,6 +1,11 @@
 //! Stable addresses: Services whose cluster IPs the nodes announce, and that outlive every Pod.
 //! See docs/contribute/design/stable-addresses.md.
 
+pub mod announcement;
+pub mod endpoint;
+pub mod external;
+pub mod history;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;

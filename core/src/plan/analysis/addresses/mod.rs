@@ -4,10 +4,17 @@
 //! Indexes up to `replicas` are the usual addresses, which a settled shard announces. The next index is the
 //! spare, used by a member that is being added.
 
+pub(crate) mod connections;
+pub(crate) mod endpoints;
+pub(crate) mod external;
+pub(crate) mod host_names;
+pub(crate) mod reach;
+pub mod services;
+
 use std::net::IpAddr;
 
+use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::{Holder, Route};
-use crate::model::external::ServiceTarget;
 use crate::model::history::DNS_CACHE_MS;
 use crate::model::{NodeReport, Phase, Shard};
 use crate::view::{ClusterView, Member};

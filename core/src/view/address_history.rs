@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::client_history::{Announced, ClientHistory, PrimaryRecord};
-use crate::model::external::{ServiceState, ServiceTarget};
+use crate::model::addresses::external::{ServiceState, ServiceTarget};
+use crate::model::addresses::history::{Announced, ClientHistory, PrimaryRecord};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::leadership::LeadershipState;
 use crate::model::node::{NodeReport, one_per_peer_list};

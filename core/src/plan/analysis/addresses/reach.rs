@@ -1,9 +1,9 @@
 //! Whether clients can be sent to a member: its address works, and the other nodes know it.
 
-use super::addresses::{self, Address, Fit};
 use super::external;
-use super::members::is_retired;
 use crate::model::NodeReport;
+use crate::plan::analysis::addresses::{self, Address, Fit};
+use crate::plan::analysis::members::is_retired;
 use crate::view::{ClusterView, Member};
 
 /// How long a member may go without its stable address, in milliseconds. After that, it is reported and

@@ -2,15 +2,17 @@
 //! when no node redirects clients to them any more. Also reports what blocks external access.
 
 use crate::model::addresses::Route;
-use crate::model::external::{KnownAddress, PresentService, ServiceKind, ServiceState, ServiceTarget};
+use crate::model::addresses::external::{
+    KnownAddress, PresentService, ServiceKind, ServiceState, ServiceTarget,
+};
 use crate::model::tls_mode::CLIENT_PORT;
 use crate::model::{ApiStep, BlockReason, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::analysis::addresses;
-use crate::plan::analysis::endpoints::WantedEndpoints;
-use crate::plan::analysis::external::{self, Obstacle};
-use crate::plan::analysis::node_services::{self, MOST_IN_A_PASS, WantedServices};
-use crate::resources::external::has_external_services;
-use crate::resources::node_services::service_name;
+use crate::plan::analysis::addresses::endpoints::WantedEndpoints;
+use crate::plan::analysis::addresses::external::{self, Obstacle};
+use crate::plan::analysis::addresses::services::{self, MOST_IN_A_PASS, WantedServices};
+use crate::resources::addresses::external::has_external_services;
+use crate::resources::addresses::services::service_name;
 use crate::view::ClusterView;
 
 /// How long a deleted Service waits for its former address before it takes another one, in
@@ -23,7 +25,7 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     if v.snapshot.desired.access.has_primary_service {
         write_service(v, ServiceTarget::Primary, ServiceKind::ClusterIp, true, &mut plan);
     }
-    let wanted = node_services::wanted_services(v);
+    let wanted = services::wanted_services(v);
     let is_withdrawn = has_external_services(&v.snapshot.kubernetes)
         && wanted.as_ref().is_none_or(|wanted| !wanted.kind.is_external());
     if is_withdrawn {
@@ -141,8 +143,7 @@ fn announced_port(v: &ClusterView<'_>, target: ServiceTarget, route: Option<&Rou
 fn wait_for_addresses(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut Plan) {
     let is_foreign =
         |target| matches!(v.snapshot.kubernetes.services.get(target), Some(ServiceState::Foreign(_)));
-    let mut lacking =
-        wanted.targets.iter().filter(|t| !node_services::has_address(v, **t) && !is_foreign(*t));
+    let mut lacking = wanted.targets.iter().filter(|t| !services::has_address(v, **t) && !is_foreign(*t));
     let Some(first) = lacking.next() else { return };
     let name = service_name(&v.snapshot.desired.key.name, *first);
     let more = match lacking.count() {
@@ -159,7 +160,7 @@ fn wait_for_addresses(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut P
 /// Deletes the Services that are not wanted. A stable address stays, since a client may know no
 /// other one, but it gives up its node port and its load balancer.
 fn remove_needless_services(v: &ClusterView<'_>, plan: &mut Plan) {
-    let (wanted, are_routed) = (node_services::wanted_targets(v), addresses::are_routed(v));
+    let (wanted, are_routed) = (services::wanted_targets(v), addresses::are_routed(v));
     for (target, state) in
         v.snapshot.kubernetes.services.iter().filter(|(target, _)| !wanted.contains(target))
     {

@@ -11,10 +11,10 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 
-use super::labels::{self, OPERATOR};
-use super::node_services::{PORTS, service_name};
-use crate::model::external::ServiceTarget;
+use super::services::{PORTS, service_name};
+use crate::model::addresses::external::ServiceTarget;
 use crate::model::{Desired, Phase, Pod, Shard, Snapshot};
+use crate::resources::labels::{self, OPERATOR};
 
 /// Label with the controller of an `EndpointSlice`. Kubernetes leaves those of others alone.
 const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";

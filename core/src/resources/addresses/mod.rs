@@ -1,5 +1,9 @@
 //! Which addresses a cluster uses if its spec does not say. Pure.
 
+pub mod external;
+pub mod name_slices;
+pub mod services;
+
 use crate::model::addresses::Addresses;
 use crate::model::{Desired, KubernetesState, RecordedState};
 
@@ -21,7 +25,7 @@ mod tests {
     use super::*;
     use crate::model::Shard;
     use crate::model::addresses::Route;
-    use crate::model::external::{PresentService, ServiceKind, ServiceState, ServiceTarget};
+    use crate::model::addresses::external::{PresentService, ServiceKind, ServiceState, ServiceTarget};
 
     /// Returns the choice for a cluster that has this routed Service.
     fn choice(

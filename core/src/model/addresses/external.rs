@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
-use super::addresses::{Addresses, Route};
-use super::ids::{Shard, Version};
-use super::tls_mode::CLIENT_PORT;
+use super::{Addresses, Route};
+use crate::model::ids::{Shard, Version};
+use crate::model::tls_mode::CLIENT_PORT;
 
 /// The first version whose nodes can tell clients another port than they tell each other.
 pub const CLIENT_PORTS_SINCE: Version = Version::new(9, 0, 0);

@@ -1,16 +1,18 @@
 //! External access: what keeps a cluster from being exposed, and which external name and port
 //! each node gets. See docs/contribute/design/external-access.md.
 
-use super::addresses;
-use super::settings::host_names;
-use super::users::user_problems;
+use super::host_names;
 use crate::api::external::OPEN;
-use crate::model::endpoint::Endpoint;
-use crate::model::external::{CLIENT_PORTS_SINCE, External, ExternalMode, Hold, ServiceTarget};
+use crate::model::addresses::endpoint::Endpoint;
+use crate::model::addresses::external::{CLIENT_PORTS_SINCE, External, ExternalMode, Hold, ServiceTarget};
 use crate::model::tls_mode::CLIENT_PORT;
 use crate::model::{BlockReason, NodeReport, Object, TlsMode, Version, known_faults};
-use crate::resources::external::{is_external_name, may_have_open_user, may_run, requires_certificates};
-use crate::resources::node_services::external_name;
+use crate::plan::analysis::addresses;
+use crate::plan::analysis::users::user_problems;
+use crate::resources::addresses::external::{
+    is_external_name, may_have_open_user, may_run, requires_certificates,
+};
+use crate::resources::addresses::services::external_name;
 use crate::view::{ClusterView, Member};
 
 /// Why the cluster does not get the external access of its spec.

@@ -8,15 +8,15 @@ use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Value, json};
 
-use super::diff::has_drifted;
-use super::labels::{
-    self, ADDED_METADATA, CLUSTER_UID, COMPONENT, HOLDER, LEADS_TO, NODE_INDEX, SHARD_INDEX,
-};
-use super::metadata;
+use crate::model::addresses::external::{External, KnownAddress, PresentService, ServiceKind, ServiceTarget};
 use crate::model::addresses::{Holder, Route};
-use crate::model::external::{External, KnownAddress, PresentService, ServiceKind, ServiceTarget};
 use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
 use crate::model::{Desired, Metadata, NodeId, Shard};
+use crate::resources::diff::has_drifted;
+use crate::resources::labels::{
+    self, ADDED_METADATA, CLUSTER_UID, COMPONENT, HOLDER, LEADS_TO, NODE_INDEX, SHARD_INDEX,
+};
+use crate::resources::metadata;
 
 /// Annotations from which external-dns makes a DNS record for a load balancer. By default it reads
 /// only the first one from version 0.22 on, and only the second one before (its pull request 6424).
@@ -239,7 +239,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::model::external::ExternalMode;
+    use crate::model::addresses::external::ExternalMode;
 
     const MEMBER: ServiceTarget = ServiceTarget::Member(Shard(1), 2);
 

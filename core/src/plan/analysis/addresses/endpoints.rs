@@ -1,14 +1,15 @@
 //! The hostname and port that each node should announce, and whether the other nodes know them.
 
 use super::external::{self, ExternalNames};
-use super::settings::host_names;
-use crate::model::announcement::HOST_NAME;
-use crate::model::endpoint::Endpoint;
-use crate::model::external::ServiceTarget;
+use super::host_names;
+use crate::model::addresses::announcement::HOST_NAME;
+use crate::model::addresses::endpoint::Endpoint;
+use crate::model::addresses::external::ServiceTarget;
 use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
 use crate::model::{NodeReport, Phase};
-use crate::resources::external::is_external_name;
-use crate::resources::{labels, node_services};
+use crate::resources::addresses::external::is_external_name;
+use crate::resources::addresses::services;
+use crate::resources::labels;
 use crate::view::{ClusterView, Member};
 
 /// The names and ports that nodes are to announce.
@@ -72,7 +73,7 @@ impl<'a> WantedEndpoints<'a> {
         }
         let name_in = |domain: &str| match target {
             Some(target) => {
-                format!("{}.{domain}", node_services::service_name(&v.snapshot.desired.key.name, target))
+                format!("{}.{domain}", services::service_name(&v.snapshot.desired.key.name, target))
             }
             None => format!("{}.{domain}", labels::other_host_name(member.pod.shard, member.pod.index)),
         };
@@ -132,7 +133,7 @@ pub(crate) fn first_contact(v: &ClusterView<'_>) -> Option<Endpoint> {
     let port = external::port_of(v, names.external, ServiceTarget::AnyMember).filter(|_| is_complete)?;
     let cluster = &v.snapshot.desired.key.name;
     Some(Endpoint {
-        host: node_services::external_name(cluster, ServiceTarget::AnyMember, &names.external.domain),
+        host: services::external_name(cluster, ServiceTarget::AnyMember, &names.external.domain),
         port,
     })
 }

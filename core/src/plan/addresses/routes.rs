@@ -4,19 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::{Holder, Route};
-use crate::model::external::ServiceTarget;
 use crate::model::{
     ApiStep, BlockReason, NodeReport, Object, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard,
     Stage,
 };
+use crate::plan::analysis::addresses::connections::{end_of_route, has_closed_after};
+use crate::plan::analysis::addresses::reach;
+use crate::plan::analysis::addresses::services::MOST_IN_A_PASS;
 use crate::plan::analysis::addresses::{self, Address, Fit};
-use crate::plan::analysis::connections::{end_of_route, has_closed_after};
 use crate::plan::analysis::members::is_retired;
-use crate::plan::analysis::node_services::MOST_IN_A_PASS;
-use crate::plan::analysis::reach;
 use crate::plan::analysis::shards::has_slots;
-use crate::resources::node_services::service_name;
+use crate::resources::addresses::services::service_name;
 use crate::view::{ClusterView, Member};
 
 /// How long a member may be unresponsive before its address is routed to another member, in milliseconds.

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::addresses::{PodAddresses, Route};
 use super::endpoint::Endpoint;
 use super::external::ServiceTarget;
-use super::ids::{Moment, NodeId};
+use super::{PodAddresses, Route};
+use crate::model::ids::{Moment, NodeId};
 
 /// How long a worker may take to learn where a Service leads, in milliseconds: the default
 /// `minSyncPeriod` of kube-proxy.

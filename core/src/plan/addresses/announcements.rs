@@ -7,12 +7,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::announcement::{BY_ADDRESS, BY_NAME, ENDPOINT_TYPE, HOST_NAME, ZONE, address_settings};
-use crate::model::endpoint::Endpoint;
+use crate::model::addresses::announcement::{
+    BY_ADDRESS, BY_NAME, ENDPOINT_TYPE, HOST_NAME, ZONE, address_settings,
+};
+use crate::model::addresses::endpoint::Endpoint;
 use crate::model::{NodeReport, NodeStep, Object, Plan, Proposal, Reason, Stage};
-use crate::plan::analysis::endpoints::WantedEndpoints;
-use crate::plan::analysis::settings::host_names;
-use crate::plan::analysis::{addresses, external, reach};
+use crate::plan::analysis::addresses;
+use crate::plan::analysis::addresses::endpoints::WantedEndpoints;
+use crate::plan::analysis::addresses::host_names;
+use crate::plan::analysis::addresses::{external, reach};
 use crate::view::{ClusterView, Member};
 
 /// How long a node keeps announcing an address that it does not hold, in milliseconds. A deleted

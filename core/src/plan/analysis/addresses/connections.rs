@@ -3,11 +3,11 @@
 //! Existing connections survive a change to their Service. A client that is redirected to an address it is
 //! already connected to reuses that connection, and would be redirected forever.
 
-use super::addresses;
-use super::shards::{has_slots, primary_or_designated};
-use crate::model::client_history::PROXY_LAG_MS;
-use crate::model::external::ServiceTarget;
+use crate::model::addresses::external::ServiceTarget;
+use crate::model::addresses::history::PROXY_LAG_MS;
 use crate::model::{Moment, NodeId, NodeReport, Shard};
+use crate::plan::analysis::addresses;
+use crate::plan::analysis::shards::{has_slots, primary_or_designated};
 use crate::view::{ClusterView, Member};
 
 /// How long a previous primary must go without redirecting a client before it may exit, in milliseconds.

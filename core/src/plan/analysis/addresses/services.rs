@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::addresses;
 use super::external::{self, ExternalNames};
-use crate::model::external::{ServiceKind, ServiceState, ServiceTarget};
+use crate::model::addresses::external::{ServiceKind, ServiceState, ServiceTarget};
 use crate::model::{Phase, Shard};
-use crate::resources::external::has_external_services;
-use crate::resources::node_services::usual_targets;
+use crate::plan::analysis::addresses;
+use crate::resources::addresses::external::has_external_services;
+use crate::resources::addresses::services::usual_targets;
 use crate::view::ClusterView;
 
 /// How many Services a pass looks up, writes or deletes. A failover must not wait for thousands.

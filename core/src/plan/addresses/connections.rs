@@ -6,7 +6,7 @@
 //! again once the change has had time to reach every worker.
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
-use crate::plan::analysis::connections::{end_of_route, has_closed_after, primary_behind};
+use crate::plan::analysis::addresses::connections::{end_of_route, has_closed_after, primary_behind};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn close_misled_connections(v: &ClusterView<'_>) -> Plan {

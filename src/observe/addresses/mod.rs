@@ -1,0 +1,3 @@
+//! Observes the Services, and where the addresses and hostnames that clients are given really lead.
+
+pub(super) mod services;
