@@ -51,6 +51,7 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
             .iter()
             .flatten()
             .any(|c| c.type_ == "ContainersReady" && c.status == "False"),
+        lacks_ready_condition: !has_condition(&status, "Ready"),
         gate: readiness_gate(&status),
         original_config: original_config(p.annotations()),
         has_certificates: spec.is_some_and(|s| s.volumes.iter().flatten().any(|v| v.name == CERTIFICATES)),

@@ -59,6 +59,6 @@ pub(super) fn kubernetes_state(
         ..KubernetesState::default()
     };
     state.failed_reads.extend(memory.credentials.certificates.unread.clone());
-    state.services = addresses::services::cached_services(ctx, desired, state.is_deserted());
+    state.services = addresses::services::cached_services(ctx, desired, &state);
     state
 }

@@ -76,6 +76,8 @@ pub struct Pod {
     /// Whether one of its containers is not ready, such as a crashing exporter. Services then
     /// exclude the whole Pod, whatever the readiness gate says.
     pub unready: bool,
+    /// Whether its `Ready` condition is not true. That lags behind the gate, and also covers a silent kubelet.
+    pub lacks_ready_condition: bool,
     /// Creation time.
     pub created: Moment,
     /// What prevents it from starting, as Kubernetes reports it.
@@ -132,6 +134,7 @@ impl Pod {
             memory_limit: None,
             mislabelled: false,
             unready: false,
+            lacks_ready_condition: false,
             created: Moment::default(),
             problem: None,
             killed: false,

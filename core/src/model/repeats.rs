@@ -69,6 +69,7 @@ fn corrects_drift(proposal: &Proposal) -> bool {
         StepKind::Apply
         | StepKind::ApplyService
         | StepKind::RouteService
+        | StepKind::PublishUnready
         | StepKind::DeleteService
         | StepKind::PublishCertificates
         | StepKind::SaveOriginalSetting

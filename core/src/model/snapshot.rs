@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::acl::{AppliedValues, Digest, SystemUserHashes};
-use super::addresses::external::{ServiceState, ServiceTarget};
+use super::addresses::external::{PresentService, ServiceState, ServiceTarget};
 use super::addresses::{Addresses, PodAddresses, Route};
 use super::balance::{BalanceRecord, Layout, LoadObservation, SizeObservation};
 use super::certificates::Certificates;
@@ -98,6 +98,16 @@ impl KubernetesState {
         let mut members = self.pods.values().filter(runs).peekable();
         members.peek().is_some()
             && members.all(|p| p.gate != Some(true) || p.unready || p.terminating || !is_reachable(p))
+    }
+
+    /// Returns a Service if it exists and belongs to this cluster.
+    pub fn service(&self, target: ServiceTarget) -> Option<&PresentService> {
+        self.services.get(&target)?.present()
+    }
+
+    /// Returns the `resourceVersion` of such a Service.
+    pub fn service_version(&self, target: ServiceTarget) -> Option<&str> {
+        self.service(target)?.version.as_deref()
     }
 
     /// Returns the Services that the operator routes.

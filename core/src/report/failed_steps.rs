@@ -33,6 +33,7 @@ pub(super) fn reason_of(failure: &StepFailure) -> Option<StatusReason> {
         StepKind::Apply
         | StepKind::ApplyService
         | StepKind::RouteService
+        | StepKind::PublishUnready
         | StepKind::DeleteService
         | StepKind::PublishCertificates => StatusReason::ApplyFailed,
         StepKind::MarkFormed | StepKind::RecordInSync => StatusReason::StatusFailed,

@@ -119,6 +119,7 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
         ApiStep::MarkFormed
         | ApiStep::RecordInSync(_)
         | ApiStep::RouteService { .. }
+        | ApiStep::PublishUnready { .. }
         | ApiStep::StopTransfer { .. }
         | ApiStep::CutOver { .. }
         | ApiStep::PurgeKeys { .. }

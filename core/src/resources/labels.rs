@@ -217,6 +217,14 @@ pub fn member_labels(
     labels
 }
 
+/// Returns the labels that all members have for life. A Service with a cluster IP selects by all of them, because
+/// EKS matches the `podSelector` of an egress rule against the Service's selector.
+pub fn member_selector(key: &ClusterKey) -> BTreeMap<String, String> {
+    let mut labels = component_labels(&key.name, &key.uid, "", "server");
+    labels.remove(VERSION);
+    labels
+}
+
 fn component_labels(name: &str, uid: &str, image: &str, component: &str) -> BTreeMap<String, String> {
     let mut labels = recommended_labels("valkey", name, &image_version_label(image), component);
     labels.extend([(CLUSTER.to_owned(), name.to_owned()), (CLUSTER_UID.to_owned(), uid.to_owned())]);

@@ -25,12 +25,18 @@ pub fn build_services(desired: &Desired, publish_all: bool) -> [Service; 2] {
     if let Some(spec) = &mut clients.spec {
         spec.publish_not_ready_addresses = Some(publish_all);
     }
+    // Some admission policies reject two Services with the same selector.
+    let mut all_nodes = headless_spec(desired, true);
+    all_nodes
+        .selector
+        .get_or_insert_default()
+        .insert(labels::MANAGED_BY.to_owned(), labels::OPERATOR.to_owned());
     let nodes = Service {
         metadata: ObjectMeta {
             owner_references: Some(owned_by(&desired.key)),
             ..labels::object_metadata(desired, nodes_name(&desired.key.name))
         },
-        spec: Some(headless_spec(desired, true)),
+        spec: Some(all_nodes),
         status: None,
     };
     [clients, nodes]

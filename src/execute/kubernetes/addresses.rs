@@ -4,11 +4,12 @@
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Patch, PatchParams};
+use serde_json::{Value, json};
 
 use crate::execute::Executor;
-use crate::model::Outcome;
 use crate::model::addresses::Route;
-use crate::model::addresses::external::{KnownAddress, PresentService, ServiceKind, ServiceTarget};
+use crate::model::addresses::external::{KnownAddress, ServiceKind, ServiceTarget};
+use crate::model::{Outcome, PodName};
 use crate::observe::endpoint_slice_changes;
 use crate::plan::analysis::addresses::services::MOST_IN_A_PASS;
 use crate::resources::addresses::services;
@@ -24,8 +25,9 @@ impl Executor<'_> {
         known: KnownAddress,
     ) -> kube::Result<Outcome> {
         let s = self.snapshot;
-        let mut service = services::build_node_service(&s.desired, target, shape, s.is_deserted());
-        if let Some(present) = self.present_service(target) {
+        let publish = services::publishes_unready(&s.desired.key.name, &s.kubernetes, target, shape.1);
+        let mut service = services::build_node_service(&s.desired, target, shape, publish);
+        if let Some(present) = s.kubernetes.service(target) {
             service.metadata.resource_version.clone_from(&present.version);
             service.metadata.uid.clone_from(&present.uid);
         }
@@ -48,15 +50,41 @@ impl Executor<'_> {
     /// ranges may have to stay as they are, whatever the spec says by now.
     pub(super) async fn route_service(
         &self,
-        name: &str,
         target: ServiceTarget,
         route: Option<&Route>,
     ) -> kube::Result<Outcome> {
-        let version = self.present_service(target).and_then(|present| present.version.as_deref());
-        let patch = services::route_patch(&self.snapshot.desired, target, route, version);
+        self.patch_service(target, services::route_patch(self.snapshot, target, route)).await
+    }
+
+    pub(super) async fn publish_unready(
+        &self,
+        target: ServiceTarget,
+        publish: bool,
+    ) -> kube::Result<Outcome> {
+        let patch = json!({
+            "metadata": { "resourceVersion": self.snapshot.kubernetes.service_version(target) },
+            "spec": { "publishNotReadyAddresses": publish },
+        });
+        self.patch_service(target, patch).await
+    }
+
+    /// Keeps a Pod in its Services before it turns unready. A later pass would leave a gap, which a slow kube-proxy
+    /// stretches to seconds. That pass also retries and reports a failure.
+    pub(super) async fn keep_published(&self, name: &PodName) {
+        let kubernetes = &self.snapshot.kubernetes;
+        let Some(pod) = kubernetes.pods.get(name) else { return };
+        for (target, route) in kubernetes.routes() {
+            if route.to == pod.place() {
+                let _ = self.publish_unready(target, true).await;
+            }
+        }
+    }
+
+    async fn patch_service(&self, target: ServiceTarget, patch: Value) -> kube::Result<Outcome> {
+        let name = services::service_name(&self.snapshot.desired.key.name, target);
         let params =
             PatchParams { field_manager: Some(labels::OPERATOR.to_owned()), ..PatchParams::default() };
-        let written = self.api::<Service>().patch_metadata(name, &params, &Patch::Merge(patch)).await;
+        let written = self.api::<Service>().patch_metadata(&name, &params, &Patch::Merge(patch)).await;
         unless_changed(written.map(|_| Outcome::Done))
     }
 
@@ -64,22 +92,17 @@ impl Executor<'_> {
         self.delete::<Service>(name).await
     }
 
-    /// Applies the `EndpointSlices` that differ, and deletes those that are not wanted. The first
+    /// Deletes the `EndpointSlices` that are not wanted, and applies those that differ. The first
     /// error ends the step.
     pub(super) async fn apply_endpoint_slices(&self) -> kube::Result<Outcome> {
         let (outdated, surplus) = endpoint_slice_changes(self.ctx, self.snapshot);
-        for slice in outdated.iter().take(MOST_IN_A_PASS) {
-            self.apply(slice, &[]).await?;
-        }
         for name in surplus.iter().take(MOST_IN_A_PASS) {
             self.delete::<EndpointSlice>(name).await?;
         }
+        for slice in outdated.iter().take(MOST_IN_A_PASS) {
+            self.apply(slice, &[]).await?;
+        }
         Ok(Outcome::Done)
-    }
-
-    /// Returns the Service that the plan was made from.
-    fn present_service(&self, target: ServiceTarget) -> Option<&PresentService> {
-        self.snapshot.kubernetes.services.get(&target)?.present()
     }
 }
 

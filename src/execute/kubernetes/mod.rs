@@ -54,9 +54,8 @@ impl Executor<'_> {
             ApiStep::ApplyService { target, kind, known, route, .. } => {
                 self.apply_node_service(*target, (*kind, route.as_ref()), *known).await
             }
-            ApiStep::RouteService { name, target, route } => {
-                self.route_service(name, *target, route.as_ref()).await
-            }
+            ApiStep::RouteService { target, route, .. } => self.route_service(*target, route.as_ref()).await,
+            ApiStep::PublishUnready { target, publish, .. } => self.publish_unready(*target, *publish).await,
             ApiStep::DeleteService { name } => self.delete_node_service(name).await,
             ApiStep::PublishCertificates(given) => {
                 self.if_all_pods_are_seen(self.publish_certificates(given)).await

@@ -17,6 +17,9 @@ use crate::resources::{labels, metadata};
 impl Executor<'_> {
     /// Sets the readiness gate. Conditions are merged by type, so that those of the kubelet stay.
     pub(super) async fn set_gate(&self, name: &PodName, uid: &PodUid, ready: bool) -> kube::Result<Outcome> {
+        if !ready {
+            self.keep_published(name).await;
+        }
         let now = k8s_openapi::jiff::Timestamp::from_millisecond(self.snapshot.now.0).unwrap_or_default();
         let status = if ready { "True" } else { "False" };
         let at = self.snapshot.kubernetes.pods.get(name).and_then(|pod| pod.ip).map(labels::gate_message);

@@ -9,7 +9,7 @@ use kube::Api;
 
 use crate::model::addresses::PodAddresses;
 use crate::model::addresses::external::{ServiceState, ServiceTarget};
-use crate::model::{ClusterKey, Desired, Snapshot};
+use crate::model::{ClusterKey, Desired, KubernetesState, Snapshot};
 use crate::observe::failed_reads::failed_read;
 use crate::plan::analysis::addresses::services::{MOST_IN_A_PASS, wanted_targets};
 use crate::resources::addresses::services::{
@@ -29,16 +29,15 @@ pub(crate) fn pod_addresses(ctx: &Ctx, key: &ClusterKey, remembered: &PodAddress
     remembered.with_holders(routes.iter())
 }
 
-/// Returns the Services of the cluster that the cache has. `publish_all` is as for the Service for
-/// clients.
+/// Returns the Services of the cluster that the cache has.
 pub(crate) fn cached_services(
     ctx: &Ctx,
     desired: &Desired,
-    publish_all: bool,
+    state: &KubernetesState,
 ) -> BTreeMap<ServiceTarget, ServiceState> {
     let observe = |live: &Service| {
         let target = target_of_service(&desired.key.name, live.metadata.name.as_ref()?)?;
-        Some((target, ServiceState::Present(observed_service(desired, target, live, publish_all))))
+        Some((target, ServiceState::Present(observed_service(desired, target, live, state))))
     };
     own_services(ctx, &desired.key).iter().filter_map(|live| observe(live)).collect()
 }

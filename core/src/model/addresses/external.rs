@@ -129,6 +129,18 @@ pub enum ServiceTarget {
     Member(Shard, u16),
 }
 
+impl ServiceTarget {
+    /// Returns the shard and index of the single Pod that the Service selects with this route. Without a route,
+    /// the primary Service selects nothing.
+    pub fn selected_place(self, route: Option<&Route>) -> Option<(Shard, u16)> {
+        match (route, self) {
+            (Some(route), _) => Some(route.to),
+            (None, Self::Member(shard, index)) => Some((shard, index)),
+            (None, Self::AnyMember | Self::Primary) => None,
+        }
+    }
+}
+
 /// What is known of the Service with the name of a [`ServiceTarget`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ServiceState {
@@ -156,6 +168,8 @@ pub struct PresentService {
     pub port: Option<u16>,
     /// Whether it is as the spec asks for a Service of its type.
     pub is_current: bool,
+    /// Whether its `publishNotReadyAddresses` suits the Pod that it selects.
+    pub follows_readiness: bool,
     /// Whether it is being deleted. A load balancer is removed first, which can take minutes.
     pub terminating: bool,
     /// Its cluster IP.

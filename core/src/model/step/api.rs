@@ -47,6 +47,15 @@ pub enum ApiStep {
         /// The new route; `None` if its target is to decide what it selects.
         route: Option<Route>,
     },
+    /// Sets `publishNotReadyAddresses` of such a Service.
+    PublishUnready {
+        /// Its name.
+        name: String,
+        /// Which Service it is.
+        target: ServiceTarget,
+        /// The new value.
+        publish: bool,
+    },
     /// Deletes such a Service.
     DeleteService {
         /// Its name.
@@ -171,6 +180,7 @@ impl ApiStep {
             | Self::Apply(_)
             | Self::ApplyService { .. }
             | Self::RouteService { .. }
+            | Self::PublishUnready { .. }
             | Self::DeleteService { .. }
             | Self::PublishCertificates(_)
             | Self::PurgeKeys { .. }
@@ -193,6 +203,7 @@ impl ApiStep {
             Self::Apply(Object::ConfigMap) => "Writing the ConfigMap",
             Self::Apply(Object::Service) | Self::ApplyService { .. } => "Writing the Services",
             Self::RouteService { .. } => "Changing the selector of a Service",
+            Self::PublishUnready { .. } => "Changing publishNotReadyAddresses of a Service",
             Self::Apply(Object::Endpoints) => "Writing the EndpointSlices",
             Self::DeleteService { .. } => "Deleting a Service",
             Self::Apply(Object::Policy) => "Writing the NetworkPolicy",
@@ -227,6 +238,7 @@ impl ApiStep {
             | Self::Apply(_)
             | Self::ApplyService { .. }
             | Self::RouteService { .. }
+            | Self::PublishUnready { .. }
             | Self::DeleteService { .. }
             | Self::RotatePasswords
             | Self::DropPreviousPassword
@@ -264,6 +276,7 @@ impl fmt::Display for ApiStep {
             }
             Self::RouteService { name, route: Some(route), .. } => write!(f, "route {name} {route}"),
             Self::RouteService { name, route: None, .. } => write!(f, "route {name} by its name"),
+            Self::PublishUnready { name, publish, .. } => write!(f, "publish unready in {name} {publish}"),
             Self::DeleteService { name } => write!(f, "delete Service {name}"),
             Self::PublishCertificates(added) => {
                 let list: Vec<&str> = added.current.authorities.iter().map(Fingerprint::as_str).collect();

@@ -49,6 +49,7 @@ step_kinds! {
         Apply = "Apply", "Creates or updates an object other than a Pod";
         ApplyService = "ApplyService", "Creates or updates a per-node or external Service";
         RouteService = "RouteService", "Points a stable address or the primary Service at another Pod";
+        PublishUnready = "PublishUnready", "Sets whether a Service lists its Pod while that is not Ready";
         DeleteService = "DeleteService", "Deletes a per-node or external Service";
         PublishCertificates = "Certify", "Writes the node certificates Secret";
         CreatePod = "CreatePod", "Creates a Valkey Pod";

@@ -90,6 +90,7 @@ impl Step {
                     | ApiStep::MarkFormed
                     | ApiStep::ApplyService { .. }
                     | ApiStep::RouteService { .. }
+                    | ApiStep::PublishUnready { .. }
                     | ApiStep::DeleteService { .. }
                     | ApiStep::StartTransfer(_)
                     | ApiStep::StopTransfer { .. }

@@ -84,6 +84,7 @@ impl Step {
         match self {
             Self::Api(ApiStep::ApplyService { kind, route, .. }) => !kind.is_external() && route.is_some(),
             Self::Api(ApiStep::Apply(object)) => *object == Object::Endpoints,
+            Self::Api(ApiStep::PublishUnready { .. }) => true,
             Self::Node(NodeStep::Configure { settings, .. }) => address_in(settings).is_some(),
             _ => false,
         }

@@ -8,7 +8,7 @@ use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::{Holder, Route};
 use crate::model::{
     ApiStep, BlockReason, NodeReport, Object, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard,
-    Stage,
+    Stage, Step,
 };
 use crate::plan::analysis::addresses::connections::{end_of_route, has_closed_after};
 use crate::plan::analysis::addresses::reach;
@@ -16,7 +16,7 @@ use crate::plan::analysis::addresses::services::MOST_IN_A_PASS;
 use crate::plan::analysis::addresses::{self, Address, Fit};
 use crate::plan::analysis::members::is_retired;
 use crate::plan::analysis::shards::has_slots;
-use crate::resources::addresses::services::service_name;
+use crate::resources::addresses::services::{publishes_unready, service_name};
 use crate::view::{ClusterView, Member};
 
 /// How long a member may be unresponsive before its address is routed to another member, in milliseconds.
@@ -42,9 +42,24 @@ pub(crate) fn route_services(v: &ClusterView<'_>) -> Plan {
             route_step(v, address.target(), None, Reason::Settings, "no node announces it any more")
         }));
     }
+    follow_readiness(v, &mut plan);
     plan.steps.truncate(2 * MOST_IN_A_PASS);
     report_unsettled_members(v, &mut plan);
     plan
+}
+
+/// Corrects `publishNotReadyAddresses`, except where a new route does so anyway.
+fn follow_readiness(v: &ClusterView<'_>, plan: &mut Plan) {
+    let (cluster, kubernetes) = (&v.snapshot.desired.key.name, &v.snapshot.kubernetes);
+    for (&target, state) in &kubernetes.services {
+        let Some(service) = state.present().filter(|service| !service.follows_readiness) else { continue };
+        let reroutes = |p: &Proposal| matches!(p.step, Step::Api(ApiStep::RouteService { target: other, .. }) if other == target);
+        if !plan.steps.iter().any(reroutes) {
+            let publish = publishes_unready(cluster, kubernetes, target, service.route.as_ref());
+            let step = ApiStep::PublishUnready { name: service_name(cluster, target), target, publish };
+            plan.steps.push(Proposal::new(step, Reason::Report, "the readiness of its Pod has changed"));
+        }
+    }
 }
 
 fn route_step(

@@ -19,7 +19,9 @@ pub(super) fn stop_changes(v: &ClusterView<'_>, review: &mut Review<'_>) {
 /// Valkey still fails over during a pause, and clients must find the nodes that serve afterwards.
 pub(super) fn protects_clients(proposal: &Proposal) -> bool {
     match &proposal.step {
-        Step::Api(ApiStep::SetGate { .. } | ApiStep::Apply(Object::Endpoints))
+        Step::Api(
+            ApiStep::SetGate { .. } | ApiStep::PublishUnready { .. } | ApiStep::Apply(Object::Endpoints),
+        )
         | Step::Node(NodeStep::CloseClients { .. }) => true,
         Step::Api(ApiStep::RouteService { .. }) => proposal.why == Reason::Repair,
         _ => false,

@@ -39,6 +39,7 @@ mod tests {
             kind: ServiceKind::ClusterIp,
             port: None,
             is_current: true,
+            follows_readiness: true,
             terminating: false,
             ip: None,
             route: Some(Route { to: (Shard(0), 0), holder: None }),

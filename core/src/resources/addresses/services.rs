@@ -11,11 +11,9 @@ use serde_json::{Value, json};
 use crate::model::addresses::external::{External, KnownAddress, PresentService, ServiceKind, ServiceTarget};
 use crate::model::addresses::{Holder, Route};
 use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
-use crate::model::{Desired, Metadata, NodeId, Shard};
+use crate::model::{Desired, KubernetesState, Metadata, NodeId, Phase, Shard, Snapshot};
 use crate::resources::diff::has_drifted;
-use crate::resources::labels::{
-    self, ADDED_METADATA, CLUSTER_UID, COMPONENT, HOLDER, LEADS_TO, NODE_INDEX, SHARD_INDEX,
-};
+use crate::resources::labels::{self, ADDED_METADATA, COMPONENT, HOLDER, LEADS_TO, NODE_INDEX, SHARD_INDEX};
 use crate::resources::metadata;
 
 /// Annotations from which external-dns makes a DNS record for a load balancer. By default it reads
@@ -71,11 +69,30 @@ pub(crate) fn usual_targets(
     shards.into_iter().flat_map(of_shard).chain(first_contact)
 }
 
-/// Returns a Service. `publish_all` is as for the Service for clients.
+/// Whether a Service must set `publishNotReadyAddresses`, because the Pod that it selects is starting, syncing or
+/// terminating.
 ///
-/// A Service that selects one Pod lists it even if it is not ready: a terminating primary still
-/// serves. The traffic policy stays `Cluster`, so that the health checks of a load balancer pass on
-/// every worker as long as the Service has an endpoint.
+/// It must not be set for a Ready Pod. Kubernetes updates the endpoints when a crashed Pod turns unready, but not
+/// when it later fails and releases its IP address (`podEndpointsChanged`), so the Service would keep that address.
+pub fn publishes_unready(
+    cluster: &str,
+    state: &KubernetesState,
+    target: ServiceTarget,
+    route: Option<&Route>,
+) -> bool {
+    if target == ServiceTarget::AnyMember {
+        return state.is_deserted();
+    }
+    let Some((shard, index)) = target.selected_place(route) else { return false };
+    let Some(pod) = state.pods.get(&labels::pod_name(cluster, shard, index)) else { return true };
+    let has_ended = matches!(pod.phase, Phase::Finished { .. });
+    !has_ended && (pod.gate != Some(true) || pod.lacks_ready_condition || pod.terminating)
+}
+
+/// Returns a Service. `publish_all` comes from [`publishes_unready`].
+///
+/// The traffic policy stays `Cluster`, so that the health checks of a load balancer pass on every worker as long
+/// as the Service has an endpoint.
 pub fn build_node_service(
     desired: &Desired,
     target: ServiceTarget,
@@ -105,7 +122,7 @@ pub fn build_node_service(
     let ports = PORTS.into_iter().take(if route.is_some() && !kind.is_external() { PORTS.len() } else { 1 });
     let spec = ServiceSpec {
         type_: Some(kind.to_string()),
-        publish_not_ready_addresses: Some(publish_all || target != ServiceTarget::AnyMember),
+        publish_not_ready_addresses: Some(publish_all),
         selector: Some(selector(desired, target, route)),
         ports: Some(ports.map(|(name, port)| service_port(name, port)).collect()),
         load_balancer_source_ranges: balanced.map(|external| external.source_ranges.clone()),
@@ -115,16 +132,17 @@ pub fn build_node_service(
     Service { metadata: meta, spec: Some(spec), status: None }
 }
 
-/// Returns the merge patch that gives this route to a Service that still has this `version`.
-pub fn route_patch(
-    desired: &Desired,
-    target: ServiceTarget,
-    route: Option<&Route>,
-    version: Option<&str>,
-) -> Value {
+/// Returns the merge patch that gives this route to a Service, unless that has changed since the snapshot.
+pub fn route_patch(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -> Value {
     json!({
-        "metadata": { "resourceVersion": version, "annotations": route_annotations(desired, route) },
-        "spec": { "selector": selector(desired, target, route) },
+        "metadata": {
+            "resourceVersion": s.kubernetes.service_version(target),
+            "annotations": route_annotations(&s.desired, route),
+        },
+        "spec": {
+            "selector": selector(&s.desired, target, route),
+            "publishNotReadyAddresses": publishes_unready(&s.desired.key.name, &s.kubernetes, target, route),
+        },
     })
 }
 
@@ -141,11 +159,13 @@ fn service_port(name: &str, port: u16) -> ServicePort {
 }
 
 fn selector(desired: &Desired, target: ServiceTarget, route: Option<&Route>) -> BTreeMap<String, String> {
-    let mut selector = BTreeMap::from([(CLUSTER_UID.to_owned(), desired.key.uid.clone())]);
-    let own = if let ServiceTarget::Member(shard, index) = target { Some((shard, index)) } else { None };
-    if let Some((shard, index)) = route.map(|route| route.to).or(own) {
+    let mut selector = labels::member_selector(&desired.key);
+    if let Some((shard, index)) = target.selected_place(route) {
         selector.insert(SHARD_INDEX.to_owned(), shard.to_string());
         selector.insert(NODE_INDEX.to_owned(), index.to_string());
+    } else if target == ServiceTarget::Primary {
+        selector.insert(SHARD_INDEX.to_owned(), "0".to_owned());
+        selector.insert(NODE_INDEX.to_owned(), "none".to_owned());
     }
     selector
 }
@@ -197,7 +217,7 @@ pub fn observed_service(
     desired: &Desired,
     target: ServiceTarget,
     live: &Service,
-    publish_all: bool,
+    state: &KubernetesState,
 ) -> PresentService {
     let type_ = live.spec.as_ref().and_then(|spec| spec.type_.as_deref());
     let outside = [ServiceKind::NodePort, ServiceKind::LoadBalancer];
@@ -210,11 +230,13 @@ pub fn observed_service(
     };
     let terminating = live.metadata.deletion_timestamp.is_some();
     let route = recorded_route(live);
+    let publish_all = live.spec.as_ref().and_then(|spec| spec.publish_not_ready_addresses).unwrap_or(false);
     let wanted = build_node_service(desired, target, (kind, route.as_ref()), publish_all);
     PresentService {
         kind,
         port: port.filter(|_| !terminating),
         is_current: !has_drifted(&wanted, live),
+        follows_readiness: publish_all == publishes_unready(&desired.key.name, state, target, route.as_ref()),
         terminating,
         ip: live.spec.as_ref().and_then(|spec| spec.cluster_ip.as_ref()?.parse().ok()),
         route,
@@ -268,7 +290,8 @@ mod tests {
     #[test]
     fn a_service_has_a_port_once_clients_can_reach_it() {
         let desired = balanced();
-        let port = |live: &Service| observed_service(&desired, MEMBER, live, false).port;
+        let port =
+            |live: &Service| observed_service(&desired, MEMBER, live, &KubernetesState::default()).port;
         let known = KnownAddress { node_port: Some(30001), ..KnownAddress::default() };
         let build =
             |kind| with_known_address(build_node_service(&desired, MEMBER, (kind, None), false), known);
@@ -288,11 +311,14 @@ mod tests {
         let holder = Holder { node: NodeId::new("a"), pod_ip: "fd00::7".parse().unwrap() };
         let route = Route { to: (Shard(1), 0), holder: Some(holder) };
         let mut live = build_node_service(&desired, MEMBER, (ServiceKind::ClusterIp, Some(&route)), false);
-        let observed = observed_service(&desired, MEMBER, &live, false);
+        let observed = observed_service(&desired, MEMBER, &live, &KubernetesState::default());
         assert_eq!((observed.route, observed.is_current), (Some(route), true));
         let selector = live.spec.as_mut().unwrap().selector.as_mut().unwrap();
         assert_eq!(selector.insert(NODE_INDEX.to_owned(), "2".to_owned()).as_deref(), Some("0"));
-        assert!(!observed_service(&desired, MEMBER, &live, false).is_current, "changed by hand");
+        assert!(
+            !observed_service(&desired, MEMBER, &live, &KubernetesState::default()).is_current,
+            "changed by hand"
+        );
     }
 
     #[test]
@@ -305,11 +331,28 @@ mod tests {
         let is_current_after = |change: fn(&mut External)| {
             let mut desired = balanced();
             change(desired.access.external.as_mut().unwrap());
-            observed_service(&desired, MEMBER, &live, false).is_current
+            observed_service(&desired, MEMBER, &live, &KubernetesState::default()).is_current
         };
         assert!(is_current_after(|_| {}));
         assert!(!is_current_after(|external| external.service_annotations.clear()));
         assert!(!is_current_after(|external| external.source_ranges.clear()));
         assert!(!is_current_after(|external| external.domain.push('m')));
+    }
+
+    #[test]
+    fn only_a_live_unready_pod_is_published() {
+        use crate::model::{Pod, PodUid, Revision};
+        let publishes = |change: fn(&mut Pod)| {
+            let name = labels::pod_name("c", Shard(1), 2);
+            let mut pod = Pod::new(name.clone(), PodUid::new("u"), (Shard(1), 2), Revision::default());
+            (pod.phase, pod.gate) = (Phase::Running, Some(true));
+            change(&mut pod);
+            let state = KubernetesState { pods: [(name, pod)].into(), ..KubernetesState::default() };
+            publishes_unready("c", &state, MEMBER, None)
+        };
+        assert!(!publishes(|_| {}));
+        assert!(publishes(|pod| pod.terminating = true));
+        assert!(publishes(|pod| pod.gate = None));
+        assert!(publishes(|pod| pod.lacks_ready_condition = true));
     }
 }

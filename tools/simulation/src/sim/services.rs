@@ -10,6 +10,7 @@ use valkey_cluster_operator::model::addresses::external::{
 use valkey_cluster_operator::model::addresses::{Addresses, Route};
 use valkey_cluster_operator::model::{Shard, Snapshot};
 use valkey_cluster_operator::plan::analysis::addresses::services::wanted_targets;
+use valkey_cluster_operator::resources::addresses::services::publishes_unready;
 use valkey_cluster_operator::resources::addresses::with_present_addresses;
 use valkey_cluster_operator::view::ClusterView;
 
@@ -21,10 +22,11 @@ use crate::sim::world::World;
 impl World {
     /// Adds the Services to the snapshot, and the addresses that follow from them.
     pub(crate) fn observe_services(&self, s: &mut Snapshot) {
-        let observed = |service: &Service| PresentService {
+        let observed = |target, service: &Service| PresentService {
             kind: ServiceKind::ClusterIp,
             port: Some(6379),
             is_current: true,
+            follows_readiness: service.publishes_unready == must_publish(s, target, service.route.as_ref()),
             terminating: false,
             ip: Some(service.ip),
             route: service.route.clone(),
@@ -33,7 +35,7 @@ impl World {
         };
         let all = self.services.all.iter();
         s.kubernetes.services =
-            all.map(|(target, own)| (*target, ServiceState::Present(observed(own)))).collect();
+            all.map(|(target, own)| (*target, ServiceState::Present(observed(*target, own)))).collect();
         let access = &mut s.desired.access;
         access.has_primary_service = s.desired.shards == 1 && access.addresses != Some(Addresses::Pod);
         s.desired = with_present_addresses(std::mem::take(&mut s.desired), &s.kubernetes, &s.recorded);
@@ -66,7 +68,7 @@ impl World {
         self.services.writes += 1;
         let version = self.services.writes;
         let ip = known.ip.unwrap_or_else(|| Ipv4Addr::from(0x0A60_0000 + version).into());
-        let new = Service { ip, route, version, former: None, changed_at: self.now };
+        let new = Service { ip, route, publishes_unready: true, version, former: None, changed_at: self.now };
         self.services.all.entry(target).or_insert(new);
         self.wake();
         Ok(())
@@ -95,16 +97,20 @@ impl World {
         }
         self.services.writes += 1;
         let version = self.services.writes;
-        self.services.all.insert(target, Service { ip, route, version, former, changed_at: self.now });
+        let publishes_unready = must_publish(facts, target, route.as_ref());
+        self.services
+            .all
+            .insert(target, Service { ip, route, publishes_unready, version, former, changed_at: self.now });
         self.wake();
         Ok(())
     }
 
     /// Returns the process at which a new connection to this address of a Service arrives.
     pub(crate) fn node_behind(&self, ip: IpAddr) -> Option<&Node> {
-        let place = self.services.all.values().find(|service| service.ip == ip)?.selected(self.now)?;
+        let service = self.services.all.values().find(|service| service.ip == ip)?;
+        let place = service.selected(self.now)?;
         let pod = self.kube.pods.values().find(|object| object.pod.place() == place)?;
-        self.process(&pod.pod.name)
+        self.process(&pod.pod.name).filter(|_| service.publishes_unready || pod.pod.gate == Some(true))
     }
 
     /// Returns what is wrong with the addresses of a cluster at rest. `members` are its processes.
@@ -143,4 +149,8 @@ impl World {
     fn shard_of(&self, node: &Node) -> Option<Shard> {
         self.kube.by_uid(&node.uid).map(|object| object.pod.shard)
     }
+}
+
+fn must_publish(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -> bool {
+    publishes_unready(&s.desired.key.name, &s.kubernetes, target, route)
 }

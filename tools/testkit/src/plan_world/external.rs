@@ -102,6 +102,7 @@ pub(super) fn served(target: ServiceTarget, kind: ServiceKind) -> PresentService
         kind,
         port: Some(port),
         is_current: true,
+        follows_readiness: true,
         terminating: false,
         ip: Some(service_ip(target)),
         route: None,

@@ -22,6 +22,8 @@ pub(crate) struct Services {
 pub(crate) struct Service {
     pub ip: IpAddr,
     pub route: Option<Route>,
+    /// `publishNotReadyAddresses`.
+    pub publishes_unready: bool,
     /// The number of its last write.
     pub version: u32,
     /// The Pod that it selected before that write.

@@ -27,6 +27,9 @@ impl World {
             ApiStep::RouteService { target, route, .. } => {
                 self.route_service(*target, route.clone(), facts).map_err(stale)?;
             }
+            ApiStep::PublishUnready { target, publish, .. } => {
+                self.services.all.entry(*target).and_modify(|service| service.publishes_unready = *publish);
+            }
             ApiStep::DeleteService { name } => {
                 self.services.all.retain(|target, _| service_name(&desired.key.name, *target) != *name);
             }
