@@ -12,6 +12,7 @@ use crate::model::fence::FenceOrder;
 use crate::model::{
     BlockReason, Blocked, LeadershipState, Outcome, Phase, Plan, Pod, Snapshot, Stage, StepKind, StepResult,
 };
+use crate::plan::analysis::addresses::connections::is_watching_clients;
 use crate::plan::analysis::backups::next_backup;
 use crate::plan::analysis::fences::{has_tripped_fence, may_hold_fences};
 use crate::plan::analysis::journal::{journal_report, journal_settings};
@@ -89,6 +90,9 @@ pub(super) fn requeue_delay(
         delay = delay.min(SLOWEST);
     }
     if !memory.history.observations.contested_since.is_empty() {
+        delay = delay.min(AFTER_ATTEMPT);
+    }
+    if snapshot.history.clients.probes.are_pending() || is_watching_clients(snapshot) {
         delay = delay.min(AFTER_ATTEMPT);
     }
     if let Some(settings) = snapshot.desired.balance {

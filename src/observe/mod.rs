@@ -59,6 +59,7 @@ pub async fn observe(
     }
     nodes::add_functions(ctx, &mut snapshot, memory).await;
     snapshot.leadership = ctx.leadership.state();
+    Box::pin(addresses::probes::add_probes(ctx, &mut snapshot, memory, is_urgent)).await;
     let silence_ms = i64::try_from(ctx.leadership.api_silence().as_millis()).unwrap_or(i64::MAX);
     snapshot.api_silence_ms = silence_ms.saturating_sub(ctx.clock.now().since(snapshot.now));
     load::add_load(ctx, &mut snapshot, memory);

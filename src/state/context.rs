@@ -76,6 +76,8 @@ pub struct Ctx {
     pub crd_outdated: Mutex<Option<(Moment, InstalledCrd)>>,
     /// Name of this replica, which in Kubernetes is that of its Pod.
     pub instance: String,
+    /// Whether this process runs in a Pod, and so uses cluster DNS.
+    pub is_in_pod: bool,
 }
 
 impl Ctx {
@@ -113,6 +115,7 @@ impl Ctx {
             clock: Clock::default(),
             crd_outdated: Mutex::default(),
             instance,
+            is_in_pod: std::env::var_os("KUBERNETES_SERVICE_HOST").is_some(),
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::connection::Connection;
 use super::protocol::client_list::client_field;
+use super::protocol::client_list::{Application, applications_in};
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
 use super::protocol::{
@@ -251,6 +252,17 @@ pub async fn disconnect_users<'a>(
 ) -> Result<(), ValkeyError> {
     let kill = |user| ["normal", "pubsub"].map(|kind| vec!["CLIENT", "KILL", "USER", user, "TYPE", kind]);
     let burst: Vec<Vec<&str>> = users.flat_map(kill).collect();
+    node.call_many(&burst).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
+}
+
+/// `CLIENT LIST`, reduced to the connections of applications.
+pub async fn applications(node: &dyn Connection) -> Result<Vec<Application>, ValkeyError> {
+    Ok(applications_in(&node.call(&["CLIENT", "LIST"]).await?.lossy_text()?).collect())
+}
+
+/// `CLIENT KILL ID` for each ID, in one burst.
+pub async fn disconnect_ids(node: &dyn Connection, ids: &[String]) -> Result<(), ValkeyError> {
+    let burst: Vec<Vec<&str>> = ids.iter().map(|id| vec!["CLIENT", "KILL", "ID", id]).collect();
     node.call_many(&burst).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
 }
 

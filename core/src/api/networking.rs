@@ -39,9 +39,9 @@ pub struct NetworkingSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub addresses: Option<AddressesSpec>,
 
-    /// How long a node must announce its Service address before it receives slots or a planned
-    /// failover. Defaults to 1; raise it for slow load balancer health checks. Does not delay crash
-    /// failover.
+    /// How long a Service change may take to reach every client. Planned failovers, slot migrations
+    /// and departing Pods wait for it, but crash failover does not. Defaults to 1; raise it for a slow
+    /// kube-proxy or load balancer health checks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = LONGEST_REACHABLE_SECONDS))]
     pub min_reachable_seconds: Option<i32>,

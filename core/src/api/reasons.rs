@@ -197,10 +197,11 @@ reasons! {
             newer Valkey version. Hostnames are unchanged, and a cluster that is already exposed still \
             requires authentication.",
             "give every user a password or require client certificates; for a port other than 6379, set `spec.image` to Valkey 9.0 or newer";
-        AddressUnusable: "A client Service cannot be created or does not route to its node. The node \
-            announces its Pod IP instead.",
-            "allow the operator to write its Services and EndpointSlices: raise the quota, exempt the \
-             operator from the policy, or remove a conflicting Service with the same name; otherwise set \
+        AddressUnusable: "A client Service cannot be created or does not route to its node, or a hostname does \
+            not resolve. New nodes announce their Pod's IP address or hostname instead.",
+            "fix the route or DNS problem in the message, or allow the operator to write its Services and \
+             EndpointSlices: raise the quota, exempt the operator from the policy, or remove a conflicting \
+             Service with the same name; otherwise set \
              `spec.networking.addresses` to `Pod`";
         UsersACLError: "The equivalent of `UserRefused` in the `UsersReady` condition.",
             "correct the user or its Secret";

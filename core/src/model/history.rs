@@ -229,11 +229,6 @@ impl ObservationHistory {
         if step.kind() == StepKind::CreatePod && !step.creates_optional_pod() {
             self.record_creation(outcome, now);
         }
-        if let (Step::Node(NodeStep::Configure { on, .. }), Outcome::Stale(_)) = (step, outcome)
-            && step.is_for_address()
-        {
-            self.clients.tried_at.insert(on.node.clone(), now);
-        }
         if let Step::Node(NodeStep::ForceFailover { on, by, .. }) = step {
             let may_lead = match by {
                 FailoverBasis::WithoutVotes(_) => !matches!(outcome, Outcome::Stale(_)),

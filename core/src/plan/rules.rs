@@ -52,6 +52,7 @@ const CONFIGURATION: &[Rule] = &[
     ("certificates", configuration::certificates::publish_certificates),
     ("live settings", configuration::settings::apply_live_settings),
     ("routes of Services", addresses::routes::route_services),
+    ("address problems", addresses::problems::report_address_problems),
     ("close misled connections", addresses::connections::close_misled_connections),
     ("host names and zones", addresses::announcements::update_announcements),
     ("Services of nodes", addresses::services::apply_node_services),

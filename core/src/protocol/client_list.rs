@@ -1,5 +1,41 @@
 //! Parses `CLIENT LIST`: one line of `name=value` pairs for each connection.
 
+use std::net::{IpAddr, SocketAddr};
+
+/// Commands of monitoring tools, and of connections that have not finished their handshake.
+const UNRELATED_TO_DATA: [&str; 14] = [
+    "NULL", "acl", "auth", "client", "cluster", "command", "config", "dbsize", "hello", "info", "latency",
+    "memory", "role", "slowlog",
+];
+
+/// A connection through which an application in another Pod uses the data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Application {
+    /// Its client ID. A later connection has a higher one.
+    pub id: u64,
+    /// Its source address.
+    pub source: IpAddr,
+    /// Whether it has subscribed to a channel.
+    pub is_subscriber: bool,
+    /// Whether it has sent `READONLY`.
+    pub is_reader: bool,
+}
+
+/// Returns the connections of applications in a list.
+pub fn applications_in(list: &str) -> impl Iterator<Item = Application> {
+    list.lines().filter_map(|line| {
+        let (command, flags) =
+            (client_field(line, "cmd=")?.split('|').next()?, client_field(line, "flags=")?);
+        let source = client_field(line, "addr=")?.parse::<SocketAddr>().ok()?.ip();
+        let is_internal = client_field(line, "user=")?.starts_with(['_', '(']) || flags.contains(['M', 'S']);
+        if is_internal || source.is_loopback() || UNRELATED_TO_DATA.contains(&command) {
+            return None;
+        }
+        let id = client_field(line, "id=")?.parse().ok()?;
+        Some(Application { id, source, is_subscriber: flags.contains('P'), is_reader: flags.contains('r') })
+    })
+}
+
 /// Returns the value after `name=` in a line.
 pub fn client_field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split(' ').find_map(|pair| pair.strip_prefix(name))
@@ -16,4 +52,21 @@ pub fn queued_bytes_in(list: &str) -> u64 {
     let sizes =
         blocked.flat_map(|line| ["qbuf=", "argv-mem=", "multi-mem="].map(|name| client_field(line, name)));
     sizes.filter_map(|size| size?.parse().ok()).fold(0, u64::saturating_add)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_data_connections_are_applications() {
+        let list = "id=1 addr=10.0.0.1:1 flags=M cmd=set user=(superuser)
+id=2 addr=10.0.0.2:1 flags=rb cmd=xread user=_operator
+id=3 addr=10.0.0.3:1 flags=N cmd=cluster|nodes user=app
+id=4 addr=/dev/shm/valkey.sock:0 flags=U cmd=ping user=default
+id=5 addr=[fd00::5]:1 flags=r cmd=get user=app";
+        let source = "fd00::5".parse().unwrap();
+        let reader = Application { id: 5, source, is_subscriber: false, is_reader: true };
+        assert_eq!(applications_in(list).collect::<Vec<_>>(), [reader]);
+    }
 }

@@ -124,6 +124,12 @@ impl Info {
         line.and_then(|line| line.strip_prefix("count=")?.parse().ok()).unwrap_or(0)
     }
 
+    /// Returns a counter of a command, such as `calls` (section `commandstats`).
+    pub fn command_count(&self, command: &str, counter: &str) -> u64 {
+        let mut pairs = self.get(&format!("cmdstat_{command}")).unwrap_or_default().split(',');
+        pairs.find_map(|pair| pair.strip_prefix(counter)?.strip_prefix('=')?.parse().ok()).unwrap_or(0)
+    }
+
     /// Returns number, name and line of the databases that hold keys (section `keyspace`).
     fn databases(&self) -> impl Iterator<Item = (u32, &str, &str)> {
         let number = |name: &str| name.strip_prefix("db")?.parse::<u32>().ok();

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::model::addresses::external::{ServiceState, ServiceTarget};
-use crate::model::addresses::history::{Announced, ClientHistory, PrimaryRecord};
+use crate::model::addresses::history::{Announced, ClientHistory, PATIENCE_MS, PrimaryRecord, Visit};
+use crate::model::addresses::probes::{Probe, Verdict};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::leadership::LeadershipState;
 use crate::model::node::{NodeReport, one_per_peer_list};
@@ -15,20 +16,26 @@ fn members(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
     s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)))
 }
 
-/// Records what an earlier operator may have left undone: the clients of a node that is labelled as
-/// a primary, or that the Service of the primary has led to, may still be connected to it.
+/// Records what an earlier operator may have left undone. A node that is labelled as a primary may still have its
+/// clients, and any node may have some that came through the primary Service.
 pub(super) fn take_over(past: &mut ClientHistory, s: &Snapshot) {
     for (_, node) in members(s).filter(|(pod, _)| pod.is_labelled_primary()) {
         past.primaries.insert(node.id.clone(), primary_record(node, s.now));
     }
-    let of_primary = s.kubernetes.routes().find(|(target, _)| *target == ServiceTarget::Primary);
-    if let Some(holder) = of_primary.and_then(|(_, route)| route.holder.as_ref()) {
-        past.visits.entry(holder.node.clone()).or_default().insert(ServiceTarget::Primary, s.now);
+    if !s.desired.access.has_primary_service {
+        return;
+    }
+    for (_, node) in members(s).filter(|(_, node)| node.redirects > 0) {
+        let visit = Visit::Ended(s.now.plus_ms(-PATIENCE_MS - 1));
+        past.visits.entry(node.id.clone()).or_default().insert(ServiceTarget::Primary, visit);
+        past.closed_at.insert(node.id.clone(), s.now.plus_ms(-1));
     }
 }
 
 /// Updates the history with a snapshot.
 pub(super) fn record_clients(past: &mut ClientHistory, s: &Snapshot) {
+    past.probes.clone_from(&s.history.clients.probes);
+    past.activity.clone_from(&s.history.clients.activity);
     record_primaries(past, s);
     record_announcements(past, s);
     record_services(past, s);
@@ -59,7 +66,6 @@ impl ClientHistory {
     pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {
         self.pod_addresses.0.retain(|id, _| is_known(id));
         self.announced.retain(|id, _| is_known(id));
-        self.tried_at.retain(|id, _| is_known(id));
         self.primaries.retain(|id, _| is_known(id));
         self.visits.retain(|id, _| is_known(id));
         self.closed_at.retain(|id, _| is_known(id));
@@ -126,24 +132,29 @@ fn record_services(past: &mut ClientHistory, s: &Snapshot) {
     }
 }
 
-/// Records where the Services lead. One whose Pod is gone falls back to any member of its shard.
+/// Records where the Services lead, and when they have stopped leading to their previous nodes.
 fn record_visits(past: &mut ClientHistory, s: &Snapshot) {
-    if !s.recorded.formation_complete || s.kubernetes.routes().next().is_none() {
+    if !s.recorded.formation_complete {
         return;
     }
     let nodes: BTreeMap<(Shard, u16), &NodeId> =
         members(s).map(|(pod, node)| (pod.place(), &node.id)).collect();
+    let has_arrived = |target: ServiceTarget| {
+        let Some(service) = s.kubernetes.service(target) else { return true };
+        let next = target.selected_place(service.route.as_ref()).and_then(|place| nodes.get(&place));
+        let (Some(ip), Some(&next)) = (service.ip, next) else { return false };
+        s.history.clients.probes.verdict(&Probe::Route(ip, next.clone())) == Verdict::Works
+    };
+    for (target, visit) in past.visits.values_mut().flatten() {
+        if let Visit::Open(selected_at) = *visit
+            && (has_arrived(*target) || s.now.since(selected_at) >= PATIENCE_MS)
+        {
+            *visit = Visit::Ended(s.now);
+        }
+    }
     for (target, route) in s.kubernetes.routes() {
-        let (shard, _) = route.to;
-        let reached = if nodes.contains_key(&route.to) {
-            route.to..=route.to
-        } else if route.holder.is_some() && target != ServiceTarget::Primary {
-            (shard, 0)..=(shard, u16::MAX)
-        } else {
-            continue;
-        };
-        for (_, id) in nodes.range(reached) {
-            past.visits.entry((*id).clone()).or_default().insert(target, s.now);
+        if let Some(&id) = nodes.get(&route.to) {
+            past.visits.entry(id.clone()).or_default().insert(target, Visit::Open(s.now));
         }
     }
 }

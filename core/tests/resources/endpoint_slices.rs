@@ -13,11 +13,8 @@ fn slices(differences: &[&str]) -> Vec<String> {
 
 fn describe(slice: &EndpointSlice) -> String {
     let endpoint = |endpoint: &Endpoint| {
-        let conditions = endpoint.conditions.clone().unwrap();
-        assert_eq!(conditions.serving, Some(true));
-        assert_ne!(conditions.ready, conditions.terminating, "a fallback must never count as ready");
-        let name =
-            if conditions.ready == Some(true) { endpoint.hostname.as_deref().unwrap() } else { "else" };
+        assert_eq!(endpoint.conditions.as_ref().unwrap().ready, Some(true));
+        let name = endpoint.hostname.as_deref().unwrap();
         format!("{name} {}", endpoint.addresses.join("+"))
     };
     let endpoints: Vec<String> = slice.endpoints.iter().map(endpoint).collect();
@@ -30,10 +27,8 @@ fn pod_addresses_need_no_slice() {
 }
 
 #[test]
-fn a_held_address_falls_back_to_the_other_members_that_stay() {
-    let stable = "addresses Service used served";
-    assert_eq!(slices(&[stable]), ["valkey-c-0-0: else 10.0.0.1", "valkey-c-0-1: else 10.0.0.0"]);
-    assert_eq!(slices(&[stable, "pod 0-1 terminating"]), ["valkey-c-0-1: else 10.0.0.0"]);
+fn stable_addresses_without_hostnames_need_no_slice() {
+    assert_eq!(slices(&["addresses Service used served"]), [""; 0]);
 }
 
 #[test]

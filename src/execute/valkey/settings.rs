@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::outcome::{Done, refusal_error, stale_error};
 use super::{Target, ValkeyExecutor, guard};
 use crate::model::acl::encode_refusal as not_taken;
-use crate::model::addresses::announcement::{BY_NAME, ENDPOINT_TYPE, address_in};
+use crate::model::addresses::announcement::{BY_NAME, ENDPOINT_TYPE};
 use crate::util::mutex::lock;
 use crate::valkey::commands;
 use crate::valkey::protocol::error::ValkeyError;
@@ -23,9 +23,6 @@ impl ValkeyExecutor {
         guard::check_configure(&facts, only_empty).map_err(|why| stale_error(on, &why))?;
         if settings.get(ENDPOINT_TYPE).is_some_and(|kind| kind == BY_NAME) {
             guard::check_refer_to_names(&facts).map_err(|why| stale_error(on, &why))?;
-        }
-        if let Some(address) = address_in(settings) {
-            self.check_route(address, on).await?;
         }
         if let Err(error) = commands::config_set(node.as_ref(), settings).await {
             if let (ValkeyError::Server(why), 1) = (&error, settings.len()) {

@@ -3,14 +3,19 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use super::activity::Activity;
 use super::endpoint::Endpoint;
 use super::external::ServiceTarget;
+use super::probes::Probes;
 use super::{PodAddresses, Route};
 use crate::model::ids::{Moment, NodeId};
 
-/// How long a worker may take to learn where a Service leads, in milliseconds: the default
-/// `minSyncPeriod` of kube-proxy.
-pub const PROXY_LAG_MS: i64 = 1000;
+/// The longest that the operator waits for a Service, in milliseconds. A member then serves at its Pod address, or
+/// exits, because a broken route must not block rolling updates and drains.
+pub const PATIENCE_MS: i64 = 20_000;
+
+/// How long a node's clients are watched closely after a Service has left it, in milliseconds.
+pub const WATCH_MS: i64 = 60_000;
 
 /// Earlier observations of addresses and of the connections of clients.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -27,16 +32,27 @@ pub struct ClientHistory {
     pub unsettled_since: BTreeMap<NodeId, Moment>,
     /// When a node last began to announce a stable address.
     pub progress_at: Option<Moment>,
-    /// Node → when its stable address was last tried and did not lead to it.
-    pub tried_at: BTreeMap<NodeId, Moment>,
+    /// The results of probes, including those of this pass.
+    pub probes: Probes,
+    /// What applications do on the nodes that they should have left, up to and including this pass.
+    pub activity: BTreeMap<NodeId, Activity>,
     /// When stable addresses were last wanted or given to clients.
     pub last_used: Option<Moment>,
     /// The nodes that own slots or have owned some.
     pub primaries: BTreeMap<NodeId, PrimaryRecord>,
-    /// Node → when each Service last led to it. Connections outlast a change of the route.
-    pub visits: BTreeMap<NodeId, BTreeMap<ServiceTarget, Moment>>,
+    /// The Services that have led to each node. Connections outlast a change of the route.
+    pub visits: BTreeMap<NodeId, BTreeMap<ServiceTarget, Visit>>,
     /// Node → when it last closed the connections of its clients.
     pub closed_at: BTreeMap<NodeId, Moment>,
+}
+
+/// Whether a Service still leads to a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Visit {
+    /// It last selected the node at this time, and no other route has been seen to work since.
+    Open(Moment),
+    /// Its next route has worked for the operator since this time.
+    Ended(Moment),
 }
 
 /// What a node announces to clients.

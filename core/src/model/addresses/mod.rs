@@ -1,10 +1,12 @@
 //! Stable addresses: Services whose cluster IPs the nodes announce, and that outlive every Pod.
 //! See docs/contribute/design/stable-addresses.md.
 
+pub mod activity;
 pub mod announcement;
 pub mod endpoint;
 pub mod external;
 pub mod history;
+pub mod probes;
 
 use std::collections::BTreeMap;
 use std::fmt;

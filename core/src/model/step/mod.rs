@@ -24,7 +24,7 @@ pub use lane::ExecutionLane;
 pub use node::NodeStep;
 pub use preconditions::{DeathEvidence, DeletionPrecondition, FailoverBasis, StopEvidence};
 pub use set_change::{NodeSettings, SetChange, SetChanges};
-pub use target::{Object, Target};
+pub use target::{Clients, Object, Target};
 
 /// One effect on the cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -85,6 +85,7 @@ impl Step {
             Self::Api(ApiStep::ApplyService { kind, route, .. }) => !kind.is_external() && route.is_some(),
             Self::Api(ApiStep::Apply(object)) => *object == Object::Endpoints,
             Self::Api(ApiStep::PublishUnready { .. }) => true,
+            Self::Node(NodeStep::CloseClients { which, .. }) => *which != Clients::All,
             Self::Node(NodeStep::Configure { settings, .. }) => address_in(settings).is_some(),
             _ => false,
         }

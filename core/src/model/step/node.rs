@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::preconditions::{DeletionPrecondition, FailoverBasis};
-use super::target::Target;
+use super::target::{Clients, Target};
 use crate::model::full_sync::SyncPermission;
 use crate::model::functions::LibraryDigest;
 use crate::model::ids::{NodeId, PodName, Shard};
@@ -234,12 +234,12 @@ pub enum NodeStep {
         /// The present primary.
         from: Target,
     },
-    /// Closes the connections of all users but the operator's own.
+    /// Closes connections of applications.
     CloseClients {
         /// The node.
         on: Target,
-        /// Services that must lead to these nodes first. Otherwise the clients would come back.
-        after: Vec<(IpAddr, Target)>,
+        /// Which of them.
+        which: Clients,
     },
     /// Lets the process of a terminating Pod end; its preStop hook waits for this. Cannot be
     /// undone.
@@ -463,10 +463,8 @@ impl fmt::Display for NodeStep {
             Self::Retire { on } => write!(f, "retire {}", on.pod),
             Self::CancelRetirement { on } => write!(f, "keep {}", on.pod),
             Self::HandOver { on, from } => write!(f, "hand over {} to {}", from.pod, on.pod),
-            Self::CloseClients { on, after } => {
-                write!(f, "close clients of {}", on.pod)?;
-                after.iter().try_for_each(|(ip, node)| write!(f, ", once {ip} leads to {}", node.pod))
-            }
+            Self::CloseClients { on, which: Clients::All } => write!(f, "close clients of {}", on.pod),
+            Self::CloseClients { on, which } => write!(f, "close clients of {} ({which:?})", on.pod),
             Self::AllowTermination { on, only_if: Some(only_if) } => {
                 write!(f, "release {} ({only_if:?})", on.pod)
             }

@@ -36,3 +36,14 @@ pub enum Object {
     /// The `EndpointSlices` with the host names and the fallbacks of stable addresses.
     Endpoints,
 }
+
+/// A selection of a node's application connections.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Clients {
+    /// All of them.
+    All,
+    /// All but subscribers and monitoring tools.
+    ReadersAndWriters,
+    /// The same without those that have asked to read from a replica.
+    Writers,
+}

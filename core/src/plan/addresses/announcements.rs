@@ -11,7 +11,8 @@ use crate::model::addresses::announcement::{
     BY_ADDRESS, BY_NAME, ENDPOINT_TYPE, HOST_NAME, ZONE, address_settings,
 };
 use crate::model::addresses::endpoint::Endpoint;
-use crate::model::{NodeReport, NodeStep, Object, Plan, Proposal, Reason, Stage};
+use crate::model::addresses::probes::Verdict;
+use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::addresses::endpoints::WantedEndpoints;
 use crate::plan::analysis::addresses::host_names;
@@ -52,14 +53,13 @@ fn is_orphaned(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> b
 }
 
 /// Returns the step that changes the address of the node, together with the name and the port that
-/// belong to it. The executor first checks that a stable address leads to the node.
+/// belong to it.
 fn address_step(
     v: &ClusterView<'_>,
     names: &WantedEndpoints<'_>,
     member: &Member<'_>,
     node: &NodeReport,
 ) -> Option<Proposal> {
-    let s = v.snapshot;
     let wanted = addresses::wanted_for(v, member);
     let ip = wanted.map(|address| address.ip);
     if ip == node.announced_ip() {
@@ -67,12 +67,11 @@ fn address_step(
     }
     let is_due = match wanted {
         Some(address) => {
-            let lacks_name = names.are_names() && s.kubernetes.outdated_objects.contains(&Object::Endpoints);
-            // An attempt that times out delays the whole pass.
-            let tried_at = s.history.clients.tried_at.get(&node.id).filter(|_| reach::is_overdue(v, node));
+            let awaits_name =
+                names.are_names() && host_names::name_verdict(v, address.target()) == Verdict::Pending;
             address.leads_to(member)
-                && !lacks_name
-                && tried_at.is_none_or(|at| s.now.since(*at) >= reach::PATIENCE_MS)
+                && addresses::route_verdict(v, address.ip, node) == Verdict::Works
+                && !awaits_name
         }
         None => !addresses::are_wanted(v) || reach::unsettled_ms(v, node) >= ORPHANED_MS,
     };

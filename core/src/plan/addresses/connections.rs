@@ -2,44 +2,68 @@
 //!
 //! A demoted primary disconnects its clients once, because its sharded subscriptions have silently stopped
 //! and it no longer publishes `expired` events. A node that a Service used to route to disconnects them if
-//! they expect a primary behind that Service. It does so as soon as the Service works for the operator, and
-//! again once the change has had time to reach every worker.
+//! they expect a primary behind that Service. It does so when the new route works for the operator, once more after
+//! `minReachableSeconds` for the sake of idle clients, and then for as long as it keeps rejecting commands.
 
+use crate::model::addresses::external::ServiceTarget;
+use crate::model::addresses::history::{PATIENCE_MS, Visit};
+use crate::model::step::Clients;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
-use crate::plan::analysis::addresses::connections::{end_of_route, has_closed_after, primary_behind};
+use crate::plan::analysis::addresses::connections::{
+    expected_everywhere, has_closed_after, misleading_services, primary_behind, visits,
+};
 use crate::view::{ClusterView, Member};
+
+/// The shortest time between two attempts to move stuck clients, in milliseconds.
+const SHORTEST_BACKOFF_MS: i64 = 500;
 
 pub(crate) fn close_misled_connections(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     for (member, node) in v.responding().filter(|(m, node)| !node.is_released(&m.pod.uid)) {
         let Some(on) = member.target() else { continue };
-        let mut after = Vec::new();
         let mut is_due = has_just_handed_over(v, member, node);
-        for (target, seen) in v.snapshot.history.clients.visits.get(&node.id).into_iter().flatten() {
-            let end = end_of_route(*seen);
-            if has_closed_after(v, &node.id, end) {
-                continue;
+        for (target, visit) in visits(v, &node.id) {
+            let other = primary_behind(v, target).filter(|primary| primary.pod.uid != member.pod.uid);
+            let Some(primary) = other else { continue };
+            if let Visit::Ended(at) = visit {
+                let everywhere = expected_everywhere(v, at);
+                if has_closed_after(v, &node.id, everywhere) {
+                    continue;
+                }
+                is_due |= v.snapshot.now > everywhere || !has_closed_after(v, &node.id, at);
             }
-            let primary = primary_behind(v, *target).filter(|primary| primary.pod.uid != member.pod.uid);
-            let Some(primary) = primary.and_then(Member::target) else { continue };
-            let message = format!("Moving the clients of {} to {}", member.pod.name, primary.pod);
+            let message = format!("Moving the clients of {} to {}", member.pod.name, primary.pod.name);
             plan.wait(Some(member.pod.shard), Stage::HandingOver, message);
-            if v.snapshot.now > end {
-                is_due = true;
-            } else if !has_closed_after(v, &node.id, *seen) {
-                let service = v.snapshot.kubernetes.services.get(target).and_then(|state| state.present());
-                after.extend(service.and_then(|service| service.ip).map(|ip| (ip, primary)));
-            }
         }
         if is_due {
-            after.clear();
-        }
-        if is_due || !after.is_empty() {
-            let step = NodeStep::CloseClients { on, after };
+            let step = NodeStep::CloseClients { on, which: Clients::All };
             plan.steps.push(Proposal::new(step, Reason::Repair, "another node is their primary now"));
+        } else if let Some(which) = stuck_clients(v, member, node) {
+            let step = NodeStep::CloseClients { on, which };
+            plan.steps.push(Proposal::new(step, Reason::Repair, "it keeps rejecting their commands"));
         }
     }
     plan
+}
+
+/// Returns the clients to disconnect because the node has rejected commands since it last did so.
+fn stuck_clients(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Clients> {
+    let (now, past) = (v.snapshot.now, &v.snapshot.history.clients);
+    let rejected_after = past.activity.get(&node.id)?.rejected_after?;
+    let services = misleading_services(v, member, node);
+    let left_at = services.iter().map(|(_, at)| *at).max()?;
+    // Most clients of a primary are where they belong.
+    let backoff_ms = if node.slots().is_empty() {
+        (now.since(left_at) / 8).clamp(SHORTEST_BACKOFF_MS, PATIENCE_MS)
+    } else {
+        PATIENCE_MS
+    };
+    // A rejection right after the last attempt may come from a client that has moved on since.
+    if has_closed_after(v, &node.id, rejected_after.plus_ms(-backoff_ms)) {
+        return None;
+    }
+    let has_cluster_clients = services.iter().any(|(target, _)| *target != ServiceTarget::Primary);
+    Some(if has_cluster_clients { Clients::ReadersAndWriters } else { Clients::Writers })
 }
 
 fn has_just_handed_over(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {

@@ -2,5 +2,6 @@
 
 pub(crate) mod announcements;
 pub(crate) mod connections;
+pub(crate) mod problems;
 pub(crate) mod routes;
 pub(crate) mod services;

@@ -6,12 +6,8 @@ use std::net::IpAddr;
 
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::{Holder, Route};
-use crate::model::{
-    ApiStep, BlockReason, NodeReport, Object, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard,
-    Stage, Step,
-};
-use crate::plan::analysis::addresses::connections::{end_of_route, has_closed_after};
-use crate::plan::analysis::addresses::reach;
+use crate::model::{ApiStep, NodeReport, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Step};
+use crate::plan::analysis::addresses::connections::is_departing;
 use crate::plan::analysis::addresses::services::MOST_IN_A_PASS;
 use crate::plan::analysis::addresses::{self, Address, Fit};
 use crate::plan::analysis::members::is_retired;
@@ -44,7 +40,6 @@ pub(crate) fn route_services(v: &ClusterView<'_>) -> Plan {
     }
     follow_readiness(v, &mut plan);
     plan.steps.truncate(2 * MOST_IN_A_PASS);
-    report_unsettled_members(v, &mut plan);
     plan
 }
 
@@ -77,20 +72,13 @@ fn as_holder(member: &Member<'_>) -> Option<Holder> {
     Some(Holder { node: member.node()?.id.clone(), pod_ip: member.pod.ip? })
 }
 
-/// Points the primary Service at the primary. The previous primary remains the recorded holder until it has
-/// closed its connections, so that the next operator process knows about them.
+/// Points the primary Service at the primary.
 fn route_to_primary(v: &ClusterView<'_>) -> Option<Proposal> {
     let target = ServiceTarget::Primary;
-    let present = v.snapshot.kubernetes.services.get(&target)?.present()?.route.as_ref()?;
+    let service = v.snapshot.kubernetes.service(target)?;
     let (primary, _) = v.primary(Shard(0))?;
-    let has_clients = |holder: &Holder| {
-        let seen = v.snapshot.history.clients.visits.get(&holder.node).and_then(|all| all.get(&target));
-        v.by_id(&holder.node).is_some()
-            && seen.is_none_or(|seen| !has_closed_after(v, &holder.node, end_of_route(*seen)))
-    };
-    let holder = present.holder.clone().filter(has_clients).or_else(|| as_holder(primary));
-    let route = Route { to: primary.pod.place(), holder };
-    (route != *present).then(|| route_step(v, target, Some(route), Reason::Repair, "it follows the primary"))
+    let route = Some(Route { to: primary.pod.place(), holder: as_holder(primary) });
+    (route != service.route).then(|| route_step(v, target, route, Reason::Repair, "it follows the primary"))
 }
 
 /// Returns the stable addresses that some node gives to clients.
@@ -194,7 +182,7 @@ fn has_data(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 /// Whether clients may be led to the member: it runs, and is not about to end.
 fn serves(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     match member.observed {
-        Observed::Reported(node) => !node.slots().is_empty() || !(is_retired(member) || member.is_stopping()),
+        Observed::Reported(_) => !is_departing(member),
         Observed::Unreachable(ProbeFailure::Refused) => false,
         Observed::Unreachable(_) | Observed::NotProbed => {
             let is_brief = v.snapshot.history.silent_for_ms(&member.pod.uid, v.snapshot.now) < SILENT_MS;
@@ -246,46 +234,4 @@ fn member_of_other_shard<'v, 'a>(
         let other = with_primary.cycle().nth(shard.0.into())?;
         v.synced_replicas(other).first().or(v.primary(other).map(|(primary, _)| primary))
     })
-}
-
-/// Reports the members that are on their way to an address, or get none.
-fn report_unsettled_members(v: &ClusterView<'_>, plan: &mut Plan) {
-    if !addresses::are_routed(v) {
-        return;
-    }
-    let (mut on_the_way, mut overdue) = (Vec::new(), Vec::new());
-    for (member, node) in v.responding().filter(|(m, node)| m.is_staying() && node.replication_enabled) {
-        let wanted = addresses::wanted_for(v, member).map(|address| address.ip);
-        let has_wanted = node.announced_ip() == wanted && (wanted.is_some() || !addresses::are_wanted(v));
-        if !has_wanted && reach::is_overdue(v, node) {
-            overdue.push(member);
-        } else if !has_wanted || !reach::is_address_known(v, member, node) {
-            on_the_way.push(member);
-        }
-    }
-    if let Some(first) = on_the_way.first() {
-        let is_switch = !addresses::are_wanted(v)
-            || (first.is_in_service() && first.node().is_some_and(|node| node.announced_ip().is_none()));
-        let stage = if is_switch { Stage::SwitchingEndpoints } else { Stage::Agreeing };
-        let kind = if addresses::are_wanted(v) { "stable addresses" } else { "Pod addresses" };
-        plan.wait(None, stage, format!("Switching clients to {kind}: {} nodes left", on_the_way.len()));
-    }
-    if let Some(member) = overdue.first() {
-        let cause = match addresses::wanted_for(v, member) {
-            Some(_) if v.snapshot.kubernetes.outdated_objects.contains(&Object::Endpoints) => {
-                "the EndpointSlice for its hostname has not been written; allow the operator to write it"
-                    .to_owned()
-            }
-            Some(address) => format!(
-                "the operator cannot reach it through Service {}; check kube-proxy and the NetworkPolicies",
-                service_name(&v.snapshot.desired.key.name, address.target())
-            ),
-            None => "its shard has no free Service; allow the operator to create one".to_owned(),
-        };
-        let message = format!(
-            "{} has no stable address because {cause}, or set spec.networking.addresses to Pod",
-            member.pod.name
-        );
-        plan.block(BlockReason::AddressUnusable, None, message);
-    }
 }

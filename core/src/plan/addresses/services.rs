@@ -92,7 +92,7 @@ fn write_service(
             let known = KnownAddress { ip: last.map(|(ip, _)| *ip), node_port, is_awaited };
             ("the Service is missing", known, route)
         }
-        Some(ServiceState::Present(service)) if may_write && differs(service, target, kind) => {
+        Some(ServiceState::Present(service)) if may_write && differs(service, kind) => {
             let route = service.route.clone().or_else(|| first_route(v, target));
             ("the Service differs from the spec", KnownAddress::default(), route)
         }
@@ -109,9 +109,8 @@ fn write_service(
     plan.steps.push(Proposal::new(step, Reason::Settings, note));
 }
 
-fn differs(service: &PresentService, target: ServiceTarget, kind: ServiceKind) -> bool {
-    let lacks_route = target == ServiceTarget::Primary && service.route.is_none();
-    (service.kind != kind || !service.is_current || lacks_route) && !service.terminating
+fn differs(service: &PresentService, kind: ServiceKind) -> bool {
+    (service.kind != kind || !service.is_current) && !service.terminating
 }
 
 /// Returns the route that a Service begins with, if the operator is to route it.

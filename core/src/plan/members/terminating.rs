@@ -5,11 +5,12 @@
 //! exit once enough other copies are in sync. The Pod's grace period bounds the wait, so no disruption budget
 //! applies.
 
+use crate::model::addresses::activity::Activity;
 use crate::model::step::DeletionPrecondition;
 use crate::model::{
     NodeId, NodeReport, NodeStep, Phase, Plan, Proposal, Reason, Role, Shard, Slots, Stage, Waiting,
 };
-use crate::plan::analysis::addresses::connections::{is_still_redirecting, is_still_routed_to};
+use crate::plan::analysis::addresses::connections::{has_arrivals, is_still_redirecting, is_still_routed_to};
 use crate::plan::analysis::failover_candidates::last_resort_candidates;
 use crate::plan::analysis::members::holds_obsolete_data;
 use crate::plan::analysis::shards::has_slots;
@@ -37,7 +38,13 @@ fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeRe
     if v.snapshot.desired.deleting {
         plan.steps.extend(release_step(member, None, "the cluster is being deleted"));
     } else if is_waiting_for_clients(v, member, node) {
-        plan.waiting.push(keeps_serving(member, Stage::RemovingPods, "until its clients have moved"));
+        let until = match v.snapshot.history.clients.activity.get(&node.id).and_then(Activity::source) {
+            Some(ip) if has_arrivals(v, node) => {
+                format!("while new connections arrive, most recently from {ip}")
+            }
+            _ => "until its clients have moved".to_owned(),
+        };
+        plan.waiting.push(keeps_serving(member, Stage::RemovingPods, &until));
     } else if is_empty_and_unneeded(v, member, node) {
         plan.steps.extend(release_step(member, Some(DeletionPrecondition::Empty), "it has no data"));
     } else if is_isolated_duplicate_owner(v, node) {

@@ -180,6 +180,7 @@ impl World {
             Action::OneWayCut(from, to, is_cut) => self.cut_one_way((worker(*from), worker(*to)), *is_cut),
             Action::Certificate(leaf, authorities) => self.issue(authorities, leaf),
             Action::Rotate => self.system_secret.asked += 1,
+            Action::LateRoutes(ms) => self.services.client.lag = ticks(*ms),
             Action::DeleteServices(ms) => self.delete_services(*ms),
             Action::Drift => {
                 self.kube.drifted.insert(Object::ConfigMap);

@@ -14,6 +14,7 @@ mod faults;
 pub mod kubernetes;
 pub mod operator;
 mod operator_network;
+mod plain_client;
 pub mod run;
 mod services;
 mod startup;

@@ -232,6 +232,7 @@ impl World {
         self.valkey.end_scripts(self.now);
         self.choose_between_copies();
         self.evictions();
+        self.run_plain_client();
         self.holds();
         self.kubelets_bring_files();
         for worker in self.kube.shut(self.now) {

@@ -1,10 +1,12 @@
 //! Parses the lines about stable addresses, and about the connections of clients.
 
+use valkey_cluster_core::model::addresses::activity::{Activity, ClientSample};
 use valkey_cluster_core::model::addresses::announcement::{HOST_NAME, address_settings};
 use valkey_cluster_core::model::addresses::external::{
     PresentService, ServiceKind, ServiceState, ServiceTarget,
 };
-use valkey_cluster_core::model::addresses::history::{Announced, PrimaryRecord};
+use valkey_cluster_core::model::addresses::history::{Announced, PrimaryRecord, Visit};
+use valkey_cluster_core::model::addresses::probes::Probe;
 use valkey_cluster_core::model::addresses::{Addresses, Holder, Route};
 use valkey_cluster_core::model::{Moment, NodeReport, Observed, Pod, PodUid, Shard, Snapshot};
 use valkey_cluster_core::plan::analysis::addresses::services::wanted_targets;
@@ -43,6 +45,7 @@ pub(super) fn addresses(s: &mut Snapshot, word: &str) -> Done {
                 settle(s, place, ServiceTarget::Member(place.0, place.1))?;
             }
         }
+        ("unresolved", ms) => fail(s, Probe::Domain(s.desired.host_names.clone().ok_or("no names")?), ms)?,
         ("unused", ms) => s.history.clients.last_used = Some(ago(ms)?),
         _ => return Err(format!("unknown word {word:?}")),
     }
@@ -71,6 +74,15 @@ pub(super) fn address(s: &mut Snapshot, at: &str, word: &str) -> Done {
         ("to", member) => route(s, target)?.to = place(member)?,
         ("holder", "none") => route(s, target)?.holder = None,
         ("holder", member) => route(s, target)?.holder = Some(holder(place(member)?)),
+        ("failing", ms) => {
+            let (shard, index) = route(s, target)?.to;
+            fail(s, Probe::Route(service_ip(target), node_id(shard, index)), ms)?;
+        }
+        ("unresolved", ms) => {
+            let (shard, index) = place(at)?;
+            fail(s, Probe::Name(shard, index), ms)?;
+        }
+        ("readiness", "changed") => service(s, target)?.follows_readiness = false,
         ("deleted", ms) => {
             s.history.clients.missing_since.insert(target, ago(ms)?);
             let last = (service_ip(target), route(s, target)?.clone());
@@ -109,7 +121,14 @@ pub(super) fn clients(s: &mut Snapshot, at: &str, word: &str) -> Done {
             past.announced.insert(id, Announced { ip, endpoint, since: Some(ago(ms)?) });
         }
         ("unsettled", ms) => drop(past.unsettled_since.insert(id, ago(ms)?)),
-        ("tried", ms) => drop(past.tried_at.insert(id, ago(ms)?)),
+        ("rejected" | "arrived", ms) => {
+            let mut activity = Activity::new(ago("30000")?);
+            let before = ClientSample { is_listed: true, ..ClientSample::default() };
+            activity.record(before, ago(ms)?);
+            let (rejections, newest) = (word.starts_with("rejected").into(), Some((1, [10, 9, 9, 9].into())));
+            activity.record(ClientSample { rejections, newest, ..before }, Moment(NOW));
+            past.activity.insert(id, activity);
+        }
         ("closed", ms) => drop(past.closed_at.insert(id, ago(ms)?)),
         ("led", ms) => {
             past.primaries
@@ -117,11 +136,21 @@ pub(super) fn clients(s: &mut Snapshot, at: &str, word: &str) -> Done {
         }
         ("redirected", ms) => past.primaries.get_mut(&id).ok_or("it has not led")?.redirected_at = ago(ms)?,
         ("through", visit) => {
-            let (service, ms) = visit.split_once(':').ok_or("through=<service>:<ms>")?;
-            past.visits.entry(id).or_default().insert(target(service)?, ago(ms)?);
+            let (service, visit) = match visit.split_once(':') {
+                Some((service, ms)) => (service, Visit::Ended(ago(ms)?)),
+                None => (visit, Visit::Open(Moment(NOW))),
+            };
+            past.visits.entry(id).or_default().insert(target(service)?, visit);
         }
         _ => return Err(format!("unknown word {word:?}")),
     }
+    Ok(())
+}
+
+/// Records that a probe has been failing for this many milliseconds.
+fn fail(s: &mut Snapshot, probe: Probe, ms: &str) -> Done {
+    s.history.clients.probes.record(probe.clone(), Some(false), ago(ms)?);
+    s.history.clients.probes.record(probe, Some(false), Moment(NOW));
     Ok(())
 }
 
@@ -141,8 +170,12 @@ fn holder((shard, index): Place) -> Holder {
 }
 
 fn route(s: &mut Snapshot, target: ServiceTarget) -> Result<&mut Route, String> {
+    service(s, target)?.route.as_mut().ok_or_else(|| "it has no route".to_owned())
+}
+
+fn service(s: &mut Snapshot, target: ServiceTarget) -> Result<&mut PresentService, String> {
     match s.kubernetes.services.get_mut(&target) {
-        Some(ServiceState::Present(PresentService { route: Some(route), .. })) => Ok(route),
+        Some(ServiceState::Present(service)) => Ok(service),
         _ => Err("no such Service".to_owned()),
     }
 }

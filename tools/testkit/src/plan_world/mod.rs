@@ -47,10 +47,12 @@
 //! addresses Service used served  # in this order. The spec: Service, Pod, primary: with a Service
 //!                                # of the primary, reachable=<ms>. used: all members announce the
 //!                                # addresses of their names. Other Services: absent, served.
-//!                                # unused=<ms>: no node has announced one for so long
-//! address 0-1 of=0-2             # or primary; that member announces it. to=, holder=, deleted=ms
+//!                                # unused=<ms>: no node has announced one for so long;
+//!                                # unresolved=<ms>: the domain; standalone: the client mode
+//! address 0-1 of=0-2             # or primary; that member announces it. to=, holder=, deleted=ms,
+//!                                # failing=<ms>, unresolved=<ms>, readiness=changed, withdrawn
 //! clients 0-0 led=500            # it was a primary so many ms ago; redirected, closed, announced,
-//!                                # unsettled, tried, through=<Service>:<ms>
+//!                                # unsettled, rejected, arrived, through=<Service>[:<ms>], refused
 //! past name valkey-c-0-2 500     # a Pod had this name until so many ms ago
 //! past lost                      # the operator has just started: the cluster memory is empty
 //! past unowned 3000              # some slots have had no owner for so many ms

@@ -4,9 +4,10 @@
 //! already connected to reuses that connection, and would be redirected forever.
 
 use crate::model::addresses::external::ServiceTarget;
-use crate::model::addresses::history::PROXY_LAG_MS;
-use crate::model::{Moment, NodeId, NodeReport, Shard};
+use crate::model::addresses::history::{PATIENCE_MS, Visit, WATCH_MS};
+use crate::model::{Moment, NodeId, NodeReport, Shard, Snapshot};
 use crate::plan::analysis::addresses;
+use crate::plan::analysis::members::is_retired;
 use crate::plan::analysis::shards::{has_slots, primary_or_designated};
 use crate::view::{ClusterView, Member};
 
@@ -17,12 +18,15 @@ const QUIET_MS: i64 = 5_000;
 /// every 30 s (`adaptiveRefreshTriggersTimeout`).
 const LONGEST_REDIRECTING_MS: i64 = 35_000;
 
+/// How long a departing node must go without new clients once some have arrived late, in milliseconds.
+const NO_ARRIVALS_MS: i64 = 2_500;
+
 /// Returns the primary that clients expect behind this Service, once it leads there.
 pub(crate) fn primary_behind<'v, 'a>(
     v: &'v ClusterView<'a>,
     target: ServiceTarget,
 ) -> Option<&'v Member<'a>> {
-    let route = v.snapshot.kubernetes.services.get(&target)?.present()?.route.as_ref()?;
+    let route = v.snapshot.kubernetes.service(target)?.route.as_ref()?;
     let primary = match target {
         ServiceTarget::AnyMember => None,
         ServiceTarget::Primary => v.primary(Shard(0)),
@@ -32,9 +36,50 @@ pub(crate) fn primary_behind<'v, 'a>(
     primary.map(|(member, _)| member).filter(|member| member.pod.place() == route.to)
 }
 
-/// Returns the time by which every worker has stopped using a route last seen at `seen`.
-pub(crate) fn end_of_route(seen: Moment) -> Moment {
-    seen.plus_ms(PROXY_LAG_MS)
+/// Returns the Services that lead to the node or have led to it.
+pub(crate) fn visits<'a>(
+    v: &ClusterView<'a>,
+    node: &NodeId,
+) -> impl Iterator<Item = (ServiceTarget, Visit)> + use<'a> {
+    v.snapshot.history.clients.visits.get(node).into_iter().flatten().map(|(target, visit)| (*target, *visit))
+}
+
+/// Returns the time by which the other workers should have a route that has worked for the operator since `ended`.
+pub(crate) fn expected_everywhere(v: &ClusterView<'_>, ended: Moment) -> Moment {
+    ended.plus_ms(v.snapshot.desired.access.min_reachable_ms.min(PATIENCE_MS))
+}
+
+/// Returns the Services whose clients may be stuck on this member, and when each has left it.
+///
+/// A stable address only counts for a while, because some cluster clients cause redirects indefinitely.
+pub(crate) fn misleading_services(
+    v: &ClusterView<'_>,
+    member: &Member<'_>,
+    node: &NodeReport,
+) -> Vec<(ServiceTarget, Moment)> {
+    let mut found = Vec::new();
+    for (target, visit) in visits(v, &node.id) {
+        let Visit::Ended(at) = visit else { continue };
+        let is_recent = target == ServiceTarget::Primary || v.snapshot.now.since(at) < WATCH_MS;
+        let has_other_primary =
+            primary_behind(v, target).is_some_and(|primary| primary.pod.uid != member.pod.uid);
+        if is_recent && (has_other_primary || is_departing(member)) {
+            found.push((target, at));
+        }
+    }
+    found
+}
+
+/// Whether the member owns no slots and is about to exit.
+pub fn is_departing(member: &Member<'_>) -> bool {
+    (member.is_stopping() || is_retired(member)) && member.node().is_some_and(|node| node.slots().is_empty())
+}
+
+/// Whether a route has changed so recently that stuck clients must be noticed quickly.
+pub fn is_watching_clients(s: &Snapshot) -> bool {
+    let past = &s.history.clients;
+    let is_recent = |visit: &Visit| matches!(visit, Visit::Ended(at) if s.now.since(*at) < WATCH_MS);
+    past.activity.keys().filter_map(|node| past.visits.get(node)).any(|visits| visits.values().any(is_recent))
 }
 
 /// Whether the node has closed the connections of its clients after this moment.
@@ -51,8 +96,23 @@ pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node:
     } else {
         s.desired.shards().any(|other| v.primary(other).is_some())
     };
-    let mut visits = s.history.clients.visits.get(&node.id).into_iter().flatten();
-    node.slots().is_empty() && has_other && visits.any(|(_, seen)| end_of_route(*seen) > s.now)
+    let is_unobserved =
+        s.history.clients.activity.get(&node.id).is_some_and(|activity| activity.since == s.now);
+    let may_have_clients = is_unobserved || has_arrivals(v, node);
+    let is_in_use = |(_, visit)| match visit {
+        Visit::Open(_) => true,
+        Visit::Ended(at) => {
+            s.now < expected_everywhere(v, at) || (s.now.since(at) < PATIENCE_MS && may_have_clients)
+        }
+    };
+    node.slots().is_empty() && has_other && visits(v, &node.id).any(is_in_use)
+}
+
+/// Whether clients still arrive at a node that its Services have left.
+pub(crate) fn has_arrivals(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    let used_after =
+        v.snapshot.history.clients.activity.get(&node.id).and_then(|activity| activity.used_after);
+    used_after.is_some_and(|at| v.snapshot.now.since(at) < NO_ARRIVALS_MS)
 }
 
 /// Whether the node is a previous primary whose clients still need its redirects. Unless it has a stable

@@ -5,6 +5,7 @@ use super::host_names;
 use crate::model::addresses::announcement::HOST_NAME;
 use crate::model::addresses::endpoint::Endpoint;
 use crate::model::addresses::external::ServiceTarget;
+use crate::model::addresses::probes::Verdict;
 use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
 use crate::model::{NodeReport, Phase};
 use crate::resources::addresses::external::is_external_name;
@@ -22,8 +23,8 @@ pub(crate) struct WantedEndpoints<'a> {
 enum InsideNames {
     /// Host names that end with this domain.
     InDomain(String),
-    /// Nodes keep their current names, because their certificates may not cover others. A node without a name
-    /// gets one in this domain, because clients are redirected to hostnames.
+    /// Nodes keep their current names, because DNS or their certificates may not cover others. A node without a
+    /// name gets one in this domain, because clients are redirected to hostnames.
     Kept(String),
     /// No hostnames.
     Without,
@@ -35,7 +36,7 @@ impl<'a> WantedEndpoints<'a> {
     pub(crate) fn new(v: &ClusterView<'a>) -> Self {
         let internal = match labels::host_domain(&v.snapshot.desired) {
             Some(domain) if host_names::are_wanted(v) => {
-                let used = host_names::domain_in_use(v).filter(|_| !host_names::are_certified(v));
+                let used = host_names::domain_in_use(v).filter(|_| !host_names::is_domain_usable(v));
                 used.map_or(InsideNames::InDomain(domain), |used| InsideNames::Kept(used.to_owned()))
             }
             None if !host_names::are_in_use(v) && !has_silent_member(v) => InsideNames::Without,
@@ -71,19 +72,14 @@ impl<'a> WantedEndpoints<'a> {
         if let Some(endpoint) = external.and_then(|(names, target)| names.endpoint_of(v, target, node)) {
             return Some(endpoint);
         }
-        let name_in = |domain: &str| match target {
-            Some(target) => {
-                format!("{}.{domain}", services::service_name(&v.snapshot.desired.key.name, target))
-            }
-            None => format!("{}.{domain}", labels::other_host_name(member.pod.shard, member.pod.index)),
-        };
+        let name_in = |domain: &str| Some(format!("{}.{domain}", first_label(v, member, target)?));
         let host = match &self.internal {
-            InsideNames::InDomain(domain) => name_in(domain),
+            InsideNames::InDomain(domain) => name_in(domain)?,
             InsideNames::Kept(domain) => {
                 let is_inside =
                     |name: &&String| !name.is_empty() && !is_external_name(&v.snapshot.desired.key, name);
                 let own = node.config.get(HOST_NAME).filter(is_inside).and_then(|name| name.split_once('.'));
-                name_in(own.map_or(domain, |(_, own_domain)| own_domain))
+                name_in(own.map_or(domain, |(_, own_domain)| own_domain))?
             }
             InsideNames::Without => String::new(),
             InsideNames::AsTheyAre => return None,
@@ -111,6 +107,17 @@ impl<'a> WantedEndpoints<'a> {
     /// Whether no node, even an unresponsive one, can redirect clients to a previous external endpoint.
     pub(crate) fn are_settled(&self, v: &ClusterView<'_>) -> bool {
         !has_silent_member(v) && self.count_members_on_the_way(v) == 0
+    }
+}
+
+/// Returns the name of the member's Service if that resolves, and otherwise its Pod's hostname. Returns `None` until
+/// that is known.
+fn first_label(v: &ClusterView<'_>, member: &Member<'_>, target: Option<ServiceTarget>) -> Option<String> {
+    match target.map(|target| (target, host_names::name_verdict(v, target))) {
+        Some((target, Verdict::Works)) => Some(services::service_name(&v.snapshot.desired.key.name, target)),
+        Some((_, Verdict::Pending)) => None,
+        _ if member.pod.has_own_name => Some(member.pod.name.to_string()),
+        _ => Some(labels::other_host_name(member.pod.shard, member.pod.index)),
     }
 }
 

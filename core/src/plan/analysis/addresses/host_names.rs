@@ -1,6 +1,8 @@
 //! Hostnames: whether nodes redirect clients to them, and which nodes are known by name.
 
 use crate::model::addresses::announcement::{ENDPOINT_TYPE, HOST_NAME};
+use crate::model::addresses::external::ServiceTarget;
+use crate::model::addresses::probes::{Probe, Verdict};
 use crate::model::{NodeReport, Phase};
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::tls::nodes_with_old_certificates;
@@ -17,7 +19,27 @@ pub(crate) fn are_wanted(v: &ClusterView<'_>) -> bool {
     v.snapshot.desired.host_names.is_some()
         && v.all_members().all(has_name)
         && (are_in_use(v)
-            || (are_certified(v) && !v.all_members().any(|m| addresses::has_ambiguous_name(v, m))))
+            || (is_domain_usable(v) && !v.all_members().any(|m| addresses::has_ambiguous_name(v, m))))
+}
+
+/// Whether both DNS and the certificates know the domain in the spec.
+pub(crate) fn is_domain_usable(v: &ClusterView<'_>) -> bool {
+    are_certified(v) && domain_verdict(v) == Verdict::Works
+}
+
+/// Returns whether DNS knows `spec.networking.clusterDomain`.
+pub(crate) fn domain_verdict(v: &ClusterView<'_>) -> Verdict {
+    v.snapshot
+        .history
+        .clients
+        .probes
+        .verdict(&Probe::Domain(v.snapshot.desired.host_names.clone().unwrap_or_default()))
+}
+
+/// Returns whether the hostname of a stable address resolves.
+pub(crate) fn name_verdict(v: &ClusterView<'_>, target: ServiceTarget) -> Verdict {
+    let ServiceTarget::Member(shard, index) = target else { return Verdict::Works };
+    v.snapshot.history.clients.probes.verdict(&Probe::Name(shard, index))
 }
 
 /// Whether some node refers clients to host names.

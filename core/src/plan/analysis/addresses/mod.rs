@@ -4,16 +4,18 @@
 //! Indexes up to `replicas` are the usual addresses, which a settled shard announces. The next index is the
 //! spare, used by a member that is being added.
 
-pub(crate) mod connections;
+pub mod connections;
 pub(crate) mod endpoints;
 pub(crate) mod external;
 pub(crate) mod host_names;
+pub mod probes;
 pub(crate) mod reach;
 pub mod services;
 
 use std::net::IpAddr;
 
 use crate::model::addresses::external::ServiceTarget;
+use crate::model::addresses::probes::{Probe, Verdict};
 use crate::model::addresses::{Holder, Route};
 use crate::model::history::DNS_CACHE_MS;
 use crate::model::{NodeReport, Phase, Shard};
@@ -149,4 +151,9 @@ pub(crate) fn has_ambiguous_name(v: &ClusterView<'_>, member: &Member<'_>) -> bo
 pub(crate) fn service_index(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u16> {
     let own = (member.pod.has_own_name || !are_wanted(v)).then_some(member.pod.index);
     announced_by(v, member).map(|address| address.index).or(own)
+}
+
+/// Returns whether connections to this cluster IP reach the node.
+pub(crate) fn route_verdict(v: &ClusterView<'_>, ip: IpAddr, node: &NodeReport) -> Verdict {
+    v.snapshot.history.clients.probes.verdict(&Probe::Route(ip, node.id.clone()))
 }

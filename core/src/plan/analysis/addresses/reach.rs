@@ -2,13 +2,10 @@
 
 use super::external;
 use crate::model::NodeReport;
+use crate::model::addresses::history::PATIENCE_MS;
 use crate::plan::analysis::addresses::{self, Address, Fit};
 use crate::plan::analysis::members::is_retired;
 use crate::view::{ClusterView, Member};
-
-/// How long a member may go without its stable address, in milliseconds. After that, it is reported and
-/// serves at its Pod address, because an unavailable Service must not block rolling updates and drains.
-pub(crate) const PATIENCE_MS: i64 = 20_000;
 
 /// Returns for how many milliseconds the node has lacked the stable address that it is to announce.
 pub(crate) fn unsettled_ms(v: &ClusterView<'_>, node: &NodeReport) -> i64 {

@@ -242,13 +242,7 @@ impl World {
         if !self.kube.drifted.is_empty() {
             return Some(format!("{:?} differ from the spec", self.kube.drifted));
         }
-        // An address that an API outage has delayed is still reported by the pass that announces it.
-        let is_being_announced = |b: &Blocked| {
-            b.code == BlockReason::AddressUnusable && plan.steps.iter().any(|p| p.step.is_for_address())
-        };
-        let passes = |b: &Blocked| {
-            self.expected(b.code) || (going && (self.is_retry_in_round(b) || is_being_announced(b)))
-        };
+        let passes = |b: &Blocked| self.expected(b.code) || (going && self.is_retry_in_round(b));
         if let Some(b) = plan.blocked.iter().find(|b| !passes(b)) {
             return Some(format!("still blocked: {}", b.message));
         }

@@ -94,6 +94,7 @@ impl World {
             },
         };
         self.observe_services(&mut snapshot);
+        self.probe_addresses(&mut snapshot);
         if self.kube.budgets != wanted_budgets(&snapshot) {
             snapshot.kubernetes.outdated_objects.insert(Object::Budget);
         }
@@ -267,7 +268,7 @@ impl World {
             writes: WriteState::default(),
             write_history: node.write_history.clone(),
             keys: node.key_count(self.valkey.load),
-            redirects: 0,
+            redirects: self.rejections_by(&node.id),
             hand_overs: node.hand_overs,
             loading: node.repl.loading,
             replication_enabled: node.admitted,

@@ -98,7 +98,11 @@ fn continue_with(mut world: World, script: &Script) -> End {
         }
         world.tick();
         let passes = due_passes(&mut world);
-        if passes.iter().any(busy) || world.has_waiting_eviction() || world.is_storage_moving() {
+        if passes.iter().any(busy)
+            || world.has_waiting_eviction()
+            || world.is_storage_moving()
+            || world.has_stuck_client()
+        {
             calm_since = world.now;
         }
         if let Some((_, why)) = world.watch.first_break.clone() {

@@ -64,6 +64,9 @@ pub fn random_script(seed: u64) -> Script {
     let mut newest = StdRng::seed_from_u64(seed ^ 0x0AFE);
     events.extend(out_of_reach(&mut newest, &start, span));
     events.extend(changes_of_addresses(&mut StdRng::seed_from_u64(seed ^ 0xADD5), span));
+    if shards == 1 {
+        events.extend(plain_clients(&mut StdRng::seed_from_u64(seed ^ 0xC11E)));
+    }
     events.extend(random_cuts::random_events(&start, span));
     if start.load.is_some() {
         events = on_full_nodes(&mut full, &start, events, span);
@@ -292,4 +295,10 @@ fn changes_of_addresses(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
     let mut event =
         || (When::At(rng.random_range(0..span)), actions[rng.random_range(0..actions.len())].clone());
     (0..count).map(|_| event()).collect()
+}
+
+/// Returns the circumstances of the client without cluster mode.
+fn plain_clients(rng: &mut StdRng) -> Vec<(When, Action)> {
+    let actions = [Action::LateRoutes(rng.random_range(1..=10) * 1000)];
+    actions.into_iter().filter(|_| rng.random_bool(0.6)).map(|action| (When::At(0), action)).collect()
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use valkey_cluster_operator::model::Shard;
 use valkey_cluster_operator::model::addresses::Route;
 use valkey_cluster_operator::model::addresses::external::ServiceTarget;
+use valkey_cluster_operator::model::{NodeId, Shard};
 
 /// The Services in the API server.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -15,6 +15,23 @@ pub(crate) struct Services {
     pub released_at: BTreeMap<IpAddr, i64>,
     /// The number of writes so far.
     pub writes: u32,
+    /// A client without cluster mode.
+    pub client: PlainClient,
+}
+
+/// A client of the primary Service that keeps its connection whatever the replies are.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct PlainClient {
+    /// For how many ticks its worker keeps an outdated route.
+    pub lag: i64,
+    /// Where its worker sends new connections.
+    pub route: Option<NodeId>,
+    /// The last tick at which that was correct.
+    pub synced_at: i64,
+    /// The node that it is connected to.
+    pub node: Option<NodeId>,
+    /// How many of its commands each node has rejected.
+    pub rejections: BTreeMap<NodeId, u64>,
 }
 
 /// One Service.

@@ -9,7 +9,6 @@ use rand::Rng;
 use valkey_cluster_operator::execute::valkey::failover_guard::{self, FailoverRequest};
 use valkey_cluster_operator::execute::valkey::guard;
 use valkey_cluster_operator::model::acl::encode_refusal;
-use valkey_cluster_operator::model::addresses::announcement::address_in;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
 use valkey_cluster_operator::model::step::{DeathEvidence, DeletionPrecondition, FailoverBasis};
 use valkey_cluster_operator::model::valkey_config::SERVE_STALE_DATA;
@@ -111,9 +110,6 @@ impl World {
             NodeStep::Configure { on, settings, only_empty } => {
                 let facts = self.identity(on).map_err(stale)?;
                 self.unless("configure", guard::check_configure(&facts, *only_empty), || ())?;
-                if let Some(ip) = address_in(settings) {
-                    self.check_route(ip, on)?;
-                }
                 self.may_load(on, settings).map_err(No::Failed)?;
                 for (key, value) in settings {
                     if let Err(why) = self.configure(&on.node, key, value) {
@@ -189,10 +185,9 @@ impl World {
                 self.watch.upset_at = self.now;
             }
             NodeStep::HandOver { on, from } => self.hand_over(on, from)?,
-            // The simulated clients keep no connections.
-            NodeStep::CloseClients { on, after } => {
-                after.iter().try_for_each(|(ip, to)| self.check_route(*ip, to))?;
+            NodeStep::CloseClients { on, .. } => {
                 self.identity(on).map_err(stale)?;
+                self.close_clients(&on.node);
             }
             NodeStep::AllowTermination { on, only_if } => self.release(on, *only_if, desired)?,
             NodeStep::ForceFailover { .. } => self.promote(step)?,
@@ -229,11 +224,6 @@ impl World {
             }
         }
         Ok(())
-    }
-
-    fn check_route(&self, service: IpAddr, to: &Target) -> Result<(), No> {
-        let arrives = self.node_behind(service).is_some_and(|node| node.id == to.node);
-        if arrives { Ok(()) } else { Err(No::Stale(format!("{service} does not route to {}", to.pod))) }
     }
 
     /// Reads the spec again, drops all keys, and records that in the status. The operator may crash

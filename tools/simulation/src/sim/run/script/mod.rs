@@ -121,6 +121,8 @@ pub enum Action {
     Config(String, Option<String>),
     /// Sets `spec.networking.addresses`.
     Addresses(Addresses),
+    /// Delays the routes of the client without cluster mode by this many milliseconds.
+    LateRoutes(i64),
     /// Deletes the Services of all nodes and of the primary. Their addresses stay taken for this
     /// many milliseconds, as on a busy API server.
     DeleteServices(i64),
@@ -365,6 +367,7 @@ impl fmt::Display for Action {
             Action::Config(k, None) => write!(f, "config {k}"),
             Action::Addresses(Addresses::Service) => write!(f, "addresses of services"),
             Action::Addresses(Addresses::Pod) => write!(f, "addresses of pods"),
+            Action::LateRoutes(ms) => write!(f, "routes are {ms} ms late"),
             Action::DeleteServices(0) => write!(f, "delete the services"),
             Action::DeleteServices(ms) => write!(f, "delete the services within {ms} ms"),
             Action::Paused(yes) => write!(f, "paused {yes}"),

@@ -110,6 +110,9 @@ fn action(text: &str) -> Result<Action, String> {
         },
         ["addresses", "of", "services"] => Action::Addresses(Addresses::Service),
         ["addresses", "of", "pods"] => Action::Addresses(Addresses::Pod),
+        ["routes", "are", ms, "ms", "late"] => {
+            Action::LateRoutes(ms.parse().map_err(|_| format!("a number of milliseconds: {text:?}"))?)
+        }
         ["delete", "the", "services"] => Action::DeleteServices(0),
         ["delete", "the", "services", "within", ms, "ms"] => {
             Action::DeleteServices(ms.parse().map_err(|_| format!("a number of milliseconds: {text:?}"))?)

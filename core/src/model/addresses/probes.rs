@@ -1,0 +1,170 @@
+//! What the operator has found by trying the addresses and hostnames that clients are given.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use crate::model::ids::{Moment, NodeId, Shard};
+
+/// How long a probe must keep failing before it is reported, in milliseconds. GKE's kube-proxy can take 10 s.
+const BROKEN_AFTER_MS: i64 = 15_000;
+
+/// Milliseconds between two probes of something that works.
+const RECHECK_MS: i64 = 30_000;
+
+/// Milliseconds between two probes of something that is broken. A timeout delays the whole pass.
+const RETRY_BROKEN_MS: i64 = 5_000;
+
+/// Milliseconds between two probes that no client is waiting for. A new hostname also waits this long, because DNS
+/// would cache the answer to an early query.
+const RETRY_MS: i64 = 1_000;
+
+/// The most probes in one pass.
+const MOST_PROBES: usize = 32;
+
+/// A claim that the operator can test.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Probe {
+    /// A new connection to this cluster IP reaches this node.
+    Route(IpAddr, NodeId),
+    /// DNS resolves the hostname of the stable address with this shard and index.
+    Name(Shard, u16),
+    /// This is the DNS domain of the Kubernetes cluster.
+    Domain(String),
+}
+
+/// What is known about a claim.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Verdict {
+    /// It holds.
+    Works,
+    /// It has not been tested yet, or has only recently begun to fail.
+    Pending,
+    /// It keeps failing.
+    Broken,
+}
+
+/// The results for the claims that currently matter.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Probes(BTreeMap<Probe, Record>);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Record {
+    /// The last conclusive result.
+    result: Option<bool>,
+    /// Since when the result has been the same.
+    since: Moment,
+    tried_at: Moment,
+    has_worked: bool,
+}
+
+impl Record {
+    fn new(now: Moment) -> Self {
+        Self { result: None, since: now, tried_at: now, has_worked: false }
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.tried_at.since(self.since) >= BROKEN_AFTER_MS
+    }
+
+    fn interval_ms(&self, probe: &Probe) -> i64 {
+        match (self.result, probe) {
+            (Some(true), _) => RECHECK_MS,
+            (None, Probe::Name(..) | Probe::Domain(_)) if self.is_overdue() => RECHECK_MS,
+            _ if self.is_overdue() => RETRY_BROKEN_MS,
+            (_, Probe::Route(..)) if !self.has_worked => 0,
+            (None, Probe::Domain(_)) if self.tried_at == self.since => 0,
+            _ => RETRY_MS,
+        }
+    }
+}
+
+impl Probes {
+    /// Starts tracking the new claims, forgets those that are no longer wanted, and returns the ones to test now.
+    pub fn select(&mut self, wanted: BTreeSet<Probe>, now: Moment) -> Vec<Probe> {
+        self.0.retain(|probe, _| wanted.contains(probe));
+        for probe in wanted {
+            self.0.entry(probe).or_insert(Record::new(now));
+        }
+        let mut due: Vec<_> = self
+            .0
+            .iter()
+            .filter(|(probe, record)| now.since(record.tried_at) >= record.interval_ms(probe))
+            .collect();
+        due.sort_by_key(|(_, record)| (record.result == Some(true), record.tried_at));
+        due.into_iter().take(MOST_PROBES).map(|(probe, _)| probe.clone()).collect()
+    }
+
+    /// Records a result. `None` means that the operator could not tell.
+    pub fn record(&mut self, probe: Probe, result: Option<bool>, now: Moment) {
+        let record = self.0.entry(probe).or_insert(Record::new(now));
+        record.tried_at = now;
+        record.has_worked |= result == Some(true);
+        if result.is_some() && result != record.result {
+            (record.result, record.since) = (result, now);
+        }
+    }
+
+    /// Returns the verdict on a claim. One that is not tracked counts as working. So does a name if the operator
+    /// has no access to DNS, which a `NetworkPolicy` may deny.
+    pub fn verdict(&self, probe: &Probe) -> Verdict {
+        let Some(record) = self.0.get(probe) else { return Verdict::Works };
+        match (record.result, probe) {
+            (Some(true), _) => Verdict::Works,
+            (Some(false), _) if record.is_overdue() => Verdict::Broken,
+            (None, Probe::Name(..) | Probe::Domain(_)) if record.is_overdue() => Verdict::Works,
+            _ => Verdict::Pending,
+        }
+    }
+
+    /// Whether the claim has held before and has failed since.
+    pub fn has_regressed(&self, probe: &Probe) -> bool {
+        self.0.get(probe).is_some_and(|record| record.has_worked && record.result == Some(false))
+    }
+
+    /// Whether more probes are needed soon to reach a verdict.
+    pub fn are_pending(&self) -> bool {
+        self.0.values().any(|record| record.result != Some(true) && !record.is_overdue())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a pass every 500 ms, and returns how many probes were made.
+    fn run(probes: &mut Probes, probe: &Probe, seconds: std::ops::Range<i64>, result: Option<bool>) -> usize {
+        let mut count = 0;
+        for now in (seconds.start * 1000..seconds.end * 1000).step_by(500).map(Moment) {
+            for due in probes.select([probe.clone()].into(), now) {
+                probes.record(due, result, now);
+                count += 1;
+            }
+        }
+        count
+    }
+
+    #[test]
+    fn settled_route_is_rechecked_at_a_low_rate() {
+        let (mut probes, route) = (Probes::default(), Probe::Route([10, 0, 0, 1].into(), NodeId::new("a")));
+        run(&mut probes, &route, 0..10, Some(false));
+        assert_eq!(probes.verdict(&route), Verdict::Pending);
+        assert_eq!(run(&mut probes, &route, 10..100, Some(true)), 3);
+        run(&mut probes, &route, 100..116, Some(false));
+        assert_eq!((probes.verdict(&route), probes.has_regressed(&route)), (Verdict::Broken, true));
+        run(&mut probes, &route, 116..122, Some(true));
+        assert_eq!(probes.verdict(&route), Verdict::Works);
+    }
+
+    #[test]
+    fn dns_outage_changes_no_verdict() {
+        let name = Probe::Name(Shard(0), 0);
+        for (before, verdict) in
+            [(Some(true), Verdict::Works), (Some(false), Verdict::Broken), (None, Verdict::Works)]
+        {
+            let mut probes = Probes::default();
+            run(&mut probes, &name, 0..20, before);
+            run(&mut probes, &name, 20..200, None);
+            assert_eq!(probes.verdict(&name), verdict, "{before:?}");
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Reports the addresses and hostnames that do not work, or not yet.
+
+use crate::model::addresses::external::ServiceTarget;
+use crate::model::addresses::probes::Verdict;
+use crate::model::{BlockReason, Object, Plan, Shard, Stage};
+use crate::plan::analysis::addresses::{self, Address, host_names, reach};
+use crate::resources::addresses::services::service_name;
+use crate::view::ClusterView;
+
+pub(crate) fn report_address_problems(v: &ClusterView<'_>) -> Plan {
+    let mut plan = Plan::default();
+    report_unsettled_members(v, &mut plan);
+    if host_names::domain_verdict(v) == Verdict::Pending && !host_names::are_in_use(v) {
+        let message = "Waiting for the cluster domain to resolve".to_owned();
+        plan.wait(None, Stage::SwitchingEndpoints, message);
+    }
+    for message in [broken_route(v), wrong_domain(v).or_else(|| unresolved_name(v))].into_iter().flatten() {
+        plan.block(BlockReason::AddressUnusable, None, message);
+    }
+    plan
+}
+
+/// The node keeps announcing such an address, because the fault may affect only the operator's worker.
+fn broken_route(v: &ClusterView<'_>) -> Option<String> {
+    if !addresses::are_wanted(v) {
+        return None;
+    }
+    let announced =
+        v.responding().filter_map(|(m, node)| Some((addresses::announced_by(v, m)?.target(), m, node)));
+    let primary = v.primary(Shard(0)).map(|(m, node)| (ServiceTarget::Primary, m, node));
+    let (target, member, _) = announced.chain(primary).find(|(target, _, node)| {
+        let ip = v.snapshot.kubernetes.service(*target).and_then(|service| service.ip);
+        ip.is_some_and(|ip| addresses::route_verdict(v, ip, node) == Verdict::Broken)
+    })?;
+    Some(format!(
+        "Connections to Service {} do not reach {}; check its EndpointSlices, kube-proxy and the NetworkPolicies, \
+         or set spec.networking.addresses to Pod",
+        service_name(&v.snapshot.desired.key.name, target),
+        member.pod.name
+    ))
+}
+
+fn wrong_domain(v: &ClusterView<'_>) -> Option<String> {
+    let domain = v
+        .snapshot
+        .desired
+        .host_names
+        .as_ref()
+        .filter(|_| host_names::domain_verdict(v) == Verdict::Broken)?;
+    Some(format!(
+        "Hostnames in {domain} do not resolve, so the nodes keep what they announce; set \
+         spec.networking.clusterDomain to the domain in a Pod's /etc/resolv.conf"
+    ))
+}
+
+fn unresolved_name(v: &ClusterView<'_>) -> Option<String> {
+    let mut announced = v.all_members().filter_map(|m| addresses::announced_by(v, m));
+    let address =
+        announced.find(|address| host_names::name_verdict(v, address.target()) == Verdict::Broken)?;
+    let remedy = if v.snapshot.kubernetes.outdated_objects.contains(&Object::Endpoints) {
+        "allow the operator to write its EndpointSlice"
+    } else {
+        "use a cluster DNS that reads EndpointSlices, which kube-dns does not"
+    };
+    Some(format!(
+        "The hostname {} does not resolve to its Service, so clients are given Pod hostnames; {remedy}, or set \
+         spec.networking.addresses to Pod",
+        service_name(&v.snapshot.desired.key.name, address.target())
+    ))
+}
+
+/// Reports the members that are on their way to an address, or get none.
+fn report_unsettled_members(v: &ClusterView<'_>, plan: &mut Plan) {
+    if !addresses::are_routed(v) {
+        return;
+    }
+    let (mut on_the_way, mut overdue) = (Vec::new(), Vec::new());
+    for (member, node) in v.responding().filter(|(m, node)| m.is_staying() && node.replication_enabled) {
+        let wanted = addresses::wanted_for(v, member).map(|address| address.ip);
+        let has_wanted = node.announced_ip() == wanted && (wanted.is_some() || !addresses::are_wanted(v));
+        let is_routed = |address: Address<'_>| {
+            address.leads_to(member) && addresses::route_verdict(v, address.ip, node) == Verdict::Works
+        };
+        if !has_wanted
+            && reach::is_overdue(v, node)
+            && !addresses::wanted_for(v, member).is_some_and(is_routed)
+        {
+            overdue.push(member);
+        } else if !has_wanted || !reach::is_address_known(v, member, node) {
+            on_the_way.push(member);
+        }
+    }
+    if let Some(first) = on_the_way.first() {
+        let is_switch = !addresses::are_wanted(v)
+            || (first.is_in_service() && first.node().is_some_and(|node| node.announced_ip().is_none()));
+        let stage = if is_switch { Stage::SwitchingEndpoints } else { Stage::Agreeing };
+        let kind = if addresses::are_wanted(v) { "stable addresses" } else { "Pod addresses" };
+        plan.wait(None, stage, format!("Switching clients to {kind}: {} nodes left", on_the_way.len()));
+    }
+    if let Some(member) = overdue.first() {
+        let cause = match addresses::wanted_for(v, member) {
+            Some(address) => format!(
+                "the operator cannot reach it through Service {}; check kube-proxy and the NetworkPolicies",
+                service_name(&v.snapshot.desired.key.name, address.target())
+            ),
+            None => "its shard has no free Service; allow the operator to create one".to_owned(),
+        };
+        let message = format!(
+            "{} has no stable address because {cause}, or set spec.networking.addresses to Pod",
+            member.pod.name
+        );
+        plan.block(BlockReason::AddressUnusable, None, message);
+    }
+}

@@ -1,0 +1,63 @@
+//! Which addresses, hostnames and clients an observation must look at.
+
+use std::collections::BTreeSet;
+
+use super::connections::misleading_services;
+use super::host_names;
+use crate::model::addresses::activity::Activity;
+use crate::model::addresses::probes::{Probe, Verdict};
+use crate::model::{LeadershipState, NodeId, Snapshot};
+use crate::resources::addresses::name_slices;
+use crate::resources::labels;
+use crate::view::ClusterView;
+
+/// Updates what the snapshot's history tracks, and returns the probes that are due. The observation then records
+/// their results there, and a sample for each node in `activity`. Only the leader needs either.
+pub fn select_probes(s: &mut Snapshot) -> Vec<Probe> {
+    let (mut probes, mut watched) = (BTreeSet::new(), BTreeSet::new());
+    if s.leadership == LeadershipState::Leader {
+        let v = ClusterView::new(s);
+        probes.extend(routes(&v).into_iter().chain(names(s)));
+        watched = watched_nodes(&v);
+    }
+    let past = &mut s.history.clients;
+    past.activity.retain(|node, _| watched.contains(node));
+    for node in watched {
+        past.activity.entry(node).or_insert(Activity::new(s.now));
+    }
+    past.probes.select(probes, s.now)
+}
+
+/// Returns the domain in which a [`Probe::Name`] is looked up, or `None` while no domain can be used.
+pub fn domain_of_names(v: &ClusterView<'_>) -> Option<String> {
+    if host_names::domain_verdict(v) == Verdict::Works {
+        return labels::host_domain(&v.snapshot.desired);
+    }
+    host_names::domain_in_use(v).map(str::to_owned)
+}
+
+fn routes(v: &ClusterView<'_>) -> Vec<Probe> {
+    let s = v.snapshot;
+    let in_use =
+        s.kubernetes.routes().filter(|(_, route)| route.holder.is_some() || s.recorded.formation_complete);
+    let probes = in_use.filter_map(|(target, route)| {
+        let selected = v.members(route.to.0).iter().find(|m| m.pod.place() == route.to)?;
+        Some(Probe::Route(s.kubernetes.service(target)?.ip?, selected.node()?.id.clone()))
+    });
+    probes.collect()
+}
+
+/// External names are left out, because they may only resolve outside Kubernetes.
+fn names(s: &Snapshot) -> Vec<Probe> {
+    let (Some(domain), None) = (&s.desired.host_names, &s.desired.access.external) else { return Vec::new() };
+    let mut probes = vec![Probe::Domain(domain.clone())];
+    for (shard, names) in name_slices::host_names(s) {
+        probes.extend(names.into_keys().map(|index| Probe::Name(shard, index)));
+    }
+    probes
+}
+
+fn watched_nodes(v: &ClusterView<'_>) -> BTreeSet<NodeId> {
+    let watched = v.responding().filter(|(member, node)| !misleading_services(v, member, node).is_empty());
+    watched.map(|(_, node)| node.id.clone()).collect()
+}

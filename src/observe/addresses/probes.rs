@@ -1,0 +1,153 @@
+//! Tries addresses and hostnames as a client would, and samples the clients of nodes that a Service has left.
+//!
+//! Each probe has a control, so that a busy node or a DNS outage is not mistaken for a wrong address.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::OnceCell;
+
+use crate::model::addresses::activity::ClientSample;
+use crate::model::addresses::external::ServiceTarget;
+use crate::model::addresses::probes::Probe;
+use crate::model::{NodeId, Object, Shard, Snapshot};
+use crate::plan::analysis::addresses::connections::is_departing;
+use crate::plan::analysis::addresses::probes::{domain_of_names, select_probes};
+use crate::resources::addresses::services::service_name;
+use crate::state::ClusterMemory;
+use crate::state::context::Ctx;
+use crate::valkey::commands;
+use crate::valkey::connection::{CommandTimeouts, ConnectOptions};
+use crate::view::ClusterView;
+
+/// The timeout of a connection or a lookup. A connection to a Service that kube-proxy does not know yet uses all of it.
+const TIMEOUT: Duration = Duration::from_millis(200);
+
+/// How many connections in a row must arrive to clear a route that has gone wrong, which may have several endpoints.
+const CONNECTIONS_AFTER_FAULT: usize = 8;
+
+/// A name that every cluster DNS has.
+const API_SERVICE: &str = "kubernetes.default.svc";
+
+/// Adds the results to the snapshot's history. An urgent failover does not wait for any.
+pub(crate) async fn add_probes(ctx: &Ctx, s: &mut Snapshot, memory: &ClusterMemory, is_urgent: bool) {
+    let due = select_probes(s);
+    let has_work = !due.is_empty() || !s.history.clients.activity.is_empty();
+    let Some(access) = memory.access().filter(|_| has_work && !is_urgent) else { return };
+    let limits = CommandTimeouts { connect: TIMEOUT, reply: TIMEOUT, ..access.limits };
+    let (results, samples) = {
+        let access = ConnectOptions { limits, ..access };
+        let prober = Prober { ctx, view: ClusterView::new(s), access, has_dns: OnceCell::new() };
+        tokio::join!(
+            join_all(due.iter().map(|probe| prober.run(probe))),
+            join_all(s.history.clients.activity.keys().map(|node| prober.sample_clients(node))),
+        )
+    };
+    for (probe, result) in due.into_iter().zip(results) {
+        s.history.clients.probes.record(probe, result, s.now);
+    }
+    for (activity, sample) in s.history.clients.activity.values_mut().zip(samples) {
+        if let Some(sample) = sample {
+            activity.record(sample, s.now);
+        }
+    }
+}
+
+struct Prober<'a> {
+    ctx: &'a Ctx,
+    view: ClusterView<'a>,
+    access: ConnectOptions,
+    /// Whether cluster DNS has answered in this pass.
+    has_dns: OnceCell<bool>,
+}
+
+impl Prober<'_> {
+    /// Returns whether the claim holds, or `None` if the operator cannot tell.
+    async fn run(&self, probe: &Probe) -> Option<bool> {
+        let s = self.view.snapshot;
+        match probe {
+            Probe::Route(service, node) => {
+                let count =
+                    if s.history.clients.probes.has_regressed(probe) { CONNECTIONS_AFTER_FAULT } else { 1 };
+                self.try_route(*service, node, count).await
+            }
+            // Outside a Pod there is no cluster DNS to ask.
+            Probe::Name(..) if !self.ctx.is_in_pod => {
+                Some(!s.kubernetes.outdated_objects.contains(&Object::Endpoints))
+            }
+            Probe::Domain(_) if !self.ctx.is_in_pod => Some(true),
+            Probe::Name(shard, index) => self.try_name(*shard, *index).await,
+            Probe::Domain(domain) => {
+                Some(!self.resolve(&format!("{API_SERVICE}.{domain}.")).await?.is_empty())
+            }
+        }
+    }
+
+    async fn try_route(&self, service: IpAddr, node: &NodeId, count: usize) -> Option<bool> {
+        let pod = self.pod_address(node)?;
+        for _ in 0..count {
+            match self.node_at(service, pod).await {
+                Some(id) if id == *node => {}
+                Some(_) => return Some(false),
+                None => return self.node_at(pod.ip(), pod).await.map(|_| false),
+            }
+        }
+        Some(true)
+    }
+
+    /// Returns the ID of the node that answers at `ip`, using the ports and TLS settings of this Pod.
+    async fn node_at(&self, ip: IpAddr, pod: SocketAddr) -> Option<NodeId> {
+        let (access, ports) = self.access.towards(pod);
+        for port in ports.iter().map(SocketAddr::port) {
+            if let Ok(node) = self.ctx.connector.connect(SocketAddr::new(ip, port), &access).await {
+                return commands::my_id(node.as_ref()).await.ok();
+            }
+        }
+        None
+    }
+
+    async fn try_name(&self, shard: Shard, index: u16) -> Option<bool> {
+        let (s, target) = (self.view.snapshot, ServiceTarget::Member(shard, index));
+        let host = format!("{}.{}.", service_name(&s.desired.key.name, target), domain_of_names(&self.view)?);
+        let found = self.resolve(&host).await?;
+        if s.desired.access.has_stable_addresses() {
+            return Some(found.contains(&s.kubernetes.service(target)?.ip?));
+        }
+        Some(!found.is_empty())
+    }
+
+    /// Returns the addresses of a host, or `None` if DNS does not answer.
+    async fn resolve(&self, host: &str) -> Option<Vec<IpAddr>> {
+        let control = || async { look_up(API_SERVICE).await.is_some_and(|found| !found.is_empty()) };
+        if *self.has_dns.get_or_init(control).await { look_up(host).await } else { None }
+    }
+
+    async fn sample_clients(&self, id: &NodeId) -> Option<ClientSample> {
+        let node = self.ctx.connector.connect(self.pod_address(id)?, &self.access).await.ok()?;
+        let info = commands::info(node.as_ref(), &["errorstats", "commandstats"]).await.ok()?;
+        let errors: u64 = ["MOVED", "NOAUTH", "WRONGPASS"].into_iter().map(|code| info.errors(code)).sum();
+        let mut newest = None;
+        let is_listed = is_departing(self.view.by_id(id)?);
+        if is_listed {
+            let clients = commands::applications(node.as_ref()).await.ok()?;
+            newest = clients.iter().map(|client| (client.id, client.source)).max();
+        }
+        Some(ClientSample {
+            // The preStop hook pings without a password.
+            rejections: errors.saturating_sub(info.command_count("ping", "rejected_calls")),
+            readers: info.command_count("readonly", "calls"),
+            newest,
+            is_listed,
+        })
+    }
+
+    fn pod_address(&self, node: &NodeId) -> Option<SocketAddr> {
+        Some(SocketAddr::new(self.view.by_id(node)?.pod.ip?, self.ctx.ports.client))
+    }
+}
+
+async fn look_up(host: &str) -> Option<Vec<IpAddr>> {
+    let found = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host, 0))).await.ok()?;
+    Some(found.into_iter().flatten().map(|address| address.ip()).collect())
+}
