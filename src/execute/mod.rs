@@ -6,6 +6,7 @@
 mod fences;
 mod kubernetes;
 pub mod lanes;
+mod standalone_clients;
 pub mod valkey;
 
 use std::collections::BTreeSet;
@@ -14,7 +15,7 @@ use std::time::Duration;
 
 use tokio::sync::OnceCell;
 
-use crate::model::{ApiStep, LeadershipState, Outcome, Plan, Snapshot, Step, StepKind, StepResult};
+use crate::model::{ApiStep, LeadershipState, NodeStep, Outcome, Plan, Snapshot, Step, StepKind, StepResult};
 use crate::plan::analysis::in_sync::claim_before;
 use crate::state::ClusterMemory;
 use crate::state::api_wait::ApiWait;
@@ -97,7 +98,15 @@ impl Executor<'_> {
         }
         match (step, &self.nodes) {
             (Step::Api(step), _) => self.try_api_step(step).await,
-            (Step::Node(step), Some(nodes)) => nodes.run(step).await,
+            (Step::Node(step), Some(nodes)) => {
+                if let NodeStep::HandOver { on, from } = step
+                    && self.snapshot.desired.access.has_standalone_clients
+                    && let Err(error) = Box::pin(self.turn_clients_away(nodes, on, from)).await
+                {
+                    return error.into();
+                }
+                nodes.run(step).await
+            }
             (Step::Node(_), None) => {
                 Outcome::Stale("the system user passwords or the certificates are not known yet".to_owned())
             }

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{Service, ServiceSpec};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
-use valkey_cluster_core::api::networking::AddressesSpec;
+use valkey_cluster_core::api::networking::{AddressesSpec, ClientModeSpec};
 use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus};
 use valkey_cluster_core::resources::labels;
 
@@ -76,7 +76,14 @@ fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Fin
             Finding::new(&name, Level::Ok, "clients are given Pod addresses, as set in the spec")
         }
         (Some(AddressesSpec::Service), _) | (None, Some(AddressesSpec::Service)) => {
-            Finding::new(&name, Level::Ok, "clients are given stable addresses")
+            let mode = match cluster.spec.networking.as_ref().and_then(|networking| networking.client_mode) {
+                Some(ClientModeSpec::Standalone) => ", and planned failovers disconnect them",
+                None if cluster.spec.shards == 1 => {
+                    "; for job queues, set spec.networking.clientMode to Standalone"
+                }
+                _ => "",
+            };
+            Finding::new(&name, Level::Ok, format!("clients are given stable addresses{mode}"))
         }
         (None, Some(AddressesSpec::Pod) | None) => Finding::new(
             &name,

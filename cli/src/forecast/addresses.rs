@@ -22,6 +22,9 @@ pub(super) fn in_change(old: &ValkeyCluster, before: &Desired, after: &Desired) 
             "all addresses change once: afterwards, restart applications that never refresh the topology"
                 .to_owned()
         }),
+        (after.access.has_standalone_clients && !before.access.has_standalone_clients).then(|| {
+            "planned failovers disconnect all clients, and the old primary rejects logins for up to a minute".to_owned()
+        }),
         loses_primary.then(|| "clients without cluster mode lose the primary Service".to_owned()),
     ];
     all.into_iter().flatten().collect()

@@ -59,11 +59,14 @@ fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
         AddressesSpec::Service => "stable addresses",
         AddressesSpec::Pod => "Pod addresses",
     };
-    let has_primary = desired(&in_effect(cluster)).is_ok_and(|desired| desired.access.has_primary_service);
-    let primary = has_primary.then(|| service_name(&cluster.name_any(), ServiceTarget::Primary));
+    let access = desired(&in_effect(cluster)).map(|desired| desired.access).unwrap_or_default();
+    let primary =
+        access.has_primary_service.then(|| service_name(&cluster.name_any(), ServiceTarget::Primary));
     let more =
         primary.map(|name| format!("; without cluster mode they connect to {name}")).unwrap_or_default();
-    Some(format!("Clients are given {kind}{more}"))
+    let failovers =
+        if access.has_standalone_clients { ", and planned failovers disconnect them" } else { "" };
+    Some(format!("Clients are given {kind}{more}{failovers}"))
 }
 
 /// Returns how `spec.failoverPolicy` differs from the default, and which shards could not fail over.

@@ -9,7 +9,8 @@ use super::config_keys::{self, Owner};
 use super::external::desired_external;
 use super::modules::desired_modules;
 use super::networking::{
-    AddressesSpec, EndpointTypeSpec, LONGEST_REACHABLE_SECONDS, NetworkingSpec, TlsSpec, desired_egress,
+    AddressesSpec, ClientModeSpec, EndpointTypeSpec, LONGEST_REACHABLE_SECONDS, NetworkingSpec,
+    STANDALONE_CLIENTS, TlsSpec, desired_egress,
 };
 use super::spec::{DisruptionBudgetMode, ValkeyCluster};
 use super::validation::NODE_TIMEOUT_MS;
@@ -128,9 +129,15 @@ fn desired_access(given: &NetworkingSpec, shards: i32) -> Result<Access, String>
     let convert = |external| desired_external(external, given.tls.is_some(), host_names(given).is_some());
     let seconds = given.min_reachable_seconds.unwrap_or(1);
     let seconds = in_range("networking.minReachableSeconds", seconds, 0, LONGEST_REACHABLE_SECONDS)?;
+    let has_primary_service = shards == 1 && given.addresses != Some(AddressesSpec::Pod);
+    let has_standalone_clients = given.client_mode == Some(ClientModeSpec::Standalone);
+    if has_standalone_clients && !has_primary_service {
+        return Err(format!("spec.{}", STANDALONE_CLIENTS.1));
+    }
     Ok(Access {
         addresses: given.addresses.map(Into::into),
-        has_primary_service: shards == 1 && given.addresses != Some(AddressesSpec::Pod),
+        has_primary_service,
+        has_standalone_clients,
         min_reachable_ms: i64::from(seconds) * 1000,
         external: given.external.as_ref().map(convert).transpose()?,
         has_node_services: given.per_node_services.is_some(),

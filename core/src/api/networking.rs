@@ -39,6 +39,9 @@ pub struct NetworkingSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub addresses: Option<AddressesSpec>,
 
+    /// The kind of clients that planned failovers suit. The CRD takes its description from the enum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_mode: Option<ClientModeSpec>,
     /// How long a Service change may take to reach every client. Planned failovers, slot migrations
     /// and departing Pods wait for it, but crash failover does not. Defaults to 1; raise it for a slow
     /// kube-proxy or load balancer health checks.
@@ -68,6 +71,25 @@ pub struct NetworkingSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<ExternalSpec>,
 }
+
+/// How a planned failover moves clients. `Cluster` (default) redirects them. `Standalone` disconnects
+/// them instead, for job queues and other clients of the primary Service that cannot handle `MOVED`.
+/// It requires one shard and `Service` addresses. Applied live.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientModeSpec {
+    /// Clients follow redirects.
+    Cluster,
+    /// Clients reconnect to the primary Service.
+    Standalone,
+}
+
+/// The rule that standalone clients have a primary Service, and what to write instead.
+pub(super) const STANDALONE_CLIENTS: (&str, &str) = (
+    "!has(self.networking) || !has(self.networking.clientMode) || self.networking.clientMode != 'Standalone' \
+     || (self.shards == 1 && (!has(self.networking.addresses) || self.networking.addresses != 'Pod'))",
+    "networking.clientMode Standalone needs the primary Service; use one shard and Service addresses, or remove \
+     clientMode",
+);
 
 /// The highest `minReachableSeconds`.
 pub(super) const LONGEST_REACHABLE_SECONDS: u16 = 120;

@@ -263,7 +263,10 @@ impl ObservationHistory {
         }
         let (on, dead) = match step {
             Step::Node(NodeStep::ForceFailover { on, dead, .. }) => (on, Some(dead.clone())),
-            Step::Node(NodeStep::HandOver { on, .. }) => (on, None),
+            Step::Node(NodeStep::HandOver { on, from }) => {
+                self.clients.activity.remove(&from.node);
+                (on, None)
+            }
             Step::Node(NodeStep::AcceptStale { on }) => {
                 self.copies.behind.remove(&on.node);
                 return;

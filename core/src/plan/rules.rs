@@ -51,6 +51,7 @@ const ESSENTIALS: &[Rule] = &[
 const CONFIGURATION: &[Rule] = &[
     ("certificates", configuration::certificates::publish_certificates),
     ("live settings", configuration::settings::apply_live_settings),
+    ("admit refused clients", addresses::refusals::admit_refused_clients),
     ("routes of Services", addresses::routes::route_services),
     ("address problems", addresses::problems::report_address_problems),
     ("close misled connections", addresses::connections::close_misled_connections),

@@ -185,6 +185,7 @@ fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
         }
         NodeStep::ReassignLostSlots { .. }
         | NodeStep::CloseClients { .. }
+        | NodeStep::AdmitClients { .. }
         | NodeStep::RestoreSlots { .. }
         | NodeStep::ClearMigrationState { .. }
         | NodeStep::ClaimImportedSlots { .. }

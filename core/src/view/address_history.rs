@@ -25,7 +25,7 @@ pub(super) fn take_over(past: &mut ClientHistory, s: &Snapshot) {
     if !s.desired.access.has_primary_service {
         return;
     }
-    for (_, node) in members(s).filter(|(_, node)| node.redirects > 0) {
+    for (_, node) in members(s).filter(|(_, node)| node.redirects > 0 || node.refuses_clients()) {
         let visit = Visit::Ended(s.now.plus_ms(-PATIENCE_MS - 1));
         past.visits.entry(node.id.clone()).or_default().insert(ServiceTarget::Primary, visit);
         past.closed_at.insert(node.id.clone(), s.now.plus_ms(-1));

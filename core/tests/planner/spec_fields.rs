@@ -88,6 +88,7 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("networking.clusterDomain", "the plan cases `host_names`"),
     ("networking.discovery.preferredEndpointType", "the plan cases `host_names`"),
     ("networking.perNodeServices", "the plan cases `external`"),
+    ("networking.clientMode", "the scenario `job_queues`"),
     ("networking.minReachableSeconds", "the plan cases `addresses`"),
     ("networking.external.loadBalancerClass", "the tests of `resources::addresses::services`"),
     ("networking.external.mode", "the plan cases `external`"),

@@ -26,6 +26,17 @@ const HOLD_MS: u64 = 700;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl ValkeyExecutor {
+    /// Checks that a hand-over could start now.
+    pub(in crate::execute) async fn check_hand_over(&self, on: &Target, from: &Target) -> Done {
+        let (replica, facts) = self.facts(on).await?;
+        let (_, owner) = self.facts(from).await?;
+        guard::check_hand_over(&facts, &owner).map_err(|why| stale_error(on, &why))?;
+        match read_replication(replica.as_ref(), on).await? {
+            Replication::Replica { link, .. } if link.in_sync() && !link.is_stalled() => Ok(()),
+            _ => Err(stale_error(on, "it is not in sync with its primary")),
+        }
+    }
+
     /// Starts the hand-over if both nodes report now that the replica can take over.
     pub(super) async fn hand_over(&self, on: &Target, from: &Target) -> Done {
         let (replica, facts) = self.facts(on).await?;

@@ -179,6 +179,7 @@ impl ValkeyExecutor {
                 self.claim_imported_slots(on, from, *at, slots).await
             }
             NodeStep::HandOver { on, from } => self.hand_over(on, from).await,
+            NodeStep::AdmitClients { on } => self.admit_clients(on).await,
             NodeStep::CloseClients { on, which } => self.close_clients(on, *which).await,
             NodeStep::AllowTermination { on, only_if } => self.allow_termination(on, *only_if).await,
             NodeStep::Forget { id, on } => self.forget(id, on).await,

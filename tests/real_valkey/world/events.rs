@@ -73,6 +73,8 @@ impl World {
             | Action::Stranger
             | Action::Addresses(_)
             | Action::DeleteServices(_)
+            | Action::StandaloneClients
+            | Action::LateRoutes(_)
             | Action::HandOver(_)
             | Action::Evict(_)
             | Action::Drain(_)

@@ -118,7 +118,8 @@ fn network_spec() -> Value {
         "users": [user(json!({ "name": "default", "enabled": true, "nopass": false, "resetpass": false,
             "passwordSecret": { "name": "valkey-users", "keys": ["app"] } }))],
         "networking": {
-            "addresses": "Service", "minReachableSeconds": 1, "clusterDomain": "cluster.local", "perNodeServices": {},
+            "addresses": "Service", "clientMode": "Cluster", "minReachableSeconds": 1,
+            "clusterDomain": "cluster.local", "perNodeServices": {},
             "allowedClients": [{ "podSelector": { "matchLabels": { "app": "shop" } } }], "egress": { "enabled": true },
             "discovery": { "preferredEndpointType": "Hostname" },
             "tls": { "certificates": { "server": { "secretName": "valkey-tls" } },

@@ -16,7 +16,7 @@ pub use self::rule::{MIN_MEMORY, Placed};
 use self::rule::{ROOT, SPEC, amount_expressions, request_within_limit, rule_at};
 pub use self::stored_values::STRICTER_THAN_RELEASED;
 use super::config_keys::{MANAGED, ManagedClass};
-use super::{MAX_NAME, external, failover, modules, pod_template, unsupported_fields, users};
+use super::{MAX_NAME, external, failover, modules, networking, pod_template, unsupported_fields, users};
 
 /// Range of `cluster-node-timeout` in milliseconds. With less, a short overload looks like a crash.
 /// With more, the shards of a lost worker do not serve for minutes.
@@ -31,7 +31,7 @@ pub fn all() -> Vec<Placed> {
         rule: f.rule(),
     }));
     rules.extend([image_reference("image", IMAGE), image_reference("exporter-image", EXPORTER_IMAGE)]);
-    rules.extend([max_disrupted(), cluster_domain()]);
+    rules.extend([max_disrupted(), cluster_domain(), standalone_clients()]);
     rules.extend([pinning_excludes_spread(), pinned_zones_once(), pinning_excludes_zone_selector()]);
     rules.extend(metadata_rules());
     rules.extend([
@@ -298,6 +298,10 @@ fn config_name_length() -> Placed {
         "self.all(k, k.size() <= 64)",
         "config: setting names must be at most 64 characters; no Valkey setting has a longer name",
     )
+}
+
+fn standalone_clients() -> Placed {
+    rule_at("standalone-clients", SPEC, networking::STANDALONE_CLIENTS.0, networking::STANDALONE_CLIENTS.1)
 }
 
 fn safe_fencing() -> Placed {

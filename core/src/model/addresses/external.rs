@@ -18,8 +18,9 @@ pub struct Access {
     pub addresses: Option<Addresses>,
     /// Whether a Service is to follow the primary.
     pub has_primary_service: bool,
-    /// How long clients must have been able to reach a node through its Service before it takes
-    /// over, in milliseconds.
+    /// Whether `spec.networking.clientMode` is `Standalone`.
+    pub has_standalone_clients: bool,
+    /// How long a change to a Service may take to reach every client, in milliseconds.
     pub min_reachable_ms: i64,
     /// `spec.networking.external`.
     pub external: Option<External>,

@@ -7,6 +7,7 @@ pub mod endpoint;
 pub mod external;
 pub mod history;
 pub mod probes;
+pub mod refusal;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,8 +31,7 @@ pub enum Addresses {
 pub struct Route {
     /// The shard and the index of the Pod that the Service selects.
     pub to: (Shard, u16),
-    /// The node that may announce the address. For the Service of the primary, it is the node that
-    /// clients may still be connected to.
+    /// The node that may announce the address, or the primary for the primary Service.
     pub holder: Option<Holder>,
 }
 

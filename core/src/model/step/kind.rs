@@ -96,6 +96,7 @@ step_kinds! {
         CancelRetirement = "Keep", "Undoes the retirement of a replica";
         HandOver = "HandOver", "Fails over to a replica without losing a write";
         CloseClients = "CloseClients", "Disconnects clients that must move to another node";
+        AdmitClients = "AdmitClients", "Enables the users that a failover for standalone clients has disabled";
         AllowTermination = "Release", "Lets the process in a terminating Pod exit";
         ForceFailover = "Promote", "Promotes a replica to replace a dead primary";
         ForgetLostPrimary = "Abandon", "Forgets a dead primary that is still listed with slots";

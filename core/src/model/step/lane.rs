@@ -106,6 +106,7 @@ impl Step {
                     | NodeStep::Library { .. }
                     | NodeStep::MarkStale { .. }
                     | NodeStep::CloseClients { .. }
+                    | NodeStep::AdmitClients { .. }
                     | NodeStep::GuardFork { sync: SyncPermission::AllowOne { .. }, .. }
                     | NodeStep::MigrateSlots { .. }
                     | NodeStep::MigrateSlotsByKey { .. }

@@ -241,6 +241,11 @@ pub enum NodeStep {
         /// Which of them.
         which: Clients,
     },
+    /// Enables the users that a planned failover for standalone clients has disabled.
+    AdmitClients {
+        /// The node.
+        on: Target,
+    },
     /// Lets the process of a terminating Pod end; its preStop hook waits for this. Cannot be
     /// undone.
     AllowTermination {
@@ -332,6 +337,7 @@ impl NodeStep {
             | Self::ForceFailover { on, .. }
             | Self::HandOver { on, .. }
             | Self::CloseClients { on, .. }
+            | Self::AdmitClients { on }
             | Self::AllowTermination { on, .. } => Some((&on.pod, on.shard)),
             Self::SwitchTlsMode { .. }
             | Self::RaiseEpochs { .. }
@@ -368,6 +374,7 @@ impl NodeStep {
             Self::AcceptStale { .. } | Self::CancelRetirement { .. } => "Cancelling the retirement of",
             Self::Shutdown { .. } => "Shutting down a node without a Pod",
             Self::HandOver { .. } | Self::ForceFailover { .. } => "Failing over to",
+            Self::AdmitClients { .. } => "Enabling the users of",
             Self::CloseClients { .. } => "Closing client connections to",
             Self::AllowTermination { .. } => "Allowing the termination of",
             Self::Forget { .. } | Self::ForgetLostPrimary { .. } => "Forgetting a removed node",
@@ -384,6 +391,7 @@ impl NodeStep {
             Self::Library { on, name, .. } => format!("library {name} on {}", on.uid),
             Self::RaiseEpochs { .. } => "raise epochs".to_owned(),
             Self::Meet { on, .. } => format!("meet {}", on.uid),
+            Self::AdmitClients { on } => format!("admit clients of {}", on.uid),
             Self::CloseClients { on, .. } => format!("close clients of {}", on.uid),
             Self::Forget { id, .. } => format!("forget {id}"),
             Self::MigrateSlots { on, to, .. } => format!("migrate {} to {}", on.uid, to.uid),
@@ -463,6 +471,7 @@ impl fmt::Display for NodeStep {
             Self::Retire { on } => write!(f, "retire {}", on.pod),
             Self::CancelRetirement { on } => write!(f, "keep {}", on.pod),
             Self::HandOver { on, from } => write!(f, "hand over {} to {}", from.pod, on.pod),
+            Self::AdmitClients { on } => write!(f, "admit clients of {}", on.pod),
             Self::CloseClients { on, which: Clients::All } => write!(f, "close clients of {}", on.pod),
             Self::CloseClients { on, which } => write!(f, "close clients of {} ({which:?})", on.pod),
             Self::AllowTermination { on, only_if: Some(only_if) } => {

@@ -62,6 +62,9 @@ fn stuck_clients(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) ->
     if has_closed_after(v, &node.id, rejected_after.plus_ms(-backoff_ms)) {
         return None;
     }
+    if node.refuses_clients() {
+        return Some(Clients::All);
+    }
     let has_cluster_clients = services.iter().any(|(target, _)| *target != ServiceTarget::Primary);
     Some(if has_cluster_clients { Clients::ReadersAndWriters } else { Clients::Writers })
 }

@@ -3,5 +3,6 @@
 pub(crate) mod announcements;
 pub(crate) mod connections;
 pub(crate) mod problems;
+pub(crate) mod refusals;
 pub(crate) mod routes;
 pub(crate) mod services;

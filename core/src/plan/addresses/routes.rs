@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::{Holder, Route};
 use crate::model::{ApiStep, NodeReport, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Step};
-use crate::plan::analysis::addresses::connections::is_departing;
+use crate::plan::analysis::addresses::connections::{is_being_demoted, is_departing};
 use crate::plan::analysis::addresses::services::MOST_IN_A_PASS;
 use crate::plan::analysis::addresses::{self, Address, Fit};
 use crate::plan::analysis::members::is_retired;
@@ -72,11 +72,14 @@ fn as_holder(member: &Member<'_>) -> Option<Holder> {
     Some(Holder { node: member.node()?.id.clone(), pod_ip: member.pod.ip? })
 }
 
-/// Points the primary Service at the primary.
+/// Points the primary Service at the primary. It stays withdrawn during a failover for standalone clients.
 fn route_to_primary(v: &ClusterView<'_>) -> Option<Proposal> {
     let target = ServiceTarget::Primary;
     let service = v.snapshot.kubernetes.service(target)?;
-    let (primary, _) = v.primary(Shard(0))?;
+    let (primary, node) = v.primary(Shard(0))?;
+    if node.refuses_clients() && is_being_demoted(v, node) {
+        return None;
+    }
     let route = Some(Route { to: primary.pod.place(), holder: as_holder(primary) });
     (route != service.route).then(|| route_step(v, target, route, Reason::Repair, "it follows the primary"))
 }

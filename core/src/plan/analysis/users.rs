@@ -72,6 +72,10 @@ impl<'v, 'a> UserRules<'v, 'a> {
     }
 
     pub(crate) fn change_on(&self, node: &NodeReport, shown: &AclList, user: &str) -> UserChange {
+        // Setting the user would enable it too early.
+        if node.refuses_clients() && !self.is_closed(node) {
+            return UserChange::InEffect;
+        }
         let line = shown.get(user);
         let all = if node.can_write_files() { &self.without_files } else { &self.rules };
         let Some(Some(rules)) = all.get(user) else { return self.copy_from_established(node, line, user) };
@@ -104,7 +108,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
         let must_stay_closed = self.v.snapshot.desired.access.hold.is_some() && !requires_certificates(node);
         let established = holders
             .filter(|(.., theirs)| !must_stay_closed || !is_open(theirs))
-            .filter(|(_, n, _)| !self.is_closed(n))
+            .filter(|(_, n, _)| !self.is_closed(n) && !n.refuses_clients())
             .min_by_key(|(m, n, _)| (!m.is_in_service(), n.keys == 0, m.pod.created, &m.pod.name));
         match established.map(|(.., theirs)| self.on_node(node, &rules_of(theirs)).into_owned()) {
             Some(rules) if !is_in_effect(&node.id, user, line, &rules, &self.v.snapshot.valkey.applied) => {

@@ -22,7 +22,7 @@ pub(super) fn protects_clients(proposal: &Proposal) -> bool {
         Step::Api(
             ApiStep::SetGate { .. } | ApiStep::PublishUnready { .. } | ApiStep::Apply(Object::Endpoints),
         )
-        | Step::Node(NodeStep::CloseClients { .. }) => true,
+        | Step::Node(NodeStep::CloseClients { .. } | NodeStep::AdmitClients { .. }) => true,
         Step::Api(ApiStep::RouteService { .. }) => proposal.why == Reason::Repair,
         _ => false,
     }

@@ -134,9 +134,11 @@ pub fn build_node_service(
 
 /// Returns the merge patch that gives this route to a Service, unless that has changed since the snapshot.
 pub fn route_patch(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -> Value {
+    // A withdrawal records nothing, and must not lose to another patch of the same pass.
+    let is_withdrawal = target.selected_place(route).is_none();
     json!({
         "metadata": {
-            "resourceVersion": s.kubernetes.service_version(target),
+            "resourceVersion": s.kubernetes.service_version(target).filter(|_| !is_withdrawal),
             "annotations": route_annotations(&s.desired, route),
         },
         "spec": {

@@ -56,6 +56,7 @@ impl World {
             | Action::Image(_)
             | Action::Config(..)
             | Action::Addresses(_)
+            | Action::StandaloneClients
             | Action::Paused(_)
             | Action::User(..)
             | Action::Disrupted(_)
@@ -246,6 +247,7 @@ impl World {
                 desired.config.remove(key);
             }
             Action::Balance(settings) => desired.balance = *settings,
+            Action::StandaloneClients => desired.access.has_standalone_clients = true,
             Action::Addresses(addresses) => desired.access.addresses = Some(*addresses),
             Action::Paused(yes) => desired.paused = *yes,
             Action::Memory(mib) => {

@@ -1,10 +1,13 @@
 //! Simulates a client without cluster mode, whose kube-proxy may be late, and the operator's probes.
 
+use rand::Rng as _;
 use valkey_cluster_operator::model::addresses::activity::ClientSample;
 use valkey_cluster_operator::model::addresses::external::ServiceTarget;
 use valkey_cluster_operator::model::addresses::probes::Probe;
+use valkey_cluster_operator::model::addresses::refusal::marker_of;
 use valkey_cluster_operator::model::{NodeId, Snapshot};
 use valkey_cluster_operator::plan::analysis::addresses::probes::select_probes;
+use valkey_cluster_operator::view::ClusterView;
 
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
@@ -37,6 +40,27 @@ impl World {
 
     pub(crate) fn close_clients(&mut self, on: &NodeId) {
         self.services.client.node.take_if(|node| node == on);
+    }
+
+    /// Withdraws the primary Service and refuses the node's clients. Sometimes the failover gets no further.
+    pub(crate) fn turn_clients_away(&mut self, from: &NodeId, facts: &Snapshot) -> Result<(), String> {
+        if self.without_api().is_none() {
+            let _ = self.route_service(ServiceTarget::Primary, None, facts);
+        }
+        self.valkey.get_mut(from).users.insert(marker_of("default"), "off".to_owned());
+        self.close_clients(from);
+        if self.rng.random_bool(0.2) { Err("interrupted".to_owned()) } else { Ok(()) }
+    }
+
+    pub(crate) fn admit_clients(&mut self, on: &NodeId, facts: &Snapshot) {
+        let is_replica = ClusterView::new(facts).by_id(on).is_some_and(|member| member.link().is_some());
+        let client = &self.services.client;
+        let has_late_route = client.route.as_ref() == Some(on) && client.synced_at < self.now;
+        if is_replica && has_late_route && !self.valkey.nodes[on].leads() {
+            self.watch.broken(self.now, format!("{on} redirects a standalone client whose route is late"));
+        }
+        self.valkey.get_mut(on).users.remove(&marker_of("default"));
+        self.close_clients(on);
     }
 
     pub(crate) fn rejections_by(&self, node: &NodeId) -> u64 {

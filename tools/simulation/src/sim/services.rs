@@ -38,6 +38,7 @@ impl World {
             all.map(|(target, own)| (*target, ServiceState::Present(observed(*target, own)))).collect();
         let access = &mut s.desired.access;
         access.has_primary_service = s.desired.shards == 1 && access.addresses != Some(Addresses::Pod);
+        access.has_standalone_clients &= access.has_primary_service;
         s.desired = with_present_addresses(std::mem::take(&mut s.desired), &s.kubernetes, &s.recorded);
         for target in wanted_targets(&ClusterView::new(s)) {
             s.kubernetes.services.entry(target).or_insert(ServiceState::Absent);

@@ -7,6 +7,7 @@ use valkey_cluster_core::model::addresses::external::{
 };
 use valkey_cluster_core::model::addresses::history::{Announced, PrimaryRecord, Visit};
 use valkey_cluster_core::model::addresses::probes::Probe;
+use valkey_cluster_core::model::addresses::refusal::marker_of;
 use valkey_cluster_core::model::addresses::{Addresses, Holder, Route};
 use valkey_cluster_core::model::{Moment, NodeReport, Observed, Pod, PodUid, Shard, Snapshot};
 use valkey_cluster_core::plan::analysis::addresses::services::wanted_targets;
@@ -82,6 +83,7 @@ pub(super) fn address(s: &mut Snapshot, at: &str, word: &str) -> Done {
             let (shard, index) = place(at)?;
             fail(s, Probe::Name(shard, index), ms)?;
         }
+        ("withdrawn", "") => service(s, target)?.route = None,
         ("readiness", "changed") => service(s, target)?.follows_readiness = false,
         ("deleted", ms) => {
             s.history.clients.missing_since.insert(target, ago(ms)?);
@@ -114,6 +116,12 @@ fn settle(s: &mut Snapshot, member: Place, target: ServiceTarget) -> Done {
 pub(super) fn clients(s: &mut Snapshot, at: &str, word: &str) -> Done {
     let member = place(at)?;
     let node = node(s, member)?;
+    if word == "refused" {
+        node.users
+            .get_or_insert_default()
+            .extend([marker_of("default"), "default".to_owned()].map(|user| (user, "off".to_owned())));
+        return Ok(());
+    }
     let (id, ip, endpoint) = (node.id.clone(), node.announced_ip(), node.endpoint());
     let past = &mut s.history.clients;
     match pair(word) {

@@ -48,7 +48,7 @@
 //!                                # of the primary, reachable=<ms>. used: all members announce the
 //!                                # addresses of their names. Other Services: absent, served.
 //!                                # unused=<ms>: no node has announced one for so long;
-//!                                # unresolved=<ms>: the domain; standalone: the client mode
+//!                                # unresolved=<ms>: the domain
 //! address 0-1 of=0-2             # or primary; that member announces it. to=, holder=, deleted=ms,
 //!                                # failing=<ms>, unresolved=<ms>, readiness=changed, withdrawn
 //! clients 0-0 led=500            # it was a primary so many ms ago; redirected, closed, announced,

@@ -128,3 +128,11 @@ pub(crate) fn is_still_redirecting(v: &ClusterView<'_>, node: &NodeReport) -> bo
         && is_used
         && s.now.since(former.until) < LONGEST_REDIRECTING_MS
 }
+
+/// Whether a planned failover is about to demote this primary.
+pub(crate) fn is_being_demoted(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    v.snapshot.history.handing_over(v.snapshot.now).any(|change| {
+        let successor = v.by_id(&change.new_primary).and_then(Member::node);
+        change.new_primary != node.id && successor.is_some()
+    })
+}

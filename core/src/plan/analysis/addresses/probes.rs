@@ -58,6 +58,8 @@ fn names(s: &Snapshot) -> Vec<Probe> {
 }
 
 fn watched_nodes(v: &ClusterView<'_>) -> BTreeSet<NodeId> {
-    let watched = v.responding().filter(|(member, node)| !misleading_services(v, member, node).is_empty());
+    let watched = v
+        .responding()
+        .filter(|(member, node)| node.refuses_clients() || !misleading_services(v, member, node).is_empty());
     watched.map(|(_, node)| node.id.clone()).collect()
 }

@@ -299,6 +299,6 @@ fn changes_of_addresses(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
 
 /// Returns the circumstances of the client without cluster mode.
 fn plain_clients(rng: &mut StdRng) -> Vec<(When, Action)> {
-    let actions = [Action::LateRoutes(rng.random_range(1..=10) * 1000)];
+    let actions = [Action::LateRoutes(rng.random_range(1..=10) * 1000), Action::StandaloneClients];
     actions.into_iter().filter(|_| rng.random_bool(0.6)).map(|action| (When::At(0), action)).collect()
 }

@@ -78,6 +78,7 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Disrupted(_) => "spec: another budget of disruptions",
         Action::Addresses(_) => "spec: addresses",
         Action::LateRoutes(_) => "late routes",
+        Action::StandaloneClients => "spec: client mode",
         Action::DeleteServices(_) => "Services deleted",
         Action::Paused(true) => "spec: paused",
         Action::Paused(false) => "spec: not paused",

@@ -5,6 +5,7 @@ use valkey_cluster_operator::model::NodeId;
 use valkey_cluster_operator::model::acl::{
     AclList, Passwords, User, applied_key, encode_refusal, expected_line, password_digests, rules_text,
 };
+use valkey_cluster_operator::model::addresses::refusal::refused_users;
 use valkey_cluster_operator::model::valkey_config::SLOT_MIGRATION_SINCE;
 use valkey_cluster_operator::plan::configuration::users;
 use valkey_cluster_operator::resources::system_users::{OPERATOR_USER, REPLICATION_USER};
@@ -84,6 +85,9 @@ impl World {
         }
         if node.primary_password != accounts.replication || !only(REPLICATION_USER, &accounts.replication) {
             return Some(format!("{} replicates with a former password", node.id));
+        }
+        if refused_users(&node.users).next().is_some() {
+            return Some(format!("{} still refuses clients", node.id));
         }
         let names = |users: &AclList| -> Vec<String> {
             users.keys().filter(|n| !n.starts_with('_') && *n != "default").cloned().collect()

@@ -184,7 +184,11 @@ impl World {
                 // final state.
                 self.watch.upset_at = self.now;
             }
-            NodeStep::HandOver { on, from } => self.hand_over(on, from)?,
+            NodeStep::HandOver { on, from } => self.hand_over(on, from, facts)?,
+            NodeStep::AdmitClients { on } => {
+                self.identity(on).map_err(stale)?;
+                self.admit_clients(&on.node, facts);
+            }
             NodeStep::CloseClients { on, .. } => {
                 self.identity(on).map_err(stale)?;
                 self.close_clients(&on.node);
@@ -385,12 +389,15 @@ impl World {
         self.valkey.config_set(&on.node, "cluster-replica-no-failover", value).map_err(No::Failed)
     }
 
-    fn hand_over(&mut self, on: &Target, from: &Target) -> Result<(), No> {
+    fn hand_over(&mut self, on: &Target, from: &Target, facts: &Snapshot) -> Result<(), No> {
         let (replica, primary) =
             (self.identity(on).map_err(No::Stale)?, self.identity(from).map_err(No::Stale)?);
         self.unless("hand_over", guard::check_hand_over(&replica, &primary), || ())?;
         if !self.valkey.nodes[&on.node].repl.up {
             return Err(No::Stale("its replication link is down".to_owned()));
+        }
+        if facts.desired.access.has_standalone_clients {
+            self.turn_clients_away(&from.node, facts).map_err(No::Stale)?;
         }
         self.disrupts(from.shard);
         let done = self.valkey.failover(&on.node, self.now, &mut self.rng).map_err(No::Failed)?;

@@ -121,6 +121,8 @@ pub enum Action {
     Config(String, Option<String>),
     /// Sets `spec.networking.addresses`.
     Addresses(Addresses),
+    /// Sets `spec.networking.clientMode` to `Standalone`.
+    StandaloneClients,
     /// Delays the routes of the client without cluster mode by this many milliseconds.
     LateRoutes(i64),
     /// Deletes the Services of all nodes and of the primary. Their addresses stay taken for this
@@ -309,6 +311,7 @@ impl Action {
                 | Action::Certificate(..)
                 | Action::Subscribers(..)
                 | Action::Addresses(_)
+                | Action::StandaloneClients
                 | Action::Paused(_)
                 | Action::Operators(_)
                 | Action::PlaceOperators(..)
@@ -368,6 +371,7 @@ impl fmt::Display for Action {
             Action::Addresses(Addresses::Service) => write!(f, "addresses of services"),
             Action::Addresses(Addresses::Pod) => write!(f, "addresses of pods"),
             Action::LateRoutes(ms) => write!(f, "routes are {ms} ms late"),
+            Action::StandaloneClients => write!(f, "standalone clients"),
             Action::DeleteServices(0) => write!(f, "delete the services"),
             Action::DeleteServices(ms) => write!(f, "delete the services within {ms} ms"),
             Action::Paused(yes) => write!(f, "paused {yes}"),

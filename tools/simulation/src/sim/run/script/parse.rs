@@ -113,6 +113,7 @@ fn action(text: &str) -> Result<Action, String> {
         ["routes", "are", ms, "ms", "late"] => {
             Action::LateRoutes(ms.parse().map_err(|_| format!("a number of milliseconds: {text:?}"))?)
         }
+        ["standalone", "clients"] => Action::StandaloneClients,
         ["delete", "the", "services"] => Action::DeleteServices(0),
         ["delete", "the", "services", "within", ms, "ms"] => {
             Action::DeleteServices(ms.parse().map_err(|_| format!("a number of milliseconds: {text:?}"))?)

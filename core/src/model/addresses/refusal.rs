@@ -1,0 +1,26 @@
+//! A node refuses applications by disabling their users, so that they cannot get a redirect from it.
+//!
+//! For each of them it gets a marker: another user, without a password or permissions. Any operator process can
+//! therefore undo the refusal, even if the spec is invalid or a password Secret is missing.
+
+use crate::model::NodeReport;
+use crate::model::acl::AclList;
+
+const MARKER_PREFIX: &str = "_refused:";
+
+/// Returns the name of a user's marker.
+pub fn marker_of(user: &str) -> String {
+    format!("{MARKER_PREFIX}{user}")
+}
+
+/// Returns the users that have a marker.
+pub fn refused_users(users: &AclList) -> impl Iterator<Item = &str> {
+    users.keys().filter_map(|name| name.strip_prefix(MARKER_PREFIX))
+}
+
+impl NodeReport {
+    /// Whether the operator has disabled application users on this node for a planned failover.
+    pub fn refuses_clients(&self) -> bool {
+        self.users.as_ref().is_some_and(|users| refused_users(users).next().is_some())
+    }
+}

@@ -1,0 +1,54 @@
+//! Prepares a planned failover for clients that cannot handle `MOVED`.
+//!
+//! The primary refuses its clients before it is demoted, so that none gets a redirect, however late its route is.
+//! The primary Service is withdrawn before that, because libraries cope better with a refused connection than with
+//! an authentication error. The planner undoes both, wherever this was interrupted.
+
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::Executor;
+use super::valkey::ValkeyExecutor;
+use super::valkey::outcome::{Done, stale_error};
+use crate::model::addresses::external::ServiceTarget;
+use crate::model::{ApiStep, Outcome, Target};
+use crate::resources::addresses::services::service_name;
+
+/// How long to wait for the withdrawal to take effect. By default, kube-proxy syncs once per second.
+const WITHDRAWAL_LIMIT: Duration = Duration::from_millis(1200);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Executor<'_> {
+    /// Disconnects the clients of the primary `from`, provided that `on` can take over.
+    pub(super) async fn turn_clients_away(&self, nodes: &ValkeyExecutor, on: &Target, from: &Target) -> Done {
+        nodes.check_hand_over(on, from).await?;
+        self.withdraw_primary_service().await;
+        if !self.ctx.leadership.holds_lease() {
+            return Err(stale_error(on, "this operator does not hold the lease"));
+        }
+        nodes.refuse_clients(from).await
+    }
+
+    /// The failover goes ahead even if this fails.
+    async fn withdraw_primary_service(&self) {
+        let target = ServiceTarget::Primary;
+        let Some(ip) = self.snapshot.kubernetes.service(target).and_then(|service| service.ip) else {
+            return;
+        };
+        let name = service_name(&self.snapshot.desired.key.name, target);
+        if self.try_api_step(&ApiStep::RouteService { name, target, route: None }).await != Outcome::Done {
+            return;
+        }
+        let until_refused = async {
+            while let Ok(Ok(_)) =
+                timeout(POLL_INTERVAL, TcpStream::connect((ip, self.ctx.ports.client))).await
+            {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        let _ = timeout(WITHDRAWAL_LIMIT, until_refused).await;
+    }
+}
