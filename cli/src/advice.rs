@@ -23,6 +23,7 @@ pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> 
         nobody_can_log_in(desired),
         clients.and_then(|clients| outside_is_not_admitted(desired, clients)),
         step_is_too_large(desired),
+        databases_are_ignored(desired),
     ];
     let of_users = desired.users.iter().map(|(name, user)| user_is_useless(name, user));
     all.into_iter().chain(of_users).flatten().collect()
@@ -115,6 +116,17 @@ pub fn workers_are_not_admitted(
         }
     }
     None
+}
+
+/// Nearly every `redis.conf` has this setting.
+fn databases_are_ignored(desired: &Desired) -> Option<Advice> {
+    if desired.config.get("databases")? == "1" || desired.config.contains_key("cluster-databases") {
+        return None;
+    }
+    Some(Advice::new(
+        "databases in spec.config has no effect in a cluster, so SELECT 1 fails",
+        "remove it, or use cluster-databases with Valkey 9.0 or newer",
+    ))
 }
 
 /// A schedule such as `*/90 * * * *` is valid, but means every hour.

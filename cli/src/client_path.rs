@@ -11,7 +11,7 @@ use kube::ResourceExt as _;
 use serde_json::Value;
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::addresses::external::ServiceTarget;
-use valkey_cluster_core::model::{ClientAuth, Desired, Slots};
+use valkey_cluster_core::model::{ClientAuth, Desired, NodeId, Slots};
 use valkey_cluster_core::resources::addresses::services::{recorded_route, service_name};
 use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::valkey_conf::{CLIENT_PORT, SOCKET};
@@ -67,6 +67,8 @@ pub enum Reach {
     Replied,
     /// The node that has replied does not own the slot for which it was named.
     OtherNode,
+    /// A server with this node ID has replied instead of the holder of the address.
+    WrongId(String),
     /// The host name has no address.
     Unresolved,
     /// No node has replied, in these words.
@@ -113,8 +115,15 @@ pub async fn follow_client_path(
     let user = topology.map(|(user, _)| user);
     let reached =
         join_all(targets.iter().map(|(endpoint, slot)| client.connect(endpoint, user.zip(*slot)))).await;
-    path.logins = users.iter().map(|user| user.name.clone()).zip(logins).collect();
     path.connections = targets.into_keys().zip(reached).collect();
+    if let Some(login) = user.and_then(|user| user.login.as_ref().ok()) {
+        let held: Vec<_> = services.iter().filter_map(|service| expected_node(service, pods)).collect();
+        for batch in held.chunks(MOST) {
+            let faults = join_all(batch.iter().map(|(ip, node)| client.compare_id(login, ip, node))).await;
+            path.connections.extend(faults.into_iter().flatten());
+        }
+    }
+    path.logins = users.iter().map(|user| user.name.clone()).zip(logins).collect();
     Some(path)
 }
 
@@ -136,6 +145,17 @@ fn slot_of_last_shard(status: &ValkeyClusterStatus) -> Option<u16> {
 fn stable_address(service: &Service) -> Option<String> {
     recorded_route(service)?.holder?;
     Some(format!("{}:{CLIENT_PORT}", service.spec.as_ref()?.cluster_ip.as_ref()?))
+}
+
+/// Returns the cluster IP of a Service that selects its holder, and the ID of that node.
+fn expected_node<'a>(service: &'a Service, pods: &[Pod]) -> Option<(&'a str, NodeId)> {
+    let holder = recorded_route(service)?.holder?;
+    let selected =
+        pods.iter().find(|pod| pod.metadata.name.as_ref() == service.annotations().get(labels::LEADS_TO))?;
+    if selected.status.as_ref()?.pod_ip.as_ref()?.parse() != Ok(holder.pod_ip) {
+        return None;
+    }
+    Some((service.spec.as_ref()?.cluster_ip.as_ref()?, holder.node))
 }
 
 fn first_topology<'a>(
@@ -207,6 +227,13 @@ impl Client<'_> {
         let printed = self.ask_own_node(user.login.as_ref().ok()?, &command).await.ok()?;
         let endpoint = printed.replies.strip_prefix("MOVED ")?.split_whitespace().nth(1)?;
         Some(endpoint.to_owned())
+    }
+
+    /// Returns the endpoint and its fault, unless the expected node replies there.
+    async fn compare_id(&self, login: &Login, ip: &str, expected: &NodeId) -> Option<(String, Reach)> {
+        let arguments = [self.to_host(ip), vec!["cluster", "myid"]].concat();
+        let reach = classify_id(&self.nodes.run(self.pod, login, &arguments).await.ok()?, expected);
+        (reach != Reach::Replied).then(|| (format!("{ip}:{CLIENT_PORT}"), reach))
     }
 
     /// Asks for a key of the slot as this user, or else sends `PING`.
@@ -282,6 +309,18 @@ pub fn classify_connection(printed: &Printed, needs_certificate: bool) -> Reach 
         return Reach::Replied;
     }
     Reach::Failed(words.rsplit(": ").next().unwrap_or_default().to_owned())
+}
+
+/// Classifies the output of `CLUSTER MYID`, which the user may not be allowed to run.
+pub fn classify_id(printed: &Printed, expected: &NodeId) -> Reach {
+    let reply = printed.replies.trim();
+    if reply.contains("cluster support disabled") {
+        return Reach::WrongId("none".to_owned());
+    }
+    if reply.len() == expected.as_str().len() && reply != expected.as_str() && !reply.contains(' ') {
+        return Reach::WrongId(reply.to_owned());
+    }
+    classify_connection(printed, false)
 }
 
 fn first_line(printed: &Printed) -> &str {

@@ -1,12 +1,16 @@
 //! Reads the objects that several checks need only once per command.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{Namespace, Secret};
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::{Namespace, Secret, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::ListParams;
-use kube::{Api, ResourceExt as _};
+use kube::{Api, Resource, ResourceExt as _};
+use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, OnceCell};
 use valkey_cluster_core::resources::PodIds;
 
@@ -18,6 +22,8 @@ pub struct NamespaceCache {
     pub connection: Connection,
     pod_ids: OnceCell<PodIds>,
     policies: OnceCell<Known<Vec<NetworkPolicy>>>,
+    services: OnceCell<Known<Vec<Service>>>,
+    budgets: OnceCell<Known<Vec<PodDisruptionBudget>>>,
     secrets: Mutex<BTreeMap<String, Result<Secret, Arc<kube::Error>>>>,
 }
 
@@ -28,6 +34,8 @@ impl NamespaceCache {
             connection: connection.clone(),
             pod_ids: OnceCell::new(),
             policies: OnceCell::new(),
+            services: OnceCell::new(),
+            budgets: OnceCell::new(),
             secrets: Mutex::default(),
         }
     }
@@ -38,7 +46,15 @@ impl NamespaceCache {
     }
 
     pub(crate) async fn network_policies(&self) -> &Known<Vec<NetworkPolicy>> {
-        self.policies.get_or_init(|| read_policies(&self.connection)).await
+        self.policies.get_or_init(|| list_all(&self.connection)).await
+    }
+
+    pub(crate) async fn services(&self) -> &Known<Vec<Service>> {
+        self.services.get_or_init(|| list_all(&self.connection)).await
+    }
+
+    pub(crate) async fn budgets(&self) -> &Known<Vec<PodDisruptionBudget>> {
+        self.budgets.get_or_init(|| list_all(&self.connection)).await
     }
 
     pub(crate) async fn secret(&self, name: &str) -> Result<Secret, Arc<kube::Error>> {
@@ -59,7 +75,10 @@ async fn read_pod_ids(connection: &Connection) -> PodIds {
     namespace.map(|namespace| PodIds::in_namespace(namespace.annotations())).unwrap_or_default()
 }
 
-async fn read_policies(connection: &Connection) -> Known<Vec<NetworkPolicy>> {
-    let api: Api<NetworkPolicy> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    Ok(known(api.list(&ListParams::default()).await, "list networkpolicies")?.items)
+async fn list_all<K>(connection: &Connection) -> Known<Vec<K>>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
+{
+    let api: Api<K> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    Ok(known(api.list(&ListParams::default()).await, &format!("list {}", K::plural(&())))?.items)
 }

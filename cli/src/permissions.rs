@@ -21,6 +21,7 @@ const REFERRED: Permission = ("", "configmaps, serviceaccounts, services", &["ge
 const SERVICES: Permission = ("", "services", &["list"]);
 const NEW_SERVICE: Permission = ("", "services", &["create"]);
 const ENDPOINTS: Permission = ("discovery.k8s.io", "endpointslices", &["list"]);
+const BUDGETS: Permission = ("policy", "poddisruptionbudgets", &["list"]);
 const POLICIES: &str = "networking.k8s.io";
 const LIST: Permission = (OURS, CLUSTERS, &["list"]);
 
@@ -56,6 +57,8 @@ pub const COMMANDS: &[CommandPermissions] = &[
             (CLAIMS, "the backup volume"),
             (REFERRED, "other referenced objects"),
             (("", "resourcequotas", &["list"]), "quota for the Pods and Services"),
+            (SERVICES, "other Services that select the Pods"),
+            (BUDGETS, "other budgets that select the Pods"),
             (NEW_SERVICE, "a Service (dry run)"),
             (
                 (POLICIES, "networkpolicies", &["create", "list"]),
@@ -80,6 +83,7 @@ pub const COMMANDS: &[CommandPermissions] = &[
             (SERVICES, "missing Services, and load balancer addresses"),
             (NEW_SERVICE, "a Service (dry run)"),
             ((POLICIES, "networkpolicies", &["list"]), "which clients are allowed"),
+            (BUDGETS, "other budgets that select the Pods"),
             (EXEC, "client connectivity, writes and memory usage"),
         ],
         outside: "get customresourcedefinitions, list nodes and deployments, create subjectaccessreviews, \

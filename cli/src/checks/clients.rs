@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::addresses::external::ExternalMode;
+use valkey_cluster_core::resources::labels;
 
 use super::{Finding, Level};
 use crate::advice::{spec_advice, unchecked_gateway, workers_are_not_admitted};
@@ -200,6 +201,14 @@ fn check_connections(
             "this is normal during a failover; if it persists, check the Service selectors: kubectl get \
                  services -o wide -n {namespace}"
         )),
+        Reach::WrongId(id) => Finding::new(
+            name,
+            Level::Failure,
+            format!("{which} leads to the wrong server (node ID {id})"),
+        )
+        .with_next_step(format!(
+            "check kube-proxy, and look for extra endpoints: kubectl get endpointslices -n {namespace}"
+        )),
         Reach::NotTried(why) => Finding::new(name, Level::Unchecked, format!("client connectivity: {why}")),
         Reach::Replied => Finding::new(name, Level::Ok, format!("a client can reach {which}")),
     }
@@ -222,6 +231,12 @@ fn external_records(desired: &Desired) -> String {
 fn inside_records(desired: &Desired, unresolved: &[&str]) -> String {
     if unresolved.iter().any(|endpoint| endpoint.contains(".svc:")) {
         return "check that the Service exists, and that cluster DNS is running and reachable from the Pods"
+            .to_owned();
+    }
+    let domain = labels::host_domain(desired).unwrap_or_default();
+    if unresolved.iter().all(|endpoint| endpoint.contains(&format!(".{domain}:"))) {
+        return "use a cluster DNS that reads EndpointSlices, which kube-dns does not, or set \
+                spec.networking.addresses to Pod"
             .to_owned();
     }
     format!(

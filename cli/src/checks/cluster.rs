@@ -65,6 +65,7 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         }
     }
     all.extend(check_needs(found));
+    all.extend(found.foreign_selectors.iter().cloned());
     all.extend(found.eviction.as_ref().map(|trial| check_eviction(&found.cluster, trial)));
     match workers {
         Ok(workers) => all.extend(check_cordoned_workers(&name, status, workers)),

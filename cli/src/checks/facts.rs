@@ -19,6 +19,8 @@ use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::tls::certificates;
 use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
+use super::Finding;
+use super::foreign_selectors::find_foreign_selectors;
 use crate::client_path::{ClientPath, follow_client_path};
 pub use crate::connection::Known;
 use crate::connection::{Connection, describe_error, known, lacks_permission};
@@ -82,6 +84,8 @@ pub struct ClusterFacts {
     pub missing_service: Option<(String, Trial)>,
     /// What the network policies say about it.
     pub policies: PolicyFacts,
+    /// The objects of others that select its Pods.
+    pub foreign_selectors: Vec<Finding>,
     /// What a client meets; `None` while no client can be served.
     pub client_path: Option<ClientPath>,
 }
@@ -221,6 +225,7 @@ pub async fn read_cluster_facts(
         restore_needs: Vec::new(),
         missing_service: None,
         policies: PolicyFacts::default(),
+        foreign_selectors: Vec::new(),
         client_path: None,
     };
     let mut users = Vec::new();
@@ -258,6 +263,7 @@ async fn add_needs(
     if let Ok(live) = &found.services {
         found.missing_service = needs::try_missing_service(&cache.connection, &all, live).await;
     }
+    found.foreign_selectors = find_foreign_selectors(cache, desired, &all).await;
     found.policies = read_policy_facts(cache, desired, &all).await;
 }
 

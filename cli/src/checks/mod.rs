@@ -6,6 +6,7 @@ pub mod clients;
 pub mod cluster;
 pub mod facts;
 mod failover;
+pub(crate) mod foreign_selectors;
 pub mod installation;
 mod loading;
 mod needs;

@@ -188,6 +188,7 @@ pub(crate) fn facts(conditions: &Value) -> ClusterFacts {
         services: Ok(Vec::new()),
         missing_service: None,
         policies: PolicyFacts::default(),
+        foreign_selectors: Vec::new(),
         client_path: None,
         pods: Ok(["valkey-demo-0-0", "valkey-demo-0-1"].map(|name| pod(name, &json!({}))).into()),
         endpoints: Ok(2),

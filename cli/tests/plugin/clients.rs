@@ -8,7 +8,7 @@ use kubectl_valkey::checks::cluster::check_cluster;
 use kubectl_valkey::checks::facts::ClusterFacts;
 use kubectl_valkey::checks::{Finding, Level};
 use kubectl_valkey::client_path::{
-    ClientPath, LoginTrial, Reach, classify_connection, classify_login, may_get_password,
+    ClientPath, LoginTrial, Reach, classify_connection, classify_id, classify_login, may_get_password,
 };
 use kubectl_valkey::forecast::forecast_creation;
 use kubectl_valkey::in_pod::Printed;
@@ -257,4 +257,15 @@ fn hot_slots_are_shown_from_two_readings_of_a_primary() {
     assert_eq!(lines[3..6], ["SLOT  SHARD  CPU  TRAFFIC    KEYS", "2     0      2m   2.0 KiB/s  2", ""]);
     assert!(lines.concat().ends_with("--shard 0 -- cluster getkeysinslot 2 10"), "{lines:?}");
     assert_eq!(load_between(Shard(0), (r#"error:"NOPERM""#, "[]"), Duration::ZERO), None);
+}
+
+#[test]
+fn node_ids_are_compared() {
+    let (own, other) = ("a".repeat(40), "b".repeat(40));
+    let classify =
+        |reply: &str| classify_id(&printed(reply, ""), &valkey_cluster_core::model::NodeId::new(&own));
+    assert_eq!(classify(&own), Reach::Replied);
+    assert_eq!(classify("NOPERM User app has no permissions"), Reach::Replied);
+    assert_eq!(classify(&other), Reach::WrongId(other.clone()));
+    assert!(matches!(classify("ERR This instance has cluster support disabled"), Reach::WrongId(_)));
 }

@@ -9,8 +9,9 @@ use valkey_cluster_core::protocol::rdb::unknown_release_warning;
 use valkey_cluster_core::resources::needs::{Needs, Purpose};
 
 use crate::advice::workers_are_not_admitted;
-use crate::checks::Level;
 use crate::checks::clients::check_peers;
+use crate::checks::foreign_selectors::find_foreign_selectors;
+use crate::checks::{Finding, Level};
 use crate::connection::Connection;
 use crate::forecast::{Forecast, obstacles};
 use crate::namespace_cache::NamespaceCache;
@@ -51,6 +52,7 @@ pub(super) async fn try_namespace(
     try_members(cache, before, &after, cost).await;
     try_certificate(cache, before, &after.desired, cost).await;
     try_network(connection, before, &after, cost).await;
+    add_findings(cost, find_foreign_selectors(cache, &after.desired, &after.needs).await);
     try_quotas(connection, before, &after, cost).await;
     try_backups(cache, before, &after, cost).await;
     if old.is_none() {
@@ -71,6 +73,13 @@ fn add_results(cost: &mut Forecast, trials: Vec<Trial<impl Display>>, as_note: O
         if !list.contains(&text) {
             list.push(text);
         }
+    }
+}
+
+fn add_findings(cost: &mut Forecast, findings: Vec<Finding>) {
+    for Finding { level, text, next, .. } in findings {
+        let list = if level == Level::Unchecked { &mut cost.unchecked } else { &mut cost.notes };
+        list.push(if next.is_empty() { text } else { format!("{text}: {next}") });
     }
 }
 
@@ -132,11 +141,10 @@ async fn try_network(connection: &Connection, before: Option<&Side>, after: &Sid
     if after.desired.allowed_clients.is_empty() {
         return;
     }
-    for finding in check_peers(&after.desired, &match_peers(connection, &after.desired.allowed_clients).await)
-    {
-        let list = if finding.level == Level::Unchecked { &mut cost.unchecked } else { &mut cost.notes };
-        list.push(finding.text);
-    }
+    add_findings(
+        cost,
+        check_peers(&after.desired, &match_peers(connection, &after.desired.allowed_clients).await),
+    );
     if after.desired.access.external.is_none() {
         return;
     }

@@ -40,7 +40,7 @@ fn mistakes() -> Vec<(Value, &'static [&'static str])> {
     vec![
         (
             json!({ "networking": { "clusterDomain": "wrong.cluster.local" } }),
-            &["svc.wrong.cluster.local:6379 and 2 more does not resolve"],
+            &["svc.wrong.cluster.local:6379 does not resolve", "the nodes keep what they announce"],
         ),
         (json!({ "users": [{ "name": "default", "enabled": false }] }), &["no client can log in"]),
         (json!({ "users": only(json!({ "allow": ["@read", "@write"] })) }), &["may not run CLUSTER SLOTS"]),
