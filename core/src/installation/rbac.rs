@@ -60,8 +60,7 @@ pub const NAMESPACED: &[Permission] = &[
         "discovery.k8s.io",
         &["endpointslices"],
         &["list", "watch", "create", "patch", "delete"],
-        "Publish hostnames for stable addresses, and the Pods that those addresses fall back to while the \
-         operator is down.",
+        "Publish hostnames for stable addresses.",
     ),
     Permission::new(
         "policy",

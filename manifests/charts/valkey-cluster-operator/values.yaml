@@ -43,6 +43,10 @@ deletionProtection: true
 # Add ValkeyCluster permissions to the built-in `view`, `edit` and `admin` roles.
 teamRoles: true
 
+# Grant `create` on `endpointslices/restricted`, which OpenShift requires for clusters that use
+# hostnames with stable addresses.
+restrictedEndpointSlices: false
+
 sharedCluster:
   # Restrict what ValkeyCluster authors can access through the operator in a multi-tenant Kubernetes
   # cluster. This installs a ValidatingAdmissionPolicy, which requires Kubernetes 1.30. Clusters
@@ -102,8 +106,8 @@ networkPolicy:
   # anyone can connect unless `sharedCluster.enabled` is true.
   defaultAllowedClients: null
   # Egress rules for the operator Pods, for namespaces that deny egress by default. `enabled` allows
-  # traffic to every cluster's Pods, and to ports 443 and 6443 on any address for the API server. Use
-  # `rules` for additional NetworkPolicy `egress` rules.
+  # traffic to every cluster's Pods, to DNS, and to ports 443 and 6443 on any address for the API
+  # server. Use `rules` for additional NetworkPolicy `egress` rules.
   egress:
     enabled: false
     rules: []

@@ -116,3 +116,13 @@ operator.
 {{- define "valkey-cluster-operator.protects-from-deletion" -}}
 {{- if and .Values.deletionProtection (.Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy") }}true{{ end -}}
 {{- end }}
+
+{{/* The operator's rules in a namespace that it manages. */}}
+{{- define "valkey-cluster-operator.namespace-rules" -}}
+{{- toYaml (.Files.Get "generated/rbac-rules.yaml" | fromYaml).managedNamespace }}
+{{- if .Values.restrictedEndpointSlices }}
+- apiGroups: [discovery.k8s.io]
+  resources: [endpointslices/restricted]
+  verbs: [create]
+{{- end }}
+{{- end }}

@@ -7,7 +7,7 @@ metadata:
     {{- include "valkey-cluster-operator.labels" . | nindent 4 }}
 rules:
   {{- if not .Values.namespaces }}
-  {{- toYaml $rules.managedNamespace | nindent 2 }}
+  {{- include "valkey-cluster-operator.namespace-rules" $ | nindent 2 }}
   {{- toYaml $rules.allNamespaces | nindent 2 }}
   {{- end }}
   {{- toYaml $rules.clusterScoped | nindent 2 }}

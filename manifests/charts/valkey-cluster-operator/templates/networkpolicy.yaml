@@ -36,6 +36,10 @@ spec:
         - {port: 6379, protocol: TCP}
         - {port: 6380, protocol: TCP}
         - {port: 8080, protocol: TCP}
+    # DNS, to resolve hostnames before the nodes announce them.
+    - ports:
+        - {port: 53, protocol: UDP}
+        - {port: 53, protocol: TCP}
     {{- with $egress.rules }}
     {{- toYaml . | nindent 4 }}
     {{- end }}

@@ -1,4 +1,3 @@
-{{- $rules := .Files.Get "generated/rbac-rules.yaml" | fromYaml }}
 {{- range $namespace := .Values.namespaces }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -9,5 +8,5 @@ metadata:
   labels:
     {{- include "valkey-cluster-operator.labels" $ | nindent 4 }}
 rules:
-  {{- toYaml $rules.managedNamespace | nindent 2 }}
+  {{- include "valkey-cluster-operator.namespace-rules" $ | nindent 2 }}
 {{- end }}

@@ -26,6 +26,7 @@
 - {set: crds.install=false, kind: CustomResourceDefinition, count: 0}
 - {set: crds.keep=true, kind: CustomResourceDefinition, at: /metadata/annotations/helm.sh~1resource-policy, has: keep}
 - {set: teamRoles=true, kind: ClusterRole, at: /metadata/labels/rbac.authorization.k8s.io~1aggregate-to-view, has: "true"}
+- {set: restrictedEndpointSlices=true, kind: ClusterRole, at: /rules, has: {apiGroups: [discovery.k8s.io], resources: [endpointslices/restricted], verbs: [create]}}
 - {set: teamRoles=false, kind: ClusterRole, count: 1}
 - {set: "monitoring.serviceMonitor=true,monitoring.labels.release=a", kind: ServiceMonitor, at: /metadata/labels/release, has: a}
 - {set: monitoring.rules=true, kind: PrometheusRule}
@@ -47,7 +48,7 @@
    has: {alert: ValkeyShardDown, for: 5m, expr: up == 0, labels: {severity: page, tier: "1", namespace: "{{ $labels.valkey_namespace }}", cluster: "{{ $labels.valkey_cluster }}"}, annotations: {summary: a, description: b, runbook_url: docs/runbooks/ValkeyShardDown.md}}}
 - {set: "monitoring.rules=true,monitoring.alerts.ValkeyMemoryFull.threshold=0.9", json: monitoring.alerts.ValkeyMemoryNearlyFull.threshold=0.7, kind: PrometheusRule, at: /spec/groups/1/rules/0/expr, ends: "> 0.7 < 0.9"}
 - {set: networkPolicy.egress.enabled=true, kind: NetworkPolicy, at: /spec/policyTypes, has: Egress}
-- {set: "networkPolicy.egress.enabled=true,networkPolicy.egress.rules[0].ports[0].port=8443", kind: NetworkPolicy, at: /spec/egress/2, has: {ports: [{port: 8443}]}}
+- {set: "networkPolicy.egress.enabled=true,networkPolicy.egress.rules[0].ports[0].port=8443", kind: NetworkPolicy, at: /spec/egress/3, has: {ports: [{port: 8443}]}}
 - {json: "networkPolicy.defaultAllowedClients=[]", set: sharedCluster.enabled=true, kind: Deployment, at: /spec/template/spec/containers/0/env, has: {name: VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS, value: "[]"}}
 - {set: sharedCluster.enabled=true, kind: Deployment, at: /spec/template/spec/containers/0/env, has: {name: VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS, value: '[{"podSelector":{}}]'}}
 - {set: "sharedCluster.enabled=true,sharedCluster.exemptNamespaces={a}", kind: ValidatingAdmissionPolicyBinding, at: /spec/matchResources/namespaceSelector/matchExpressions, has: {key: kubernetes.io/metadata.name, operator: NotIn, values: [a]}}
