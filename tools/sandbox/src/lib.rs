@@ -34,13 +34,14 @@ use nix::sys::signal::Signal;
 pub use crate::actions::fault::{Container, Running};
 pub use crate::actions::status::Status;
 pub use crate::actions::up::UpOptions;
-use crate::actions::{down, fault, up};
+use crate::actions::{down, fault, imitate, up};
 pub use crate::actions::{logs, status};
 pub use crate::address::{IpFamily, Worker};
 use crate::build_cache::Cache;
 use crate::command::run_for_output;
 pub use crate::components::enforcer::PolicyEnforcer;
 pub use crate::components::external::Outside;
+pub use crate::components::platform::Platform;
 use crate::components::{addons, cluster, kubectl, load_images, relay};
 pub use crate::host::cgroup::PodMemory;
 pub use crate::host::{background, init, suite};
@@ -280,6 +281,22 @@ impl Sandbox {
     pub fn enforce_policies(&self, progress: &Progress) -> Result<PolicyEnforcer> {
         let program = golang::build_program(&golang::NETWORK_POLICIES, &Cache::open()?, progress)?;
         PolicyEnforcer::start(&self.instance, &program, self.workers().map(Machine::Worker))
+    }
+
+    /// Makes the network behave like that of another platform.
+    ///
+    /// # Errors
+    /// If the host or the Kubernetes version does not support it.
+    pub fn imitate(&self, platform: Platform, progress: &Progress) -> Result<()> {
+        imitate::imitate(&self.instance, &self.shape, platform, progress)
+    }
+
+    /// Sends a signal to the kube-proxy of a worker.
+    ///
+    /// # Errors
+    /// If it is not running.
+    pub fn signal_proxy(&self, worker: Worker, signal: Signal) -> Result<()> {
+        Ok(nix::sys::signal::kill(imitate::proxy_process(&self.instance, Machine::Worker(worker))?, signal)?)
     }
 
     /// Returns the network of a client outside Kubernetes, and creates it if it is missing.

@@ -16,7 +16,9 @@ use sandbox::address::Worker;
 use sandbox::build_cache::Cache;
 use sandbox::progress::Progress;
 use sandbox::valkey_releases;
-use sandbox::{DEFAULT_NAME, IpFamily, Kubernetes, Sandbox, UpOptions, images, init, logs, run_relay, suite};
+use sandbox::{
+    DEFAULT_NAME, IpFamily, Kubernetes, Platform, Sandbox, UpOptions, images, init, logs, run_relay, suite,
+};
 use xtask::ci;
 
 /// Run a local Kubernetes cluster with several worker nodes, in seconds.
@@ -145,6 +147,11 @@ enum Action {
         /// w1, w2, …
         worker: Worker,
     },
+    /// Imitate the network of another platform, until `imitate default`.
+    Imitate {
+        /// What to imitate.
+        platform: Platform,
+    },
     /// Power off a worker, stopping everything on it.
     Kill {
         /// w1, w2, …
@@ -244,6 +251,7 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
         }
         Action::Cut { worker } => open()?.cut(worker)?,
         Action::Heal { worker } => open()?.heal(worker)?,
+        Action::Imitate { platform } => open()?.imitate(platform, &progress)?,
         Action::Kill { worker } => open()?.kill(worker)?,
         Action::Start { worker } => open()?.start(worker, &progress)?,
         Action::Machine { description } => init::run_machine(&description)?,

@@ -44,6 +44,7 @@ data:
       kubernetes cluster.local in-addr.arpa ip6.arpa {
         pods insecure
         ttl 1
+        # FILTER
       }
       cache 1
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod down;
 pub(crate) mod fault;
+pub(crate) mod imitate;
 pub mod logs;
 pub mod status;
 pub(crate) mod up;

@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result};
 
 use crate::command::run_for_stdout;
 use crate::components::kubectl;
+use crate::components::platform::Platform;
 use crate::instance::{Instance, write_atomically};
 
 /// Always installed, with the address of its Service in place of `DNS_SERVICE`.
@@ -15,6 +16,8 @@ const DNS: (&str, &str) = ("coredns", include_str!("../../addons/coredns/coredns
 /// Installed on request only, because it queries each kubelet every ten seconds.
 const METRICS: (&str, &str) =
     ("metrics-server", include_str!("../../addons/metrics-server/metrics-server.yaml"));
+const RESTRICTED_SLICES: (&str, &str) =
+    ("restricted-slices", include_str!("../../addons/restricted-slices/policy.yaml"));
 /// Applying a few objects while the machine is still busy with the start.
 const APPLY: Duration = Duration::from_mins(1);
 
@@ -26,7 +29,20 @@ const ANSWERS: Duration = Duration::from_mins(2);
 /// # Errors
 /// If the API server rejects it.
 pub(crate) fn apply_dns(instance: &Instance, service: IpAddr) -> Result<()> {
-    install(instance, (DNS.0, &DNS.1.replace("DNS_SERVICE", &service.to_string())))
+    let mut manifest = DNS.1.replace("DNS_SERVICE", &service.to_string());
+    if Platform::of(instance) == Platform::KubeDns {
+        manifest = manifest
+            .replace("# FILTER", "labels endpointslice.kubernetes.io/managed-by!=valkey-cluster-operator");
+    }
+    install(instance, (DNS.0, &manifest))
+}
+
+/// Installs the admission policy of [`Platform::RestrictedSlices`].
+///
+/// # Errors
+/// If the API server rejects it, as Kubernetes 1.29 does.
+pub(crate) fn restrict_slices(instance: &Instance) -> Result<()> {
+    install(instance, RESTRICTED_SLICES)
 }
 
 /// Installs the metrics server and waits until the API server forwards requests to it. The workers

@@ -6,6 +6,9 @@ use crate::components::kubeconfig;
 use crate::host::machine::Service;
 use crate::instance::{Instance, Machine};
 
+/// A file with further flags, which is read whenever kube-proxy starts.
+pub(crate) const EXTRA_FLAGS: &str = "kube-proxy.flags";
+
 /// Returns the kube-proxy of a machine.
 pub(crate) fn service(instance: &Instance, machine: Machine, family: IpFamily) -> Service {
     let address = match machine {
@@ -13,6 +16,10 @@ pub(crate) fn service(instance: &Instance, machine: Machine, family: IpFamily) -
         Machine::Control | Machine::Outside => family.primary().control,
     };
     let mut command = vec![
+        "sh".to_owned(),
+        "-c".to_owned(),
+        r#"exec "$@" $(cat "$0" 2> /dev/null)"#.to_owned(),
+        instance.path(EXTRA_FLAGS).display().to_string(),
         instance.path("bin/kube-proxy").display().to_string(),
         format!("--kubeconfig={}", kubeconfig::kubeconfig_path(instance, "proxy").display()),
         format!("--hostname-override={machine}"),

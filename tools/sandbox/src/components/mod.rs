@@ -10,5 +10,6 @@ pub(crate) mod kube_proxy;
 pub(crate) mod kubeconfig;
 pub(crate) mod kubectl;
 pub(crate) mod load_images;
+pub(crate) mod platform;
 pub(crate) mod relay;
 pub(crate) mod worker;

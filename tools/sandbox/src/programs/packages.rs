@@ -47,17 +47,7 @@ pub(crate) fn install_missing(progress: &Progress) -> Result<()> {
     if missing.is_empty() {
         return Ok(());
     }
-    let step = progress.step(&format!("packages {}", missing.join(" ")));
-    let apt = |arguments: &[&str], packages: &[&str]| {
-        let mut command = Command::new("apt-get");
-        command.args(arguments).args(packages);
-        command.env("DEBIAN_FRONTEND", "noninteractive");
-        run_shown(&mut command, LIMIT, &step)
-    };
-    apt(&["update", "-qq"], &[])?;
-    apt(&["install", "-y", "-qq", "--no-install-recommends"], &missing)
-        .with_context(|| format!("install these packages manually: {}", missing.join(" ")))?;
-    step.done("");
+    install(&missing, progress)?;
     let left = self::missing_packages();
     if !left.is_empty() {
         bail!("still missing after installation: {}", left.join(" "));
@@ -91,4 +81,23 @@ pub(crate) fn missing_packages() -> Vec<&'static str> {
         .collect();
     packages.dedup();
     packages
+}
+
+/// Installs these packages.
+///
+/// # Errors
+/// If apt fails.
+pub(crate) fn install(missing: &[&str], progress: &Progress) -> Result<()> {
+    let step = progress.step(&format!("packages {}", missing.join(" ")));
+    let apt = |arguments: &[&str], packages: &[&str]| {
+        let mut command = Command::new("apt-get");
+        command.args(arguments).args(packages);
+        command.env("DEBIAN_FRONTEND", "noninteractive");
+        run_shown(&mut command, LIMIT, &step)
+    };
+    apt(&["update", "-qq"], &[])?;
+    apt(&["install", "-y", "-qq", "--no-install-recommends"], missing)
+        .with_context(|| format!("install these packages manually: {}", missing.join(" ")))?;
+    step.done("");
+    Ok(())
 }

@@ -1,0 +1,104 @@
+//! Switches a running sandbox to the network behaviour of another platform.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::address::Worker;
+use crate::command::run_for_stdout;
+use crate::components::platform::Platform;
+use crate::components::{addons, kube_proxy, kubectl};
+use crate::host::{machine, procfs};
+use crate::instance::{Instance, Machine, Shape, write_atomically};
+use crate::programs::packages;
+use crate::progress::Progress;
+use crate::wait::wait_for;
+
+const LIMIT: Duration = Duration::from_mins(2);
+
+/// Undoes the previous imitation, and starts this one.
+///
+/// # Errors
+/// If the host or the Kubernetes version does not support the platform.
+pub(crate) fn imitate(
+    instance: &Instance,
+    shape: &Shape,
+    platform: Platform,
+    progress: &Progress,
+) -> Result<()> {
+    if let Some(why) = platform.obstacle() {
+        bail!("{why}");
+    }
+    if platform == Platform::Nftables && !Path::new("/usr/sbin/nft").exists() {
+        packages::install(&["nftables"], progress)?;
+    }
+    let before = Platform::of(instance);
+    write_atomically(&Platform::file(instance), &serde_json::to_vec(&platform)?)?;
+    let kubectl = |line: &str| run_for_stdout(kubectl::admin_command(instance).args(line.split(' ')), LIMIT);
+    if before.proxy_flag() != platform.proxy_flag() {
+        restart_proxies(instance, shape, platform.proxy_flag())?;
+    }
+    if [before, platform].contains(&Platform::KubeDns) {
+        addons::apply_dns(instance, shape.ip_family.primary().dns_service)?;
+        kubectl("rollout restart -n kube-system daemonset/coredns")?;
+        kubectl("rollout status -n kube-system daemonset/coredns")?;
+    }
+    if platform == Platform::RestrictedSlices {
+        addons::restrict_slices(instance)?;
+    } else if before == Platform::RestrictedSlices {
+        kubectl("delete validatingadmissionpolicybinding,validatingadmissionpolicy restricted-slices")?;
+    }
+    Ok(())
+}
+
+/// At its start, kube-proxy removes the rules of the other modes.
+fn restart_proxies(instance: &Instance, shape: &Shape, flag: &str) -> Result<()> {
+    write_atomically(&instance.path(kube_proxy::EXTRA_FLAGS), flag.as_bytes())?;
+    let machines = Worker::first(shape.workers).map(Machine::Worker).chain([Machine::Control]);
+    let mut restarted = Vec::new();
+    for machine in machines.filter(|machine| machine::is_running(instance, *machine)) {
+        restarted.push((machine, count_starts(instance, machine)?));
+        // It has none if the previous mode is unsupported.
+        if let Ok(pid) = proxy_process(instance, machine) {
+            kill(pid, Signal::SIGKILL)?;
+        }
+    }
+    for (machine, starts) in restarted {
+        wait_for(&format!("the kube-proxy of {machine}"), LIMIT, || {
+            ensure!(
+                count_starts(instance, machine)? > starts,
+                "see {}",
+                instance.log(machine, "kube-proxy").display()
+            );
+            Ok(())
+        })?;
+        let command =
+            std::fs::read_to_string(format!("/proc/{}/cmdline", proxy_process(instance, machine)?))?;
+        ensure!(
+            command.contains(flag),
+            "this sandbox was started by an older version: run `cargo sandbox down`"
+        );
+    }
+    Ok(())
+}
+
+fn count_starts(instance: &Instance, machine: Machine) -> Result<usize> {
+    let log = std::fs::read_to_string(instance.log(machine, "kube-proxy"))?;
+    Ok(log
+        .lines()
+        .filter(|line| line.contains("Caches are synced") && line.contains("endpoint slice"))
+        .count())
+}
+
+/// Returns the kube-proxy of a machine.
+///
+/// # Errors
+/// If it is not running.
+pub(crate) fn proxy_process(instance: &Instance, machine: Machine) -> Result<Pid> {
+    let mut all = procfs::in_netns([instance.netns_path(machine).as_path()]).into_iter();
+    let found = all.find(|pid| procfs::program_name(*pid) == "kube-proxy");
+    found.map(Pid::from_raw).with_context(|| format!("{machine} runs no kube-proxy"))
+}
