@@ -241,8 +241,12 @@ impl TestContext {
     /// # Errors
     /// If they cannot be listed.
     pub async fn workers(&self) -> Result<Vec<String>> {
-        let list = Api::<Node>::all(self.client.clone()).list_metadata(&ListParams::default()).await?;
-        Ok(list.items.iter().map(ResourceExt::name_any).collect())
+        let nodes = Api::<Node>::all(self.client.clone()).list(&ListParams::default()).await?;
+        let is_worker = |node: &&Node| {
+            let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
+            !taints.any(|taint| taint.key == "node-role.kubernetes.io/control-plane")
+        };
+        Ok(nodes.iter().filter(is_worker).map(ResourceExt::name_any).collect())
     }
 
     /// A cluster in a new namespace, applied.

@@ -27,7 +27,11 @@ const LIMIT: Duration = Duration::from_mins(3);
 const EVEN: Duration = Duration::from_secs(30);
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("it drains every worker, with whatever else runs there")?;
+    if !std::env::var("DRAIN_WORKERS").is_ok_and(|consent| consent == "yes") {
+        context.sandbox(
+            "it drains every worker, with whatever else runs there; DRAIN_WORKERS=yes allows that",
+        )?;
+    }
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     fill_one_shard(&cluster, 0).await?;
