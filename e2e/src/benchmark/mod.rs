@@ -6,6 +6,7 @@ mod failures;
 mod fleet;
 mod guarantees;
 mod idle;
+mod job_queues;
 mod measurement;
 mod operator_image;
 mod slots;
@@ -40,6 +41,7 @@ const MEASUREMENTS: &[Measurement] = &[
     guarantees::MEASUREMENT,
     // Changes
     addresses::MEASUREMENT,
+    job_queues::MEASUREMENT,
     upgrades::EMPTY,
     upgrades::WITH_DATA,
     slots::EMPTY,

@@ -10,7 +10,7 @@ use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use sandbox::address::Worker;
 use sandbox::progress::Progress;
-use sandbox::{Container, Running, Sandbox};
+use sandbox::{Container, Platform, Running, Sandbox};
 
 /// The port of the cluster bus.
 pub(crate) const BUS_PORT: u16 = 16379;
@@ -76,6 +76,29 @@ pub(crate) fn reject_valkey_ports(sandbox: &Sandbox, name: &str) -> Result<Fault
     let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
     sandbox.reject(at, PORTS, true)?;
     Ok(FaultGuard::new(format!("the firewall of {name}"), move || sandbox.reject(at, PORTS, false)))
+}
+
+/// Imitates the network of another platform.
+///
+/// # Errors
+/// If the sandbox cannot do so.
+pub(crate) fn imitate(sandbox: &Sandbox, platform: Platform) -> Result<FaultGuard> {
+    let (before, own) = (Platform::of(sandbox.instance()), sandbox.clone());
+    let guard = FaultGuard::new("the network".to_owned(), move || own.imitate(before, &Progress::hidden()));
+    tokio::task::block_in_place(|| sandbox.imitate(platform, &Progress::hidden()))?;
+    Ok(guard)
+}
+
+/// Suspends the kube-proxy of a worker, which then keeps its routes.
+///
+/// # Errors
+/// If there is no such worker.
+pub(crate) fn suspend_proxy(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
+    let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
+    sandbox.signal_proxy(at, Signal::SIGSTOP)?;
+    Ok(FaultGuard::new(format!("the kube-proxy of {name}"), move || {
+        sandbox.signal_proxy(at, Signal::SIGCONT)
+    }))
 }
 
 /// Suspends the server of a bucket.

@@ -109,6 +109,8 @@ pub fn all_scenarios() -> Vec<Scenario> {
         clients::stable_addresses::SCENARIO,
         clients::switched_addresses::SCENARIO,
         clients::one_shard::SCENARIO,
+        clients::job_queues::SCENARIO,
+        clients::platforms::SCENARIO,
         tls::encryption::SCENARIO,
         tls::tls_on_and_off::SCENARIO,
         tls::host_names::SCENARIO,
@@ -209,7 +211,7 @@ const FULL_ONLY: [&str; 39] = [
 
 /// Scenarios that mostly wait, and can run beside any other. The rest start Pods or move data all
 /// the time, and need [`CORES`] each.
-const WAITING: [&str; 31] = [
+const WAITING: [&str; 33] = [
     "alerts",
     "broken_installations",
     "busy_api_server",
@@ -222,6 +224,7 @@ const WAITING: [&str; 31] = [
     "helm_chart",
     "idle_cluster",
     "invalid_spec",
+    "job_queues",
     "killed_during_creation",
     "last_copy",
     "leader_failover",
@@ -237,6 +240,7 @@ const WAITING: [&str; 31] = [
     "operator_spread",
     "operator_upgrade",
     "ownership_conflict",
+    "platforms",
     "shared_cluster",
     "unusable_clusters",
     "valkey_io_manifests",

@@ -8,7 +8,7 @@ use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
 use crate::harness::context::TestContext;
-use crate::harness::fault_guard::{FaultGuard, cordon_worker, kill_server, power_off};
+use crate::harness::fault_guard::{FaultGuard, cordon_worker, kill_server, power_off, suspend_proxy};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::failures::workers::{primary_on, workers_without_leader};
@@ -18,8 +18,13 @@ pub(super) const LIMIT: Duration = Duration::from_mins(4);
 /// The worker in whose network the applications run. It is never lost.
 pub(super) const CLIENT_WORKER: &str = "w1";
 
+const ROUTE_DELAY: Duration = Duration::from_secs(3);
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Change {
+pub(crate) enum Change {
+    Failover,
+    /// A planned failover whose route reaches the applications [`ROUTE_DELAY`] late.
+    LateRoute,
     Restart,
     Drain,
     DeletedPrimary,
@@ -30,6 +35,7 @@ pub(super) enum Change {
 }
 
 impl Change {
+    /// The changes for cluster clients.
     pub(super) const ALL: [Self; 7] = [
         Self::Restart,
         Self::Drain,
@@ -40,8 +46,10 @@ impl Change {
         Self::ScaleIn,
     ];
 
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
+            Self::Failover => "failover",
+            Self::LateRoute => "failover with a late route",
             Self::Restart => "restart",
             Self::Drain => "drain",
             Self::DeletedPrimary => "deleted primary",
@@ -63,6 +71,12 @@ impl Change {
         let mut fault = None;
         match self {
             Self::Restart => patch(cluster, json!({ "restartedAt": Timestamp::now().to_string() })).await?,
+            Self::Failover => request_failover(context, cluster).await?,
+            Self::LateRoute => {
+                let _proxy = suspend_proxy(context.sandbox("suspends kube-proxy")?, CLIENT_WORKER)?;
+                request_failover(context, cluster).await?;
+                tokio::time::sleep(ROUTE_DELAY).await;
+            }
             Self::ScaleOut => patch(cluster, json!({ "shards": shards + 1 })).await?,
             Self::ScaleIn => patch(cluster, json!({ "shards": shards - 1 })).await?,
             Self::DeletedPrimary => delete_primary(cluster).await?,
@@ -113,6 +127,19 @@ pub(crate) async fn crash_primary(context: &TestContext, cluster: &Cluster) -> R
     let primary = cluster.primary_of(0).await?;
     let replica = cluster.replica_of(0, &primary).await?;
     kill_server(context, cluster, &primary).await?;
+    wait_for_promotion(cluster, &replica).await
+}
+
+async fn request_failover(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    let replica = cluster.replica_of(0, &cluster.primary_of(0).await?).await?;
+    let request = format!("valkey.io/hand-over={replica}");
+    context
+        .kubectl(&["annotate", "--overwrite", "-n", &cluster.namespace, "vkc", &cluster.name, &request])
+        .await?;
+    wait_for_promotion(cluster, &replica).await
+}
+
+async fn wait_for_promotion(cluster: &Cluster, replica: &str) -> Result<()> {
     eventually("the replica to take over", LIMIT, async || {
         ensure!(cluster.primary_of(0).await? == replica, "{replica} is not the primary");
         Ok(())
@@ -122,7 +149,11 @@ pub(crate) async fn crash_primary(context: &TestContext, cluster: &Cluster) -> R
 
 async fn drain(context: &TestContext, cluster: &Cluster) -> Result<FaultGuard> {
     let others = workers_without_leader(context).await?;
-    let (.., worker) = primary_on(cluster, |worker| others.iter().any(|other| other == worker)).await?;
+    let (.., worker) = match primary_on(cluster, |worker| others.iter().any(|other| other == worker)).await {
+        Ok(found) => found,
+        // The only primary shares its worker with the leader.
+        Err(_) => primary_on(cluster, |_| true).await?,
+    };
     let cordon = cordon_worker(context, &worker).await?;
     context.kubectl(&["drain", &worker, "--ignore-daemonsets", "--timeout=230s"]).await?;
     Ok(cordon)

@@ -3,8 +3,11 @@
 mod application;
 pub(crate) mod changes;
 pub(crate) mod default_clients;
+pub(crate) mod frameworks;
+pub(crate) mod job_queues;
 mod libraries;
 pub(crate) mod one_shard;
+pub(crate) mod platforms;
 pub(crate) mod stable_addresses;
 pub(crate) mod switched_addresses;
 mod topology;

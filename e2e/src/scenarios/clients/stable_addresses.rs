@@ -1,5 +1,5 @@
 //! A cluster announces the same addresses before and after each change, and each of them keeps
-//! leading to a node, also while no operator runs.
+//! leading to a node. Without an operator, the address of a crashed Pod leads nowhere.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::changes::{Change, LIMIT, settled};
 use super::topology::{announced_hosts, ensure_all_serve, ensure_announces, service_address};
 use crate::harness::context::{Suite, TestContext};
+use crate::harness::fault_guard::kill_server;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_install::scale_operator;
 use crate::harness::valkey_cluster::Cluster;
@@ -18,7 +19,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "addresses outlive Pods, shards, their own Services and the operator; a deleted Pod causes one hand-over",
+    about: "addresses outlive Pods, shards and their own Services, and drop a crashed Pod; a deleted Pod causes one hand-over",
     run: |context| run(context).boxed_local(),
 };
 
@@ -42,7 +43,6 @@ async fn run(context: &TestContext) -> Result<()> {
     load.judged(context, "planned changes", 2, GAP).await?;
 
     delete_services(context, &cluster, &hosts).await.context("deleted Services")?;
-    wait_for_fallbacks(context, &cluster).await?;
     lose_primary_without_operator(context, &cluster, &hosts).await.context("without an operator")?;
     Change::ScaleIn.make(context, &cluster).await?;
     ensure_all_serve(&cluster, &hosts).await
@@ -100,18 +100,7 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
     is_back().await
 }
 
-/// Waits until both usual addresses of shard 0 have fallback endpoints again. The status does not
-/// show that, and they are what keeps an address working without an operator.
-async fn wait_for_fallbacks(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    for index in 0..=1 {
-        let name = format!("internal-{}-fallback-0-{index}", cluster.name);
-        let get = async || context.kubectl(&["get", "endpointslice", "-n", &cluster.namespace, &name]).await;
-        eventually(&name, LIMIT, get).await?;
-    }
-    Ok(())
-}
-
-/// Removes a primary at once. Valkey elects another one, and no address is left without a node.
+/// Crashes a primary. Valkey elects another one, and Kubernetes stops routing to the IP address of the Pod.
 async fn lose_primary_without_operator(
     context: &TestContext,
     cluster: &Cluster,
@@ -120,10 +109,18 @@ async fn lose_primary_without_operator(
     let (primary, load) = (cluster.primary_of(0).await?, Load::confirmed(context, cluster).await?);
     scale_operator(&context.client, 0).await?;
     let alone = async {
-        let namespace = &cluster.namespace;
-        context.kubectl(&["delete", "pod", "-n", namespace, &primary, "--grace-period=1"]).await?;
+        kill_server(context, cluster, &primary).await?;
         eventually("Valkey to elect a primary", LIMIT, async || cluster.primary_of(0).await).await?;
-        ensure_all_serve(cluster, hosts).await
+        eventually("the crashed Pod to leave its Services", LIMIT, async || {
+            let ready = "-o=jsonpath={.items[*].endpoints[?(@.conditions.ready==true)].targetRef.name}";
+            let of_nodes = "--selector=app.kubernetes.io/component=node-service";
+            let pods = context
+                .kubectl(&["get", "endpointslices", "-n", &cluster.namespace, of_nodes, ready])
+                .await?;
+            ensure!(pods.contains("valkey-") && !pods.contains(&primary), "the endpoints are {pods}");
+            Ok(())
+        })
+        .await
     }
     .await;
     scale_operator(&context.client, 2).await?;

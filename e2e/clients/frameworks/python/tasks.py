@@ -1,0 +1,22 @@
+"""Runs a Celery worker, and submits tasks to it. See ../README.md."""
+
+import subprocess
+import sys
+
+from celery import Celery
+from load import URL, say, submit_jobs
+
+app = Celery("tasks", broker=URL, backend=URL)
+app.conf.broker_transport_options = {"global_keyprefix": "{celery}"}
+app.conf.result_backend_transport_options = {"global_keyprefix": "{celery}"}
+
+
+@app.task
+def job(number: int) -> None:
+    say(f"done {number}")
+
+
+if __name__ == "__main__":
+    ends_with_parent = ["setpriv", "--pdeathsig", "KILL"]
+    worker = subprocess.Popen([*ends_with_parent, sys.executable, "-m", "celery", "-A", "tasks", "worker", "-c", "1"])
+    submit_jobs(job.delay, lambda: worker.poll() is None)

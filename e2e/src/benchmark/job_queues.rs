@@ -1,0 +1,33 @@
+//! Measures how long frameworks without cluster mode stand still in planned changes, against a crash.
+
+use anyhow::Result;
+use futures::FutureExt;
+
+use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::table::{Goal, Row, Table};
+use crate::harness::context::TestContext;
+use crate::scenarios::clients::changes::Change;
+use crate::scenarios::clients::frameworks::FRAMEWORKS;
+use crate::scenarios::clients::job_queues::Queues;
+
+pub(super) const MEASUREMENT: Measurement = Measurement {
+    name: "job_queues",
+    run: Run::OnSandbox(|context, table| run(context, table).boxed_local()),
+};
+
+async fn run(context: &TestContext, table: &Table) -> Result<()> {
+    let mut queues = Queues::start(context, true, FRAMEWORKS.len()).await?;
+    let mut planned = Vec::new();
+    for change in [Change::Failover, Change::Restart, Change::Drain] {
+        planned.push((change, queues.go_through(context, change).await?));
+    }
+    // This comes last, because a crash may lose jobs.
+    let in_crash = queues.go_through(context, Change::Crash).await?;
+    for (change, gaps) in planned {
+        for ((library, gap), baseline) in FRAMEWORKS.iter().zip(gaps).zip(&in_crash) {
+            let row = Row::new(format!("gap of {} in a {}", library.name, change.name()), gap);
+            table.add(row.against("a crash", *baseline).with_goal(Goal::RatioAtMost(1.0)));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,94 @@
+//! Job queues and a cache without cluster mode go through planned changes with `clientMode: Standalone`.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use futures::future::try_join_all;
+use ledger::resp::Credentials;
+use serde_json::json;
+
+use super::changes::{Change, settled};
+use super::frameworks::{FRAMEWORKS, Framework};
+use crate::harness::backup_storage::write_secret;
+use crate::harness::context::{Suite, TestContext};
+use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "Celery, BullMQ and a Django cache never see MOVED, and lose no job in planned changes",
+    run: |context| run(context).boxed_local(),
+};
+
+const PLANNED: [Change; 4] = [Change::Failover, Change::LateRoute, Change::Restart, Change::Drain];
+
+async fn run(context: &TestContext) -> Result<()> {
+    let (logins, changes): (&[bool], &[Change]) = match context.suite {
+        Suite::Ci => (&[true], &[Change::LateRoute]),
+        Suite::Full => (&[true, false], &PLANNED),
+    };
+    for &has_password in logins {
+        let mut queues = Queues::start(context, has_password, context.times(1, FRAMEWORKS.len())).await?;
+        for &change in changes {
+            queues.go_through(context, change).await.context(change.name())?;
+        }
+    }
+    Ok(())
+}
+
+/// A cluster with running frameworks.
+pub(crate) struct Queues {
+    cluster: Cluster,
+    frameworks: Vec<Framework>,
+}
+
+impl Queues {
+    /// Creates a cluster, and starts the first `count` frameworks.
+    pub(crate) async fn start(context: &TestContext, has_password: bool, count: usize) -> Result<Self> {
+        let (namespace, password) = (context.namespace().await?, format!("{:032x}", rand::random::<u128>()));
+        let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
+        let mut users = Vec::new();
+        if has_password {
+            write_secret(context, &namespace, "demo-users", json!({ "default": password })).await?;
+            users.push(json!({ "name": "default", "permissions": "+@all ~* &*" }));
+            cluster.login = Credentials { user: Some("default".to_owned()), password: Some(password) };
+        }
+        context.note(&cluster);
+        let networking = json!({ "clientMode": "Standalone" });
+        cluster
+            .change(json!({ "shards": 1, "replicas": 1, "users": users, "networking": networking }))
+            .await?;
+        settled(&cluster).await?;
+        let starts =
+            FRAMEWORKS.iter().take(count).map(|library| Framework::start(context, &cluster, library));
+        let frameworks = try_join_all(starts).await?;
+        Ok(Self { cluster, frameworks })
+    }
+
+    /// Makes the change, and returns the longest gap of each framework.
+    pub(crate) async fn go_through(
+        &mut self,
+        context: &TestContext,
+        change: Change,
+    ) -> Result<Vec<Duration>> {
+        let _cordon = change.make(context, &self.cluster).await?;
+        let mut gaps = Vec::new();
+        for framework in &mut self.frameworks {
+            let (gap, errors) = framework.recovered().await?;
+            let (name, last) = (framework.name, errors.last().map_or("", String::as_str));
+            context.say(format_args!(
+                "{}, {name}: {gap:.1?}, {} errors {last:.120}",
+                change.name(),
+                errors.len()
+            ));
+            let redirect = errors.iter().find(|error| error.to_uppercase().contains("MOVED"));
+            ensure!(redirect.is_none(), "{name} got {redirect:?}");
+            if change.is_planned() {
+                framework.ensure_no_job_is_lost().await?;
+            }
+            gaps.push(gap);
+        }
+        Ok(gaps)
+    }
+}

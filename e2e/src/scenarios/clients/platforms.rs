@@ -1,0 +1,97 @@
+//! A cluster with default settings is created, restarted and crashed on the networks of other platforms. CI runs the
+//! slow kube-proxy.
+
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use futures::FutureExt;
+use sandbox::{Platform, Sandbox};
+use serde_json::json;
+
+use super::changes::{CLIENT_WORKER, Change, LIMIT, settled};
+use super::topology::{announced_hosts, ensure_all_serve, ensure_announces};
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::{imitate, parse_worker};
+use crate::harness::load::write_load::Load;
+use crate::harness::wait::eventually;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "addresses work with a slow kube-proxy, nftables, IPVS, kube-dns and rejected EndpointSlices",
+    run: |context| run(context).boxed_local(),
+};
+
+/// Each platform, with the first minor version of Kubernetes that supports it.
+const PLATFORMS: [(Platform, u32); 5] = [
+    (Platform::SlowProxy, 29),
+    (Platform::Nftables, 31),
+    (Platform::Ipvs, 29),
+    (Platform::KubeDns, 29),
+    (Platform::RestrictedSlices, 30),
+];
+
+async fn run(context: &TestContext) -> Result<()> {
+    let sandbox = context.sandbox("changes kube-proxy, DNS and admission")?;
+    let minor: u32 = context.client.apiserver_version().await?.minor.trim_end_matches('+').parse()?;
+    for (platform, since) in PLATFORMS.into_iter().take(context.times(1, PLATFORMS.len())) {
+        let name = format!("{platform:?}");
+        if let Some(why) = platform.obstacle().or((minor < since).then_some("Kubernetes is too old")) {
+            context.leave_out(&name, &anyhow!(why));
+            continue;
+        }
+        let imitation = imitate(sandbox, platform)?;
+        restart_and_crash(context, &name).await.context(name.clone())?;
+        if matches!(platform, Platform::KubeDns | Platform::RestrictedSlices) {
+            fall_back_to_pod_hostnames(context, sandbox).await.context(name)?;
+        }
+        imitation.repair()?;
+        context.clean().await?;
+    }
+    Ok(())
+}
+
+async fn restart_and_crash(context: &TestContext, platform: &str) -> Result<()> {
+    let cluster = context.cluster(json!({ "shards": context.times(1, 2), "replicas": 1 })).await?;
+    settled(&cluster).await?;
+    context.say(format_args!("{platform}, creation: {:.0?}", cluster.applied.elapsed()));
+    let hosts = announced_hosts(&cluster).await?;
+    ensure_all_serve(&cluster, &hosts).await?;
+    let load = Load::confirmed(context, &cluster).await?;
+    for change in [Change::Restart, Change::Crash] {
+        let began = Instant::now();
+        load.mark(change.name());
+        change.make(context, &cluster).await?;
+        context.say(format_args!("{platform}, {}: {:.0?}", change.name(), began.elapsed()));
+        ensure_announces(&cluster, &hosts, &format!("after a {}", change.name())).await?;
+        ensure_all_serve(&cluster, &hosts).await?;
+        load.flowing().await?;
+    }
+    let (report, _) = load.end(context, platform).await?;
+    ensure!(report.lost() == 0, "confirmed writes are lost: {}", report.summary());
+    Ok(())
+}
+
+/// The stable hostnames do not resolve here. The status says so, and clients get names that do.
+async fn fall_back_to_pod_hostnames(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
+    let networking = json!({ "discovery": { "preferredEndpointType": "Hostname" } });
+    let cluster = context.cluster(json!({ "shards": 1, "replicas": 1, "networking": networking })).await?;
+    for is_restarted in [false, true] {
+        if is_restarted {
+            Change::Restart.make(context, &cluster).await?;
+        }
+        settled(&cluster).await?;
+        eventually("clients to get the hostnames of Pods", LIMIT, async || {
+            let conditions = cluster.get().await?.status.unwrap_or_default().conditions;
+            ensure!(conditions.iter().any(|c| c.reason == "AddressUnusable"), "{conditions:?}");
+            for host in announced_hosts(&cluster).await? {
+                let mut lookup = sandbox.command_in_worker(parse_worker(CLIENT_WORKER)?, "getent")?;
+                let resolves = lookup.args(["hosts", &host]).output()?.status.success();
+                ensure!(host.starts_with("pod-") && resolves, "they get {host}");
+            }
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
