@@ -1,16 +1,25 @@
 //! Disconnects, refuses and readmits the applications that must move to another node.
 
+use std::time::Duration;
+
 use super::ValkeyExecutor;
 use super::outcome::{Done, refusal_error};
 use crate::model::Target;
 use crate::model::acl::is_on;
 use crate::model::addresses::refusal::{marker_of, refused_users};
 use crate::model::step::Clients;
+use crate::valkey::protocol::client_list::client_field;
 use crate::valkey::{Connection, ValkeyError, commands, pause};
 
 /// How long a primary holds writes before it closes connections, in milliseconds. The pause ends by
 /// itself, and does not shorten a longer one (`pauseActions` of Valkey 8.0 to 9.1).
 const HOLD_MS: u64 = 100;
+
+/// Blocking commands that remove a job from its queue without recording it elsewhere.
+const POPS: [&str; 3] = ["blpop", "brpop", "blmpop"];
+
+/// How long a worker's other connections stay open after it has popped its last job.
+const CONSUMER_GRACE: Duration = Duration::from_millis(400);
 
 impl ValkeyExecutor {
     pub(super) async fn close_clients(&self, on: &Target, which: Clients) -> Done {
@@ -24,12 +33,18 @@ impl ValkeyExecutor {
 
     /// Disables the users of applications, and closes their connections.
     pub(in crate::execute) async fn refuse_clients(&self, on: &Target) -> Done {
-        disable_users(self.identified(on).await?.as_ref()).await.map_err(|e| refusal_error(on, &e))?;
+        let node = self.identified(on).await?;
+        disable_users(node.as_ref()).await.map_err(|e| refusal_error(on, &e))?;
+        stop_consumers(node.as_ref()).await.map_err(|e| refusal_error(on, &e))?;
         self.close_clients(on, Clients::All).await
     }
 
     pub(super) async fn admit_clients(&self, on: &Target) -> Done {
-        enable_users(self.identified(on).await?.as_ref()).await.map_err(|e| refusal_error(on, &e))
+        let node = self.identified(on).await?;
+        enable_users(node.as_ref()).await.map_err(|e| refusal_error(on, &e))?;
+        // A client whose login has failed may not try again on the same connection.
+        self.close_clients(on, Clients::All).await?;
+        delete_markers(node.as_ref()).await.map_err(|e| refusal_error(on, &e))
     }
 }
 
@@ -45,14 +60,34 @@ async fn disable_users(node: &dyn Connection) -> Result<(), ValkeyError> {
     Ok(())
 }
 
+/// Disconnects the consumers of lists ahead of the other clients. A Celery worker records a popped job on a second
+/// connection, and drops the job if that fails.
+async fn stop_consumers(node: &dyn Connection) -> Result<(), ValkeyError> {
+    let list = node.call(&["CLIENT", "LIST", "TYPE", "normal"]).await?;
+    let mut ids = Vec::new();
+    for line in list.lossy_text()?.lines() {
+        if client_field(line, "cmd=").is_some_and(|command| POPS.contains(&command)) {
+            ids.extend(client_field(line, "id=").map(str::to_owned));
+        }
+    }
+    if !ids.is_empty() {
+        pause::pause_writes(node, HOLD_MS).await?;
+        commands::disconnect_ids(node, &ids).await?;
+        tokio::time::sleep(CONSUMER_GRACE).await;
+    }
+    Ok(())
+}
+
 async fn enable_users(node: &dyn Connection) -> Result<(), ValkeyError> {
     let users = commands::acl_list(node).await?;
     for user in refused_users(&users).filter(|user| users.contains_key(*user)) {
         commands::acl_setuser(node, user, &["on"]).await?;
     }
-    // A client whose login has failed may not try again on the same connection.
-    disconnect(node, Clients::All).await?;
-    for user in refused_users(&users) {
+    Ok(())
+}
+
+async fn delete_markers(node: &dyn Connection) -> Result<(), ValkeyError> {
+    for user in refused_users(&commands::acl_list(node).await?) {
         commands::acl_deluser(node, &marker_of(user)).await?;
     }
     Ok(())
@@ -72,4 +107,67 @@ async fn disconnect(node: &dyn Connection, which: Clients) -> Result<(), ValkeyE
         }
     }
     commands::disconnect_ids(node, &ids).await
+}
+
+#[cfg(test)]
+mod tests {
+    use testkit::valkey::{PORT, Server, Subnet, real_programs};
+
+    use super::*;
+    use crate::resources::Credentials;
+    use crate::resources::system_users::OPERATOR_USER;
+    use crate::valkey::testing::start_server;
+    use crate::valkey::{ConnectOptions, Connector, FredConnector};
+
+    async fn log_in(server: &Server, user: &str, password: &str) -> Result<Box<dyn Connection>, ValkeyError> {
+        let (username, password) = (Some(user.to_owned()), Some(password.to_owned()));
+        FredConnector
+            .connect(server.addr(), &ConnectOptions { username, password, ..ConnectOptions::default() })
+            .await
+    }
+
+    /// Starts a server with one enabled and one disabled user, and connects as the operator.
+    async fn start(program: &str, subnet: &mut Subnet) -> (Server, Box<dyn Connection>) {
+        let credentials = Credentials::new("operator00000000", "replication00000", "exporter00000000");
+        let server = start_server(program, subnet, &credentials, &["--cluster-enabled", "no"]);
+        let node = log_in(&server, OPERATOR_USER, &credentials.operator).await.unwrap();
+        for (user, state) in [("app", "on"), ("former", "off")] {
+            commands::acl_setuser(node.as_ref(), user, &[state, ">secret", "+@all", "~*"]).await.unwrap();
+        }
+        (server, node)
+    }
+
+    #[tokio::test]
+    #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+    async fn refusal_is_undone_exactly_on_real_servers() {
+        for program in real_programs() {
+            let mut subnet = Subnet::claim(PORT);
+            let (server, node) = start(&program, &mut subnet).await;
+            let before = commands::acl_list(node.as_ref()).await.unwrap();
+            for _ in 0..2 {
+                disable_users(node.as_ref()).await.unwrap();
+                assert!(log_in(&server, "app", "secret").await.is_err());
+            }
+            enable_users(node.as_ref()).await.unwrap();
+            delete_markers(node.as_ref()).await.unwrap();
+            assert_eq!(commands::acl_list(node.as_ref()).await.unwrap(), before);
+        }
+    }
+
+    #[tokio::test]
+    #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+    async fn stopped_consumer_can_record_its_job_on_real_servers() {
+        for program in real_programs() {
+            let mut subnet = Subnet::claim(PORT);
+            let (server, node) = start(&program, &mut subnet).await;
+            let consumer = log_in(&server, "app", "secret").await.unwrap();
+            let recorder = log_in(&server, "app", "secret").await.unwrap();
+            recorder.call(&["LPUSH", "queue", "first", "second"]).await.unwrap();
+            consumer.call(&["BRPOP", "queue", "1"]).await.unwrap();
+            disable_users(node.as_ref()).await.unwrap();
+            stop_consumers(node.as_ref()).await.unwrap();
+            assert!(consumer.call(&["BRPOP", "queue", "1"]).await.is_err());
+            recorder.call(&["SADD", "unacked", "first"]).await.unwrap();
+        }
+    }
 }

@@ -7,7 +7,7 @@ from celery import Celery
 from load import URL, say, submit_jobs
 
 app = Celery("tasks", broker=URL, backend=URL)
-app.conf.broker_transport_options = {"global_keyprefix": "{celery}"}
+app.conf.broker_transport_options = {"global_keyprefix": "{celery}", "visibility_timeout": 60}
 app.conf.result_backend_transport_options = {"global_keyprefix": "{celery}"}
 
 
