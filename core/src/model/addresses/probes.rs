@@ -19,7 +19,7 @@ const RETRY_BROKEN_MS: i64 = 5_000;
 const RETRY_MS: i64 = 1_000;
 
 /// The most probes in one pass.
-const MOST_PROBES: usize = 32;
+const MOST_PROBES: usize = 16;
 
 /// A claim that the operator can test.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -59,11 +59,13 @@ pub(crate) fn misleading_services(
 ) -> Vec<(ServiceTarget, Moment)> {
     let mut found = Vec::new();
     for (target, visit) in visits(v, &node.id) {
-        let Visit::Ended(at) = visit else { continue };
+        // The new route may reach the clients' workers before the operator's.
+        let (Visit::Open(at) | Visit::Ended(at)) = visit;
+        let has_ended = visit == Visit::Ended(at);
         let is_recent = target == ServiceTarget::Primary || v.snapshot.now.since(at) < WATCH_MS;
         let has_other_primary =
             primary_behind(v, target).is_some_and(|primary| primary.pod.uid != member.pod.uid);
-        if is_recent && (has_other_primary || is_departing(member)) {
+        if is_recent && (has_other_primary || (has_ended && is_departing(member))) {
             found.push((target, at));
         }
     }
