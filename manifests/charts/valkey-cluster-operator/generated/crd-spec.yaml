@@ -1167,6 +1167,17 @@ versions:
                   maxItems: 32
                   type: array
                   x-kubernetes-list-type: atomic
+                clientMode:
+                  description: >-
+                    How a planned failover moves clients. `Cluster` (default) redirects them.
+                    `Standalone` disconnects them instead, for job queues and other clients of the primary
+                    Service that cannot handle `MOVED`. It requires one shard and `Service`
+                    addresses. Applied live.
+                  enum:
+                  - Cluster
+                  - Standalone
+                  nullable: true
+                  type: string
                 clusterDomain:
                   description: >-
                     Kubernetes DNS domain, without a trailing dot. Defaults to `cluster.local`.
@@ -1405,9 +1416,9 @@ versions:
                     rule: "self.mode != 'LoadBalancer' || oldSelf.mode != 'LoadBalancer' || (has(self.loadBalancerClass) ? has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass : !has(oldSelf.loadBalancerClass))"
                 minReachableSeconds:
                   description: >-
-                    How long a node must announce its Service address before it receives slots or a
-                    planned failover. Defaults to 1; raise it for slow load balancer health checks.
-                    Does not delay crash failover.
+                    How long a Service change may take to reach every client. Planned failovers,
+                    slot migrations and departing Pods wait for it, but crash failover does not.
+                    Defaults to 1; raise it for a slow kube-proxy or load balancer health checks.
                   format: int32
                   maximum: 120.0
                   minimum: 0.0
@@ -3157,6 +3168,10 @@ versions:
           - fieldPath: .priorityClassName
             message: "priorityClassName belongs under scheduling: use spec.scheduling.priorityClassName"
             rule: "!has(self.priorityClassName)"
+          - message: >-
+              networking.clientMode Standalone needs the primary Service; use one shard and
+              Service addresses, or remove clientMode
+            rule: "!has(self.networking) || !has(self.networking.clientMode) || self.networking.clientMode != 'Standalone' || (self.shards == 1 && (!has(self.networking.addresses) || self.networking.addresses != 'Pod'))"
           - message: "containers: metrics-exporter is overridden but not enabled; set spec.exporter.enabled to true, or rename your container"
             rule: "!has(self.containers) || !self.containers.exists(c, c.name == 'metrics-exporter') || (has(self.exporter) && has(self.exporter.enabled) && self.exporter.enabled)"
           - message: "modules: --use-coordinator does not work with networking.external, because the nodes would query each other by their external hostnames; remove one of them"
