@@ -8,6 +8,7 @@ mod api;
 mod kind;
 mod lane;
 mod node;
+mod node_text;
 mod preconditions;
 mod set_change;
 mod target;

@@ -1,0 +1,143 @@
+//! The methods of [`Sandbox`] that inject and repair faults.
+
+use std::net::IpAddr;
+
+use anyhow::Result;
+use nix::sys::signal::Signal;
+
+use crate::actions::{fault, imitate};
+use crate::host::network;
+use crate::instance::Machine;
+use crate::progress::Progress;
+use crate::{Container, Running, Sandbox, Worker};
+
+impl Sandbox {
+    /// Disconnects a worker from the network. Its Pods keep running but are unreachable.
+    ///
+    /// # Errors
+    /// If there is no such worker.
+    pub fn cut(&self, worker: Worker) -> Result<()> {
+        network::set_cable(&self.instance, self.known(worker)?, false)
+    }
+
+    /// Connects a worker to the network again.
+    ///
+    /// # Errors
+    /// If there is no such worker.
+    pub fn heal(&self, worker: Worker) -> Result<()> {
+        network::set_cable(&self.instance, self.known(worker)?, true)
+    }
+
+    /// Stops a worker as a power failure does: it becomes unreachable, and all its processes end.
+    ///
+    /// # Errors
+    /// If there is no such worker, or a process survives SIGKILL.
+    pub fn kill(&self, worker: Worker) -> Result<()> {
+        fault::power_off(&self.instance, self.known(worker)?)
+    }
+
+    /// Starts a stopped worker and waits until it is Ready.
+    ///
+    /// # Errors
+    /// If there is no such worker, or it is not Ready within two minutes.
+    pub fn start(&self, worker: Worker, progress: &Progress) -> Result<()> {
+        let worker = self.known(worker)?;
+        let step = progress.step(&format!("worker {worker}"));
+        fault::power_on(&self.instance, worker, self.shape.ip_family, &step)?;
+        step.done("Ready");
+        Ok(())
+    }
+
+    /// Sends a signal (`SIGKILL`, `SIGSTOP`, `SIGCONT`, …) to the init process of a container,
+    /// without using Kubernetes.
+    ///
+    /// # Errors
+    /// If the container is not running.
+    pub async fn signal(&self, container: &Container<'_>, signal: Signal) -> Result<()> {
+        self.signal_running(&self.find(container).await?, signal)
+    }
+
+    /// Finds a container, for signals at a time when the API server may be unavailable.
+    ///
+    /// # Errors
+    /// If the container is not running.
+    pub async fn find(&self, container: &Container<'_>) -> Result<Running> {
+        fault::find_container(self.client().await?, container).await
+    }
+
+    /// As [`Sandbox::signal`], for a container that was found before.
+    ///
+    /// # Errors
+    /// If the container is no longer running.
+    pub fn signal_running(&self, container: &Running, signal: Signal) -> Result<()> {
+        fault::signal_container(container, signal)
+    }
+
+    /// Suspends a component of the control plane (`kube-apiserver`, `etcd`, …): it accepts
+    /// connections but does not answer.
+    ///
+    /// # Errors
+    /// If no such component runs.
+    pub fn hang(&self, component: &str) -> Result<()> {
+        fault::set_suspended(&self.instance, component, true)
+    }
+
+    /// Resumes a suspended component.
+    ///
+    /// # Errors
+    /// If no such component runs.
+    pub fn go_on(&self, component: &str) -> Result<()> {
+        fault::set_suspended(&self.instance, component, false)
+    }
+
+    /// Drops all packets from and to a Pod. It keeps running and its kubelet reports it, but no
+    /// other Pod can reach it.
+    ///
+    /// # Errors
+    /// If there is no such worker.
+    pub fn isolate(&self, worker: Worker, pod: IpAddr) -> Result<()> {
+        fault::set_isolated(&self.instance, self.known(worker)?, (pod, None), true)
+    }
+
+    /// Allows the packets of an isolated Pod again.
+    ///
+    /// # Errors
+    /// If it is not isolated.
+    pub fn rejoin(&self, worker: Worker, pod: IpAddr) -> Result<()> {
+        fault::set_isolated(&self.instance, self.known(worker)?, (pod, None), false)
+    }
+
+    /// Drops packets from the Pod to this port of others, and from others to this port of the Pod.
+    /// With `drops` = false, allows them again.
+    ///
+    /// # Errors
+    /// If there is no such worker, or no rule to remove.
+    pub fn filter(&self, worker: Worker, pod: IpAddr, port: u16, drops: bool) -> Result<()> {
+        fault::set_isolated(&self.instance, self.known(worker)?, (pod, Some(port)), drops)
+    }
+
+    /// Answers with TCP resets on these ports, between the Pods of a worker and all other machines.
+    /// With `rejects` = false, allows the connections again.
+    ///
+    /// # Errors
+    /// If there is no such worker, or no rule to remove.
+    pub fn reject(&self, worker: Worker, ports: &[u16], rejects: bool) -> Result<()> {
+        fault::set_rejecting(&self.instance, self.known(worker)?, ports, rejects)
+    }
+
+    /// Mounts an empty file system of this many bytes on a directory, as seen by one worker.
+    ///
+    /// # Errors
+    /// If the worker does not run, or the directory does not exist.
+    pub fn mount_small_disk(&self, worker: Worker, folder: &std::path::Path, bytes: u64) -> Result<()> {
+        fault::mount_small_disk(&self.instance, worker, folder, bytes)
+    }
+
+    /// Sends a signal to the kube-proxy of a worker.
+    ///
+    /// # Errors
+    /// If it is not running.
+    pub fn signal_proxy(&self, worker: Worker, signal: Signal) -> Result<()> {
+        Ok(nix::sys::signal::kill(imitate::proxy_process(&self.instance, Machine::Worker(worker))?, signal)?)
+    }
+}
