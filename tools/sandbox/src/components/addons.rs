@@ -31,8 +31,10 @@ const ANSWERS: Duration = Duration::from_mins(2);
 pub(crate) fn apply_dns(instance: &Instance, service: IpAddr) -> Result<()> {
     let mut manifest = DNS.1.replace("DNS_SERVICE", &service.to_string());
     if Platform::of(instance) == Platform::KubeDns {
-        manifest = manifest
-            .replace("# FILTER", "labels endpointslice.kubernetes.io/managed-by!=valkey-cluster-operator");
+        manifest = manifest.replace(
+            "# FILTER",
+            "labels endpointslice.kubernetes.io/managed-by notin (valkey-cluster-operator)",
+        );
     }
     install(instance, (DNS.0, &manifest))
 }
