@@ -137,6 +137,7 @@ impl Prober<'_> {
             // The preStop hook pings without a password.
             rejections: errors.saturating_sub(info.command_count("ping", "rejected_calls")),
             readers: info.command_count("readonly", "calls"),
+            kills: info.command_count("client|kill", "calls"),
             newest,
             is_listed,
         })

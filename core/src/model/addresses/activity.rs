@@ -11,6 +11,8 @@ pub struct ClientSample {
     pub rejections: u64,
     /// The number of `READONLY` commands, which reveals readers whose connections are too short to be listed.
     pub readers: u64,
+    /// The number of `CLIENT KILL` commands. Each renewal of a replica's fence sends one, along with a `READONLY`.
+    pub kills: u64,
     /// The ID and source address of the newest open connection, if they were listed.
     pub newest: Option<(u64, IpAddr)>,
     /// Whether they were listed, which is only worth its cost on a departing node.
@@ -39,10 +41,13 @@ impl Activity {
     pub fn record(&mut self, mut sample: ClientSample, now: Moment) {
         if let Some((at, before)) = self.last {
             sample.newest = sample.newest.max(before.newest);
-            if sample.rejections != before.rejections {
+            let has_rejected = sample.rejections != before.rejections;
+            if has_rejected {
                 self.rejected_after = Some(at);
             }
-            if before.is_listed && sample != before {
+            let has_new_readers =
+                sample.readers.saturating_sub(before.readers) > sample.kills.saturating_sub(before.kills);
+            if before.is_listed && (has_rejected || has_new_readers || sample.newest != before.newest) {
                 self.used_after = Some(at);
             }
         }
@@ -53,5 +58,22 @@ impl Activity {
     pub fn source(&self) -> Option<IpAddr> {
         let (_, sample) = self.last?;
         sample.newest.map(|(_, ip)| ip)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fence_renewals_are_not_clients() {
+        let sample =
+            |readers, kills| ClientSample { readers, kills, is_listed: true, ..ClientSample::default() };
+        let mut activity = Activity::new(Moment(0));
+        activity.record(sample(5, 40), Moment(0));
+        activity.record(sample(7, 42), Moment(500));
+        assert_eq!(activity.used_after, None);
+        activity.record(sample(10, 44), Moment(1000));
+        assert_eq!(activity.used_after, Some(Moment(500)));
     }
 }
