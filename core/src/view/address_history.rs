@@ -16,19 +16,21 @@ fn members(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
     s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)))
 }
 
-/// Records what an earlier operator may have left undone. A node that is labelled as a primary may still have its
-/// clients, and any node may have some that came through the primary Service.
-pub(super) fn take_over(past: &mut ClientHistory, s: &Snapshot) {
-    for (_, node) in members(s).filter(|(pod, _)| pod.is_labelled_primary()) {
-        past.primaries.insert(node.id.clone(), primary_record(node, s.now));
-    }
-    if !s.desired.access.has_primary_service {
-        return;
-    }
-    for (_, node) in members(s).filter(|(_, node)| node.redirects > 0 || node.refuses_clients()) {
-        let visit = Visit::Ended(s.now.plus_ms(-PATIENCE_MS - 1));
-        past.visits.entry(node.id.clone()).or_default().insert(ServiceTarget::Primary, visit);
-        past.closed_at.insert(node.id.clone(), s.now.plus_ms(-1));
+/// Records what an earlier operator may have left undone on the nodes that respond for the first time. A node with a
+/// role label may still have a primary's clients, and any node may have some that came through the primary Service.
+fn record_new_nodes(past: &mut ClientHistory, s: &Snapshot) {
+    for (pod, node) in members(s).filter(|(_, node)| !past.announced.contains_key(&node.id)) {
+        let was_primary = pod.role_label.is_some();
+        if was_primary {
+            past.primaries.insert(node.id.clone(), primary_record(node, s.now));
+        }
+        if s.desired.access.has_primary_service
+            && (was_primary || node.redirects > 0 || node.refuses_clients())
+        {
+            let visit = Visit::Ended(s.now.plus_ms(-PATIENCE_MS - 1));
+            past.visits.entry(node.id.clone()).or_default().insert(ServiceTarget::Primary, visit);
+            past.closed_at.insert(node.id.clone(), s.now.plus_ms(-1));
+        }
     }
 }
 
@@ -36,6 +38,7 @@ pub(super) fn take_over(past: &mut ClientHistory, s: &Snapshot) {
 pub(super) fn record_clients(past: &mut ClientHistory, s: &Snapshot) {
     past.probes.clone_from(&s.history.clients.probes);
     past.activity.clone_from(&s.history.clients.activity);
+    record_new_nodes(past, s);
     record_primaries(past, s);
     record_announcements(past, s);
     record_services(past, s);

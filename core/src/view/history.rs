@@ -29,7 +29,6 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
     }
     if past.worker_of_node.is_empty() {
         copy_history::record_former_primaries(&mut past.copies, s);
-        address_history::take_over(&mut past.clients, s);
     }
     address_history::record_clients(&mut past.clients, s);
     record_workers(past, s);
