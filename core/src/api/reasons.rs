@@ -199,10 +199,9 @@ reasons! {
             "give every user a password or require client certificates; for a port other than 6379, set `spec.image` to Valkey 9.0 or newer";
         AddressUnusable: "A client Service cannot be created or does not route to its node, or a hostname does \
             not resolve. New nodes announce their Pod's IP address or hostname instead.",
-            "fix the route or DNS problem in the message, or allow the operator to write its Services and \
+            "check kube-proxy, cluster DNS and the NetworkPolicies, and allow the operator to write its Services and \
              EndpointSlices: raise the quota, exempt the operator from the policy, or remove a conflicting \
-             Service with the same name; otherwise set \
-             `spec.networking.addresses` to `Pod`";
+             Service with the same name; otherwise set `spec.networking.addresses` to `Pod`";
         UsersACLError: "The equivalent of `UserRefused` in the `UsersReady` condition.",
             "correct the user or its Secret";
     }
