@@ -127,6 +127,15 @@ impl World {
         self.watch.cuts.unfenced = self.watch.cuts.unfenced.or(&slots);
     }
 
+    /// Notes that the formation assigns these slots again, if their first owner was deleted before it was Ready.
+    pub(crate) fn restarts_formation(&mut self, slots: &Slots) {
+        let deleted =
+            self.kube.pods.values().filter(|object| object.pod.terminating && object.pod.gate != Some(true));
+        for node in deleted.filter_map(|object| self.valkey.nodes.get(object.process.as_ref()?)) {
+            self.watch.cuts.unfenced = self.watch.cuts.unfenced.or(&node.slots.and(slots));
+        }
+    }
+
     /// Returns the first violation of the promises about cuts.
     pub(crate) fn cut_violation(&mut self) -> Option<String> {
         self.unfenced_primary()

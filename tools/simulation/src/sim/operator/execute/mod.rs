@@ -353,6 +353,7 @@ impl World {
 
     fn assign(&mut self, on: &Target, slots: &Slots) -> Result<(), No> {
         let facts = self.identity(on).map_err(No::Stale)?;
+        self.restarts_formation(slots);
         let said = guard::check_assign_slots(&facts, slots);
         match self.unless("assign", said, || Some(slots.clone()))? {
             Some(missing) => self.valkey.add_slots(&on.node, &missing).map_err(No::Stale),
