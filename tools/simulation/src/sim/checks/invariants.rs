@@ -242,7 +242,10 @@ impl World {
         if !self.kube.drifted.is_empty() {
             return Some(format!("{:?} differ from the spec", self.kube.drifted));
         }
-        let passes = |b: &Blocked| self.expected(b.code) || (going && self.is_retry_in_round(b));
+        let stays_ready = |b: &Blocked| {
+            self.is_retry_in_round(b) || b.failure.as_ref().is_some_and(|failure| failure.is_for_address)
+        };
+        let passes = |b: &Blocked| self.expected(b.code) || (going && stays_ready(b));
         if let Some(b) = plan.blocked.iter().find(|b| !passes(b)) {
             return Some(format!("still blocked: {}", b.message));
         }
