@@ -32,6 +32,7 @@ spec:
     targetPort: cluster-bus
   publishNotReadyAddresses: true
   selector:
+    app.kubernetes.io/managed-by: valkey-cluster-operator
     valkey.io/cluster: c
     valkey.io/cluster-uid: uid-1
   type: ClusterIP

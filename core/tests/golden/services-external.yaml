@@ -32,8 +32,14 @@ spec:
     port: 6379
     protocol: TCP
     targetPort: client
-  publishNotReadyAddresses: true
+  publishNotReadyAddresses: false
   selector:
+    app.kubernetes.io/component: server
+    app.kubernetes.io/instance: c
+    app.kubernetes.io/managed-by: valkey-cluster-operator
+    app.kubernetes.io/name: valkey
+    app.kubernetes.io/part-of: valkey
+    valkey.io/cluster: c
     valkey.io/cluster-uid: uid-1
     valkey.io/node-index: "2"
     valkey.io/shard-index: "1"
@@ -75,5 +81,11 @@ spec:
     targetPort: client
   publishNotReadyAddresses: false
   selector:
+    app.kubernetes.io/component: server
+    app.kubernetes.io/instance: c
+    app.kubernetes.io/managed-by: valkey-cluster-operator
+    app.kubernetes.io/name: valkey
+    app.kubernetes.io/part-of: valkey
+    valkey.io/cluster: c
     valkey.io/cluster-uid: uid-1
   type: LoadBalancer
