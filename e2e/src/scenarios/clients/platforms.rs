@@ -45,8 +45,9 @@ async fn run(context: &TestContext) -> Result<()> {
         if matches!(platform, Platform::KubeDns | Platform::RestrictedSlices) {
             fall_back_to_pod_hostnames(context, sandbox).await.context(name)?;
         }
-        imitation.repair()?;
+        // The control plane's kube-proxy takes 30 s to restart, and would miss route changes meanwhile.
         context.clean().await?;
+        imitation.repair()?;
     }
     Ok(())
 }
