@@ -95,10 +95,11 @@ impl<'a> WantedEndpoints<'a> {
         }
         let is_external = |endpoint: &Endpoint| is_external_name(&v.snapshot.desired.key, &endpoint.host);
         let is_on_the_way = |(member, node): &(&Member<'_>, &NodeReport)| {
-            let Some(wanted) = self.of(v, member, node) else { return false };
             let own = node.endpoint();
             let listed = v.peer_lists().iter().filter_map(|list| list.line(&node.id)?.endpoint.as_deref());
             let mut shown = own.iter().chain(listed);
+            // Its internal hostname has not been resolved yet.
+            let Some(wanted) = self.of(v, member, node) else { return shown.any(is_external) };
             shown.any(|shown| !is_same(&wanted, shown) && (is_external(&wanted) || is_external(shown)))
         };
         v.responding().filter(|(m, _)| !m.is_unused()).filter(is_on_the_way).count()
