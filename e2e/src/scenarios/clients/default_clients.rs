@@ -14,7 +14,7 @@ use sandbox::build_cache::Cache;
 use serde_json::json;
 
 use super::application::{Application, write_constants};
-use super::changes::{Change, settled, worker_to_lose};
+use super::changes::{Change, LIMIT, settled, worker_to_lose};
 use super::libraries::LIBRARIES;
 use super::topology::{announced_hosts, ensure_announces};
 use crate::harness::backup_storage::write_secret;
@@ -22,6 +22,7 @@ use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::client_library::Library;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -109,6 +110,9 @@ async fn run(context: &TestContext) -> Result<()> {
         faults.extend(judge(context, change, &mut participants).await);
         if let Some(fault) = fault {
             fault.repair()?;
+            if change == Change::Drain {
+                wait_for_even_spread(&cluster).await?;
+            }
             settled(&cluster).await?;
         }
         if matches!(change, Change::Restart | Change::DeletedPrimary) {
@@ -117,6 +121,17 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     ensure!(faults.is_empty(), "applications noticed faults:\n{}", faults.join("\n"));
     Ok(())
+}
+
+/// Pods return to an uncordoned worker after a minute, which must not happen during a later change.
+async fn wait_for_even_spread(cluster: &Cluster) -> Result<()> {
+    eventually("Pods to return to the drained worker", LIMIT, async || {
+        let workers = cluster.workers().await?;
+        let pods_on = |worker: &String| workers.values().filter(|other| *other == worker).count();
+        ensure!(workers.values().all(|worker| pods_on(worker) <= 2), "they are on {workers:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Creates a cluster that admits only the user `app`. It has no TLS, which would be a setting.
