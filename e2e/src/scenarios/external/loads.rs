@@ -7,7 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use kube::ResourceExt as _;
 use ledger::WriteCheckerHandle;
+use valkey_cluster_operator::resources::labels::INSTEAD_OF;
 use valkey_cluster_operator::util::mutex::lock;
 
 use super::changes::Change;
@@ -90,7 +92,7 @@ impl InsideLoad {
             Some(SocketAddr::new(routes.resolve(&endpoint.host)?, CLIENT_PORT))
         }));
         Ok(Self {
-            pods: staying_pods(exposed).await?,
+            pods: unmoved_pods(exposed).await?,
             load: Load::start(exposed.context, &cluster).await?,
             mixed,
         })
@@ -100,18 +102,16 @@ impl InsideLoad {
     pub(super) async fn judge(self, exposed: &ExposedCluster<'_>, what: &str) -> Result<()> {
         let report = self.load.kept(exposed.context, &format!("inside, {what}"), 2).await?;
         ensure!(report.longest_gap() < LONGEST_GAP, "{what}: a gap is too long: {}", report.summary());
-        ensure!(staying_pods(exposed).await? == self.pods, "{what}: Pods were replaced");
+        ensure!(unmoved_pods(exposed).await?.is_subset(&self.pods), "{what}: Pods were replaced");
         let mixed = lock(&self.mixed);
         ensure!(mixed.is_empty(), "{what}: nodes referred clients to {mixed:?}, where nothing listens");
         Ok(())
     }
 }
 
-/// Returns the UIDs of the Pods that are not terminating.
-async fn staying_pods(exposed: &ExposedCluster<'_>) -> Result<BTreeSet<String>> {
+/// Returns the UIDs of the Pods, except those that only moved a member to a better worker. Such moves can follow
+/// a drain or a scale-in at any time.
+async fn unmoved_pods(exposed: &ExposedCluster<'_>) -> Result<BTreeSet<String>> {
     let pods = exposed.cluster.pods().await?.into_values();
-    Ok(pods
-        .filter(|pod| pod.metadata.deletion_timestamp.is_none())
-        .filter_map(|pod| pod.metadata.uid)
-        .collect())
+    Ok(pods.filter(|pod| !pod.annotations().contains_key(INSTEAD_OF)).filter_map(|pod| pod.uid()).collect())
 }
