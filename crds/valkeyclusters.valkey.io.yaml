@@ -705,6 +705,13 @@ spec:
                 required:
                 - by
                 type: object
+              canaryShards:
+                description: "How many shards get a new `spec.image` (default: all). The others keep their image, even through repairs and drains. Raise or remove it to continue the update. Applied live."
+                format: int32
+                maximum: 1000.0
+                minimum: 0.0
+                nullable: true
+                type: integer
               config:
                 additionalProperties:
                   description: "Value of the setting, as in valkey.conf: one line of text, or a number."
@@ -1845,7 +1852,7 @@ spec:
                   
                   With no data to move, all shards change in parallel while the cluster keeps serving. A `KeysPurged` event reports the deletion. Toggling the field during a change affects the rest of that change.
                   
-                  Failures, evictions and drains never trigger a purge. It waits while the cluster is paused or a shard has no primary. Keys are deleted once per change, unless the operator crashes before updating `status.shape`.
+                  Failures, evictions, drains and in-place resizes never trigger a purge. It waits while the cluster is paused or a shard has no primary. Keys are deleted once per change, unless the operator crashes before updating `status.shape`.
                 type: boolean
               replicas:
                 default: 0
@@ -1865,7 +1872,7 @@ spec:
                 type: integer
               resources:
                 description: |-
-                  CPU and memory for the `server` container. Triggers a rolling update.
+                  CPU and memory for the `server` container. Pods are resized in place where possible. Less memory triggers a rolling update.
                   
                   The `server` container has no defaults. It keeps all data in memory, so set `limits.memory` (at least 32Mi). A third of that is needed for replication buffers and full syncs. A limit too small for a shard's data is blocked with `WouldNotFit`.
                 properties:
@@ -3179,6 +3186,10 @@ spec:
                 networking.clientMode Standalone needs the primary Service; use one shard and
                 Service addresses, or remove clientMode
               rule: "!has(self.networking) || !has(self.networking.clientMode) || self.networking.clientMode != 'Standalone' || (self.shards == 1 && (!has(self.networking.addresses) || self.networking.addresses != 'Pod'))"
+            - message: >-
+                canaryShards cannot be combined with purgeKeysOnRebalance, which would delete
+                the keys of all shards; remove one of them
+              rule: "!has(self.canaryShards) || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance"
             - message: "containers: metrics-exporter is overridden but not enabled; set spec.exporter.enabled to true, or rename your container"
               rule: "!has(self.containers) || !self.containers.exists(c, c.name == 'metrics-exporter') || (has(self.exporter) && has(self.exporter.enabled) && self.exporter.enabled)"
             - message: "modules: --use-coordinator does not work with networking.external, because the nodes would query each other by their external hostnames; remove one of them"
@@ -3634,6 +3645,12 @@ spec:
                 - request
                 - state
                 type: object
+              image:
+                description: >-
+                  The last image that reached every shard. Set `spec.image` to it to roll back a
+                  canary.
+                nullable: true
+                type: string
               inSync:
                 description: "With `Safe` or a continuous backup: the members that may be promoted."
                 items:

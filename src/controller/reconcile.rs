@@ -80,7 +80,7 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
         cluster,
         stored.as_deref(),
         &snapshot.desired.source,
-        snapshot.is_revision_in_service(),
+        snapshot.proven_template(),
     );
     let api_wait = ApiWait::new(ctx, &snapshot.desired, memory);
     api_wait.run(Box::pin(publish(ctx, cluster, &plan, &results, report, memory))).await.transpose()?;

@@ -157,7 +157,7 @@ fn poll_interval(stage: Stage, only_kubelets: bool) -> Duration {
         // For the time limits of a start, which are seconds long.
         Stage::AddingPods if only_kubelets => 1000,
         Stage::AddingPods => 250,
-        Stage::LoadingCertificates => 500,
+        Stage::LoadingCertificates | Stage::ResizingPods => 500,
         Stage::Restoring => 1000,
     })
 }

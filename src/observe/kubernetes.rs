@@ -4,25 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::{
-    Container, ContainerStateTerminated, ContainerStatus, Node, NodeCondition, Pod as KubePod, PodSpec,
-    PodStatus, ResourceRequirements,
+    ContainerStateTerminated, ContainerStatus, Node, NodeCondition, Pod as KubePod, PodStatus,
 };
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
+use super::pod_resources::{self, server_status};
 use super::{container_exit, pod_identity};
 use crate::model::pod::RoleLabel;
 use crate::model::{
     Fingerprint, Moment, Phase, Pod, PodName, PodPlacement, PodProblem, PodUid, Revision, WorkerName, Zone,
     ambient_mesh,
 };
+use crate::resources::labels;
 use crate::resources::pod::CERTIFICATES;
-use crate::resources::pod::plan::SERVER;
 use crate::resources::pod::scheduling::ZONE;
 use crate::resources::pod::sidecars::EXPORTER;
 use crate::resources::worker::ready_condition;
 pub use crate::resources::worker::worker_from_node;
-use crate::resources::{labels, quantity};
 
 /// Waiting reasons that are part of every start.
 pub(super) const STARTING: &[&str] = &["ContainerCreating", "PodInitializing"];
@@ -71,7 +70,8 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
         in_ambient_mesh: ambient_mesh::is_in_mesh(p.labels(), p.annotations()),
         image: pod_identity::requested_image(p).unwrap_or_default().to_owned(),
         module_paths: annotation(labels::MODULES).unwrap_or_default().lines().map(str::to_owned).collect(),
-        memory_limit: spec.and_then(|s| memory_limit(s, &status)),
+        memory_limit: spec.and_then(|s| pod_resources::memory_limit(s, &status)),
+        resources: pod_resources::pod_resources(p),
         mislabelled: !pod_identity::altered_labels(p).is_empty(),
         created: p.metadata.creation_timestamp.as_ref().map_or_else(Moment::default, |t| moment_of(t.0)),
         problem: pod_problem(&status),
@@ -81,29 +81,6 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
 
 fn moment_of(t: Timestamp) -> Moment {
     Moment(t.as_millisecond())
-}
-
-fn server_status(status: &PodStatus) -> Option<&ContainerStatus> {
-    status.container_statuses.iter().flatten().find(|c| c.name == SERVER)
-}
-
-fn server_of(spec: &PodSpec) -> Option<&Container> {
-    spec.containers.iter().find(|c| c.name == SERVER)
-}
-
-/// Returns the lowest of the requested limit of the server, the limit that its kubelet has applied,
-/// and the limit of the whole Pod. The first two differ during a resize in place, and a lower limit
-/// is applied only when the server uses less.
-fn memory_limit(spec: &PodSpec, status: &PodStatus) -> Option<u64> {
-    let asked = server_of(spec).and_then(|c| c.resources.as_ref());
-    let in_force = server_status(status).and_then(|c| c.resources.as_ref());
-    let bytes = |r: &ResourceRequirements| quantity::parse_whole_units(&r.limits.as_ref()?.get("memory")?.0);
-    [asked, in_force, spec.resources.as_ref()]
-        .into_iter()
-        .flatten()
-        .filter_map(bytes)
-        .filter(|b| *b > 0)
-        .min()
 }
 
 fn server_termination(status: &PodStatus) -> Option<&ContainerStateTerminated> {

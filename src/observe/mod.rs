@@ -16,6 +16,7 @@ mod nodes;
 mod objects;
 mod pod_events;
 pub mod pod_identity;
+pub(crate) mod pod_resources;
 mod podless;
 mod records;
 pub mod sampled;
@@ -140,7 +141,7 @@ async fn observe_members(
             Some(passwords) => passwords,
             None => secrets::observe_passwords(ctx, &desired, memory, true).await,
         };
-    let snapshot = Snapshot {
+    let mut snapshot = Snapshot {
         now,
         revision: resources::pod_revision(&desired),
         kubernetes,
@@ -153,6 +154,7 @@ async fn observe_members(
         desired,
         ..Snapshot::default()
     };
+    resources::rollout::add_rollout(&mut snapshot);
     Ok(ObservedMembers { snapshot, is_urgent })
 }
 

@@ -12,8 +12,8 @@ use super::networking::{
     AddressesSpec, ClientModeSpec, EndpointTypeSpec, LONGEST_REACHABLE_SECONDS, NetworkingSpec,
     STANDALONE_CLIENTS, TlsSpec, desired_egress,
 };
-use super::spec::{DisruptionBudgetMode, ValkeyCluster};
-use super::validation::NODE_TIMEOUT_MS;
+use super::spec::{DisruptionBudgetMode, ValkeyCluster, ValkeyClusterSpec};
+use super::validation::{CANARY_WITHOUT_PURGE, NODE_TIMEOUT_MS};
 use super::{backup, balance, failover, pod_template, restore, scheduling, tool_defaults, users, valkey_io};
 use crate::api::annotations;
 use crate::model::addresses::external::Access;
@@ -85,6 +85,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
             limit_refused: None,
         },
         max_disrupted_shards: max_disrupted(&spec.max_disrupted_shards, spec.shards)?,
+        canary_shards: canary_shards(spec)?,
         budget: spec.pod_disruption_budget.mode == DisruptionBudgetMode::Cluster,
         config: with_main_names(spec.config.clone()),
         purge: spec.purge_keys_on_rebalance,
@@ -151,6 +152,14 @@ fn in_range(field: &str, value: i32, least: u16, most: u16) -> Result<u16, Strin
         .ok()
         .filter(|v| (least..=most).contains(v))
         .ok_or_else(|| format!("spec.{field} is {value}: set it to a number from {least} to {most}"))
+}
+
+fn canary_shards(spec: &ValkeyClusterSpec) -> Result<Option<u16>, String> {
+    let Some(count) = spec.canary_shards else { return Ok(None) };
+    if spec.purge_keys_on_rebalance {
+        return Err(format!("spec.{CANARY_WITHOUT_PURGE}"));
+    }
+    in_range("canaryShards", count, 0, 1000).map(Some)
 }
 
 /// Converts a number of shards, or a percentage of them (rounded down), to a count of at least 1.

@@ -215,6 +215,8 @@ reasons! {
             "raise `spec.resources.limits.memory`, or remove the memory settings from `spec.config`";
         GracePeriodTooShort: "A full sync takes longer than a terminating Pod keeps serving.",
             "raise `spec.terminationGracePeriodSeconds`";
+        ResizeFailed: "Kubernetes rejected or deferred an in-place resize, so the Pod is replaced instead.",
+            "wait for the rolling update, which needs capacity for one extra Pod";
         DrainBlocked: "A member on a cordoned worker cannot be evicted because its shard has no spare copy \
             and no replacement can start.",
             "allow a replacement to start: add a worker, raise the quota, or resume the cluster if it is \

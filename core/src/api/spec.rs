@@ -145,7 +145,8 @@ pub struct ValkeyClusterSpec {
     #[schemars(schema_with = "valkey_io::acl_schema")]
     pub acl: Option<AclSpec>,
 
-    /// CPU and memory for the `server` container. Triggers a rolling update.
+    /// CPU and memory for the `server` container. Pods are resized in place where possible. Less
+    /// memory triggers a rolling update.
     ///
     /// The `server` container has no defaults. It keeps all data in memory, so set `limits.memory`
     /// (at least 32Mi). A third of that is needed for replication buffers and full syncs. A limit
@@ -172,6 +173,12 @@ pub struct ValkeyClusterSpec {
     #[serde(default = "default_disrupted")]
     #[schemars(schema_with = "number_or_percent")]
     pub max_disrupted_shards: IntOrString,
+
+    /// How many shards get a new `spec.image` (default: all). The others keep their image, even
+    /// through repairs and drains. Raise or remove it to continue the update. Applied live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1000))]
+    pub canary_shards: Option<i32>,
 
     /// Any change to this value triggers a rolling restart. Set by `kubectl valkey restart`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -236,9 +243,9 @@ pub struct ValkeyClusterSpec {
     /// `KeysPurged` event reports the deletion. Toggling the field during a change affects the rest
     /// of that change.
     ///
-    /// Failures, evictions and drains never trigger a purge. It waits while the cluster is paused
-    /// or a shard has no primary. Keys are deleted once per change, unless the operator crashes
-    /// before updating `status.shape`.
+    /// Failures, evictions, drains and in-place resizes never trigger a purge. It waits while the
+    /// cluster is paused or a shard has no primary. Keys are deleted once per change, unless the
+    /// operator crashes before updating `status.shape`.
     #[serde(default)]
     pub purge_keys_on_rebalance: bool,
 
@@ -308,6 +315,7 @@ impl Default for ValkeyClusterSpec {
             pod_security_context: None,
             service_account_name: None,
             max_disrupted_shards: default_disrupted(),
+            canary_shards: None,
             failover_policy: None,
             scheduling: None,
             pod_metadata: None,

@@ -73,6 +73,10 @@ pub struct ValkeyClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<String>,
 
+    /// The last image that reached every shard. Set `spec.image` to it to roll back a canary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
+
     /// `Ready`, `Progressing`, `ClusterFormed` and `SlotsAssigned` are always listed, as are
     /// `UsersReady`, `BackupReady` and `ContinuousBackupReady` if the feature is in use. Others
     /// appear only while True.

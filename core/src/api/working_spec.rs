@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use super::{ValkeyCluster, ValkeyClusterSpec, desired};
+use crate::model::spec_source::Proven;
 use crate::model::{Desired, SpecSource};
 
 /// The largest spec that is stored, in bytes. `kubectl apply` has the same limit.
@@ -35,22 +36,24 @@ pub fn choose(
     })
 }
 
-/// Returns the next value of `status.lastWorkingSpec`. `is_in_service` says whether a Pod of the chosen spec is.
+/// Returns the next value of `status.lastWorkingSpec`.
 pub fn to_store(
     cluster: &ValkeyCluster,
     stored: Option<&str>,
     source: &SpecSource,
-    is_in_service: bool,
+    proven: Proven,
 ) -> Option<String> {
-    let text = match source {
-        SpecSource::LastWorking(_) | SpecSource::Partial(_) => return stored.map(str::to_owned),
-        SpecSource::Current => serde_json::to_string(&cluster.spec),
-        SpecSource::UntriedTemplate if is_in_service => serde_json::to_string(&cluster.spec),
-        SpecSource::UntriedTemplate | SpecSource::PreviousTemplate => {
-            serde_json::to_string(&with_stored_template(cluster, parse(stored))?.0)
+    let spec = match (source, proven) {
+        (SpecSource::LastWorking(_) | SpecSource::Partial(_), _) => return stored.map(str::to_owned),
+        (SpecSource::Current, _) | (SpecSource::UntriedTemplate, Proven::All) => cluster.spec.clone(),
+        (SpecSource::UntriedTemplate, Proven::AllButImage) => {
+            ValkeyClusterSpec { image: parse(stored)?.image, ..cluster.spec.clone() }
+        }
+        (SpecSource::UntriedTemplate | SpecSource::PreviousTemplate, _) => {
+            with_stored_template(cluster, parse(stored))?.0
         }
     };
-    text.ok().filter(|text| text.len() <= LARGEST)
+    serde_json::to_string(&spec).ok().filter(|text| text.len() <= LARGEST)
 }
 
 /// Returns the cluster as the operator runs it: with the last spec that worked, if its own is invalid.

@@ -47,6 +47,7 @@ pub const NAMESPACED: &[Permission] = &[
         "Manage Valkey, backup and restore Pods.",
     ),
     Permission::new("", &["pods/status"], &["patch"], "Set the readiness gate on Valkey Pods."),
+    Permission::new("", &["pods/resize"], &["patch"], "Change the resources of running Valkey Pods."),
     Permission::new(
         "",
         &["services", "configmaps"],

@@ -41,6 +41,8 @@ pub struct Desired {
     /// Limit for planned disruption: how many shards may lack a copy or have one replaced at the
     /// same time; at least 1.
     pub max_disrupted_shards: u16,
+    /// How many shards may get a new image; `None` means all.
+    pub canary_shards: Option<u16>,
     /// Whether a `PodDisruptionBudget` is created.
     pub budget: bool,
     /// Everything that a Pod is made from.

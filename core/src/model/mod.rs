@@ -35,6 +35,7 @@ pub mod plan;
 pub mod pod;
 pub mod progress;
 pub mod repeats;
+pub mod rollout;
 pub mod setting_names;
 pub mod setting_values;
 pub mod slot_migration;

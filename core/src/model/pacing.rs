@@ -162,7 +162,7 @@ impl fmt::Display for GuardFailure {
         match self {
             Self::NoRoom => f.write_str(
                 "its memory limit leaves too little free memory for a fork; delete keys, lower maxmemory, or \
-                 resize its Pod in place",
+                 raise spec.resources.limits.memory",
             ),
             Self::TooSlow => write!(
                 f,

@@ -262,6 +262,8 @@ pub enum Stage {
     HandingOver,
     /// Members are removed.
     RemovingPods,
+    /// Kubelets give running Pods their new resources.
+    ResizingPods,
     /// Nodes change what they refer clients to: host names or addresses.
     SwitchingEndpoints,
     /// Shards are closed to users until their data is loaded.

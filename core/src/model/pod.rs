@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use crate::model::ids::{Fingerprint, Moment, PodName, PodRef, PodUid, Revision, Shard, WorkerName, Zone};
+use crate::model::rollout::PodResources;
 
 /// Milliseconds that the Pod of an optional move gets to start, including the image pull.
 const MOVE_START_MS: i64 = 120_000;
@@ -20,7 +21,7 @@ pub struct Pod {
     pub shard: Shard,
     /// Number of the member in its shard (`valkey.io/node-index`).
     pub index: u16,
-    /// Revision that it was created with.
+    /// Revision that it was created with, or resized to.
     pub revision: Revision,
     /// How many Pods before it failed quickly in a row (`valkey.io/failures`). The delay before the
     /// next one grows with it.
@@ -70,6 +71,8 @@ pub struct Pod {
     /// may differ from the spec: a `LimitRange` or a webhook can set it, and an in-place resize
     /// changes it.
     pub memory_limit: Option<u64>,
+    /// The requests and limits of the container `server`.
+    pub resources: PodResources,
     /// Whether labels that identify the member are missing or changed. No decision depends on them,
     /// because name and owner contain the same information.
     pub mislabelled: bool,
@@ -132,6 +135,7 @@ impl Pod {
             image: String::new(),
             module_paths: Vec::new(),
             memory_limit: None,
+            resources: PodResources::default(),
             mislabelled: false,
             unready: false,
             lacks_ready_condition: false,

@@ -73,6 +73,7 @@ fn corrects_drift(proposal: &Proposal) -> bool {
         | StepKind::DeleteService
         | StepKind::PublishCertificates
         | StepKind::SaveOriginalSetting
+        | StepKind::ResizePod
         | StepKind::SetRole
         | StepKind::SetAntiAffinityLabel
         | StepKind::SetMetadata

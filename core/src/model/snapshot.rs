@@ -16,6 +16,8 @@ use super::history::ObservationHistory;
 use super::ids::{Moment, NodeId, PodName, PodUid, Revision, Shard, WorkerName};
 use super::in_sync::InSyncSets;
 use super::leadership::LeadershipState;
+use super::rollout::{Resize, Rollout};
+use super::spec_source::Proven;
 use super::step::Object;
 use super::transfer::{
     BackupRecord, JournalRecord, Origin, RefillSource, RestoreRecord, Transfers, VerificationRecord,
@@ -34,6 +36,8 @@ pub struct Snapshot {
     pub desired: Desired,
     /// Revision of Pods that are created from the present spec.
     pub revision: Revision,
+    /// Held shards and in-place resizes.
+    pub rollout: Rollout,
     /// What the API server shows of Pods, workers and other objects.
     pub kubernetes: KubernetesState,
     /// What the Secrets contain.
@@ -192,6 +196,8 @@ pub struct RecordedState {
     /// The layout that the data was last distributed for (`status.shape`); `None` before the
     /// formation is complete.
     pub shape: Option<DataLayout>,
+    /// The last image that reached every shard (`status.image`).
+    pub image: Option<String>,
     /// The message of the condition `KnownFault`; empty if the status has none.
     pub known_faults: String,
     /// `status.addresses`.
@@ -249,10 +255,33 @@ impl Snapshot {
             && self.desired.config.get(PING_INTERVAL).is_none_or(|ms| ms != "0")
     }
 
-    /// Whether the Pod was made from an earlier spec, or by an earlier release without a host name
-    /// that the spec needs.
+    /// Returns the revision that the Pods of this shard should have.
+    pub fn revision_of(&self, shard: Shard) -> &Revision {
+        self.rollout.held.get(&shard).map_or(&self.revision, |held| &held.revision)
+    }
+
+    /// Returns the spec from which the Pods of this shard are created.
+    pub fn spec_of(&self, shard: Shard) -> Desired {
+        let mut desired = self.desired.clone();
+        if let Some(held) = self.rollout.held.get(&shard) {
+            desired.template.image.clone_from(&held.image);
+        }
+        desired
+    }
+
+    /// Whether the Pod must be replaced: it was made from an earlier spec and cannot be resized to match, or
+    /// by an earlier release without a hostname that the spec needs.
     pub fn is_outdated(&self, pod: &Pod) -> bool {
-        pod.revision != self.revision || (self.desired.host_names.is_some() && !pod.has_host_name)
+        let differs = match self.rollout.resizes.get(&pod.uid) {
+            Some(resize) => matches!(resize, Resize::Failed(_)),
+            None => pod.revision != *self.revision_of(pod.shard),
+        };
+        differs || (self.desired.host_names.is_some() && !pod.has_host_name)
+    }
+
+    /// Whether the Pod is being resized in place, or is about to be.
+    pub fn is_resizing(&self, pod: &Pod) -> bool {
+        self.rollout.resizes.contains_key(&pod.uid) && !self.is_outdated(pod)
     }
 
     /// Returns when the nodes' certificate or its CA expired, if it has.
@@ -262,7 +291,22 @@ impl Snapshot {
 
     /// Whether a Pod that was made from the present spec is in service.
     pub fn is_revision_in_service(&self) -> bool {
-        self.kubernetes.pods.values().any(|pod| pod.revision == self.revision && pod.gate == Some(true))
+        self.has_pod_in_service(&self.revision)
+    }
+
+    /// Returns how much of the present Pod template is known to work.
+    pub fn proven_template(&self) -> Proven {
+        if self.is_revision_in_service() {
+            Proven::All
+        } else if self.rollout.held.values().any(|held| self.has_pod_in_service(&held.revision)) {
+            Proven::AllButImage
+        } else {
+            Proven::Nothing
+        }
+    }
+
+    fn has_pod_in_service(&self, revision: &Revision) -> bool {
+        self.kubernetes.pods.values().any(|pod| pod.revision == *revision && pod.gate == Some(true))
     }
 
     /// Returns where the nodes run that announce stable addresses.

@@ -28,6 +28,17 @@ impl SpecSource {
     }
 }
 
+/// How much of a Pod template has produced a Pod that is in service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Proven {
+    /// None of it.
+    Nothing,
+    /// All except the image, in a shard that a canary holds back.
+    AllButImage,
+    /// The whole template.
+    All,
+}
+
 /// Whether repairs use the previous Pod template. The new one is tried first, because it may be the cure, such
 /// as more memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -113,6 +113,7 @@ const SLOT_LAYOUT: &[Rule] = &[
 /// This precedes the optimisations because redundancy matters more than an even distribution.
 const MEMBERS: &[Rule] = &[
     ("anti-affinity label", members::pod_labels::set_anti_affinity_labels),
+    ("resize in place", members::resize::resize_members),
     ("replace outdated members", members::upgrade_and_drain::replace_outdated_members),
     ("requested hand-over", failover::requested_hand_over::hand_over_on_request),
     ("remove members with obsolete data", members::obsolete::delete_obsolete_members),

@@ -9,6 +9,7 @@ use super::busy_primary;
 use super::health::Health;
 use super::journal::journal_readiness;
 use super::notices::current_notices;
+use super::rollout::held_update;
 use super::types::api_time;
 use crate::api::journal_status::CONTINUOUS_BACKUP_READY;
 use crate::api::transfer_status::{BackupStatus, LastVerification};
@@ -146,7 +147,7 @@ const DELETING: &str = "Cluster is being deleted; no further changes";
 fn ready_condition(health: &Health<'_, '_>) -> ConditionDraft {
     let not_ready = |reason: &str, message: String| draft_condition("Ready", false, reason, message);
     if is_healthy(health) {
-        return draft_condition("Ready", true, "ClusterHealthy", healthy_message(health.outdated));
+        return draft_condition("Ready", true, "ClusterHealthy", healthy_message(health));
     }
     if let Some(problem) = health.problems.first() {
         return not_ready(problem.reason.as_str(), problem.message.clone());
@@ -174,8 +175,11 @@ fn ready_condition(health: &Health<'_, '_>) -> ConditionDraft {
     not_ready("Reconciling", current_activity(health).unwrap_or_else(|| "Cluster is Reconciling".to_owned()))
 }
 
-fn healthy_message(outdated: usize) -> String {
-    match outdated {
+fn healthy_message(health: &Health<'_, '_>) -> String {
+    if let Some(held) = held_update(health.view.snapshot) {
+        return format!("Cluster is healthy; {held}");
+    }
+    match health.outdated {
         0 => "Cluster is healthy".to_owned(),
         1 => "Cluster is healthy; 1 pod runs an outdated spec".to_owned(),
         n => format!("Cluster is healthy; {n} pods run an outdated spec"),
@@ -302,12 +306,14 @@ fn paused_conditions(health: &Health<'_, '_>) -> impl Iterator<Item = ConditionD
     all.into_iter().filter(|(.., holds)| *holds).map(draft)
 }
 
-/// Returns the condition of an upgrade: Pods of an earlier spec are being replaced. Its reason is
+/// Returns the condition of an upgrade: Pods of an earlier spec are being updated. Its reason is
 /// that of the valkey-io operator; the reasons of Progressing name the present stage.
 fn upgrade_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let desired = &health.view.snapshot.desired;
     let (outdated, all) = (health.outdated, desired.members());
-    let message = format!("{outdated} of {all} Pods run an outdated spec and are being replaced");
+    let is_in_place = health.plan.waiting.iter().any(|wait| wait.stage == Stage::ResizingPods);
+    let how = if is_in_place { "resized" } else { "replaced" };
+    let message = format!("{outdated} of {all} Pods run an outdated spec and are being {how}");
     (outdated > 0 && !desired.paused && !desired.deleting)
         .then(|| draft_condition(RECONCILING, true, "UpdatingNodes", message))
 }

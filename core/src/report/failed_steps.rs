@@ -29,7 +29,9 @@ pub(super) fn reason_of(failure: &StepFailure) -> Option<StatusReason> {
         _ if failure.is_for_address => StatusReason::AddressUnusable,
         StepKind::CreatePod => StatusReason::PodCreateFailed,
         StepKind::DeletePod => StatusReason::PodDeleteFailed,
-        StepKind::SetMetadata => StatusReason::PodUpdateFailed,
+        StepKind::SetMetadata | StepKind::ResizePod | StepKind::CompleteResize => {
+            StatusReason::PodUpdateFailed
+        }
         StepKind::Apply
         | StepKind::ApplyService
         | StepKind::RouteService

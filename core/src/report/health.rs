@@ -63,7 +63,8 @@ impl<'v, 'a> Health<'v, 'a> {
             complete: formation::is_complete(view),
             outdated: view
                 .all_members()
-                .filter(|m| view.snapshot.is_outdated(m.pod) && m.is_staying())
+                .filter(|m| m.is_staying())
+                .filter(|m| view.snapshot.is_outdated(m.pod) || view.snapshot.is_resizing(m.pod))
                 .count(),
             load: load_facts(view),
             problems: Vec::new(),

@@ -30,6 +30,7 @@ mod problems;
 mod recorded;
 mod refused_writes;
 mod restore;
+mod rollout;
 mod scheduler_messages;
 mod standstill;
 mod step_events;
@@ -47,6 +48,7 @@ use crate::plan::analysis::requested_hand_over::{HandOverProgress, request_progr
 use crate::plan::analysis::{declared_dead, purge};
 use crate::report::types::{Gauges, Report};
 use crate::resources::labels::primary_selector;
+use crate::resources::rollout::canary::stable_image;
 use crate::view::ClusterView;
 use health::Health;
 
@@ -94,6 +96,7 @@ pub fn report(
             || marked_formed(done)
             || previous.is_some_and(|p| p.formed),
         shape: purged_layout(done).or_else(|| purge::layout_to_record(&view)).map(|s| s.to_string()),
+        image: stable_image(snapshot).map(str::to_owned),
         operation: operation::current_operation(&health, previous),
         waiting: delayed_steps::waiting_steps(plan),
         refused: delayed_steps::refused_steps(&health),

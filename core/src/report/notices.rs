@@ -8,6 +8,7 @@ use super::fences::tripped_fences;
 use super::health::Health;
 use super::modules::{module_limits, modules_not_loaded};
 use super::restore::ignored_restore;
+use super::rollout::failed_resize;
 use super::types::Problem;
 use crate::api::StatusReason;
 use crate::model::functions::Newest;
@@ -26,6 +27,7 @@ pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = P
         (StatusReason::FunctionsDiffer, functions_differ(v)),
         (StatusReason::MemoryOvercommitted, replica_too_small(v).or_else(|| memory_overcommitted(v))),
         (StatusReason::GracePeriodTooShort, grace_period_too_short(v)),
+        (StatusReason::ResizeFailed, failed_resize(v)),
         (StatusReason::DrainBlocked, blocked_drain(health)),
         (StatusReason::FenceTripped, tripped_fences(health)),
         (StatusReason::WritesSlowed, writes_slowed(v)),

@@ -106,6 +106,9 @@ fn operation_kind(
     if let Some(kind) = replacement_kind(health, previous) {
         return kind;
     }
+    if stage == Stage::ResizingPods {
+        return OperationKind::Upgrading;
+    }
     if stage == Stage::LoadingCertificates {
         return OperationKind::RotatingCertificates;
     }
@@ -179,12 +182,14 @@ fn replacement_kind(
     }
 }
 
-/// Returns how many members still have to be replaced, the number of all members, and the unit.
+/// Returns how many members still have to be replaced or resized, the number of all members, and the unit.
 fn replacement_counts(v: &ClusterView<'_>) -> (i64, i64, &'static str) {
     let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
-    let leaves =
-        |m: &&Member<'_>| m.node().is_some() && (m.is_stopping() || v.replacement_reason(m).is_some());
-    (count(v.all_members().filter(leaves).count()), count(v.snapshot.desired.members()), "pods")
+    let is_left = |m: &&Member<'_>| {
+        m.node().is_some()
+            && (m.is_stopping() || v.replacement_reason(m).is_some() || v.snapshot.is_resizing(m.pod))
+    };
+    (count(v.all_members().filter(is_left).count()), count(v.snapshot.desired.members()), "pods")
 }
 
 /// Returns how much of the stage is left, its total, and the unit.
@@ -240,6 +245,7 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
                 host_names::count_members_to_switch(v).max(on_the_way).max(unreached.count()).max(at_other);
             (count(left), count(v.all_members().count()), "nodes")
         }
+        Stage::ResizingPods => replacement_counts(v),
         Stage::HandingOver | Stage::Restoring => (1, 1, "shards"),
         Stage::Electing => {
             (count(health.without_primary.len()), i64::from(v.snapshot.desired.shards), "shards")

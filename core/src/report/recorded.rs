@@ -22,6 +22,7 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
         formation_complete: !status.topology.is_empty(),
         shards_with_slots: with_slots.filter_map(|t| u16::try_from(t.shard).ok()).map(Shard).collect(),
         shape: status.shape.as_deref().and_then(|text| text.parse().ok()),
+        image: status.image.clone(),
         addresses: status.addresses.map(Into::into),
         external_port: status
             .endpoints

@@ -123,7 +123,7 @@ fn concerned_pods(v: &ClusterView<'_>, shard: Option<Shard>) -> String {
 
 fn stage_advice(stage: Stage) -> &'static str {
     match stage {
-        Stage::AddingPods => "check the events in the namespace",
+        Stage::AddingPods | Stage::ResizingPods => "check the events in the namespace",
         Stage::JoiningNodes | Stage::Agreeing | Stage::Electing | Stage::HandingOver => {
             "check that the Pods can reach each other on port 16379; delete the Pod of any replica that \
              does not catch up"

@@ -95,6 +95,7 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
             (0, "CertificatesGiven", "Published node certificates:", p.note.clone())
         }
         ApiStep::CreatePod { name, .. } => (1, "PodCreated", "Created", name.to_string()),
+        ApiStep::CompleteResize { pod } => (1, "PodResized", "Resized in place:", pod.name.to_string()),
         ApiStep::RotatePasswords => {
             (0, "PasswordsRenewed", "Updated the system users Secret:", p.note.clone())
         }
@@ -123,6 +124,7 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
         | ApiStep::StopTransfer { .. }
         | ApiStep::CutOver { .. }
         | ApiStep::PurgeKeys { .. }
+        | ApiStep::ResizePod { .. }
         | ApiStep::SetGate { .. }
         | ApiStep::SaveOriginalSetting { .. }
         | ApiStep::NotifyKubelet { .. }
@@ -235,6 +237,7 @@ fn pod_of(step: &Step) -> Option<&PodName> {
         Step::Api(
             ApiStep::CreatePod { name, .. }
             | ApiStep::DeletePod { pod: PodRef { name, .. }, .. }
+            | ApiStep::CompleteResize { pod: PodRef { name, .. } }
             | ApiStep::SetMetadata { pod: PodRef { name, .. }, .. },
         ) => Some(name),
         Step::Node(

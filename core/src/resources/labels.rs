@@ -55,6 +55,10 @@ pub const INSTEAD_OF: &str = "valkey.io/instead-of";
 pub const PRESTARTED: &str = "valkey.io/prestarted";
 /// Annotation of a pod: its revision.
 pub const REVISION: &str = "valkey.io/revision";
+/// Annotation of a Pod: the `spec.resources` in its revision, as JSON.
+pub const RESOURCES: &str = "valkey.io/resources";
+/// Annotation of a Pod: its unfinished in-place resize, as JSON.
+pub const RESIZE: &str = "valkey.io/resize";
 /// Annotation of a Pod: how many of its predecessors failed in a row right after their start.
 pub const FAILURES: &str = "valkey.io/failures";
 /// Annotation of the Secret: copy of `status.formed`.

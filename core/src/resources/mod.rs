@@ -13,6 +13,7 @@ pub mod ownership;
 pub mod pod;
 pub mod quantity;
 pub mod revision;
+pub mod rollout;
 pub mod start_settings;
 pub mod system_users;
 pub mod tls;

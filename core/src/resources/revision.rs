@@ -1,4 +1,4 @@
-//! The revision of a Pod: a hash of everything in it that cannot be changed while it exists.
+//! The revision of a Pod: a hash of its resources, and of everything that cannot be changed while it exists.
 //!
 //! Pure, and computed from the spec only: an operator with a changed Pod template makes no running
 //! Pod outdated, and neither do two notations of one quantity. A golden test pins the hashes,

@@ -92,14 +92,18 @@ impl<'a> Running<'a> {
         if is_live(key) && kept.is_none() && !nodes().any(|n| is_read_once(n, key, self.applied)) {
             return None;
         }
-        let alike = || self.pods().filter(|p| p.image == desired.template.image);
+        // During a canary, Pods of every running image start from this file.
+        let alike =
+            || self.pods().filter(|p| p.image == desired.template.image || desired.canary_shards.is_some());
         let answers: Vec<&NodeReport> = alike().filter_map(|p| self.node(p)).collect();
         let is_known = if answers.is_empty() {
             kept.is_some() || alike().next().is_none()
         } else {
             // Nodes from 8.1 on accept this setting in their file and do not report it.
             let is_unshown = key == THREADS_DO_READS && kept.is_some();
-            is_unshown || answers.iter().any(|n| n.config.contains_key(key))
+            let knowing = answers.iter().filter(|n| n.config.contains_key(key)).count();
+            let needed = if desired.canary_shards.is_some() { answers.len() } else { 1 };
+            is_unshown || knowing >= needed
         };
         let is_live_now =
             !is_live(key) && alike().next().is_some() && nodes().all(|n| is_live_on(key, n.version));

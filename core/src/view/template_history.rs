@@ -33,7 +33,7 @@ fn has_failed_to_start(s: &Snapshot, pod: &Pod) -> bool {
         Phase::Running => false,
         Phase::Finished { .. } => true,
     };
-    is_stuck && pod.revision == s.revision
+    is_stuck && pod.revision == *s.revision_of(pod.shard)
 }
 
 /// Whether a shard with data is short of a copy, or is about to lose one to a drain or a deletion.

@@ -5,6 +5,7 @@ metadata:
     valkey.io/failures: "3"
     valkey.io/image: >-
       registry.example/valkey@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
+    valkey.io/resources: "{\"limits\":{\"memory\":\"1Gi\"},\"requests\":{\"cpu\":\"250m\",\"memory\":\"1Gi\"}}"
     valkey.io/revision: cb7c98d27ec2
   labels:
     app.kubernetes.io/component: server

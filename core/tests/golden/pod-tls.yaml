@@ -4,6 +4,7 @@ metadata:
   annotations:
     valkey.io/failures: "0"
     valkey.io/image: docker.io/valkey/valkey:9.1.2
+    valkey.io/resources: "{}"
     valkey.io/revision: fd2019d20751
     valkey.io/worker: node-3
   labels:

@@ -8,6 +8,7 @@ use serde_json::{Value, from_value, json};
 use testkit::objects::generate_object;
 use testkit::plan_world::parse_world;
 use valkey_cluster_core::api::{self, Salvage, ValkeyCluster, working_spec};
+use valkey_cluster_core::model::spec_source::Proven;
 use valkey_cluster_core::model::{Desired, FailureBackoff, NodeStep, Snapshot, SpecSource, Step, StepKind};
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::resources::pod_revision;
@@ -22,7 +23,7 @@ fn cluster(spec: &Value) -> ValkeyCluster {
 }
 
 fn store(spec: &Value) -> Option<String> {
-    working_spec::to_store(&cluster(spec), None, &SpecSource::Current, true)
+    working_spec::to_store(&cluster(spec), None, &SpecSource::Current, Proven::All)
 }
 
 fn crashed(shards: u16) -> Snapshot {
@@ -93,8 +94,8 @@ fn a_pod_template_is_stored_only_once_it_has_worked() {
     let stored = store(&json!({"shards": 1, "image": "old"}));
     let changed = cluster(&json!({"shards": 2, "image": "new"}));
     let source = working_spec::choose(&changed, stored.as_deref(), false).unwrap().source;
-    for (is_in_service, image) in [(false, "old"), (true, "new")] {
-        let next = working_spec::to_store(&changed, stored.as_deref(), &source, is_in_service);
+    for (proven, image) in [(Proven::Nothing, "old"), (Proven::AllButImage, "old"), (Proven::All, "new")] {
+        let next = working_spec::to_store(&changed, stored.as_deref(), &source, proven);
         assert_eq!(next, store(&json!({"shards": 2, "image": image})));
     }
 }

@@ -82,6 +82,7 @@ const EGRESS_RULES: &str = r#"[{"to": [{"podSelector": {}}], "ports": [{"port": 
 const ELSEWHERE: &[(&str, &str)] = &[
     ("scheduling.node.spread.primaries.mode", "the plan cases `spread_primaries` and `placement`"),
     ("scheduling.zone.spread.primaries.mode", "the plan cases `spread_primaries` and `placement`"),
+    ("canaryShards", "the tests in `canary`"),
     ("failoverPolicy.fencing", "the plan cases `fences`"),
     ("failoverPolicy.mode", "the plan cases `takeover`"),
     ("failoverPolicy.giveUpShardAfterSeconds", "the plan cases `takeover`"),

@@ -6,6 +6,7 @@ mod objects;
 mod pod_patches;
 pub(super) mod pods;
 pub(crate) mod purge_keys;
+mod resize;
 pub(crate) mod system_secret;
 mod transfers;
 
@@ -78,6 +79,8 @@ impl Executor<'_> {
                 .await
             }
             ApiStep::DeletePod { pod, only_if } => self.delete_pod(&pod.name, &pod.uid, *only_if).await,
+            ApiStep::ResizePod { pod, from } => Box::pin(self.resize_pod(pod, from)).await,
+            ApiStep::CompleteResize { pod } => self.complete_resize(pod).await,
             ApiStep::SetGate { pod, ready } => self.set_gate(&pod.name, &pod.uid, *ready).await,
             ApiStep::SetRole { pod: PodRef { name, uid, .. }, role } => {
                 self.set_label(name, uid, labels::ROLE, role.map(RoleLabel::as_str)).await

@@ -18,13 +18,13 @@ use crate::util::mutex::lock;
 
 impl Executor<'_> {
     pub(super) async fn create_pod(&self, plan: PodPlan) -> kube::Result<Outcome> {
-        let mut desired = self.snapshot.desired.clone();
+        let mut desired = self.snapshot.spec_of(plan.shard);
         if sidecars::wants_own_exporter(&desired)
             && let Some(image) = self.ctx.own_image().await?
         {
             desired = sidecars::with_own_exporter(desired, image);
         }
-        let pod = resources::build_pod(&desired, &self.snapshot.revision, &plan);
+        let pod = resources::build_pod(&desired, self.snapshot.revision_of(plan.shard), &plan);
         match self.api::<Pod>().create(&PostParams::default(), &pod).await {
             Ok(_) => Ok(Outcome::Done),
             Err(kube::Error::Api(s)) if s.is_already_exists() => self.handle_existing_pod(&plan.name).await,

@@ -91,6 +91,8 @@ impl World {
             | Action::LargeSlots
             | Action::RefuseLayouts(_)
             | Action::Transfer(_)
+            | Action::Canary(_)
+            | Action::Resizes(..)
             | Action::Memory(_)
             | Action::AddWorker
             | Action::FollowAdvice(_)

@@ -86,7 +86,7 @@ fn placed_spec() -> Value {
     let pool = json!({ "matchExpressions": [{ "key": "pool", "operator": "Exists" }] });
     json!({
         "shards": 2, "replicas": 1, "maxDisruptedShards": 1, "paused": false, "purgeKeysOnRebalance": false,
-        "deletionProtection": false, "restartedAt": "today", "terminationGracePeriodSeconds": 60,
+        "canaryShards": 1, "deletionProtection": false, "restartedAt": "today", "terminationGracePeriodSeconds": 60,
         "config": { "maxmemory-policy": "noeviction" }, "podDisruptionBudget": { "mode": "Cluster" },
         "failoverPolicy": { "mode": "Fast", "fencing": false, "giveUpShardAfterSeconds": 600 },
         "balance": { "by": "CPU", "mode": "Report", "tolerancePercent": 25, "windowSeconds": 300 },

@@ -31,7 +31,7 @@ pub fn all() -> Vec<Placed> {
         rule: f.rule(),
     }));
     rules.extend([image_reference("image", IMAGE), image_reference("exporter-image", EXPORTER_IMAGE)]);
-    rules.extend([max_disrupted(), cluster_domain(), standalone_clients()]);
+    rules.extend([max_disrupted(), cluster_domain(), standalone_clients(), canary_without_purge()]);
     rules.extend([pinning_excludes_spread(), pinned_zones_once(), pinning_excludes_zone_selector()]);
     rules.extend(metadata_rules());
     rules.extend([
@@ -302,6 +302,15 @@ fn config_name_length() -> Placed {
 
 fn standalone_clients() -> Placed {
     rule_at("standalone-clients", SPEC, networking::STANDALONE_CLIENTS.0, networking::STANDALONE_CLIENTS.1)
+}
+
+/// Why a canary cannot be combined with a purge, and what to do.
+pub(super) const CANARY_WITHOUT_PURGE: &str = "canaryShards cannot be combined with purgeKeysOnRebalance, which would delete the keys of all shards; remove \
+     one of them";
+
+fn canary_without_purge() -> Placed {
+    let rule = "!has(self.canaryShards) || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance";
+    rule_at("canary-without-purge", SPEC, rule, CANARY_WITHOUT_PURGE)
 }
 
 fn safe_fencing() -> Placed {

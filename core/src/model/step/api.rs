@@ -13,6 +13,7 @@ use crate::model::data_layout::DataLayout;
 use crate::model::ids::{Fingerprint, PodName, PodRef, PodUid, Shard, WorkerName};
 use crate::model::placement::PlacementConstraints;
 use crate::model::pod::RoleLabel;
+use crate::model::rollout::Resources;
 use crate::model::transfer::{Follow, Task, TransferKind, Work};
 
 /// A step that writes to the Kubernetes API server.
@@ -84,6 +85,18 @@ pub enum ApiStep {
         pod: PodRef,
         /// Condition of its node that must still hold.
         only_if: DeletionPrecondition,
+    },
+    /// Requests the spec's resources for a running Pod, and records the attempt on it.
+    ResizePod {
+        /// The Pod.
+        pod: PodRef,
+        /// The `spec.resources` in its revision.
+        from: Resources,
+    },
+    /// Gives a resized Pod the current revision.
+    CompleteResize {
+        /// The Pod.
+        pod: PodRef,
     },
     /// Sets the readiness gate of a Pod.
     SetGate {
@@ -169,6 +182,8 @@ impl ApiStep {
         match self {
             Self::CreatePod { name, shard, .. } => Some((name, *shard)),
             Self::DeletePod { pod, .. }
+            | Self::ResizePod { pod, .. }
+            | Self::CompleteResize { pod }
             | Self::SetGate { pod, .. }
             | Self::SaveOriginalSetting { pod, .. }
             | Self::NotifyKubelet { pod, .. }
@@ -211,6 +226,7 @@ impl ApiStep {
             Self::PublishCertificates(_) => "Writing the node certificates Secret",
             Self::CreatePod { .. } => "Creating Pod",
             Self::DeletePod { .. } => "Deleting Pod",
+            Self::ResizePod { .. } | Self::CompleteResize { .. } => "Resizing Pod",
             Self::SetGate { .. } => "Setting the readiness gate of",
             Self::SaveOriginalSetting { .. }
             | Self::NotifyKubelet { .. }
@@ -243,6 +259,8 @@ impl ApiStep {
             | Self::RotatePasswords
             | Self::DropPreviousPassword
             | Self::DeletePod { .. }
+            | Self::ResizePod { .. }
+            | Self::CompleteResize { .. }
             | Self::SetGate { .. }
             | Self::SetRole { .. }
             | Self::SetAntiAffinityLabel { .. }
@@ -288,6 +306,8 @@ impl fmt::Display for ApiStep {
             }
             Self::CreatePod { name, constraints, .. } => write!(f, "create {name}{constraints}"),
             Self::DeletePod { pod: PodRef { name, .. }, only_if } => write!(f, "delete {name} ({only_if:?})"),
+            Self::ResizePod { pod, .. } => write!(f, "resize {}", pod.name),
+            Self::CompleteResize { pod } => write!(f, "complete the resize of {}", pod.name),
             Self::SetGate { pod: PodRef { name, .. }, ready } => write!(f, "gate {name} {ready}"),
             Self::SaveOriginalSetting { pod: PodRef { name, .. }, before } => {
                 let notes = before.iter().map(|(key, value)| match value {

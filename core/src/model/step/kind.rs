@@ -54,6 +54,8 @@ step_kinds! {
         PublishCertificates = "Certify", "Writes the node certificates Secret";
         CreatePod = "CreatePod", "Creates a Valkey Pod";
         DeletePod = "DeletePod", "Deletes a Pod";
+        ResizePod = "ResizePod", "Requests new resources for a running Pod";
+        CompleteResize = "CompleteResize", "Updates the revision of a resized Pod";
         SetGate = "SetGate", "Sets the readiness gate of a Pod";
         SaveOriginalSetting = "Note", "Records a setting's original value on a Pod";
         NotifyKubelet = "Nudge", "Makes a kubelet update the mounted certificates";

@@ -84,6 +84,8 @@ impl Step {
                     | ApiStep::SetMetadata { .. }
                     | ApiStep::CreatePod { .. }
                     | ApiStep::DeletePod { .. }
+                    | ApiStep::ResizePod { .. }
+                    | ApiStep::CompleteResize { .. }
                     | ApiStep::PurgeKeys { .. }
                     | ApiStep::Apply(_)
                     | ApiStep::PublishCertificates(_)

@@ -47,7 +47,7 @@ pub(crate) fn failure_description(m: &Member<'_>) -> &'static str {
 pub(crate) fn failures_in_a_row(v: &ClusterView<'_>, m: &Member<'_>) -> u16 {
     let Phase::Finished { ran_ms, .. } = m.pod.phase else { return 0 };
     let bound = if m.is_in_service() && !m.pod.killed { QUICK_MS } else { EARLY_MS };
-    let failed = m.pod.revision == v.snapshot.revision && ran_ms < bound;
+    let failed = m.pod.revision == *v.snapshot.revision_of(m.pod.shard) && ran_ms < bound;
     if failed { m.pod.failures.saturating_add(1) } else { 0 }
 }
 

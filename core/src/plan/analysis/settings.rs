@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use super::closed_shards::{admits_restore, closed_shards, wanted_load};
 use super::forks;
 use super::journal::journal_settings;
-use super::shard_memory::{default_maxmemory, smallest_limit};
+use super::shard_memory::{backlog_would_evict, default_maxmemory, smallest_limit};
 use crate::model::fence::is_setting_of_fence;
 use crate::model::memory_budget::MemoryBudget;
 use crate::model::modules::is_module_setting;
 use crate::model::transfer::journal::TERMS;
 use crate::model::transfer::{BackupChoice, RestoreReason, Work};
 use crate::model::valkey_config::{
-    CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARK, IMPORT_MODE, MAXMEMORY,
+    BACKLOG, CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARK, IMPORT_MODE, MAXMEMORY,
     SERVE_STALE_DATA, SYNC_DELAY, SYNC_LOAD, SYNCS_WAIT, WITHOUT_FILES, WITHOUT_SWAP, check_start_value,
     is_in_effect, is_live, is_live_on, is_marked_by_guard, is_read_once, stored_refusal,
 };
@@ -142,6 +142,9 @@ pub(crate) fn memory_settings(
         if maxmemory_follows_limit(v, member, node, budget.limit) {
             all.insert(MAXMEMORY.to_owned(), default_maxmemory(v, member, budget.limit).to_string());
         }
+        if backlog_would_evict(node, budget.backlog, all.get(MAXMEMORY)) {
+            all.remove(BACKLOG);
+        }
     }
     let is_gated = forks::are_syncs_gated(v, member);
     let delay = if is_gated { SYNCS_WAIT.to_owned() } else { forks::sync_delay_s(v, node).to_string() };
@@ -215,7 +218,11 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
     match key {
         SYNC_LOAD => true,
         TERMS => v.snapshot.desired.has_journal(),
-        MAXMEMORY => maxmemory_for_replay(v, member).is_some() || waits_for_smaller_member(v, member),
+        MAXMEMORY => {
+            maxmemory_for_replay(v, member).is_some()
+                || waits_for_smaller_member(v, member)
+                || v.snapshot.is_resizing(member.pod)
+        }
         SERVE_STALE_DATA => lacks_data(member),
         DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.allow_sync_beside_keys()),
         SYNC_DELAY | GUARD_MARK => forks::are_syncs_gated(v, member),

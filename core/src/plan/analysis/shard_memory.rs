@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use super::members::is_leaving;
-use crate::model::Shard;
 use crate::model::memory_budget::MemoryBudget;
 use crate::model::setting_values::parse_bytes;
-use crate::model::valkey_config::MAXMEMORY;
+use crate::model::valkey_config::{BACKLOG, MAXMEMORY};
+use crate::model::{NodeReport, Shard};
 use crate::view::{ClusterView, Member};
 
 /// Returns the lowest memory limit of the shard's staying members, in bytes.
@@ -39,6 +39,20 @@ pub(crate) fn overfull_member<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> O
         used > room && present_maxmemory(member) > Some(room)
     });
     overfull.max_by_key(|member| present_maxmemory(member))
+}
+
+/// Whether growing the replication backlog to `backlog` bytes would displace keys, since it counts towards
+/// `maxmemory`. That happens if a Pod is resized while the spec or a smaller replica keeps `maxmemory` down.
+pub(crate) fn backlog_would_evict(node: &NodeReport, backlog: u64, new_maxmemory: Option<&String>) -> bool {
+    let present = |key| node.config.get(key).and_then(|value| parse_bytes(value));
+    let (Some(old_backlog), Some(old_maxmemory), Some(memory)) =
+        (present(BACKLOG), present(MAXMEMORY), node.memory)
+    else {
+        return false;
+    };
+    let maxmemory = new_maxmemory.and_then(|value| parse_bytes(value)).unwrap_or(old_maxmemory);
+    let free = maxmemory.saturating_sub(memory.used.min(old_maxmemory));
+    maxmemory > 0 && backlog.saturating_sub(old_backlog) > free
 }
 
 /// Returns the node's `maxmemory` in bytes; `u64::MAX` if it is unlimited.

@@ -10,6 +10,7 @@ pub(crate) mod podless;
 pub mod prestart;
 pub mod readiness_gate;
 pub(crate) mod removal_order;
+pub mod resize;
 pub mod surplus;
 pub(crate) mod terminating;
 pub mod unreachable;

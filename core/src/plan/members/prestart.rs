@@ -50,7 +50,8 @@ pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
 fn is_worthwhile(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
     let gave_up_recently = s.history.prestart_given_up.is_some_and(|at| s.now.since(at) < PAUSE_MS);
-    if !s.recorded.formation_complete || gave_up_recently {
+    let is_resizing = v.all_members().any(|m| m.is_staying() && s.is_resizing(m.pod));
+    if !s.recorded.formation_complete || gave_up_recently || is_resizing {
         return false;
     }
     for (shard, _) in v.shards() {
@@ -72,6 +73,7 @@ fn has_just_started(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.is_staying()
         && m.node().is_some()
         && !v.snapshot.is_outdated(m.pod)
+        && m.pod.revision == v.snapshot.revision
         && m.pod.problem.is_none()
         && m.pod.failures == 0
         && v.snapshot.now.since(m.pod.created) <= LONGEST_WAIT_MS

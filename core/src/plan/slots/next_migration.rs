@@ -51,7 +51,7 @@ pub(crate) fn propose_migrations(
     let ends = m.source.node().zip(m.source.target()).zip(m.target.node().zip(m.target.target()));
     let Some(((node, on), (there, to))) = ends else { return 0 };
     if !can_import_from(there, node) {
-        plan.waiting.push(waiting_for_newer_target(&on, &to));
+        plan.waiting.push(waiting_for_newer_target(v, &on, &to));
         return 0;
     }
     if !modules::check_target(v, m.source, m.target, plan) {
@@ -160,10 +160,15 @@ fn no_room_problem(to: &Target) -> Blocked {
     Blocked::new(BlockReason::WouldNotFit, Some(to.shard), message)
 }
 
-pub(super) fn waiting_for_newer_target(on: &Target, to: &Target) -> Waiting {
+pub(super) fn waiting_for_newer_target(v: &ClusterView<'_>, on: &Target, to: &Target) -> Waiting {
+    let advice = if v.snapshot.rollout.held.contains_key(&to.shard) {
+        "; raise or remove spec.canaryShards"
+    } else {
+        ""
+    };
     let message = format!(
         "Slots stay on {} until {} is replaced: versions older than {SLOT_MIGRATION_SINCE} cannot import \
-         keys from newer versions",
+         keys from newer versions{advice}",
         on.pod, to.pod
     );
     Waiting { shard: Some(to.shard), stage: Stage::MovingSlots, message }

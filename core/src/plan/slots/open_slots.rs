@@ -37,7 +37,7 @@ pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
                 "partially migrated slots are completed first",
             ));
         } else {
-            plan.waiting.push(waiting_for_newer_target(&on, &to));
+            plan.waiting.push(waiting_for_newer_target(v, &on, &to));
         }
         let has_stalled = !can_finish || stall.is_some();
         // A rollback lifts the pause of the target, which the guard of a fork relies on.

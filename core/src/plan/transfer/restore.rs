@@ -217,5 +217,6 @@ fn is_backing_off(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLa
 }
 
 fn has_outdated_pods(v: &ClusterView<'_>, layout: &ClosedLayout) -> bool {
-    layout.owners.keys().flat_map(|shard| v.staying(*shard)).any(|member| v.snapshot.is_outdated(member.pod))
+    let mut members = layout.owners.keys().flat_map(|shard| v.staying(*shard));
+    members.any(|member| v.snapshot.is_outdated(member.pod) || v.snapshot.is_resizing(member.pod))
 }

@@ -19,9 +19,10 @@ use k8s_openapi::api::core::v1::{
     SecretVolumeSource, SecurityContext, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::json;
 
 use super::labels::{
-    APART, FAILURES, IMAGE, INSTEAD_OF, MODULES, PRESTARTED, READINESS_GATE, REVISION, WORKER,
+    APART, FAILURES, IMAGE, INSTEAD_OF, MODULES, PRESTARTED, READINESS_GATE, RESOURCES, REVISION, WORKER,
     certificates_name, common_name, member_labels, nodes_name, object_metadata, other_host_name, owned_by,
     secret_name,
 };
@@ -31,6 +32,7 @@ use super::valkey_conf::{
     ACCESS_DIR, BUS_PORT, CLIENT_PORT, CONFIG_DIR, CONFIG_FILE, PRIMARY_FILE, USERS_FILE,
     load_module_argument,
 };
+use crate::model::rollout::Resources;
 use crate::model::{Desired, Revision};
 use crate::resources::pod::ids::PodIds;
 use crate::resources::pod::plan::{PodPlan, SERVER};
@@ -47,6 +49,7 @@ pub fn build_pod(desired: &Desired, revision: &Revision, plan: &PodPlan) -> Pod 
     }
     let mut annotations = BTreeMap::from([
         (REVISION.to_owned(), revision.to_string()),
+        (RESOURCES.to_owned(), json!(Resources::from(&desired.template.resources)).to_string()),
         (IMAGE.to_owned(), desired.template.image.clone()),
         (FAILURES.to_owned(), plan.failures.to_string()),
     ]);

@@ -72,6 +72,12 @@ managedNamespace:
 - apiGroups:
   - ""
   resources:
+  - pods/resize
+  verbs:
+  - patch
+- apiGroups:
+  - ""
+  resources:
   - services
   - configmaps
   verbs:

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use rand::Rng;
 use valkey_cluster_operator::model::{NodeId, Object, PodName, PodUid, Shard, WorkerName};
+use valkey_cluster_operator::resources::valkey_conf::memory_limit;
 
 use crate::sim::run::script::{Action, Who};
 use crate::sim::run::tally;
@@ -29,6 +30,9 @@ impl World {
             | Action::Evict(who) => self.find(who).is_none(),
             Action::ByHand(shard, _) => self.find(&Who::Primary(*shard)).is_none() || !self.is_at_rest(),
             Action::Cut(w) | Action::Power(w) => gentle && !self.survivable(&self.pods_on(*w)),
+            // Admission rejects the combination.
+            Action::Canary(Some(_)) => self.resource.desired.purge,
+            Action::Purge(true) => self.resource.desired.canary_shards.is_some(),
             Action::Reject(w) => self.valkey.cut.contains(&worker(*w)),
             Action::Shutdown(w) => !self.is_well(*w) || (gentle && !self.survivable(&self.pods_on(*w))),
             Action::KillShard(_) | Action::KillPrimaries(_) | Action::KillAll => gentle,
@@ -60,6 +64,7 @@ impl World {
             | Action::Paused(_)
             | Action::User(..)
             | Action::Disrupted(_)
+            | Action::Canary(_)
             | Action::Memory(_)
             | Action::Failover(_)
             | Action::Purge(_) => {
@@ -97,6 +102,9 @@ impl World {
                 if let Some(worker) = self.kube.workers.get_mut(&worker(*w)) {
                     worker.capacity = *n;
                 }
+            }
+            Action::Resizes(w, answer) => {
+                self.kube.workers.entry(worker(*w)).and_modify(|worker| worker.resizes = *answer);
             }
             Action::Quota(spare) => self.kube.quota = spare.map(|spare| self.kube.pods_in_quota() + spare),
             Action::Cut(w) => {
@@ -251,9 +259,13 @@ impl World {
             Action::Addresses(addresses) => desired.access.addresses = Some(*addresses),
             Action::Paused(yes) => desired.paused = *yes,
             Action::Memory(mib) => {
+                self.watch.purgeable |= memory_limit(desired).is_none_or(|before| before > mib << 20);
                 let limit = Quantity(format!("{mib}Mi"));
                 desired.template.resources.limits = Some([("memory".to_owned(), limit)].into());
-                self.watch.purgeable = true;
+                self.watch.upset_at = self.now;
+            }
+            Action::Canary(limit) => {
+                desired.canary_shards = *limit;
                 self.watch.upset_at = self.now;
             }
             Action::Failover(settings) => desired.failover = *settings,

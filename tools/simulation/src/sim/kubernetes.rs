@@ -8,6 +8,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudgetSpec;
 use rand::Rng;
 use rand::rngs::StdRng;
 use testkit::defaults;
+use valkey_cluster_operator::model::rollout::{PodResources, Resources};
 use valkey_cluster_operator::model::{
     Moment, NodeId, Object, Phase, PlacementConstraints, Pod, PodName, PodPlacement, PodProblem, PodUid,
     Revision, Shard, Worker, WorkerName, Zone,
@@ -76,11 +77,29 @@ pub(crate) struct Shutdown {
     pub boots: bool,
 }
 
+/// What happens to a request to resize a Pod.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ResizeAnswer {
+    /// The kubelet applies it.
+    Applied,
+    /// The kubelet waits for room.
+    Deferred,
+    /// The kubelet refuses it.
+    Infeasible,
+    /// The API server refuses it.
+    Rejected,
+}
+
+impl ResizeAnswer {
+    pub(crate) const ALL: [Self; 4] = [Self::Applied, Self::Deferred, Self::Infeasible, Self::Rejected];
+}
+
 /// A worker and its state.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct WorkerObject {
     pub worker: Worker,
     pub capacity: usize,
+    pub resizes: ResizeAnswer,
     /// Whether it has no power.
     pub off: bool,
     /// Its kubelet is ending all Pods, or has done so.
@@ -150,6 +169,7 @@ impl Kubernetes {
             WorkerObject {
                 worker,
                 capacity,
+                resizes: ResizeAnswer::Applied,
                 off: false,
                 shutdown: None,
                 away_since: None,
@@ -178,6 +198,13 @@ impl Kubernetes {
             failures: new.failures,
             applied_metadata: new.applied_metadata,
             memory_limit: new.memory_limit,
+            image: new.image.clone(),
+            resources: PodResources {
+                requested: new.resources.with_default_requests(),
+                applied: Some(new.resources.with_default_requests()),
+                recorded: Some(new.resources),
+                ..PodResources::default()
+            },
             has_certificates: new.encrypted,
             has_exporter: true,
             placement: PodPlacement {
@@ -434,6 +461,7 @@ pub(crate) struct NewPod {
     pub applied_metadata: String,
     pub encrypted: bool,
     pub memory_limit: Option<u64>,
+    pub resources: Resources,
 }
 
 fn trouble(reason: &str, message: &str) -> PodProblem {

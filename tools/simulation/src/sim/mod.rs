@@ -15,6 +15,7 @@ pub mod kubernetes;
 pub mod operator;
 mod operator_network;
 mod plain_client;
+mod resizes;
 pub mod run;
 mod services;
 mod startup;

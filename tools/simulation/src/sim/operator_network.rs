@@ -74,6 +74,7 @@ impl World {
                     | Action::Failover(_)
                     | Action::Certificate(..)
                     | Action::Rotate
+                    | Action::Canary(_)
                     | Action::Memory(_)
                     | Action::AddWorker
                     | Action::Addresses(_)

@@ -235,6 +235,7 @@ impl World {
         self.run_plain_client();
         self.holds();
         self.kubelets_bring_files();
+        self.run_resizes();
         for worker in self.kube.shut(self.now) {
             self.power_off(&worker);
             if self.kube.workers[&worker].shutdown.is_some_and(|s| s.boots) {

@@ -3,6 +3,7 @@
 
 use valkey_cluster_core::model::addresses::endpoint::Endpoint;
 use valkey_cluster_core::model::pod::RoleLabel;
+use valkey_cluster_core::model::rollout::{Resize, Resources};
 use valkey_cluster_core::model::{
     Moment, NodeId, NodeReport, Object, Observed, Peer, Phase, PodName, PodProblem, PodUid, ReplicationLink,
     Revision, Role, Shard, Slots, Snapshot, WorkerName, Zone,
@@ -242,6 +243,7 @@ fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> Done {
             pod.placement.replaces = Some(PodUid::new(format!("u{shard}-{index}")));
         }
         "gate" => pod.gate = if value == "none" { None } else { Some(parse(value)?) },
+        "resizable" => drop(s.rollout.resizes.insert(pod.uid.clone(), Resize::Due(Resources::default()))),
         "revision" => pod.revision = Revision::new(value),
         "modules" => pod.module_paths = spec_modules(value).into_iter().map(|module| module.path).collect(),
         "failures" => pod.failures = parse(value)?,

@@ -236,7 +236,9 @@ impl World {
             }
         }
         let members: Vec<&Node> = self.ours().collect();
-        if let Some(why) = self.wrong_address(&members).filter(|_| !going) {
+        if let Some(why) =
+            self.wrong_address(&members).or_else(|| self.unfinished_rollout()).filter(|_| !going)
+        {
             return Some(why);
         }
         if !self.kube.drifted.is_empty() {

@@ -7,6 +7,7 @@ pub(crate) mod cuts;
 mod guarantees;
 mod invariants;
 pub(crate) mod overlaps;
+mod rollout;
 mod slot_moves;
 mod stalls;
 pub(crate) mod status;

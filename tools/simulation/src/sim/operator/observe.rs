@@ -12,12 +12,14 @@ use valkey_cluster_operator::model::modules::LoadedModules;
 use valkey_cluster_operator::model::node::{self, ClusterCounters};
 use valkey_cluster_operator::model::node_summary::ProbeResult;
 use valkey_cluster_operator::model::pod::running_pods_by_address;
+use valkey_cluster_operator::model::rollout::Rollout;
 use valkey_cluster_operator::model::{
     Desired, KubernetesState, NodeId, NodeReport, Object, ObservationHistory, Observed, Peer, Peers, Pod,
     PodName, PodUid, ProbeFailure, RecordedState, ReplicationLink, Role, SecretState, Snapshot, SpecSource,
     UserRequests, ValkeyState, WriteState, valkey_config,
 };
 use valkey_cluster_operator::report::{hand_over_request, recorded_state};
+use valkey_cluster_operator::resources::rollout::add_rollout;
 use valkey_cluster_operator::state::history::PassHistory;
 use valkey_cluster_operator::state::sampling::{ReportSampler, Sampling, ShardMembership};
 use valkey_cluster_operator::view::ClusterView;
@@ -54,6 +56,7 @@ impl World {
             now: self.moment(),
             revision: Self::revision(&desired),
             desired,
+            rollout: Rollout::default(),
             low_timeout_budget: 40,
             history: past.clone(),
             leadership: self.leadership_of(self.acting_process()),
@@ -93,6 +96,7 @@ impl World {
                     .map(|wanted| hand_over_request(wanted, self.resource.status.as_ref())),
             },
         };
+        add_rollout(&mut snapshot);
         self.observe_services(&mut snapshot);
         self.probe_addresses(&mut snapshot);
         if self.kube.budgets != wanted_budgets(&snapshot) {

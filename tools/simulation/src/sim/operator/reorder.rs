@@ -37,6 +37,7 @@ pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
     out.history.unacknowledged = s.history.unacknowledged.iter().map(of).collect();
     out.history.last_contacts = s.history.last_contacts.iter().map(|(uid, last)| (of(uid), *last)).collect();
     out.history.guards = s.history.guards.iter().map(|(uid, guard)| (of(uid), *guard)).collect();
+    out.rollout.resizes = s.rollout.resizes.iter().map(|(uid, resize)| (of(uid), resize.clone())).collect();
     out.history.role_changes.reverse();
     out
 }

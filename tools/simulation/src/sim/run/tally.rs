@@ -68,6 +68,8 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Transfer(TransferAction::StopWriters | TransferAction::CutOver) => "step of a cut-over",
         Action::Transfer(TransferAction::Kill) => "Pods of transfers killed",
         Action::Memory(_) => "spec: memory limit",
+        Action::Canary(_) => "spec: canary",
+        Action::Resizes(..) => "worker answers resizes differently",
         Action::AddWorker => "worker added",
         Action::OneWayCut(.., true) => "one-way cut between two workers",
         Action::Rotate => "spec: new passwords",

@@ -2,7 +2,7 @@
 
 use valkey_cluster_operator::execute::valkey::guard;
 use valkey_cluster_operator::model::step::DeletionPrecondition;
-use valkey_cluster_operator::model::{ApiStep, Desired, Object, PodRef, Snapshot, SpreadMode};
+use valkey_cluster_operator::model::{ApiStep, Object, PodRef, Snapshot, SpreadMode};
 use valkey_cluster_operator::resources;
 use valkey_cluster_operator::resources::addresses::services::service_name;
 
@@ -38,7 +38,9 @@ impl World {
                 self.all_seen(facts)?;
                 self.publish_certificates(given);
             }
-            ApiStep::CreatePod { .. } => self.create(step, desired)?,
+            ApiStep::CreatePod { .. } => self.create(step, facts)?,
+            ApiStep::ResizePod { pod, from } => self.request_resize(pod, from, facts).map_err(stale)?,
+            ApiStep::CompleteResize { pod } => self.complete_resize(pod, facts).map_err(stale)?,
             ApiStep::DeletePod { pod: PodRef { name, uid, shard }, only_if } => {
                 self.may_delete(name, uid, *only_if).map_err(stale)?;
                 self.before_delete(name, uid, (*shard, *only_if), desired);
@@ -102,7 +104,7 @@ impl World {
         self.unless("all_seen", guard::check_all_pods_seen(&facts.kubernetes.pods, live), || ())
     }
 
-    fn create(&mut self, step: &ApiStep, desired: &Desired) -> Result<(), No> {
+    fn create(&mut self, step: &ApiStep, facts: &Snapshot) -> Result<(), No> {
         let ApiStep::CreatePod { name, shard, index, worker, constraints, failures } = step else {
             return Ok(());
         };
@@ -115,6 +117,8 @@ impl World {
         } else {
             self.disrupts(*shard);
         }
+        let desired = &facts.spec_of(*shard);
+        self.check_canary(*shard, &desired.template.image, facts);
         let new = NewPod {
             name: name.clone(),
             shard: *shard,
@@ -129,6 +133,7 @@ impl World {
             applied_metadata: resources::metadata::encode_added(&desired.template.metadata),
             encrypted: desired.template.tls.is_some(),
             memory_limit: resources::valkey_conf::memory_limit(desired),
+            resources: (&desired.template.resources).into(),
         };
         self.kube.create(new, self.now);
         Ok(())

@@ -30,6 +30,7 @@ use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::balance::{BalanceSettings, Measure};
 use valkey_cluster_operator::model::failover_settings::FailoverSettings;
 
+use crate::sim::kubernetes::ResizeAnswer;
 use crate::sim::state::demand::Demand;
 use crate::sim::state::start::Start;
 
@@ -132,6 +133,10 @@ pub enum Action {
     Paused(bool),
     /// Sets `spec.maxDisruptedShards`.
     Disrupted(u16),
+    /// Sets `spec.canaryShards`.
+    Canary(Option<u16>),
+    /// Sets what happens to resizes of the Pods on this worker.
+    Resizes(u16, ResizeAnswer),
     /// Sets whether a change of the shards or of the image drops all keys.
     Purge(bool),
     /// Sets `spec.failoverPolicy`.
@@ -304,6 +309,8 @@ impl Action {
                 | Action::Transfer(
                     TransferAction::BackUp | TransferAction::BackUpContinuously | TransferAction::Verify
                 )
+                | Action::Canary(_)
+                | Action::Resizes(..)
                 | Action::Memory(_)
                 | Action::AddWorker
                 | Action::FollowAdvice(_)
@@ -457,6 +464,9 @@ impl fmt::Display for Action {
             Action::Transfer(TransferAction::StopWriters) => write!(f, "stop writers"),
             Action::Transfer(TransferAction::CutOver) => write!(f, "end import"),
             Action::Transfer(TransferAction::Kill) => write!(f, "kill transfers"),
+            Action::Canary(Some(n)) => write!(f, "canary {n}"),
+            Action::Canary(None) => write!(f, "canary off"),
+            Action::Resizes(w, answer) => write!(f, "resizes {w} {answer:?}"),
             Action::Memory(mib) => write!(f, "memory {mib}"),
             Action::AddWorker => write!(f, "add a worker"),
             Action::FollowAdvice(choice) => write!(f, "follow advice {choice}"),

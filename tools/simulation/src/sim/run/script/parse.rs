@@ -7,6 +7,7 @@ use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::failover_settings::FailoverSettings;
 
 use super::{Action, Command, MEASURES, Script, TransferAction, When, Who, short_window};
+use crate::sim::kubernetes::ResizeAnswer;
 use crate::sim::state::start::Start;
 
 fn number<T: FromStr>(text: Option<&str>, what: &str) -> Result<T, String> {
@@ -152,6 +153,12 @@ fn action(text: &str) -> Result<Action, String> {
         ["stop", "writers"] => Action::Transfer(TransferAction::StopWriters),
         ["end", "import"] => Action::Transfer(TransferAction::CutOver),
         ["restore", "into", _] => Action::Transfer(TransferAction::Restore(short(2)?)),
+        ["canary", "off"] => Action::Canary(None),
+        ["canary", _] => Action::Canary(Some(short(1)?)),
+        ["resizes", _, answer] => {
+            let known = ResizeAnswer::ALL.into_iter().find(|known| format!("{known:?}") == *answer);
+            Action::Resizes(short(1)?, known.ok_or_else(|| format!("{answer} is no answer to a resize"))?)
+        }
         ["memory", _] => Action::Memory(short(1)?.into()),
         ["add", "a", "worker"] => Action::AddWorker,
         ["follow", "advice", _] => Action::FollowAdvice(n(2)?),

@@ -1,0 +1,85 @@
+//! The exceptions to a rolling update: shards that a canary holds back, and Pods that are resized in place.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::ids::{Moment, PodUid, Revision, Shard};
+
+/// How the Pod template reaches the Pods. By default, every Pod of another revision is replaced.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Rollout {
+    /// The shards that `spec.canaryShards` keeps on an earlier image.
+    pub held: BTreeMap<Shard, HeldImage>,
+    /// The Pods whose difference from the spec could be applied in place.
+    pub resizes: BTreeMap<PodUid, Resize>,
+}
+
+/// What the Pods of a held shard are created from.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HeldImage {
+    /// The image that replaces `spec.image`.
+    pub image: String,
+    /// The revision of the spec with that image.
+    pub revision: Revision,
+}
+
+/// The progress of one Pod's resize.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Resize {
+    /// It has not been requested yet. The Pod's revision was computed from these resources.
+    Due(Resources),
+    /// The kubelet has not applied it yet.
+    Requested,
+    /// The container has the new resources, and only the Pod's revision is left to update.
+    Applied,
+    /// The Pod is replaced instead, for this reason.
+    Failed(String),
+}
+
+/// The requests and limits of a container, as Kubernetes quantities by resource name.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+pub struct Resources {
+    /// Limits.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub limits: BTreeMap<String, String>,
+    /// Requests.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub requests: BTreeMap<String, String>,
+}
+
+/// The resources of a Pod's `server` container, from the cluster's spec to the kernel.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct PodResources {
+    /// The `spec.resources` in its revision (`valkey.io/resources`). Releases up to 0.3.0 did not record them.
+    pub recorded: Option<Resources>,
+    /// Those in the Pod's spec, including defaults from Kubernetes or a `LimitRange`.
+    pub requested: Resources,
+    /// Those in the container status; `None` if the kubelet cannot resize Pods.
+    pub applied: Option<Resources>,
+    /// The operator's unfinished resize (`valkey.io/resize`).
+    pub attempt: Option<ResizeAttempt>,
+    /// What the kubelet reports about an unfinished resize.
+    pub condition: Option<ResizeCondition>,
+}
+
+/// A resize that the operator has started. It is stored on the Pod, so it survives an operator restart.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ResizeAttempt {
+    /// The `spec.resources` that were requested.
+    pub to: Resources,
+    /// The time of the request.
+    pub since: Moment,
+    /// Why the API server rejected it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejection: Option<String>,
+}
+
+/// The Pod condition `PodResizePending` or `PodResizeInProgress`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ResizeCondition {
+    /// Whether the kubelet will never apply the resize.
+    pub is_infeasible: bool,
+    /// The kubelet's message, which may be empty.
+    pub message: String,
+}

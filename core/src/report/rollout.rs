@@ -1,0 +1,32 @@
+//! Messages about canaries and in-place resizes.
+
+use std::collections::BTreeSet;
+
+use super::types::short_list;
+use crate::model::Snapshot;
+use crate::model::rollout::Resize;
+use crate::view::ClusterView;
+
+/// Returns a message while `spec.canaryShards` holds an update.
+pub(super) fn held_update(s: &Snapshot) -> Option<String> {
+    let held: Vec<_> = s.desired.shards().filter_map(|shard| s.rollout.held.get(&shard)).collect();
+    if held.is_empty() {
+        return None;
+    }
+    let images: BTreeSet<String> = held.iter().map(|held| held.image.clone()).collect();
+    let images = short_list(images.into_iter().collect());
+    Some(format!("spec.canaryShards holds {} of {} shards at {images}", held.len(), s.desired.shards))
+}
+
+/// Returns a message while Pods are replaced because they could not be resized.
+pub(super) fn failed_resize(v: &ClusterView<'_>) -> Option<String> {
+    for member in v.all_members().filter(|member| member.is_staying()) {
+        if let Some(Resize::Failed(why)) = v.snapshot.rollout.resizes.get(&member.pod.uid) {
+            return Some(format!(
+                "{} gets a rolling update instead of an in-place resize: {why}",
+                member.pod.name
+            ));
+        }
+    }
+    None
+}

@@ -1,0 +1,132 @@
+//! Compares requests and limits as Kubernetes does, and tells which changes can be made in place.
+//!
+//! The rules are from <https://kubernetes.io/docs/tasks/configure-pod-container/resize-container-resources/>.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::ResourceRequirements;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+
+use crate::model::Desired;
+use crate::model::rollout::Resources;
+use crate::resources::pod::sidecars::sidecar_containers;
+use crate::resources::quantity::parse_thousandths;
+
+const MEMORY: &str = "memory";
+
+/// The resources that Kubernetes can resize.
+pub(super) const RESIZABLE: [&str; 2] = ["cpu", MEMORY];
+
+type Amounts = BTreeMap<String, String>;
+
+impl From<&ResourceRequirements> for Resources {
+    fn from(given: &ResourceRequirements) -> Self {
+        let [limits, requests] = [&given.limits, &given.requests]
+            .map(|all| all.iter().flatten().map(|(name, amount)| (name.clone(), amount.0.clone())).collect());
+        Self { limits, requests }
+    }
+}
+
+impl From<&Resources> for ResourceRequirements {
+    fn from(given: &Resources) -> Self {
+        let [limits, requests] = [&given.limits, &given.requests].map(|all| {
+            Some(all.iter().map(|(name, amount)| (name.clone(), Quantity(amount.clone()))).collect())
+        });
+        Self { limits, requests, claims: None }
+    }
+}
+
+impl Resources {
+    /// Returns what a new Pod would get: a missing request defaults to its limit.
+    #[must_use]
+    pub fn with_default_requests(&self) -> Self {
+        let mut requests = self.limits.clone();
+        requests.extend(self.requests.clone());
+        Self { limits: self.limits.clone(), requests }
+    }
+
+    /// Whether a container with these resources has every CPU and memory value that `spec` asks for.
+    pub fn satisfies(&self, spec: &Self) -> bool {
+        let wanted = spec.with_default_requests();
+        RESIZABLE
+            .into_iter()
+            .flat_map(|name| self.pairs(&wanted, name))
+            .all(|(has, wants)| wants.is_none() || has == wants)
+    }
+
+    /// Whether `spec` lowers the memory request or limit. Adding a limit lowers it too.
+    pub(super) fn loses_memory_with(&self, spec: &Self) -> bool {
+        let [limit, request] = self.pairs(&spec.with_default_requests(), MEMORY);
+        let is_lower = |(before, after): (Option<i128>, Option<i128>)| after.is_some() && after < before;
+        matches!(limit, (None, Some(_))) || is_lower(limit) || is_lower(request)
+    }
+
+    /// Whether `spec` lacks one of these requests or limits.
+    pub(super) fn loses_value_with(&self, spec: &Self) -> bool {
+        let after = spec.with_default_requests();
+        RESIZABLE
+            .into_iter()
+            .flat_map(|name| self.pairs(&after, name))
+            .any(|pair| matches!(pair, (Some(_), None)))
+    }
+
+    /// Returns both sides' limits for a resource, followed by their requests.
+    fn pairs(&self, other: &Self, name: &str) -> [(Option<i128>, Option<i128>); 2] {
+        [
+            (amount(&self.limits, name), amount(&other.limits, name)),
+            (amount(&self.requests, name), amount(&other.requests, name)),
+        ]
+    }
+}
+
+/// Returns memory in bytes, rounded up as the kubelet does, and any other resource in thousandths.
+fn amount(all: &Amounts, name: &str) -> Option<i128> {
+    let thousandths = parse_thousandths(all.get(name)?)?;
+    Some(if name == MEMORY { thousandths.saturating_add(999) / 1000 } else { thousandths })
+}
+
+/// Returns why Pods must be replaced when `spec.resources` changes from `before` to the desired value.
+pub fn resize_obstacle(before: &Resources, desired: &Desired) -> Option<&'static str> {
+    let before = before.with_default_requests();
+    let after = Resources::from(&desired.template.resources).with_default_requests();
+    let names = before.requests.keys().chain(after.requests.keys());
+    let fixed = names.filter(|name| !RESIZABLE.contains(&name.as_str()));
+    if fixed.flat_map(|name| before.pairs(&after, name)).any(|(was, is)| was != is) {
+        Some("Kubernetes can only resize CPU and memory")
+    } else if before.loses_value_with(&after) {
+        Some("Kubernetes cannot remove a request or limit")
+    } else if before.loses_memory_with(&after) {
+        Some("the memory of a running Pod cannot be reduced safely")
+    } else if qos_class(&before, desired) != qos_class(&after, desired) {
+        Some("Kubernetes cannot change the QoS class")
+    } else {
+        None
+    }
+}
+
+#[derive(PartialEq, Eq)]
+enum QosClass {
+    BestEffort,
+    Burstable,
+    Guaranteed,
+}
+
+fn qos_class(server: &Resources, desired: &Desired) -> QosClass {
+    let mut containers = vec![server.clone()];
+    for sidecar in sidecar_containers(desired) {
+        containers.push(Resources::from(&sidecar.resources.unwrap_or_default()).with_default_requests());
+    }
+    let mut values = Vec::new();
+    for container in &containers {
+        values.extend(
+            RESIZABLE.map(|name| (amount(&container.requests, name), amount(&container.limits, name))),
+        );
+    }
+    if values.iter().all(|(request, _)| request.is_none()) {
+        QosClass::BestEffort
+    } else if values.iter().all(|(request, limit)| limit.is_some() && request == limit) {
+        QosClass::Guaranteed
+    } else {
+        QosClass::Burstable
+    }
+}

@@ -1,0 +1,70 @@
+//! Applies `spec.canaryShards`: decides which shards keep their image.
+//!
+//! A held shard keeps whichever image it has, so lowering the limit never downgrades a shard.
+
+use std::collections::BTreeMap;
+
+use crate::model::rollout::HeldImage;
+use crate::model::{Desired, Pod, Shard, Snapshot};
+use crate::resources::pod_revision;
+
+/// The image of each shard that has had a Pod in service.
+pub type ShardImages<'a> = BTreeMap<Shard, &'a str>;
+
+/// Returns the image of each shard that must not get `spec.image`. `stable` is `status.image`, which new shards and
+/// shards without Pods get. A rollback to that image is never held.
+pub fn held_images<'a>(
+    desired: &Desired,
+    running: &ShardImages<'a>,
+    stable: Option<&'a str>,
+) -> ShardImages<'a> {
+    let new = desired.template.image.as_str();
+    let Some(limit) = desired.canary_shards.filter(|_| stable != Some(new)) else {
+        return ShardImages::new();
+    };
+    let mut held = running.clone();
+    if let Some(stable) = stable {
+        for shard in desired.shards() {
+            held.entry(shard).or_insert(stable);
+        }
+    }
+    held.retain(|_, image| *image != new);
+    let updated = desired.shards().filter(|shard| running.get(shard) == Some(&new)).count();
+    for _ in updated..usize::from(limit) {
+        held.pop_first();
+    }
+    held
+}
+
+pub(super) fn held_shards(s: &Snapshot) -> BTreeMap<Shard, HeldImage> {
+    let mut held = BTreeMap::new();
+    if s.desired.canary_shards.is_none() || !s.recorded.formation_complete {
+        return held;
+    }
+    let mut revisions = BTreeMap::new();
+    for (shard, image) in held_images(&s.desired, &running_images(s), stable_image(s)) {
+        let revision = revisions.entry(image).or_insert_with(|| {
+            let mut desired = s.desired.clone();
+            image.clone_into(&mut desired.template.image);
+            pod_revision(&desired)
+        });
+        held.insert(shard, HeldImage { image: image.to_owned(), revision: revision.clone() });
+    }
+    held
+}
+
+/// Returns the last image that reached every shard, for `status.image`.
+pub fn stable_image(s: &Snapshot) -> Option<&str> {
+    let running = running_images(s);
+    let is_everywhere =
+        |image: &&str| s.recorded.shards_with_slots.iter().all(|shard| running.get(shard) == Some(image));
+    running.values().next().copied().filter(is_everywhere).or(s.recorded.image.as_deref())
+}
+
+/// A shard's image is that of its newest Pod that has been in service. An update that got this far is completed.
+fn running_images(s: &Snapshot) -> ShardImages<'_> {
+    let mut pods: Vec<&Pod> =
+        s.kubernetes.pods.values().filter(|pod| pod.gate.is_some() && !pod.image.is_empty()).collect();
+    pods.sort_by_key(|pod| pod.created);
+    pods.into_iter().map(|pod| (pod.shard, pod.image.as_str())).collect()
+}

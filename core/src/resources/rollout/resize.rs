@@ -1,0 +1,101 @@
+//! Finds the Pods that differ from the spec only in resources, and how far their resizes have come.
+
+use std::collections::BTreeMap;
+
+use super::amounts::{RESIZABLE, resize_obstacle};
+use crate::model::rollout::{PodResources, Resize, Resources};
+use crate::model::{Moment, Phase, Pod, PodUid, Snapshot};
+use crate::resources::pod_revision;
+
+/// How long a kubelet may take to apply a resize before the Pod is replaced instead, in seconds. `Deferred` can
+/// last forever, because the kubelet does not evict other Pods to make room.
+pub const DEADLINE_SECONDS: i64 = 30;
+
+pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
+    let wanted = Resources::from(&s.desired.template.resources);
+    let mut resizes = BTreeMap::new();
+    // Hashing is slow, and nearly all Pods are alike.
+    let mut origins = BTreeMap::new();
+    for pod in s.kubernetes.pods.values().filter(|pod| pod.phase == Phase::Running) {
+        let revision = s.revision_of(pod.shard);
+        // If the spec was reverted during a resize, the request has to be withdrawn.
+        if pod.revision == *revision && pod.resources.attempt.is_none() {
+            continue;
+        }
+        let key = (&pod.revision, revision, &pod.resources.recorded, &pod.resources.requested);
+        if let Some(from) = origins.entry(key).or_insert_with(|| resizable_from(s, pod)) {
+            resizes.insert(pod.uid.clone(), progress(&pod.resources, from, &wanted, s.now));
+        }
+    }
+    resizes
+}
+
+/// Returns the `spec.resources` in the Pod's revision, if nothing else has changed and a resize is possible.
+fn resizable_from(s: &Snapshot, pod: &Pod) -> Option<Resources> {
+    let candidates = match &pod.resources.recorded {
+        Some(recorded) => vec![recorded.clone()],
+        None => without_possible_defaults(&pod.resources.requested),
+    };
+    let mut earlier = s.spec_of(pod.shard);
+    for from in candidates {
+        earlier.template.resources = (&from).into();
+        if pod_revision(&earlier) == pod.revision {
+            return resize_obstacle(&from, &s.desired).is_none().then_some(from);
+        }
+    }
+    None
+}
+
+/// Returns each `spec.resources` that could have resulted in these, given that any value may be a default.
+fn without_possible_defaults(requested: &Resources) -> Vec<Resources> {
+    let mut candidates = vec![requested.clone()];
+    for name in RESIZABLE.into_iter().chain(["ephemeral-storage"]) {
+        for mut candidate in candidates.clone() {
+            if candidate.requests.remove(name).is_some() {
+                candidates.push(candidate);
+            }
+        }
+        for mut candidate in candidates.clone() {
+            if candidate.limits.remove(name).is_some() {
+                candidates.push(candidate);
+            }
+        }
+    }
+    candidates
+}
+
+/// Returns the state of a resize from the `spec.resources` in the Pod's revision to the wanted ones.
+pub fn progress(pod: &PodResources, from: &Resources, wanted: &Resources, now: Moment) -> Resize {
+    let applied = pod.applied.as_ref().unwrap_or(&pod.requested);
+    let accepted = pod.attempt.as_ref().filter(|attempt| pod.requested.satisfies(&attempt.to));
+    if accepted.is_some_and(|attempt| attempt.to.loses_value_with(wanted)) {
+        return Resize::Failed("Kubernetes cannot remove a request or limit".to_owned());
+    }
+    if pod.requested.satisfies(wanted) && applied.satisfies(wanted) && pod.condition.is_none() {
+        return Resize::Applied;
+    }
+    if applied.loses_memory_with(wanted) {
+        return Resize::Failed("it already has more memory than the spec asks for".to_owned());
+    }
+    if pod.applied.is_none() {
+        return Resize::Failed("resizing requires Kubernetes 1.33 or newer".to_owned());
+    }
+    let Some(attempt) = pod.attempt.as_ref().filter(|attempt| attempt.to == *wanted) else {
+        return Resize::Due(from.clone());
+    };
+    if let Some(rejection) = &attempt.rejection {
+        return Resize::Failed(rejection.clone());
+    }
+    if accepted.is_none() {
+        return Resize::Due(from.clone());
+    }
+    let message = pod.condition.as_ref().map(|condition| condition.message.as_str()).unwrap_or_default();
+    let detail = if message.is_empty() { String::new() } else { format!(": {message}") };
+    if pod.condition.as_ref().is_some_and(|condition| condition.is_infeasible) {
+        Resize::Failed(format!("the kubelet reports the resize as Infeasible{detail}"))
+    } else if now.since(attempt.since) >= DEADLINE_SECONDS * 1000 {
+        Resize::Failed(format!("the kubelet has deferred the resize for over {DEADLINE_SECONDS} s{detail}"))
+    } else {
+        Resize::Requested
+    }
+}

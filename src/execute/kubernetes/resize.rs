@@ -1,0 +1,102 @@
+//! Resizes a Pod through `pods/resize`. Each write is conditional on the version of the Pod that was just checked, so
+//! that an operator with an outdated view never shrinks a container.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use kube::api::Patch;
+use serde_json::{Value, json};
+
+use super::patch_params;
+use crate::execute::Executor;
+use crate::model::rollout::{Resize, ResizeAttempt, Resources};
+use crate::model::{Outcome, PodRef};
+use crate::observe::pod_resources::pod_resources;
+use crate::resources::labels;
+use crate::resources::pod::plan::SERVER;
+use crate::resources::rollout::resize::progress;
+
+/// The HTTP codes of a resize that will not succeed on a retry: a webhook, quota or permission denies it, the
+/// subresource does not exist, or the change is invalid.
+const REJECTIONS: [u16; 5] = [400, 403, 404, 405, 422];
+
+impl Executor<'_> {
+    /// Records the attempt and then requests the resize. A rejection is recorded too, and starts the rolling update.
+    pub(super) async fn resize_pod(&self, pod: &PodRef, from: &Resources) -> kube::Result<Outcome> {
+        let Some((live, Resize::Due(_))) = self.read_resize(pod, from).await? else {
+            return Ok(changed(pod));
+        };
+        let mut attempt =
+            ResizeAttempt { to: self.wanted_resources(), since: self.ctx.clock.now(), rejection: None };
+        let record =
+            json!({ labels::RESOURCES: json!(from).to_string(), labels::RESIZE: json!(attempt).to_string() });
+        let Some(live) = self.annotate_version(&live, record).await? else { return Ok(changed(pod)) };
+
+        let request = json!({
+            "metadata": { "resourceVersion": live.resource_version() },
+            "spec": { "containers": [{ "name": SERVER, "resources": attempt.to.with_default_requests() }] },
+        });
+        let api = self.api::<Pod>();
+        let result = api
+            .patch_subresource("resize", pod.name.as_str(), &patch_params(), &Patch::Strategic(request))
+            .await;
+        attempt.rejection = Some(match result {
+            Ok(resized) if pod_resources(&resized).requested.satisfies(&attempt.to) => {
+                return Ok(Outcome::Done);
+            }
+            Ok(_) => "an admission webhook changed the requested resources".to_owned(),
+            Err(kube::Error::Api(status)) if status.is_conflict() => return Ok(changed(pod)),
+            Err(kube::Error::Api(status)) if REJECTIONS.contains(&status.code) => {
+                format!(
+                    "the API server rejected the resize: {}",
+                    status.message.lines().next().unwrap_or_default()
+                )
+            }
+            Err(error) => return Err(error),
+        });
+        self.set_annotation(&pod.name, &pod.uid, labels::RESIZE, &json!(attempt).to_string()).await
+    }
+
+    pub(super) async fn complete_resize(&self, pod: &PodRef) -> kube::Result<Outcome> {
+        let wanted = self.wanted_resources();
+        let Some((live, Resize::Applied)) = self.read_resize(pod, &wanted).await? else {
+            return Ok(changed(pod));
+        };
+        let record = json!({
+            labels::REVISION: self.snapshot.revision_of(pod.shard).as_str(),
+            labels::RESOURCES: json!(wanted).to_string(),
+            labels::RESIZE: null,
+        });
+        Ok(self.annotate_version(&live, record).await?.map_or_else(|| changed(pod), |_| Outcome::Done))
+    }
+
+    fn wanted_resources(&self) -> Resources {
+        Resources::from(&self.snapshot.desired.template.resources)
+    }
+
+    /// Reads the Pod and the state of its resize. Returns `None` if its UID or revision differs from the snapshot's.
+    async fn read_resize(&self, pod: &PodRef, from: &Resources) -> kube::Result<Option<(Pod, Resize)>> {
+        let Some(live) = self.api::<Pod>().get_opt(pod.name.as_str()).await? else { return Ok(None) };
+        let observed = self.snapshot.kubernetes.pods.get(&pod.name).map(|pod| pod.revision.as_str());
+        let revision = live.annotations().get(labels::REVISION).map(String::as_str);
+        if live.uid().as_deref() != Some(pod.uid.as_str()) || revision != observed {
+            return Ok(None);
+        }
+        let resize = progress(&pod_resources(&live), from, &self.wanted_resources(), self.snapshot.now);
+        Ok(Some((live, resize)))
+    }
+
+    /// Returns the annotated Pod, or `None` if it has changed since it was read.
+    async fn annotate_version(&self, pod: &Pod, annotations: Value) -> kube::Result<Option<Pod>> {
+        let body =
+            json!({ "metadata": { "resourceVersion": pod.resource_version(), "annotations": annotations } });
+        match self.api::<Pod>().patch(&pod.name_any(), &patch_params(), &Patch::Merge(body)).await {
+            Ok(annotated) => Ok(Some(annotated)),
+            Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+fn changed(pod: &PodRef) -> Outcome {
+    Outcome::Stale(format!("{} has just changed", pod.name))
+}

@@ -1,0 +1,47 @@
+//! Checks that a canary limits a new image, and that every Pod ends up with the spec's image and memory.
+
+use valkey_cluster_operator::model::{Shard, Snapshot};
+use valkey_cluster_operator::resources::valkey_conf::memory_limit;
+
+use crate::sim::world::World;
+
+impl World {
+    /// Checks the image of a Pod that is being created, against what the operator has observed.
+    pub(crate) fn check_canary(&mut self, shard: Shard, image: &str, facts: &Snapshot) {
+        let (Some(limit), Some(stable)) = (facts.desired.canary_shards, &facts.recorded.image) else {
+            return;
+        };
+        if image != facts.desired.template.image {
+            self.tally.one("Pod created in a held shard");
+            return;
+        }
+        let has_image = |shard: Shard| {
+            let pods =
+                facts.kubernetes.pods.values().filter(move |pod| pod.shard == shard && pod.gate.is_some());
+            pods.map(|pod| pod.image == image).collect::<Vec<_>>()
+        };
+        let shards = facts.desired.shards().map(has_image);
+        let updated = shards.filter(|pods| !pods.is_empty() && !pods.contains(&false)).count();
+        let is_everywhere =
+            facts.recorded.shards_with_slots.iter().all(|other| has_image(*other).contains(&true));
+        if image != stable
+            && !is_everywhere
+            && updated >= usize::from(limit)
+            && !has_image(shard).contains(&true)
+        {
+            self.watch.broken(self.now, format!("shard {shard} gets {image} beyond the canary of {limit}"));
+        }
+    }
+
+    /// Returns a Pod that the spec has not reached.
+    pub(crate) fn unfinished_rollout(&self) -> Option<String> {
+        let desired = &self.resource.desired;
+        let behind = self.kube.pods.values().find(|object| {
+            let has_image = object.image == desired.template.image || desired.canary_shards.is_some();
+            !has_image
+                || object.pod.memory_limit != memory_limit(desired)
+                || object.pod.resources.attempt.is_some()
+        });
+        behind.map(|object| format!("{} lacks the image or the memory of the spec", object.pod.name))
+    }
+}

@@ -1,0 +1,85 @@
+//! Simulates in-place resizes: the operator's two steps, the API server and the kubelets.
+
+use valkey_cluster_operator::model::rollout::{Resize, ResizeAttempt, ResizeCondition, Resources};
+use valkey_cluster_operator::model::{Phase, Pod, PodRef, Snapshot};
+use valkey_cluster_operator::resources::quantity::parse_whole_units;
+use valkey_cluster_operator::resources::rollout::resize::progress;
+
+use crate::sim::kubernetes::ResizeAnswer;
+use crate::sim::world::World;
+
+/// Kubelets look at resize requests every this many ticks.
+const KUBELET_TICKS: i64 = 3;
+
+impl World {
+    pub(crate) fn request_resize(
+        &mut self,
+        pod: &PodRef,
+        from: &Resources,
+        facts: &Snapshot,
+    ) -> Result<(), String> {
+        let (to, since) = (Resources::from(&facts.desired.template.resources), self.moment());
+        let worker = self.unchanged_pod(pod, facts)?.worker.clone();
+        let is_rejected =
+            worker.is_some_and(|name| self.kube.workers[&name].resizes == ResizeAnswer::Rejected);
+        let resources = &mut self.unchanged_pod(pod, facts)?.resources;
+        if !matches!(progress(resources, from, &to, since), Resize::Due(_)) {
+            return Err("the resize is no longer due".to_owned());
+        }
+        if !is_rejected {
+            resources.requested = to.with_default_requests();
+            resources.condition = None;
+        }
+        resources.recorded = Some(from.clone());
+        resources.attempt =
+            Some(ResizeAttempt { to, since, rejection: is_rejected.then(|| "forbidden".to_owned()) });
+        Ok(())
+    }
+
+    pub(crate) fn complete_resize(&mut self, pod: &PodRef, facts: &Snapshot) -> Result<(), String> {
+        let wanted = Resources::from(&facts.desired.template.resources);
+        let pod = self.unchanged_pod(pod, facts)?;
+        if progress(&pod.resources, &wanted, &wanted, facts.now) != Resize::Applied {
+            return Err("the resize is not applied".to_owned());
+        }
+        pod.revision = facts.revision_of(pod.shard).clone();
+        (pod.resources.recorded, pod.resources.attempt) = (Some(wanted), None);
+        self.tally.one("Pod resized in place");
+        Ok(())
+    }
+
+    fn unchanged_pod(&mut self, pod: &PodRef, facts: &Snapshot) -> Result<&mut Pod, String> {
+        let observed = &facts.kubernetes.pods[&pod.name];
+        let live = self.kube.pods.get_mut(&pod.name).map(|object| &mut object.pod);
+        live.filter(|live| live.uid == observed.uid && live.revision == observed.revision)
+            .ok_or_else(|| format!("{} has changed", pod.name))
+    }
+
+    /// Lets each reachable kubelet answer the requests for its Pods. No container may lose memory.
+    pub(crate) fn run_resizes(&mut self) {
+        if self.kube.unreachable || self.now % KUBELET_TICKS != 0 {
+            return;
+        }
+        for pod in self.kube.pods.values_mut().map(|object| &mut object.pod) {
+            let resources = &mut pod.resources;
+            if pod.phase != Phase::Running || resources.applied.as_ref() == Some(&resources.requested) {
+                continue;
+            }
+            let worker = &self.kube.workers[pod.worker.as_ref().expect("a running Pod has a worker")];
+            if worker.away_since.is_some() {
+                continue;
+            }
+            if worker.resizes != ResizeAnswer::Applied {
+                let is_infeasible = worker.resizes == ResizeAnswer::Infeasible;
+                resources.condition = Some(ResizeCondition { is_infeasible, message: "no room".to_owned() });
+                continue;
+            }
+            let limit = resources.requested.limits.get("memory").and_then(|text| parse_whole_units(text));
+            if limit.unwrap_or(u64::MAX) < pod.memory_limit.unwrap_or(u64::MAX) {
+                self.watch.broken(self.now, format!("{} loses memory in place", pod.name));
+            }
+            (resources.applied, resources.condition) = (Some(resources.requested.clone()), None);
+            pod.memory_limit = limit;
+        }
+    }
+}
