@@ -17,12 +17,14 @@
 
 mod any_spec;
 mod backup_histories;
+mod canary;
 mod failed_migrations;
 mod initial_primaries;
 mod journal_histories;
 mod load_layouts;
 mod load_rounds;
 mod plan_cases;
+mod resize;
 mod restore_layouts;
 mod size_survey;
 mod slot_moves;

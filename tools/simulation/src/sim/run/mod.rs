@@ -8,6 +8,7 @@ pub mod random;
 mod random_cuts;
 pub mod random_overlaps;
 pub mod random_recoveries;
+mod random_rollouts;
 pub mod random_rounds;
 pub mod script;
 pub mod search;

@@ -10,6 +10,7 @@ use valkey_cluster_operator::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::sim::run::full_nodes::{self, FULL_AT};
 use crate::sim::run::hindered_evictions;
 use crate::sim::run::random_cuts;
+use crate::sim::run::random_rollouts;
 use crate::sim::run::run_script;
 use crate::sim::run::script::{Action, Command, Script, When, Who};
 use crate::sim::state::start::Start;
@@ -74,12 +75,16 @@ pub fn random_script(seed: u64) -> Script {
         let primary = Who::Primary(full.random_range(0..shards));
         events.push((When::At(FULL_AT + full.random_range(0..span)), Action::Script(primary, 9)));
     }
+    events.extend(random_rollouts::random_events(&start, span));
     events.sort_by_key(|(when, _)| match when {
         When::At(tick) => *tick,
         When::Quiet | When::Round(_) => i64::MAX,
     });
     let last = events.iter().map(|(w, _)| if let When::At(t) = w { *t } else { 0 }).max().unwrap_or(0);
     let mut peaceful = peace(&start);
+    if events.iter().any(|(_, action)| matches!(action, Action::Canary(_))) {
+        peaceful.push(Action::Canary(None));
+    }
     // A certificate request that the API server did not receive is repeated.
     let certificates = |(_, action): &(When, Action)| match action {
         Action::Certificate(..) => Some(action.clone()),

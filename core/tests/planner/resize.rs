@@ -1,0 +1,185 @@
+//! Tests when Pods are resized in place, and when a rolling update takes over.
+
+use testkit::plan_world::{change_world, parse_world};
+use valkey_cluster_core::model::rollout::{PodResources, Resize, ResizeAttempt, ResizeCondition, Resources};
+use valkey_cluster_core::model::{DataLayout, FailureBackoff, PodName, Snapshot, StepKind};
+use valkey_cluster_core::plan::plan;
+use valkey_cluster_core::resources::pod_revision;
+use valkey_cluster_core::resources::rollout::add_rollout;
+
+const SMALL: &str = "limits.memory=256Mi";
+const LARGE: &str = "limits.memory=1Gi";
+const PRIMARY: &str = "valkey-c-0-0";
+const REPLICA: &str = "valkey-c-0-1";
+
+fn resources(text: &str) -> Resources {
+    let mut all = Resources::default();
+    for (path, amount) in text.split(' ').filter_map(|word| word.split_once('=')) {
+        let (kind, name) = path.split_once('.').unwrap();
+        let amounts = if kind == "limits" { &mut all.limits } else { &mut all.requests };
+        amounts.insert(name.to_owned(), amount.to_owned());
+    }
+    all
+}
+
+fn set_spec(s: &mut Snapshot, text: &str) {
+    s.desired.template.resources = (&resources(text)).into();
+    s.revision = pod_revision(&s.desired);
+}
+
+/// Returns a 1×1 whose `spec.resources` has just changed. Its Pods have no record, like those of release 0.3.0.
+fn changed(before: &str, after: &str) -> Snapshot {
+    let mut s = parse_world(&["cluster 1x1 healthy"]).unwrap();
+    set_spec(&mut s, before);
+    s.recorded.shape = Some(DataLayout { shards: 1, revision: s.revision.clone() });
+    for pod in s.kubernetes.pods.values_mut() {
+        let requested = resources(before).with_default_requests();
+        pod.revision = s.revision.clone();
+        pod.resources =
+            PodResources { applied: Some(requested.clone()), requested, ..PodResources::default() };
+    }
+    set_spec(&mut s, after);
+    s
+}
+
+fn pod<'a>(s: &'a mut Snapshot, name: &str) -> &'a mut PodResources {
+    &mut s.kubernetes.pods.get_mut(&PodName::new(name)).unwrap().resources
+}
+
+fn request<'a>(s: &'a mut Snapshot, name: &str) -> &'a mut PodResources {
+    let attempt = ResizeAttempt { to: resources(LARGE), since: s.now, rejection: None };
+    let pod = pod(s, name);
+    pod.recorded = Some(resources(SMALL));
+    pod.requested = attempt.to.with_default_requests();
+    pod.attempt = Some(attempt);
+    pod
+}
+
+fn apply(pod: &mut PodResources) {
+    pod.applied = Some(pod.requested.clone());
+}
+
+fn planned(s: &mut Snapshot) -> String {
+    add_rollout(s);
+    plan(s, &FailureBackoff::default()).to_string()
+}
+
+fn steps(s: &mut Snapshot) -> Vec<StepKind> {
+    add_rollout(s);
+    plan(s, &FailureBackoff::default()).steps.iter().map(|proposal| proposal.step.kind()).collect()
+}
+
+fn failure(s: &mut Snapshot, name: &str) -> Option<String> {
+    add_rollout(s);
+    match &s.rollout.resizes[&s.kubernetes.pods[&PodName::new(name)].uid] {
+        Resize::Failed(why) => Some(why.clone()),
+        _ => None,
+    }
+}
+
+#[test]
+fn changes_in_place() {
+    for (before, after) in [
+        (SMALL, LARGE),
+        (SMALL, "limits.memory=1Gi requests.memory=256Mi requests.cpu=100m"),
+        ("limits.memory=256Mi requests.memory=64Mi", LARGE),
+        ("requests.cpu=2", "requests.cpu=0.5"),
+        ("limits.memory=1Gi limits.cpu=1", "limits.memory=1.1Gi limits.cpu=2"),
+    ] {
+        assert_eq!(steps(&mut changed(before, after)), [StepKind::ResizePod], "{before} to {after}");
+    }
+}
+
+#[test]
+fn changes_that_replace_pods() {
+    for (before, after) in [
+        (LARGE, SMALL),
+        (SMALL, "limits.memory=1Gi requests.memory=64Mi"),
+        ("requests.cpu=1", "requests.cpu=1 limits.memory=1Gi"),
+        ("", "requests.cpu=1"),
+        (SMALL, "limits.memory=1Gi limits.cpu=1"),
+        ("limits.memory=256Mi requests.cpu=1", LARGE),
+        (SMALL, "limits.memory=1Gi limits.ephemeral-storage=1Gi"),
+    ] {
+        assert_eq!(steps(&mut changed(before, after)), [StepKind::CreatePod], "{before} to {after}");
+    }
+    let mut s = changed(SMALL, LARGE);
+    s.desired.template.restarted_at = Some("now".to_owned());
+    set_spec(&mut s, LARGE);
+    assert_eq!(steps(&mut s), [StepKind::CreatePod]);
+}
+
+#[test]
+fn limit_range_defaults_are_ignored() {
+    let mut s = changed(SMALL, LARGE);
+    for name in [PRIMARY, REPLICA] {
+        let pod = pod(&mut s, name);
+        pod.requested = resources("limits.memory=256Mi requests.memory=256Mi limits.cpu=1 requests.cpu=10m");
+        apply(pod);
+    }
+    assert_eq!(steps(&mut s), [StepKind::ResizePod]);
+}
+
+#[test]
+fn primary_follows_its_replica() {
+    let mut s = changed(SMALL, LARGE);
+    assert!(planned(&mut s).starts_with(&format!("resize {REPLICA}")));
+    request(&mut s, REPLICA);
+    assert_eq!(steps(&mut s), []);
+    apply(pod(&mut s, REPLICA));
+    assert_eq!(steps(&mut s), [StepKind::ResizePod, StepKind::CompleteResize]);
+}
+
+#[test]
+fn request_is_repeated_after_an_operator_crash() {
+    let mut s = changed(SMALL, LARGE);
+    request(&mut s, REPLICA).requested = resources(SMALL).with_default_requests();
+    s.now = s.now.plus_ms(600_000);
+    assert!(planned(&mut s).starts_with(&format!("resize {REPLICA}")));
+}
+
+#[test]
+fn fallback_names_its_cause() {
+    let mut s = changed(SMALL, LARGE);
+    let condition = |is_infeasible| Some(ResizeCondition { is_infeasible, message: "no room".to_owned() });
+    request(&mut s, REPLICA).condition = condition(true);
+    assert!(failure(&mut s, REPLICA).unwrap().ends_with("Infeasible: no room"));
+    pod(&mut s, REPLICA).condition = condition(false);
+    assert_eq!(failure(&mut s, REPLICA), None);
+    s.now = s.now.plus_ms(30_000);
+    assert!(failure(&mut s, REPLICA).unwrap().ends_with("30 s: no room"));
+    pod(&mut s, PRIMARY).applied = None;
+    assert!(failure(&mut s, PRIMARY).unwrap().contains("Kubernetes 1.33"));
+    assert_eq!(steps(&mut s), [StepKind::CreatePod]);
+}
+
+#[test]
+fn revert_withdraws_a_request_but_shrinks_nothing() {
+    let mut s = changed(SMALL, SMALL);
+    request(&mut s, REPLICA);
+    assert_eq!(steps(&mut s), [StepKind::ResizePod]);
+    apply(pod(&mut s, REPLICA));
+    assert_eq!(steps(&mut s), [StepKind::CreatePod]);
+}
+
+#[test]
+fn growth_never_purges() {
+    let mut s = changed(SMALL, LARGE);
+    s.desired.purge = true;
+    assert_eq!(steps(&mut s), [StepKind::ResizePod]);
+    pod(&mut s, PRIMARY).applied = None;
+    pod(&mut s, REPLICA).applied = None;
+    assert_eq!(steps(&mut s), [StepKind::CreatePod]);
+    set_spec(&mut s, "limits.memory=128Mi");
+    assert_eq!(steps(&mut s), [StepKind::PurgeKeys]);
+}
+
+#[test]
+fn backlog_of_a_full_primary_waits_for_maxmemory() {
+    let mut s = changed(LARGE, LARGE);
+    let full = "node 0-0 config.maxmemory=174483046 config.repl-backlog-size=8388608 used=174000000";
+    change_world(&mut s, &["pod 0-0 memory=1073741824", "pod 0-1 memory=268435456", full]).unwrap();
+    assert!(!planned(&mut s).contains("repl-backlog-size"));
+    change_world(&mut s, &["pod 0-1 memory=1073741824"]).unwrap();
+    assert!(planned(&mut s).contains("repl-backlog-size"));
+}

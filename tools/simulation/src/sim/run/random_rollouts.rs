@@ -1,0 +1,39 @@
+//! Generates the canaries and in-place resizes of a random run.
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use crate::sim::kubernetes::ResizeAnswer;
+use crate::sim::run::full_nodes::FULL_AT;
+use crate::sim::run::script::{Action, When};
+use crate::sim::state::start::Start;
+
+/// Returns a canary for one run in eight, and more memory for half of the runs with a load.
+pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
+    let rng = &mut StdRng::seed_from_u64(start.seed ^ 0xCA7A);
+    let first = if start.load.is_some() { FULL_AT } else { 0 };
+    let mut events = Vec::new();
+    if rng.random_ratio(1, 8) {
+        let at = first + rng.random_range(0..span);
+        events.push((When::At(at), Action::Canary(Some(rng.random_range(0..=1)))));
+        events.push((When::At(at), Action::Image("valkey:11".into())));
+        events.push((When::At(at + rng.random_range(1..400)), Action::Canary(Some(rng.random_range(0..=2)))));
+    }
+    if let Some(load) = start.load.filter(|_| rng.random_bool(0.5)) {
+        let at = first + rng.random_range(0..span);
+        let worker = rng.random_range(1..=u16::try_from(start.workers).expect("few workers"));
+        events.push((
+            When::At(at),
+            Action::Resizes(worker, *ResizeAnswer::ALL.choose(rng).expect("not empty")),
+        ));
+        events.push((When::At(at), Action::Memory(load.limit_mib * 2)));
+        let next = [
+            Action::Resizes(worker, ResizeAnswer::Applied),
+            Action::Memory(load.limit_mib * 3),
+            Action::RestartOperator,
+        ];
+        events.push((When::At(at + rng.random_range(1..400)), next.choose(rng).expect("not empty").clone()));
+    }
+    events
+}
