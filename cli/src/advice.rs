@@ -1,11 +1,12 @@
-//! Mistakes in the spec that keep clients or backups from working while the
-//! cluster is Ready. `status`, `check` and `plan` all show them. Pure.
+//! What needs attention although the cluster is Ready: a held update, and mistakes in the spec that keep clients or
+//! backups from working. Pure.
 
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use kube::ResourceExt as _;
+use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::acl::{Passwords, User};
 use valkey_cluster_core::model::addresses::external::ExternalMode;
@@ -16,6 +17,17 @@ use crate::network_policies::contains;
 
 const ADMIT_WORKERS: &str = "add an ipBlock with the worker node addresses to spec.networking.allowedClients \
                              or another NetworkPolicy";
+
+/// Describes an update that a canary holds, which is easy to forget while the cluster is Ready.
+pub(crate) fn held_update(cluster: &ValkeyCluster) -> Option<Advice> {
+    let (new, shards) = (&cluster.spec.image, cluster.spec.shards);
+    let limit = cluster.spec.canary_shards.filter(|limit| *limit < shards)?;
+    let old = cluster.status.as_ref()?.image.as_ref().filter(|old| *old != new)?;
+    Some(Advice::new(
+        format!("spec.canaryShards limits {new} to {limit} of {shards} shards"),
+        format!("raise or remove it to continue, or set spec.image to {old} to roll back"),
+    ))
+}
 
 /// Returns the advice for a spec. `clients` are the peers that may connect; `None` means all.
 pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Vec<Advice> {

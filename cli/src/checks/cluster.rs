@@ -21,6 +21,7 @@ use super::loading::{are_all_closed, check_loading, is_closed};
 use super::needs::check_needs;
 use super::services::check_services;
 use super::{Finding, Level};
+use crate::advice::held_update;
 use crate::render::status::{
     cluster_arguments, describe_loss, describe_problem, pause_condition, problem_conditions, remedy_for,
     remedy_for_condition,
@@ -63,6 +64,9 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         Err(why) => {
             all.push(Finding::new(&name, Level::Unchecked, format!("Pods and client connectivity: {why}")));
         }
+    }
+    if let Some(advice) = held_update(&found.cluster) {
+        all.push(Finding::new(&name, Level::Warning, advice.problem).with_next_step(advice.next));
     }
     all.extend(check_needs(found));
     all.extend(found.foreign_selectors.iter().cloned());

@@ -8,6 +8,7 @@ pub mod fields;
 mod journal;
 pub mod manifest;
 pub mod obstacles;
+mod pods;
 mod restore;
 pub mod slots;
 mod wrong_types;
@@ -18,15 +19,14 @@ use serde_json::Value;
 use valkey_cluster_core::api::working_spec::in_effect;
 use valkey_cluster_core::api::{OperationKind, ValkeyCluster, ValkeyClusterSpec, desired};
 use valkey_cluster_core::model::modules::SEARCH;
-use valkey_cluster_core::model::valkey_config::{DATABASES, is_live_on};
 use valkey_cluster_core::model::{Desired, Version, known_faults};
 use valkey_cluster_core::plan::algorithms::room::Shortage;
-use valkey_cluster_core::resources::pod_revision;
 
 use crate::advice::{spec_advice, unchecked_gateway};
 use crate::layouts::is_in_round;
 use crate::network_policies::clients_of_spec;
 use crate::render::text::format_bytes;
+use pods::pod_changes;
 use slots::{Measured, forecast_slots};
 
 /// The risk of a cluster without replicas.
@@ -42,6 +42,9 @@ pub struct Forecast {
     pub replacing: Vec<String>,
     /// Pods that are replaced by new ones.
     pub replaced: usize,
+    /// Pods that are resized in place.
+    #[serde(default)]
+    pub resized: usize,
     /// Pods that stay or are replaced.
     pub kept: usize,
     /// Additional Pods.
@@ -66,6 +69,15 @@ pub struct Forecast {
     /// Whether the cluster does not exist yet.
     #[serde(default)]
     pub creates: bool,
+}
+
+impl Forecast {
+    /// Turns the in-place resizes into the rolling update that the operator falls back to.
+    pub fn fall_back_to_rolling_update(&mut self, why: &str) {
+        self.replaced += std::mem::take(&mut self.resized);
+        self.replacing.extend(self.live.extract_if(.., |field| field.starts_with("resources.")));
+        self.notes.push(format!("the Pods cannot be resized in place: {why}"));
+    }
 }
 
 /// Returns what the creation of a cluster costs.
@@ -106,8 +118,13 @@ pub fn forecast_change(
         (Ok(before), Ok(after)) => (before, after),
         (_, Err(why)) | (Err(why), _) => return Forecast { refused: vec![why], ..Forecast::default() },
     };
-    let (live, replacing) = changed_fields(old, new, |desired| replaces_pods(&before, desired, running));
-    let outdated = replaces_pods(&before, &after, running);
+    let pods = pod_changes(old, &before, &after, running);
+    let outdated = pods.replaced > 0;
+    let (live, replacing) = changed_fields(old, new, |desired| {
+        // A new image and a higher canary limit may only replace Pods together.
+        let alone = pod_changes(old, &before, desired, running);
+        outdated && (alone.replaced + alone.resized > 0 || desired.template.image != before.template.image)
+    });
     let common = |a: usize, b: usize| a.min(b);
     let kept = common(before.shards.into(), after.shards.into()) * common(before.copies(), after.copies());
     let formed = old.status.as_ref().is_some_and(|status| status.formed);
@@ -118,7 +135,8 @@ pub fn forecast_change(
     Forecast {
         live,
         replacing,
-        replaced: if outdated { kept } else { 0 },
+        replaced: pods.replaced,
+        resized: pods.resized,
         kept,
         added: after.members() - kept,
         removed: before.members() - kept,
@@ -133,6 +151,7 @@ pub fn forecast_change(
         notes: slots
             .notes
             .into_iter()
+            .chain(pods.notes)
             .chain(restore.note)
             .chain(change_notes(old, &before, &after))
             .chain(search_note(&after).filter(|_| outdated || after.members() > kept))
@@ -143,19 +162,6 @@ pub fn forecast_change(
         bytes: slots.bytes.filter(|_| !restore.hides_sizes),
         drops_keys,
     }
-}
-
-/// Whether the operator would replace the Pods. Settings that their nodes change while they run, or
-/// that have no effect in a cluster, stay in the configuration file as they are.
-fn replaces_pods(before: &Desired, after: &Desired, running: Option<Version>) -> bool {
-    let without_live = |desired: &Desired| {
-        let mut desired = desired.clone();
-        desired
-            .config
-            .retain(|key, _| key != DATABASES && !running.is_some_and(|version| is_live_on(key, version)));
-        pod_revision(&desired)
-    };
-    without_live(before) != without_live(after)
 }
 
 /// Returns what only the change itself shows.

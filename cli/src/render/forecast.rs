@@ -44,6 +44,7 @@ fn describe_pods(cost: &Forecast) -> String {
         let why = cost.replacing.join(", ");
         parts.push(format!("{} replaced for {why}, {at_once} at a time", cost.replaced));
     }
+    parts.extend((cost.resized > 0).then(|| format!("{} resized in place", cost.resized)));
     parts.extend((cost.added > 0).then(|| format!("{} added", cost.added)));
     parts.extend((cost.removed > 0).then(|| format!("{} removed", cost.removed)));
     if parts.is_empty() { format!("all {} kept", cost.kept) } else { parts.join("; ") }

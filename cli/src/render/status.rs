@@ -25,6 +25,7 @@ use super::text::{
     Entry, format_age, format_count, format_duration, format_time, render_entries, wrap_sentence,
 };
 use super::{Style, Tone};
+use crate::advice::held_update;
 use crate::advice::spec_advice;
 use crate::layouts::is_in_round;
 use crate::network_policies::clients_of_spec;
@@ -128,6 +129,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     all.extend(
         status.refused.iter().filter(shown).map(|step| busy(refusal_label(step), message_with_shard(step))),
     );
+    all.extend(held_update(cluster).map(|advice| busy("Canary", advice.to_string())));
     all.extend(request_entries(status));
     all.extend(backup_entries(status, style.now));
     all.extend(status.restore.iter().flat_map(import_entries));

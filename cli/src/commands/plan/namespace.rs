@@ -49,6 +49,9 @@ pub(super) async fn try_namespace(
         None => None,
     };
     let before = before.as_ref();
+    if cost.resized > 0 {
+        try_resize(connection, cost).await;
+    }
     try_members(cache, before, &after, cost).await;
     try_certificate(cache, before, &after.desired, cost).await;
     try_network(connection, before, &after, cost).await;
@@ -83,6 +86,19 @@ fn add_findings(cost: &mut Forecast, findings: Vec<Finding>) {
     }
 }
 
+/// Checks that Kubernetes can resize Pods.
+async fn try_resize(connection: &Connection, cost: &mut Forecast) {
+    match connection.client.list_core_api_resources("v1").await {
+        Ok(served) if served.resources.iter().any(|resource| resource.name == "pods/resize") => {
+            cost.unchecked.push(
+                "whether each worker has room for the resize; if not, its Pods are replaced".to_owned(),
+            );
+        }
+        Ok(_) => cost.fall_back_to_rolling_update("resizing requires Kubernetes 1.33 or newer"),
+        Err(why) => cost.unchecked.push(format!("whether Kubernetes can resize Pods: {why}")),
+    }
+}
+
 /// Checks what the members refer to, and that new ones would be admitted and could find workers.
 async fn try_members(cache: &NamespaceCache, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
     let references = |side: &Side| {
@@ -93,11 +109,13 @@ async fn try_members(cache: &NamespaceCache, before: Option<&Side>, after: &Side
     if creates_pods || before.is_none_or(|before| references(before) != references(after)) {
         add_results(cost, needs::try_member_references(cache, &after.needs).await, None);
     }
-    if !creates_pods {
+    if !creates_pods && cost.resized == 0 {
         return;
     }
     match needs::try_new_member(&cache.connection, &after.needs).await {
         Trial::Allowed => {}
+        // A resize must pass the same policies, but needs no quota for another Pod.
+        Trial::Refused(why) if !creates_pods && why.contains("exceeded quota") => {}
         Trial::Refused(why) | Trial::Doubtful(why) => {
             cost.refused.push(format!("a new Pod cannot be created: {why}"));
         }

@@ -1,0 +1,76 @@
+//! What a change means for the running Pods: which are replaced, resized in place or held by a canary. Pure.
+
+use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::model::valkey_config::{DATABASES, is_live_on};
+use valkey_cluster_core::model::{Desired, Version};
+use valkey_cluster_core::resources::pod_revision;
+use valkey_cluster_core::resources::rollout::amounts::resize_obstacle;
+use valkey_cluster_core::resources::rollout::canary::{ShardImages, held_images};
+
+/// The effect of a change on the Pods that exist both before and after it.
+#[derive(Default)]
+pub(super) struct PodChanges {
+    pub(super) replaced: usize,
+    pub(super) resized: usize,
+    pub(super) notes: Vec<String>,
+}
+
+/// Compares each shard's Pod template before and after the change. `running` is the version of the nodes.
+pub(super) fn pod_changes(
+    old: &ValkeyCluster,
+    before: &Desired,
+    after: &Desired,
+    running: Option<Version>,
+) -> PodChanges {
+    let stable = old.status.as_ref().and_then(|status| status.image.as_deref());
+    let was_held = held_images(before, &ShardImages::new(), stable);
+    let stable = if was_held.is_empty() { Some(before.template.image.as_str()) } else { stable };
+    let image_of = |shard| was_held.get(&shard).copied().unwrap_or(&before.template.image);
+    let images: ShardImages<'_> = before.shards().map(|shard| (shard, image_of(shard))).collect();
+    let mut held = held_images(after, &images, stable);
+    held.retain(|shard, _| after.wants(*shard));
+
+    let (mut changes, copies) = (PodChanges::default(), before.copies().min(after.copies()));
+    let mut replaces_held = false;
+    for (shard, image) in images.iter().filter(|(shard, _)| after.wants(**shard)) {
+        let mut was = with_image(before, image, running);
+        let is = with_image(after, held.get(shard).copied().unwrap_or(&after.template.image), running);
+        if pod_revision(&was) == pod_revision(&is) {
+            continue;
+        }
+        let obstacle = resize_obstacle(&(&was.template.resources).into(), &is);
+        was.template.resources.clone_from(&is.template.resources);
+        if pod_revision(&was) != pod_revision(&is) {
+            changes.replaced += copies;
+            replaces_held |= held.contains_key(shard);
+        } else if let Some(why) = obstacle {
+            changes.replaced += copies;
+            changes.notes = vec![format!("the Pods cannot be resized in place: {why}")];
+        } else {
+            changes.resized += copies;
+        }
+    }
+    if let Some(image) = held.values().next() {
+        changes.notes.push(format!(
+            "canaryShards holds {} of {} shards at {image}",
+            held.len(),
+            after.shards
+        ));
+    }
+    if replaces_held {
+        changes.notes.push(
+            "canaryShards holds only the image, so the other changes must work with the old one".to_owned(),
+        );
+    }
+    changes
+}
+
+/// Returns the spec with this image, and without the settings that the nodes change live or ignore.
+fn with_image(desired: &Desired, image: &str, running: Option<Version>) -> Desired {
+    let mut desired = desired.clone();
+    image.clone_into(&mut desired.template.image);
+    desired
+        .config
+        .retain(|key, _| key != DATABASES && !running.is_some_and(|version| is_live_on(key, version)));
+    desired
+}
