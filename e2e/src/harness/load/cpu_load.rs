@@ -1,12 +1,13 @@
-//! Generates CPU load: scripts that only count, on every primary. The total is the same
-//! however many primaries there are.
+//! Generates CPU load: scripts that only count, on every primary. Traffic looks like this to an
+//! autoscaler: each new shard takes its share.
 //!
-//! Traffic looks like this to an autoscaler: each new shard takes its share.
+//! The scripts are adjusted every second, so that the primaries' measured CPU usage adds up to the target. A fixed
+//! amount of work would not do that: each new primary brings its own overhead, and shared cores vary in speed.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use tokio::task::JoinHandle;
@@ -24,10 +25,13 @@ const ANSWER: Duration = Duration::from_secs(2);
 /// Steps that the script counts when its cost is measured: some tenths of a second.
 const MEASURED: u64 = 20_000_000;
 
+/// The share of the deviation from the target that each adjustment corrects.
+const GAIN: f64 = 0.7;
+
 /// CPU load that continues until this is dropped.
 pub(crate) struct CpuLoad {
     /// The total load, in millicores.
-    milli: Arc<AtomicU64>,
+    milli: Arc<AtomicU32>,
     task: JoinHandle<()>,
 }
 
@@ -48,13 +52,13 @@ impl CpuLoad {
         let access = access.with_login(ledger::resp::Credentials::default());
         let first = *primaries(cluster).await?.first().context("there is no primary")?;
         let per_second = steps_per_second(&access, first).await?;
-        let milli = Arc::new(AtomicU64::new(0));
+        let milli = Arc::new(AtomicU32::new(0));
         let task = tokio::spawn(work(cluster.clone(), access, per_second, Arc::clone(&milli)));
         Ok(Self { milli, task })
     }
 
-    /// Sets the total load of all primaries, in millicores.
-    pub(crate) fn set(&self, milli: u64) {
+    /// Sets the total CPU usage of all primaries, including their other work, in millicores.
+    pub(crate) fn set(&self, milli: u32) {
         self.milli.store(milli, Ordering::Relaxed);
     }
 }
@@ -69,12 +73,14 @@ async fn steps_per_second(access: &Access, addr: SocketAddr) -> Result<f64> {
     Ok(MEASURED as f64 / seconds.max(0.001))
 }
 
-/// Returns the CPU time that the main thread of the server has used, in seconds.
+/// Returns the CPU time that the server has used, in seconds.
 async fn cpu_seconds(connection: &mut Connection) -> Result<f64> {
     let reply = connection.call(&["INFO", "cpu"], ANSWER).await.map_err(anyhow::Error::msg)?;
     let text = reply.text().context("INFO is text")?.to_owned();
     let value = |name: &str| text.lines().find_map(|l| l.strip_prefix(name)?.trim().parse::<f64>().ok());
-    value("used_cpu_user_main_thread:").context("INFO cpu without used_cpu_user_main_thread")
+    let (user, system) =
+        value("used_cpu_user:").zip(value("used_cpu_sys:")).context("INFO cpu is incomplete")?;
+    Ok(user + system)
 }
 
 async fn run(connection: &mut Connection, steps: u64) -> Result<()> {
@@ -82,15 +88,23 @@ async fn run(connection: &mut Connection, steps: u64) -> Result<()> {
     Ok(())
 }
 
-async fn work(cluster: Cluster, access: Access, per_second: f64, milli: Arc<AtomicU64>) {
+async fn work(cluster: Cluster, access: Access, per_second: f64, milli: Arc<AtomicU32>) {
     let mut every = interval(PERIOD);
     every.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut open: Vec<(SocketAddr, Connection)> = Vec::new();
+    let mut script_cores = 0.0;
     loop {
-        let milli = milli.load(Ordering::Relaxed);
+        let target_cores = f64::from(milli.load(Ordering::Relaxed)) / 1000.0;
+        let (began, count, before) = (Instant::now(), open.len(), total_cpu_seconds(&mut open).await);
         for _ in 0..10 {
             every.tick().await;
-            run_portion(&mut open, milli, per_second).await;
+            run_portion(&mut open, script_cores * per_second).await;
+        }
+        if let (Ok(before), Ok(after)) = (before, total_cpu_seconds(&mut open).await)
+            && open.len() == count
+        {
+            let used_cores = (after - before) / began.elapsed().as_secs_f64();
+            script_cores = (script_cores + GAIN * (target_cores - used_cores)).clamp(0.0, 2.0 * target_cores);
         }
         // Shards come and go: open connections to new primaries once a second.
         let Ok(leaders) = primaries(&cluster).await else { continue };
@@ -105,10 +119,18 @@ async fn work(cluster: Cluster, access: Access, per_second: f64, milli: Arc<Atom
     }
 }
 
+async fn total_cpu_seconds(open: &mut [(SocketAddr, Connection)]) -> Result<f64> {
+    let mut total = 0.0;
+    for (_, connection) in open {
+        total += cpu_seconds(connection).await?;
+    }
+    Ok(total)
+}
+
 /// Runs one portion on each connection. A connection that fails is dropped, and reopened if its
 /// node is still a primary.
-async fn run_portion(open: &mut Vec<(SocketAddr, Connection)>, milli: u64, per_second: f64) {
-    if open.is_empty() || milli == 0 {
+async fn run_portion(open: &mut Vec<(SocketAddr, Connection)>, steps_per_second: f64) {
+    if open.is_empty() {
         return;
     }
     #[expect(
@@ -117,7 +139,7 @@ async fn run_portion(open: &mut Vec<(SocketAddr, Connection)>, milli: u64, per_s
         clippy::cast_sign_loss,
         reason = "a few million steps"
     )]
-    let steps = (per_second * PERIOD.as_secs_f64() * milli as f64 / 1000.0 / open.len() as f64) as u64;
+    let steps = (steps_per_second * PERIOD.as_secs_f64() / open.len() as f64) as u64;
     let runs = std::mem::take(open).into_iter().map(async |(addr, mut connection)| {
         let done = run(&mut connection, steps).await;
         done.ok().map(|()| (addr, connection))

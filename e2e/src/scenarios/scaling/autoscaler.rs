@@ -36,12 +36,12 @@ const LEAST: u16 = 3;
 /// among the counted Pods, the autoscaler would ask for nine.
 const LOADED: u16 = 5;
 /// Requested CPU time, in millicores.
-const REQUEST: u64 = 200;
+const REQUEST: u32 = 200;
 /// Wanted use of the request, in percent.
-const TARGET: u64 = 60;
+const TARGET: u32 = 60;
 /// The whole load in millicores, including the other work of the servers: one and a
 /// half times the target.
-const WORK: u64 = LEAST as u64 * REQUEST * TARGET * 150 / 10_000;
+const WORK: u32 = LEAST as u32 * REQUEST * TARGET * 150 / 10_000;
 /// Limit for the first figures of the metrics server, which needs two queries of the kubelets.
 const FIGURES: Duration = Duration::from_mins(3);
 /// Limit for a decision of the autoscaler. It runs every 5 s (a setting of the sandbox), on figures
@@ -65,7 +65,7 @@ async fn run(context: &TestContext) -> Result<()> {
     context.say(format_args!("{idle:.0} millicores for each primary before the load"));
     autoscale(context, &cluster).await?;
     let burn = CpuLoad::start(&cluster).await?;
-    check_scale_out(context, &cluster, &load, &burn, idle).await?;
+    check_scale_out(context, &cluster, &load, &burn).await?;
     let began = Instant::now();
     burn.set(0);
     wait_for_shards(&cluster, LEAST, DECIDES).await.context("after the load")?;
@@ -89,12 +89,9 @@ async fn check_scale_out(
     cluster: &Cluster,
     load: &Load,
     burn: &CpuLoad,
-    idle: f64,
 ) -> Result<()> {
     let began = Instant::now();
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "some hundreds")]
-    let own = (idle * f64::from(LEAST)) as u64;
-    burn.set(WORK.saturating_sub(own));
+    burn.set(WORK);
     if context.suite == Suite::Ci {
         // A busy machine gives the load less than it asks for: fewer shards are right then.
         let more = async || {
@@ -111,6 +108,8 @@ async fn check_scale_out(
     let generation = cluster.get().await?.metadata.generation;
     tokio::time::sleep(STEADY).await;
     let after = cluster.get().await?;
+    context
+        .say(format_args!("{:.0} millicores for each primary under load", figures(context, cluster).await?));
     ensure!(
         after.metadata.generation == generation,
         "the load stayed as it was, and the autoscaler has changed its mind: {} shards",
