@@ -17,7 +17,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/sandbox
       - run: sudo env "PATH=$PATH" "HOME=$HOME" cargo sandbox up --kubernetes 1.29
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" cargo sandbox test create scale_shards drain
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" cargo sandbox test create scale_shards resize drain
   full:
     runs-on: ubuntu-24.04
     timeout-minutes: 350

@@ -72,6 +72,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         rollout::eviction::SCENARIO,
         rollout::last_copy::SCENARIO,
         rollout::valkey_upgrade::SCENARIO,
+        rollout::canary::SCENARIO,
         rollout::pod_template::SCENARIO,
         rollout::drain::SCENARIO,
         rollout::taints::SCENARIO,
@@ -90,6 +91,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         balance::balance_removed::SCENARIO,
         full_nodes::changes_when_full::SCENARIO,
         full_nodes::memory_pressure::SCENARIO,
+        full_nodes::resize::SCENARIO,
         transfer::backup_and_restore::SCENARIO,
         transfer::backup_after_loss::SCENARIO,
         transfer::backup_failures::SCENARIO,
@@ -166,8 +168,8 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// changes of the other scenarios in the words of the manual. `promtool` tests the rules of `alerts`,
 /// and the test `tls_switch` makes the changes of `tls_on_and_off` on real servers. `external_gateway`
 /// has clients that verify `host_names`. Plans and expected objects cover `pod_template`, plans cover
-/// `taints`, and simulated runs cover `purge_keys`.
-const FULL_ONLY: [&str; 39] = [
+/// `taints`, and simulated runs cover `purge_keys` and `canary`.
+const FULL_ONLY: [&str; 40] = [
     "alerts",
     "autoscaler",
     "backup_after_loss",
@@ -176,6 +178,7 @@ const FULL_ONLY: [&str; 39] = [
     "balance_cpu",
     "balance_memory",
     "balance_removed",
+    "canary",
     "chaos",
     "client_libraries",
     "default_deny",

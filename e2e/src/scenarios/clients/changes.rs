@@ -66,7 +66,7 @@ impl Change {
 
     /// Makes the change, and waits until the cluster has done all that it can. A worker stays
     /// cordoned or switched off for as long as the result is kept.
-    pub(super) async fn make(self, context: &TestContext, cluster: &Cluster) -> Result<Option<FaultGuard>> {
+    pub(crate) async fn make(self, context: &TestContext, cluster: &Cluster) -> Result<Option<FaultGuard>> {
         let shards = cluster.get().await?.spec.shards;
         let mut fault = None;
         match self {

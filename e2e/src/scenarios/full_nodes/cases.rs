@@ -5,6 +5,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use futures::future::LocalBoxFuture;
 use k8s_openapi::api::core::v1::Event;
 use kube::Api;
 use kube::api::ListParams;
@@ -33,6 +34,34 @@ pub(crate) trait Case {
     }
     /// Does and checks what is special to it.
     async fn run(&self, trial: &Trial<'_>) -> Result<()>;
+}
+
+type Run = for<'a> fn(&'a Trial<'a>) -> LocalBoxFuture<'a, Result<()>>;
+
+/// A case with a function of its own.
+pub(super) struct Input {
+    name: &'static str,
+    /// The smallest suite that runs it.
+    suite: Suite,
+    run: Run,
+}
+
+pub(super) const fn input(name: &'static str, suite: Suite, run: Run) -> Input {
+    Input { name, suite, run }
+}
+
+impl Case for Input {
+    fn name(&self) -> String {
+        self.name.to_owned()
+    }
+
+    fn is_quick(&self) -> bool {
+        self.suite == Suite::Ci
+    }
+
+    async fn run(&self, trial: &Trial<'_>) -> Result<()> {
+        (self.run)(trial).await
+    }
 }
 
 /// Runs the selected cases, and fails with all that have failed.

@@ -141,7 +141,10 @@ async fn filled(trial: &Trial<'_>, cluster: &Cluster, row: &Row, shard: u16) -> 
     Ok(Filled { bulk, keys })
 }
 
-async fn start_write_checker(trial: &Trial<'_>, cluster: &Cluster) -> Result<Box<dyn RunningChecker>> {
+pub(super) async fn start_write_checker(
+    trial: &Trial<'_>,
+    cluster: &Cluster,
+) -> Result<Box<dyn RunningChecker>> {
     let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
     let mut application = cluster.application();
     application.rate = Some(LEDGER_RATE);

@@ -1,13 +1,10 @@
 //! Single inputs that put the memory or the last copy of a full node at risk.
 
-use anyhow::Result;
 use futures::FutureExt;
-use futures::future::LocalBoxFuture;
 
-use super::cases::{Case, run_selected};
-use super::trial::Trial;
+use super::cases::{Input, input, run_selected};
 use super::{buffers, files, forks, members, scale_in};
-use crate::harness::context::Suite::{self, Ci, Full};
+use crate::harness::context::Suite::{Ci, Full};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -15,20 +12,6 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     about: "forks, slow readers, files, evictions and scale-ins end no server and lose no key of a full node",
     run: |context| run_selected(context, &INPUTS).boxed_local(),
 };
-
-type Run = for<'a> fn(&'a Trial<'a>) -> LocalBoxFuture<'a, Result<()>>;
-
-/// A case with a function of its own.
-struct Input {
-    name: &'static str,
-    /// The smallest suite that runs it.
-    suite: Suite,
-    run: Run,
-}
-
-const fn input(name: &'static str, suite: Suite, run: Run) -> Input {
-    Input { name, suite, run }
-}
 
 const INPUTS: [Input; 19] = [
     input("restart-at-maxmemory", Full, |t| forks::restart_at_maxmemory(t).boxed_local()),
@@ -51,17 +34,3 @@ const INPUTS: [Input; 19] = [
     input("scale-in-cache-to-1", Full, |t| scale_in::full_cache(t, 1).boxed_local()),
     input("scale-in-cache-to-2", Full, |t| scale_in::full_cache(t, 2).boxed_local()),
 ];
-
-impl Case for Input {
-    fn name(&self) -> String {
-        self.name.to_owned()
-    }
-
-    fn is_quick(&self) -> bool {
-        self.suite == Ci
-    }
-
-    async fn run(&self, trial: &Trial<'_>) -> Result<()> {
-        (self.run)(trial).await
-    }
-}

@@ -7,6 +7,7 @@ mod files;
 mod forks;
 mod members;
 pub(crate) mod memory_pressure;
+pub(crate) mod resize;
 mod rows;
 mod scale_in;
 pub(super) mod trial;

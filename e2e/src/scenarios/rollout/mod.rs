@@ -1,5 +1,6 @@
 //! Members that are replaced: new images and templates, drained and tainted workers.
 
+pub(crate) mod canary;
 pub(crate) mod drain;
 pub(crate) mod eviction;
 pub(crate) mod last_copy;

@@ -1,0 +1,156 @@
+//! Gives a full, busy cache more memory. Its Pods are resized in place, and replaced only where Kubernetes cannot
+//! do that.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use k8s_openapi::api::core::v1::Node;
+use kube::Api;
+use kube::api::PostParams;
+use kubectl_valkey::forecast::Forecast;
+use serde_json::json;
+use valkey_cluster_operator::resources::quantity::parse_whole_units;
+
+use super::cases::{Input, input, run_selected};
+use super::changes_when_full::start_write_checker;
+use super::trial::{Trial, spec_with_memory_limit, with_field, with_policy};
+use crate::harness::context::Suite::{Ci, Full};
+use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::overwrites::Overwrites;
+use crate::harness::load::test_data::count_keys;
+use crate::harness::operator::operator_process::with_victim;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::clients::changes::{patch, settled};
+use crate::scenarios::plugin::program::Plugin;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "a full cache gets more memory with the same Pods, no fork and all keys, or else by a rolling update",
+    run: |context| run_selected(context, &INPUTS).boxed_local(),
+};
+
+const INPUTS: [Input; 3] = [
+    input("as-planned", Ci, |t| as_planned(t).boxed_local()),
+    input("operator-killed", Full, |t| operator_killed(t).boxed_local()),
+    input("full-worker", Full, |t| full_worker(t).boxed_local()),
+];
+
+/// 65% of 1Gi, in bytes.
+const NEW_MAXMEMORY: u64 = 697_932_185;
+/// The memory that stays requestable on the full worker, in bytes: enough for its Pods, but not for a resize.
+const LEFT_ON_WORKER: u64 = 1200 << 20;
+
+/// Resizes all Pods or, before Kubernetes 1.33, replaces them. `plan` must tell which.
+async fn as_planned(trial: &Trial<'_>) -> Result<()> {
+    let context = trial.context;
+    let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &trial.namespace).await?;
+    let (cluster, data) = full_cache(trial).await?;
+    let plan = plugin.run(&["plan", "demo", "--set", "resources.limits.memory=1Gi", "-o", "json"])?;
+    let plan: Forecast = serde_json::from_str(&plan)?;
+    let can_resize =
+        context.client.apiserver_version().await?.minor.trim_end_matches('+').parse::<u32>()? >= 33;
+    let expected = if can_resize { (6, 0) } else { (0, 6) };
+    ensure!((plan.resized, plan.replaced) == expected && !plan.drops_keys, "plan says {plan:?}");
+    grow(trial, &cluster, &data, plan.replaced, async || Ok(())).await
+}
+
+async fn operator_killed(trial: &Trial<'_>) -> Result<()> {
+    with_victim(trial.context, "kills an operator that runs beside the cluster", async |operator| {
+        let (cluster, data) = full_cache(trial).await?;
+        let kill = async || operator.killed(3, Duration::from_secs(2)).await.map(|when| trial.note(when));
+        grow(trial, &cluster, &data, 0, kill).await
+    })
+    .await
+}
+
+async fn full_worker(trial: &Trial<'_>) -> Result<()> {
+    let (cluster, data) = full_cache(trial).await?;
+    let workers = cluster.workers().await?;
+    let worker = workers.values().next().context("no Pod has a worker")?;
+    reserve_memory(trial, &cluster, worker).await?;
+    let stuck = workers.values().filter(|other| *other == worker).count();
+    grow(trial, &cluster, &data, stuck, async || Ok(())).await
+}
+
+/// With `purgeKeysOnRebalance`, a change that is mistaken for a rolling update deletes all keys.
+async fn full_cache(trial: &Trial<'_>) -> Result<(Cluster, BulkData)> {
+    let spec = with_policy(&spec_with_memory_limit(3, 1, "256Mi"), "allkeys-lru");
+    let cluster = trial.cluster(with_field(&spec, "purgeKeysOnRebalance", true)).await?;
+    // At exactly `maxmemory`, the buffers of the load would displace keys.
+    let data = BulkData::of(Values::Strings(12_000)).fill(&cluster, Level::Percent(95)).await?;
+    Ok((cluster, data))
+}
+
+/// Raises the limit under load, and checks the result and the number of replaced Pods.
+async fn grow(
+    trial: &Trial<'_>,
+    cluster: &Cluster,
+    data: &BulkData,
+    replaced: usize,
+    meanwhile: impl AsyncFnOnce() -> Result<()>,
+) -> Result<()> {
+    let (pods, keys, forks) =
+        (cluster.uids().await?, count_keys(cluster).await?, count_forks(cluster).await?);
+    let checker = start_write_checker(trial, cluster).await?;
+    let overwrites = Overwrites::start(cluster, data).await?;
+    let began = Instant::now();
+    patch(cluster, json!({ "resources": { "limits": { "memory": "1Gi" } } })).await?;
+    meanwhile().await?;
+    trial.note(format_args!("Ready after {:.1?}", cluster.ready(began, trial.limit).await?));
+    overwrites.stop().await?;
+    let report = checker.stop().await?;
+    trial.note(format_args!("longest gap {} ms", report.longest_gap().as_millis()));
+    ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
+
+    settled(cluster).await?;
+    let gone: BTreeSet<String> = &pods - &cluster.uids().await?;
+    ensure!(gone.len() == replaced, "{} Pods were replaced instead of {replaced}", gone.len());
+    for pod in cluster.addresses().await?.into_keys() {
+        let found = Server::of_pod(cluster, &pod).await?.info(["maxmemory", "evicted_keys"]).await?;
+        ensure!(found == [NEW_MAXMEMORY, 0], "{pod} has this maxmemory and evicted_keys: {found:?}");
+    }
+    let left = count_keys(cluster).await?;
+    ensure!(left >= keys, "{left} of {keys} keys are left");
+    if replaced == 0 {
+        ensure!(count_forks(cluster).await? == forks, "a node has forked");
+        return Ok(());
+    }
+    let events = ["get", "events", "-n", &trial.namespace, "--field-selector=reason=ResizeFailed"];
+    let why = trial.context.kubectl(&[&events[..], &["-o=jsonpath={.items[0].message}"]].concat()).await?;
+    trial.note(why);
+    Ok(())
+}
+
+async fn count_forks(cluster: &Cluster) -> Result<u64> {
+    let mut total = 0;
+    for pod in cluster.addresses().await?.into_keys() {
+        let [forks] = Server::of_pod(cluster, &pod).await?.info(["total_forks"]).await?;
+        total += forks;
+    }
+    Ok(total)
+}
+
+/// Starts an idle Pod that requests most of the worker's memory.
+async fn reserve_memory(trial: &Trial<'_>, cluster: &Cluster, worker: &str) -> Result<()> {
+    let node = Api::<Node>::all(trial.context.client.clone()).get(worker).await?;
+    let allocatable = node.status.and_then(|status| parse_whole_units(&status.allocatable?.get("memory")?.0));
+    let request = allocatable.context("the worker reports no memory")?.saturating_sub(LEFT_ON_WORKER);
+    let pod = json!({ "metadata": { "name": "filler" }, "spec": {
+        "nodeName": worker, "terminationGracePeriodSeconds": 1,
+        "securityContext": { "runAsNonRoot": true, "runAsUser": 999, "seccompProfile": { "type": "RuntimeDefault" } },
+        "containers": [{ "name": "filler", "image": cluster.get().await?.spec.image, "command": ["sleep", "3600"],
+            "resources": { "requests": { "memory": request.to_string() } },
+            "securityContext": { "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } } }] } });
+    cluster.pod_api().create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
+    eventually("the filler Pod to run", trial.limit, async || {
+        let status = cluster.pod_api().get("filler").await?.status.unwrap_or_default();
+        ensure!(status.phase.as_deref() == Some("Running"), "it is {:?}: {:?}", status.phase, status.message);
+        Ok(())
+    })
+    .await
+}

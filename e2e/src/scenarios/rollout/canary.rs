@@ -1,0 +1,106 @@
+//! Holds an update at zero shards and then at one, while Pods crash and a worker is drained. The update is rolled
+//! back, and finally completed.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use kube::api::DeleteParams;
+use kubectl_valkey::forecast::Forecast;
+use serde_json::json;
+use valkey_cluster_operator::resources::labels::shard_and_index;
+
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::kill_server;
+use crate::harness::load::write_load::Load;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::clients::changes::{Change, patch, settled};
+use crate::scenarios::plugin::program::Plugin;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "canaryShards limits a new image to some shards, and repairs and drains keep the old one elsewhere",
+    run: |context| run(context).boxed_local(),
+};
+
+const OLD: &str = "docker.io/valkey/valkey:8.0";
+const NEW: &str = "docker.io/valkey/valkey:8.1";
+const LIMIT: Duration = Duration::from_mins(2);
+
+async fn run(context: &TestContext) -> Result<()> {
+    let sandbox = context.sandbox("runs the plugin")?;
+    let cluster = context.cluster(json!({ "shards": 3, "replicas": 1, "image": OLD })).await?;
+    settled(&cluster).await?;
+    let plugin = Plugin::new(context, sandbox, &cluster.namespace).await?;
+    let load = Load::start(context, &cluster).await?;
+    update(&plugin, &cluster, NEW, Some(0), [OLD, OLD, OLD]).await?;
+    update(&plugin, &cluster, NEW, Some(1), [NEW, OLD, OLD]).await?;
+    update(&plugin, &cluster, OLD, Some(0), [OLD, OLD, OLD]).await?;
+    update(&plugin, &cluster, NEW, Some(1), [NEW, OLD, OLD]).await?;
+    for command in ["status", "check"] {
+        let said = String::from_utf8(plugin.output(&[command, "demo"])?.stdout)?;
+        ensure!(said.contains("spec.canaryShards"), "{command} does not mention the canary:\n{said}");
+    }
+    let _cordon = Change::Drain.make(context, &cluster).await?;
+    ensure_images(&cluster, [NEW, OLD, OLD]).await.context("after a drain")?;
+    load.kept(context, "a canary, its rollback and a drain", 2).await?;
+
+    lose_shard(context, &cluster, 2).await?;
+    ensure_images(&cluster, [NEW, OLD, OLD]).await.context("after the loss of a shard")?;
+    update(&plugin, &cluster, NEW, None, [NEW, NEW, NEW]).await
+}
+
+/// Sets the image and the limit. Checks the resulting images, and that `plan` knew how many Pods would be replaced.
+async fn update(
+    plugin: &Plugin,
+    cluster: &Cluster,
+    image: &str,
+    limit: Option<u16>,
+    expected: [&str; 3],
+) -> Result<()> {
+    let change = format!("image={image},canaryShards={}", json!(limit));
+    let plan: Forecast =
+        serde_json::from_str(&plugin.run(&["plan", "demo", "--set", &change, "-o", "json"])?)?;
+    let before = cluster.uids().await?;
+    patch(cluster, json!({ "image": image, "canaryShards": limit })).await?;
+    settled(cluster).await?;
+    let replaced = before.difference(&cluster.uids().await?).count();
+    ensure!(replaced == plan.replaced, "{change} replaced {replaced} Pods, and plan said {}", plan.replaced);
+    ensure_images(cluster, expected).await.context(change)
+}
+
+async fn ensure_images(cluster: &Cluster, expected: [&str; 3]) -> Result<()> {
+    for (name, pod) in cluster.pods().await? {
+        let (shard, _) = shard_and_index(&name).context("a Pod is no member")?;
+        let image = pod.spec.and_then(|spec| spec.containers.into_iter().next()?.image);
+        ensure!(image.as_deref() == expected.get(usize::from(shard.0)).copied(), "{name} runs {image:?}");
+    }
+    Ok(())
+}
+
+/// Removes both Pods during a pause, so that only the status still knows their image. The evidence of their
+/// death goes with them, so the nodes are declared dead.
+async fn lose_shard(context: &TestContext, cluster: &Cluster, shard: u16) -> Result<()> {
+    patch(cluster, json!({ "paused": true })).await?;
+    settled(cluster).await?;
+    let primary = cluster.primary_of(shard).await?;
+    let mut ids = Vec::new();
+    for pod in [cluster.replica_of(shard, &primary).await?, primary] {
+        let id = Server::of_pod(cluster, &pod).await?.call(&["CLUSTER", "MYID"]).await?;
+        ids.push(id.text().context("the node ID is no text")?.to_owned());
+        kill_server(context, cluster, &pod).await?;
+        cluster.pod_api().delete(&pod, &DeleteParams::default()).await?;
+    }
+    eventually("the Pods of the shard to be gone", LIMIT, async || {
+        ensure!(cluster.pods().await?.len() == 4, "they still exist");
+        Ok(())
+    })
+    .await?;
+    let gone = format!("valkey.io/gone={}", ids.join(","));
+    context.kubectl(&["annotate", "-n", &cluster.namespace, "vkc", &cluster.name, &gone]).await?;
+    patch(cluster, json!({ "paused": false })).await?;
+    settled(cluster).await
+}
