@@ -153,7 +153,7 @@ fn poll_interval(stage: Stage, only_kubelets: bool) -> Duration {
         | Stage::AssigningSlots
         | Stage::SwitchingTls
         | Stage::SwitchingEndpoints => 100,
-        Stage::Syncing | Stage::RemovingPods => 200,
+        Stage::Syncing | Stage::RemovingPods | Stage::Redirecting => 200,
         // For the time limits of a start, which are seconds long.
         Stage::AddingPods if only_kubelets => 1000,
         Stage::AddingPods => 250,

@@ -3,7 +3,7 @@
 
 use super::sampling::{ReportSampler, ShardMembership};
 use crate::model::{
-    FailureBackoff, Moment, ObservationHistory, Outcome, Plan, Snapshot, SpecSource, StepResult,
+    FailureBackoff, Moment, ObservationHistory, Outcome, Phase, Plan, Snapshot, SpecSource, StepResult,
 };
 use crate::view::history::record_snapshot;
 
@@ -20,6 +20,8 @@ pub struct PassHistory {
     generation: i64,
     /// Whether they belong to the previous Pod template.
     had_previous_template: bool,
+    /// The number of Pods at the last observation, and how many of them had exited.
+    pod_counts: (usize, usize),
 }
 
 impl PassHistory {
@@ -34,6 +36,13 @@ impl PassHistory {
             self.had_previous_template = has_previous_template;
             self.generation = snapshot.desired.generation;
             self.failures.clear();
+        }
+        // A Pod frees its quota between its exit and its removal.
+        let pods = &snapshot.kubernetes.pods;
+        let exited = pods.values().filter(|pod| matches!(pod.phase, Phase::Finished { .. })).count();
+        let (pods_before, exited_before) = std::mem::replace(&mut self.pod_counts, (pods.len(), exited));
+        if pods.len() < pods_before || exited > exited_before {
+            self.failures.clear_quota_failures();
         }
     }
 
@@ -57,5 +66,27 @@ impl PassHistory {
         let steps = results.iter().map(|result| &result.proposal.step);
         self.sampler.request_full_reports(steps, &plan.waiting, &shards);
         self.observations.progress.record(plan, snapshot.desired.generation, snapshot.now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use testkit::plan_world::parse_world;
+
+    use super::*;
+    use crate::plan::plan;
+
+    #[test]
+    fn freed_quota_ends_the_backoff() {
+        let mut s = parse_world(&["cluster 2x1 healthy", "pod 0-1 revision=old"]).unwrap();
+        let mut history = PassHistory::default();
+        history.record_observation(&s);
+        let create = plan(&s, &history.failures).steps.remove(0).step;
+        history.failures.record_failure(&create, s.now, "exceeded quota: pods=4");
+        history.record_observation(&s);
+        assert!(history.failures.held_back(&create, s.now).is_some());
+        s.kubernetes.pods.pop_last();
+        history.record_observation(&s);
+        assert_eq!(history.failures.held_back(&create, s.now), None);
     }
 }

@@ -206,7 +206,7 @@ impl ObservationHistory {
         self.template_fallback.was_rejected = matches!(outcome, Outcome::Failed(_));
         match outcome {
             Outcome::Done => self.quota_refusals = None,
-            Outcome::Failed(error) if error.contains("exceeded quota") => {
+            Outcome::Failed(error) if error.contains(super::plan::EXCEEDED_QUOTA) => {
                 let series = self.quota_refusals.filter(|s| now.since(s.last) < QuotaRefusals::GAP_MS);
                 self.quota_refusals =
                     Some(QuotaRefusals { first: series.map_or(now, |s| s.first), last: now });

@@ -268,6 +268,8 @@ pub enum Stage {
     SwitchingEndpoints,
     /// Shards are closed to users until their data is loaded.
     Restoring,
+    /// A terminating former primary redirects its last clients. The rest of the cluster does not wait for that.
+    Redirecting,
 }
 
 /// The plan of one pass.
@@ -303,8 +305,18 @@ impl Plan {
     /// Whether there is nothing to do and nothing to wait for. Blocked actions do not count,
     /// because waiting does not resolve them, and neither do a backup and a fence that is opened.
     pub fn quiet(&self) -> bool {
+        self.is_complete() && self.waiting.is_empty()
+    }
+
+    /// Returns the waits that keep the cluster from matching its spec.
+    pub fn unfinished_waits(&self) -> impl Iterator<Item = &Waiting> {
+        self.waiting.iter().filter(|wait| wait.stage != Stage::Redirecting)
+    }
+
+    /// Like [`Self::quiet`], except that former primaries may still be redirecting clients.
+    pub fn is_complete(&self) -> bool {
         self.steps.iter().all(|p| p.step.is_for_backup() || p.step.is_for_address() || p.step.keeps_serving())
-            && self.waiting.is_empty()
+            && self.unfinished_waits().next().is_none()
             && self.balance_record.is_none()
     }
 }
@@ -351,6 +363,9 @@ pub struct StepResult {
     pub outcome: Outcome,
 }
 
+/// How the API server words a rejection by a `ResourceQuota`, which has no status code of its own.
+pub(super) const EXCEEDED_QUOTA: &str = "exceeded quota";
+
 /// Delays between repeated attempts of failed steps. Kept in memory only: losing them repeats a
 /// step earlier and has no other effect.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -391,6 +406,11 @@ impl FailureBackoff {
     /// Removes all records. Used after a change of the spec, which may have resolved any failure.
     pub fn clear(&mut self) {
         self.failed.clear();
+    }
+
+    /// Removes the failures that a `ResourceQuota` has caused.
+    pub fn clear_quota_failures(&mut self) {
+        self.failed.retain(|_, attempt| !attempt.error.contains(EXCEEDED_QUOTA));
     }
 
     /// Returns until when the step is delayed after a recent failure, and the error.

@@ -89,7 +89,7 @@ impl<'v, 'a> Health<'v, 'a> {
 
     /// Returns what the plan waits for first. A shard without a primary comes before all else.
     pub(super) fn first_wait(&self) -> Option<&'v Waiting> {
-        self.plan.waiting.iter().min_by_key(|w| (w.stage != Stage::Electing, w.stage))
+        self.plan.unfinished_waits().min_by_key(|w| (w.stage != Stage::Electing, w.stage))
     }
 
     pub(super) fn gauges(&self) -> Gauges {

@@ -250,7 +250,7 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
         Stage::Electing => {
             (count(health.without_primary.len()), i64::from(v.snapshot.desired.shards), "shards")
         }
-        Stage::RemovingPods => {
+        Stage::RemovingPods | Stage::Redirecting => {
             let surplus = v.shards().map(|(shard, _)| count_surplus_members(v, shard)).sum();
             (count(surplus), count(surplus), "pods")
         }

@@ -54,7 +54,7 @@ pub(crate) fn is_harmless(view: &ClusterView<'_>, blocked: &Blocked) -> bool {
 pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
     let is_settled = health.owned_once
         && health.complete
-        && health.plan.quiet()
+        && health.plan.is_complete()
         && health.plan.blocked.iter().all(|b| is_harmless(health.view, b));
     health.ready.len() == usize::from(health.view.snapshot.desired.shards)
         && health.view.snapshot.recorded.restore.is_none()

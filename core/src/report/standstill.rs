@@ -138,7 +138,9 @@ fn stage_advice(stage: Stage) -> &'static str {
         Stage::LoadingCertificates | Stage::SwitchingTls => {
             "check that the kubelets are updating the Secret in the Pods"
         }
-        Stage::RemovingPods => "check the workers and the finalizers of the terminating Pods",
+        Stage::RemovingPods | Stage::Redirecting => {
+            "check the workers and the finalizers of the terminating Pods"
+        }
         Stage::SwitchingEndpoints => {
             "check the Service events: a load balancer only gets an address if a controller handles its \
              class"

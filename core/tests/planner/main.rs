@@ -29,3 +29,4 @@ mod restore_layouts;
 mod size_survey;
 mod slot_moves;
 mod spec_fields;
+mod waits;

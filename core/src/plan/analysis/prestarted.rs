@@ -12,6 +12,14 @@ use crate::view::{ClusterView, Member};
 /// delays other shards.
 pub(crate) const LONGEST_WAIT_MS: i64 = 60_000;
 
+/// How long prestarting is suspended after a prestarted Pod is rejected or discarded, in milliseconds.
+const PAUSE_MS: i64 = 300_000;
+
+/// Whether a prestarted Pod was recently rejected or discarded, so that replacements start one at a time.
+pub(crate) fn lacks_capacity(v: &ClusterView<'_>) -> bool {
+    v.snapshot.history.prestart_given_up.is_some_and(|at| v.snapshot.now.since(at) < PAUSE_MS)
+}
+
 /// Returns the prestarted Pods of a shard, in the order of their turns.
 pub(crate) fn prestarted_in<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let mut found: Vec<_> = v.members(shard).iter().filter(|m| m.is_prestarted()).collect();

@@ -97,7 +97,7 @@ impl<'a> Review<'a> {
 
     /// Whether anything is in progress that optional work must wait for.
     pub(super) fn is_busy(&self) -> bool {
-        !self.plan.waiting.is_empty() || !self.all_proposals().all(is_background_work)
+        self.plan.unfinished_waits().next().is_some() || !self.all_proposals().all(is_background_work)
     }
 }
 

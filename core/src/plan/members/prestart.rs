@@ -8,7 +8,7 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Step};
 use crate::plan::analysis::disrupted_shards::disrupted_shards;
 use crate::plan::analysis::prestarted::{
-    LONGEST_WAIT_MS, prestarted_in, reason_against, reason_against_all, replacements_left,
+    LONGEST_WAIT_MS, lacks_capacity, prestarted_in, reason_against, reason_against_all, replacements_left,
 };
 use crate::plan::members::new_member::create_step;
 use crate::view::{ClusterView, Member};
@@ -20,9 +20,6 @@ pub const MOST_AHEAD: usize = 3;
 /// The largest shard, in bytes, for which Pods are prestarted. Above this size, Pod startup is a small part
 /// of a replacement and does not justify the reserved resources.
 const MOST_DATA: u64 = 2 << 30;
-
-/// How long prestarting is suspended after a prestarted Pod is discarded, in milliseconds.
-const PAUSE_MS: i64 = 300_000;
 
 pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -49,9 +46,8 @@ pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
 /// member lost.
 fn is_worthwhile(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
-    let gave_up_recently = s.history.prestart_given_up.is_some_and(|at| s.now.since(at) < PAUSE_MS);
     let is_resizing = v.all_members().any(|m| m.is_staying() && s.is_resizing(m.pod));
-    if !s.recorded.formation_complete || gave_up_recently || is_resizing {
+    if !s.recorded.formation_complete || lacks_capacity(v) || is_resizing {
         return false;
     }
     for (shard, _) in v.shards() {

@@ -1,9 +1,11 @@
 //! The removal order for a shard with a surplus copy. Wherever possible, the remaining members keep the data
 //! on more than one worker.
 
+use crate::model::valkey_config::CLUSTER_DATABASES;
 use crate::model::{NodeReport, Phase, PodName, Reason, Shard, WorkerName};
+use crate::plan::analysis::addresses::connections::is_still_redirecting;
 use crate::plan::analysis::failover_candidates::{failover_candidates, last_resort_candidates};
-use crate::plan::analysis::members;
+use crate::plan::analysis::{addresses, members, prestarted};
 use crate::view::{ClusterView, Member};
 
 /// What happens next in a shard with a copy too many.
@@ -68,7 +70,7 @@ fn removable_members<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> impl Itera
 /// Whether the primary leaves before the next replica, and has a successor. A successor counts even
 /// if clients cannot reach it yet.
 fn must_hand_over_first(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
-    primary_should_go_first(v, shard, primary)
+    (primary_should_go_first(v, shard, primary) || should_redirect_early(v, primary))
         && is_primary_next(v, shard, primary)
         && last_resort_candidates(v, shard).iter().any(|m| v.replacement_reason(m).is_none())
 }
@@ -87,6 +89,8 @@ struct RemovalRank {
     keeps_copies_apart: bool,
     is_out_of_sync: bool,
     is_on_draining_worker: bool,
+    /// It has no clients left to redirect.
+    can_exit_at_once: bool,
     /// How many members of this shard run on its worker.
     members_on_worker: usize,
     index: u16,
@@ -104,6 +108,7 @@ fn next_replica_to_remove<'v, 'a>(
         keeps_copies_apart: only_remaining_worker(v, shard, replica).is_none(),
         is_out_of_sync: !has_synced_data(v, replica),
         is_on_draining_worker: v.replacement_reason(replica) == Some(Reason::Evacuate),
+        can_exit_at_once: !replica.node().is_some_and(|node| is_still_redirecting(v, node)),
         members_on_worker: v.staying(shard).filter(|m| m.pod.worker == replica.pod.worker).count(),
         index: replica.pod.index,
     })
@@ -198,7 +203,22 @@ fn is_primary_next(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> b
     }
     let mut others = v.staying(shard).filter(|m| m.pod.uid != primary.pod.uid);
     let is_last_to_replace = others.all(|m| v.replacement_reason(m).is_none());
-    is_last_to_replace || primary_should_go_first(v, shard, primary)
+    is_last_to_replace || primary_should_go_first(v, shard, primary) || should_redirect_early(v, primary)
+}
+
+/// With Pod addresses, a former primary redirects clients for a while. If the next Pod needs its capacity, it hands
+/// over first and spends that time as a replica. That requires a successor whose data the old members can hold.
+fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
+    if addresses::are_wanted(v) || !prestarted::lacks_capacity(v) {
+        return false;
+    }
+    v.staying(primary.pod.shard).all(|member| {
+        let (Some(node), Some(old)) = (member.node(), primary.node()) else { return false };
+        node.version == old.version
+            && member.pod.module_paths.is_empty()
+            && node.config.get(CLUSTER_DATABASES) == old.config.get(CLUSTER_DATABASES)
+            && member.pod.memory_limit == primary.pod.memory_limit
+    })
 }
 
 /// Returns how many copies the shard has without an additional replacement. A shard that gives its

@@ -37,7 +37,7 @@ pub(crate) fn release_terminating_members(v: &ClusterView<'_>) -> Plan {
 fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeReport, plan: &mut Plan) {
     if v.snapshot.desired.deleting {
         plan.steps.extend(release_step(member, None, "the cluster is being deleted"));
-    } else if is_waiting_for_clients(v, member, node) {
+    } else if has_grace_time_left(v, member) && is_still_routed_to(v, member, node) {
         let until = match v.snapshot.history.clients.activity.get(&node.id).and_then(Activity::source) {
             Some(ip) if has_arrivals(v, node) => {
                 format!("while new connections arrive, most recently from {ip}")
@@ -45,6 +45,8 @@ fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeRe
             _ => "until its clients have moved".to_owned(),
         };
         plan.waiting.push(keeps_serving(member, Stage::RemovingPods, &until));
+    } else if is_still_redirecting(v, node) {
+        plan.waiting.push(keeps_serving(member, Stage::Redirecting, "until its clients have moved"));
     } else if is_empty_and_unneeded(v, member, node) {
         plan.steps.extend(release_step(member, Some(DeletionPrecondition::Empty), "it has no data"));
     } else if is_isolated_duplicate_owner(v, node) {
@@ -59,10 +61,6 @@ fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeRe
             Role::Replica { of, .. } => release_stopping_replica(v, member, of, plan),
         }
     }
-}
-
-fn is_waiting_for_clients(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
-    is_still_redirecting(v, node) || (has_grace_time_left(v, member) && is_still_routed_to(v, member, node))
 }
 
 /// Whether the member has neither slots nor keys, and is not a replica in a serving shard.

@@ -8,12 +8,13 @@
 //! - when no other member needs replacement and the additional member still exists, because all
 //!   other members then have to reconnect to the new primary (see
 //!   docs/contribute/design/member-replacement.md);
-//! - earlier, if all copies would share a worker otherwise;
+//! - earlier, if all copies would share a worker otherwise, or to redirect its clients in the meantime;
 //! - at once, if its worker is draining.
 
 use crate::model::{
     BlockReason, Blocked, NodeStep, PlacementConstraints, Plan, Proposal, Reason, Shard, Stage,
 };
+use crate::plan::analysis::addresses::reach;
 use crate::plan::analysis::closed_shards::closed_shards;
 use crate::plan::analysis::purge;
 use crate::plan::analysis::replacement_backoff;
@@ -82,6 +83,7 @@ fn replacement_queue(v: &ClusterView<'_>) -> Vec<(Reason, Shard)> {
     queue.sort_by_key(|&(reason, shard)| QueuePosition {
         urgency: Urgency::of(reason),
         is_open: !closed.contains(&shard),
+        yields_turn: reason == Reason::Upgrade && yields_turn(v, shard),
         shard,
     });
     queue
@@ -93,7 +95,17 @@ struct QueuePosition {
     urgency: Urgency,
     /// Closed shards go first, because they may need their new Pods before they can be loaded.
     is_open: bool,
+    yields_turn: bool,
     shard: Shard,
+}
+
+/// Whether only the primary is left to replace, and clients cannot reach a successor yet. Its replacement would
+/// hold the disruption budget for that long, so a later shard's prestarted Pod joins first.
+fn yields_turn(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let replicas = v.synced_replicas(shard);
+    !prestarted::prestarted_in(v, shard).is_empty()
+        && !replicas.is_empty()
+        && replicas.iter().all(|m| v.replacement_reason(m).is_none() && !reach::can_take_clients(v, m))
 }
 
 /// A draining worker cannot wait. An outdated member can, and a better placement can wait even longer.

@@ -1,0 +1,48 @@
+//! Tests that a former primary's redirects do not delay the rest of a rolling update.
+
+use testkit::plan_world::{change_world, parse_world};
+use valkey_cluster_core::api::State;
+use valkey_cluster_core::model::{FailureBackoff, Snapshot, StepKind};
+use valkey_cluster_core::plan::plan;
+use valkey_cluster_core::report::report;
+
+fn hands_over(s: &Snapshot) -> bool {
+    plan(s, &FailureBackoff::default())
+        .steps
+        .iter()
+        .any(|proposal| proposal.step.kind() == StepKind::HandOver)
+}
+
+#[test]
+fn ready_while_former_primary_redirects() {
+    let clients = "clients 0-1 led=20000 redirected=1000 closed=19000";
+    let s = parse_world(&[
+        "cluster 1x1 healthy",
+        "member 0-2",
+        "pod 0-1 terminating",
+        "node 0-1 keys=5",
+        clients,
+    ])
+    .unwrap();
+    let plan = plan(&s, &FailureBackoff::default());
+    let status = report(&s, &plan, &[], None).status;
+    assert!(plan.steps.is_empty(), "{plan}");
+    assert_eq!((status.state, status.waiting.len()), (Some(State::Ready), 1));
+}
+
+#[test]
+fn early_hand_over_needs_tight_capacity_and_the_same_version() {
+    let mut s = parse_world(&[
+        "cluster 1x1 healthy",
+        "member 0-2",
+        "pod 0-0 revision=old",
+        "pod 0-1 revision=old",
+        "pod 0-2 worker=w3",
+    ])
+    .unwrap();
+    assert!(!hands_over(&s));
+    s.history.prestart_given_up = Some(s.now);
+    assert!(hands_over(&s));
+    change_world(&mut s, &["node 0-2 version=9.9.0"]).unwrap();
+    assert!(!hands_over(&s));
+}
