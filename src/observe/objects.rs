@@ -170,7 +170,7 @@ fn compare_endpoint_slices(ctx: &Ctx, s: &Snapshot) -> Comparison {
 /// Returns the `EndpointSlices` that are missing or differ, and the names of those that are not
 /// wanted.
 pub(crate) fn endpoint_slice_changes(ctx: &Ctx, s: &Snapshot) -> (Vec<EndpointSlice>, Vec<String>) {
-    let own = ctx.stores.endpoint_slices.state_filter(|slice| labels::is_of_cluster(slice, &s.desired.key));
+    let own = ctx.stores.endpoint_slices.of(&s.desired.key);
     let mut live: BTreeMap<String, _> = own.into_iter().map(|slice| (slice.name_any(), slice)).collect();
     let mut wanted = name_slices::build_endpoint_slices(s);
     wanted.retain(|slice| {

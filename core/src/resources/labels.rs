@@ -116,13 +116,6 @@ pub fn is_managed<K: Resource>(object: &K) -> bool {
     object.meta().labels.as_ref().and_then(|l| l.get(MANAGED_BY)).is_some_and(|m| m == OPERATOR)
 }
 
-/// Whether the object was made for this cluster.
-pub fn is_of_cluster<K: Resource>(object: &K, key: &ClusterKey) -> bool {
-    let meta = object.meta();
-    meta.labels.as_ref().and_then(|labels| labels.get(CLUSTER_UID)) == Some(&key.uid)
-        && meta.namespace.as_ref() == Some(&key.namespace)
-}
-
 /// Returns the label selector of the Pods of a cluster, whatever their role.
 pub fn pod_selector(key: &ClusterKey) -> String {
     format!("{CLUSTER}={},{CLUSTER_UID}={}", key.name, key.uid)

@@ -3,6 +3,7 @@
 //! Every replica watches, leader or not, so that a standby takes over with full caches.
 
 pub mod cache;
+mod cluster_index;
 pub mod triggers;
 pub mod unreadable_items;
 mod worker_changes;
@@ -35,6 +36,7 @@ use crate::telemetry::Metrics;
 use unreadable_items::{Item, Reader};
 
 pub use cache::{Cache, ObjectChange, Scope, Watch};
+pub use cluster_index::ClusterIndex;
 pub use triggers::ReconcileTriggers;
 
 /// Secret without its contents.
@@ -59,9 +61,11 @@ pub struct Stores {
     pub workers: Store<Node>,
     /// Every Service that this operator created.
     pub services: Store<Service>,
+    /// The same Services by cluster.
+    pub cluster_services: ClusterIndex<Service>,
     /// Every `EndpointSlice` that this operator created. Nothing waits until this store is filled:
     /// the role of an earlier release does not allow it, and clusters need repairs all the same.
-    pub endpoint_slices: Store<EndpointSlice>,
+    pub endpoint_slices: ClusterIndex<EndpointSlice>,
     /// Every `ConfigMap` that this operator created.
     pub config_maps: Store<ConfigMap>,
     /// Every `PodDisruptionBudget` that this operator created.
@@ -129,7 +133,8 @@ pub fn start_watches(
         pods: pods.reader(),
         workers: workers.reader(),
         services: services.reader(),
-        endpoint_slices: slices.reader(),
+        cluster_services: ClusterIndex::default(),
+        endpoint_slices: ClusterIndex::default(),
         config_maps: config_maps.reader(),
         budgets: budgets.reader(),
         policies: policies.reader(),
@@ -154,8 +159,14 @@ pub fn start_watches(
                 &s.secrets
             )),
             workers.follow(nodes, |c| w.on_worker(&c, &s.clusters, &s.pods)),
-            services.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
-            slices.follow(from.watches(&scopes, &own_slices, keep_whole), |c| w.on_owned(&c)),
+            services.follow(from.watches(&scopes, &managed, keep_whole), |c| {
+                s.cluster_services.update(&c);
+                w.on_owned(&c);
+            }),
+            slices.follow(from.watches(&scopes, &own_slices, keep_whole), |c| {
+                s.endpoint_slices.update(&c);
+                w.on_owned(&c);
+            }),
             config_maps.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
             budgets.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
             policies.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),

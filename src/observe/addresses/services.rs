@@ -15,12 +15,12 @@ use crate::plan::analysis::addresses::services::{MOST_IN_A_PASS, wanted_targets}
 use crate::resources::addresses::services::{
     observed_service, recorded_route, service_name, target_of_service,
 };
-use crate::resources::{labels, ownership};
+use crate::resources::ownership;
 use crate::state::context::Ctx;
 use crate::view::ClusterView;
 
 fn own_services(ctx: &Ctx, key: &ClusterKey) -> Vec<Arc<Service>> {
-    ctx.stores.services.state_filter(|service| labels::is_of_cluster(service, key))
+    ctx.stores.cluster_services.of(key)
 }
 
 /// Returns where the nodes run that announce stable addresses, with those that are `remembered`.
