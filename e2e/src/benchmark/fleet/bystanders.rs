@@ -1,6 +1,6 @@
 //! Makes many clusters from one, by copying its objects to other namespaces.
 //!
-//! The copied Pods keep their addresses and passwords. The operator therefore monitors and observes
+//! The copies keep their Pod IPs, cluster IPs and passwords. The operator therefore monitors and probes
 //! real servers for each cluster, and the machine runs only six of them.
 
 use anyhow::{Context as _, Result};

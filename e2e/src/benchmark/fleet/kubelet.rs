@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use sandbox::valkey_releases::ValkeyRoot;
@@ -15,10 +15,17 @@ use testkit::valkey::Subnet;
 use valkey_cluster_operator::model::tls_mode::CLIENT_PORT;
 use valkey_cluster_operator::resources::labels;
 
-/// The scheduler and the kubelets for one namespace.
+use super::service_proxy::ServiceProxy;
+
+/// More cluster IPs than a 3×1 needs.
+const SERVICE_IPS: usize = 16;
+
+/// The scheduler, the kubelets and kube-proxy for one namespace.
 pub(super) struct Kubelet {
     api: ApiServer,
     pods: Api<Pod>,
+    services: Api<Service>,
+    proxy: ServiceProxy,
     valkey: ValkeyRoot,
     /// By the name of their Pod.
     servers: BTreeMap<String, PodServer>,
@@ -27,18 +34,24 @@ pub(super) struct Kubelet {
 
 impl Kubelet {
     pub(super) fn new(api: &ApiServer, namespace: &str, valkey: &ValkeyRoot) -> Self {
+        let mut subnet = Subnet::claim(CLIENT_PORT);
+        api.add_service_ips((0..SERVICE_IPS).map(|_| subnet.next_ip()));
         Self {
             api: api.clone(),
             pods: Api::default_namespaced(api.client(namespace)),
+            services: Api::default_namespaced(api.client(namespace)),
+            proxy: ServiceProxy::default(),
             valkey: valkey.clone(),
             servers: BTreeMap::new(),
-            subnet: Subnet::claim(CLIENT_PORT),
+            subnet,
         }
     }
 
-    /// Starts new Pods on the workers that they prefer, and removes deleted ones.
+    /// Starts new Pods on the workers that they prefer, removes deleted ones, and routes the Services.
     pub(super) async fn sync(&mut self) -> Result<()> {
-        for pod in self.pods.list(&ListParams::default()).await? {
+        let pods = self.pods.list(&ListParams::default()).await?.items;
+        self.proxy.sync(&self.services.list(&ListParams::default()).await?.items, &pods).await?;
+        for pod in pods {
             let name = pod.name_any();
             if pod.metadata.deletion_timestamp.is_some() {
                 self.servers.remove(&name);

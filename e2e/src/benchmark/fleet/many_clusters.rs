@@ -64,7 +64,7 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
 
     let operator = start_with_more_clusters(program, &api, FEW).await?;
     let among_few = median_failover(&api, &mut victim).await.with_context(|| operator.log_tail())?;
-    add_usage(&api, &operator, FEW, table).await?;
+    let few_millicores = add_usage(&api, &operator, FEW, table).await?;
     drop(operator);
 
     let operator = start_with_more_clusters(program, &api, MANY).await?;
@@ -73,26 +73,36 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
         format!("dead primary to failover command, {MANY} clusters, {WORKERS} workers being relabelled"),
         among_many,
     );
-    table.add(row.against(format!("{FEW} clusters"), among_few).with_goal(Goal::RatioAtMost(2.0)));
-    add_usage(&api, &operator, MANY, table).await
+    table.add(row.against(format!("{FEW} clusters"), among_few).with_goal(Goal::AtMost(50.0)));
+    let many_millicores = add_usage(&api, &operator, MANY, table).await?;
+    let row = Row::new(format!("idle CPU per cluster, {MANY} clusters"), many_millicores);
+    table.add(row.against(format!("{FEW} clusters"), few_millicores).with_goal(Goal::RatioAtMost(1.0)));
+    Ok(())
 }
 
-/// Adds the peak of the operator's memory so far, and its CPU time while nothing changes.
+/// Adds the peak of the operator's memory so far, and its CPU time while nothing changes. Returns the CPU
+/// time per cluster.
 async fn add_usage(
     api: &ApiServer,
     operator: &OperatorProcess,
     clusters: usize,
     table: &Table,
-) -> Result<()> {
+) -> Result<Figure> {
     let before = operator.cpu_seconds()?;
     sleep(AT_REST).await;
     let millicores = (operator.cpu_seconds()? - before) / AT_REST.as_secs_f64() * 1000.0;
     let ready = api.all::<ValkeyCluster>().iter().filter(|cluster| is_ready(cluster)).count();
     ensure!(ready == clusters, "only {ready} clusters are Ready:\n{}", operator.log_tail());
     let of = format!("operator with {clusters} clusters of 3×1 and {WORKERS} workers");
-    table.add(Row::new(format!("{of}: peak memory"), Figure::new(operator.peak_mebibytes()?, "MiB")));
-    table.add(Row::new(format!("{of}: idle CPU"), Figure::new(millicores, "millicores")));
-    Ok(())
+    table.add(
+        Row::new(format!("{of}: peak memory"), Figure::new(operator.peak_mebibytes()?, "MiB"))
+            .with_goal(Goal::AtMost(256.0)),
+    );
+    table.add(
+        Row::new(format!("{of}: idle CPU"), Figure::new(millicores, "millicores"))
+            .with_goal(Goal::AtMost(300.0)),
+    );
+    Ok(Figure::new(millicores / f64::from(u32::try_from(clusters)?), "millicores"))
 }
 
 fn worker_name(number: usize) -> String {
@@ -106,8 +116,6 @@ fn is_ready(cluster: &ValkeyCluster) -> bool {
 async fn create_cluster(api: &ApiServer, namespace: &str, kubelet: &mut Kubelet) -> Result<()> {
     let mut new = cluster(namespace, NAME);
     (new.metadata.uid, new.spec.replicas) = (Some(namespace.to_owned()), 1);
-    // The simulated API server gives Services no address, and the operator would keep waiting for them.
-    new.spec.networking = Some(serde_json::from_value(serde_json::json!({ "addresses": "Pod" }))?);
     api.put(&new);
     ready_pair(api, namespace, kubelet, None).await.map(drop)
 }

@@ -5,4 +5,5 @@ mod bystanders;
 mod kubelet;
 pub(super) mod many_clusters;
 mod operator_process;
+mod service_proxy;
 pub(super) mod slow_events;

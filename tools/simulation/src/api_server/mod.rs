@@ -13,6 +13,7 @@ mod patch;
 mod requests;
 mod selectors;
 
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -205,6 +206,11 @@ impl ApiServer {
     /// Uses the real time for creation and deletion timestamps from now on.
     pub fn keep_time(&self) {
         self.objects().timed = true;
+    }
+
+    /// Assigns these cluster IPs to new Services. By default, Services get none.
+    pub fn add_service_ips(&self, ips: impl IntoIterator<Item = IpAddr>) {
+        self.objects().service_ips.extend(ips);
     }
 
     /// Returns all requests so far.

@@ -2,6 +2,7 @@
 //! no side effects.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
@@ -41,6 +42,8 @@ pub(crate) struct Objects {
     pub version: u64,
     /// Whether creation and deletion timestamps are real instead of fixed.
     pub timed: bool,
+    /// The cluster IPs that are left for new Services.
+    pub service_ips: Vec<IpAddr>,
     uids: u64,
 }
 
@@ -81,6 +84,12 @@ impl Objects {
                 "AlreadyExists",
                 format!("{} \"{}\" already exists", key.plural, key.name),
             ));
+        }
+        if key.plural == "services"
+            && object["spec"]["clusterIP"].is_null()
+            && let Some(ip) = self.service_ips.pop()
+        {
+            object["spec"]["clusterIP"] = json!(ip);
         }
         self.uids += 1;
         let meta = &mut object["metadata"];
@@ -179,6 +188,9 @@ impl Objects {
     fn change(&mut self, key: &Key, part: Part, old: &Value, mut object: Value) -> Value {
         match part {
             Part::Main => {
+                if let Some(ip) = old.pointer("/spec/clusterIP") {
+                    object["spec"]["clusterIP"] = ip.clone();
+                }
                 if key_has_status(old, &object) {
                     object["status"] = old["status"].clone();
                 }
