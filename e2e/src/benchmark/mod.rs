@@ -2,6 +2,7 @@
 //! same run. A goal that is missed shows in the table, and does not fail the command.
 
 mod addresses;
+mod changes;
 mod failures;
 mod fleet;
 mod guarantees;
@@ -42,6 +43,7 @@ const MEASUREMENTS: &[Measurement] = &[
     // Changes
     addresses::MEASUREMENT,
     job_queues::MEASUREMENT,
+    changes::MEASUREMENT,
     upgrades::EMPTY,
     upgrades::WITH_DATA,
     slots::EMPTY,
@@ -54,7 +56,7 @@ const MEASUREMENTS: &[Measurement] = &[
 ];
 
 /// The longest that one measurement may take: a bound, not an expectation.
-const LIMIT: Duration = Duration::from_mins(15);
+const LIMIT: Duration = Duration::from_mins(30);
 
 /// The command line of the benchmark.
 #[derive(Clone, Debug, clap::Args)]

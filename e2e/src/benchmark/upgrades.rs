@@ -14,8 +14,6 @@ use crate::benchmark::table::{Goal, Row, Table};
 use crate::harness::context::TestContext;
 use crate::harness::load::bulk_data::{BulkData, Level, Values, random_text};
 use crate::harness::load::outage_report::{LIMIT, median};
-use crate::harness::load::write_load::Load;
-use crate::harness::quota;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use crate::harness::wait::eventually;
@@ -56,15 +54,6 @@ async fn upgrade_empty(context: &TestContext, table: &Table) -> Result<()> {
     let creation = median(creations);
     let row = |work, time| Row::new(work, time).against("its creation", creation);
     table.add(row("upgrade of an empty 3×1", median(upgrades)).with_goal(Goal::RatioAtMost(1.8)));
-
-    let cluster = context.cluster(spec.clone()).await?;
-    cluster.ready(cluster.applied, LIMIT).await?;
-    leave_room_for_one_pod(context, &cluster).await?;
-    let load = Load::start(context, &cluster).await?;
-    let time = upgrade(&cluster, spec).await?;
-    let (report, _) = load.end(context, "upgrade within a quota").await?;
-    ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
-    table.add(row("the same with a quota for only one more Pod, under writes", time));
     Ok(())
 }
 
@@ -99,11 +88,6 @@ async fn upgrade(cluster: &Cluster, mut spec: Value) -> Result<Duration> {
     let after = cluster.addresses().await?;
     ensure!(after.iter().all(|(pod, at)| before.get(pod) != Some(at)), "a Pod of before is left: {after:?}");
     Ok(time)
-}
-
-/// Sets a quota that admits the present Pods of the namespace and one more.
-async fn leave_room_for_one_pod(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    quota::limit_pods(context, &cluster.namespace, cluster.pods().await?.len() + 1).await
 }
 
 /// Starts a server that no operator manages, beside the cluster. Returns its address, and the time

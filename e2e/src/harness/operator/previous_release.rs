@@ -41,9 +41,11 @@ pub(crate) struct EarlierBuild {
 pub(crate) const SLOTS_BASELINE: EarlierBuild =
     EarlierBuild { commit: "cc1a9384a4d0211686cef7838354d2f590c1e001", is_release: true };
 
-/// The operator with which the benchmark compares crashes and `WAITAOF`. Only the latest release is
-/// built with the unchanged development profile.
+/// The operator with which the benchmark compares crashes and `WAITAOF`.
 pub(crate) const GUARANTEES_BASELINE: EarlierBuild = EarlierBuild { commit: LAST_RELEASE, is_release: false };
+
+/// The operator with which the benchmark compares the duration of changes.
+pub(crate) const CHANGES_BASELINE: EarlierBuild = EarlierBuild { commit: RELEASE_0_2, is_release: false };
 
 /// Returns the operators whose clusters this one takes over in a suite.
 pub(crate) fn taken_over_in(suite: Suite) -> impl Iterator<Item = EarlierBuild> {
@@ -124,7 +126,8 @@ fn build(
     compile.args(["build", "--locked", "--package", NAME, "--bin", NAME]);
     if is_release {
         compile.arg("--release");
-    } else if commit == LAST_RELEASE {
+    } else if [GUARANTEES_BASELINE.commit, CHANGES_BASELINE.commit].contains(&commit) {
+        // A baseline needs the same development profile as this operator.
         copy_compiled_libraries(&target, &step)?;
         // Together with this package, the libraries have the same features as the copies.
         compile.args(["--package", "e2e"]);
@@ -147,7 +150,7 @@ fn build(
     Ok(())
 }
 
-/// Copies the libraries of the running binary's build, most of which the last release shares. In one
+/// Copies the libraries of the running binary's build, most of which recent releases share. In one
 /// target directory, the two builds would overwrite each other's binaries.
 fn copy_compiled_libraries(target: &Path, step: &Step) -> Result<()> {
     const COPY: &str =

@@ -1,0 +1,150 @@
+//! Measures how long everyday changes take under writes, against release 0.2.0, which had no stable addresses and
+//! did not wait for clients. Both operators are development builds.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+use sandbox::images::{Profile, build_operator};
+use serde_json::{Value, json};
+use tokio::task::block_in_place;
+
+use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::operator_image::switch_operator;
+use crate::benchmark::table::{Goal, Row, Table};
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::kill_server;
+use crate::harness::load::outage_report::{LIMIT, median};
+use crate::harness::load::test_data::write_keys;
+use crate::harness::operator::previous_release::{CHANGES_BASELINE, earlier_program};
+use crate::harness::quota;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::clients::changes::patch;
+
+pub(super) const MEASUREMENT: Measurement = Measurement {
+    name: "changes",
+    run: Run::WithDevBuilds(|context, table| run(context, table).boxed_local()),
+};
+
+/// Clusters for each median.
+const ROUNDS: usize = 3;
+const KEYS: usize = 20_000;
+const VALUE_BYTES: usize = 200;
+/// Writes per second on each connection of the write checker.
+const RATE: f64 = 50.0;
+/// Two names for one image, so that all Pods are replaced and the version stays.
+const IMAGES: [&str; 2] = ["docker.io/valkey/valkey:9.1.2", "docker.io/valkey/valkey:9.1"];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Change {
+    Update,
+    UpdateWithinQuota,
+    ScaleOut,
+    Crash,
+}
+
+/// Each compared change, with its description and the highest acceptable ratio.
+const COMPARED: [(Change, &str, f64); 4] = [
+    (Change::Update, "rolling update", 1.0),
+    (Change::UpdateWithinQuota, "rolling update with quota for one extra Pod", 1.2),
+    (Change::ScaleOut, "3 to 4 shards", 1.2),
+    (Change::Crash, "Ready after a primary crashes", 1.2),
+];
+
+#[derive(Default, Debug)]
+struct Times {
+    creations: Vec<Duration>,
+    changes: BTreeMap<Change, Vec<Duration>>,
+}
+
+impl Times {
+    fn add(&mut self, change: Change, time: Duration) {
+        self.changes.entry(change).or_default().push(time);
+    }
+
+    fn median(&self, change: Change) -> Duration {
+        median(self.changes.get(&change).cloned().unwrap_or_default())
+    }
+}
+
+async fn run(context: &TestContext, table: &Table) -> Result<()> {
+    let earlier = block_in_place(|| earlier_program(&CHANGES_BASELINE, None, &context.progress))?;
+    let own = block_in_place(|| build_operator(Profile::Dev, &context.progress))?;
+    switch_operator(context, &earlier).await?;
+    let baseline = measure(context, &json!({})).await?;
+    switch_operator(context, &own).await?;
+    for addresses in ["Pod", "Service"] {
+        let times = measure(context, &json!({ "addresses": addresses })).await?;
+        let row = |change, what| Row::new(format!("{what}, {addresses} addresses"), times.median(change));
+        for (change, what, most) in COMPARED {
+            let name = format!("the operator of {:.7}", CHANGES_BASELINE.commit);
+            table.add(
+                row(change, what).against(name, baseline.median(change)).with_goal(Goal::RatioAtMost(most)),
+            );
+        }
+        let update = row(Change::Update, "rolling update");
+        table.add(update.against("its creation", median(times.creations)).with_goal(Goal::RatioAtMost(2.0)));
+    }
+    Ok(())
+}
+
+async fn measure(context: &TestContext, networking: &Value) -> Result<Times> {
+    let mut times = Times::default();
+    for _ in 0..ROUNDS {
+        let spec = json!({ "shards": 3, "replicas": 1, "image": IMAGES[0], "networking": networking });
+        let cluster = context.cluster(spec).await?;
+        times.creations.push(cluster.ready(cluster.applied, LIMIT).await?);
+        write_keys(context, &cluster, KEYS, VALUE_BYTES).await?;
+        times.add(Change::Update, under_writes(context, &cluster, Change::Update).await?);
+        quota::limit_pods(context, &cluster.namespace, 7).await?;
+        times.add(
+            Change::UpdateWithinQuota,
+            under_writes(context, &cluster, Change::UpdateWithinQuota).await?,
+        );
+        quota::remove_limit(context, &cluster.namespace).await?;
+        times.add(Change::Crash, under_writes(context, &cluster, Change::Crash).await?);
+        times.add(Change::ScaleOut, under_writes(context, &cluster, Change::ScaleOut).await?);
+        context.clean().await?;
+    }
+    context.say(format_args!("{networking}: {times:.1?}"));
+    Ok(times)
+}
+
+/// Makes the change, and returns the time until the cluster is Ready again.
+async fn under_writes(context: &TestContext, cluster: &Cluster, change: Change) -> Result<Duration> {
+    let nodes = eventually("the Pods of the last change to be gone", LIMIT, async || {
+        ensure!(cluster.pods().await?.len() == 6, "some are left");
+        Ok(cluster.addresses().await?.into_values().collect::<Vec<_>>())
+    })
+    .await?;
+    let mut application = cluster.application();
+    application.rate = Some(RATE);
+    let checker = context.kubernetes().start_write_checker(application, &nodes, 0).await?;
+    checker.flowing().await?;
+
+    let mut began = Instant::now();
+    match change {
+        Change::Update => patch(cluster, json!({ "image": IMAGES[1] })).await?,
+        Change::UpdateWithinQuota => patch(cluster, json!({ "image": IMAGES[0] })).await?,
+        Change::ScaleOut => patch(cluster, json!({ "shards": 4 })).await?,
+        Change::Crash => {
+            kill_server(context, cluster, &cluster.primary_of(0).await?).await?;
+            began = Instant::now();
+            cluster
+                .says("the crash", LIMIT, |cr| {
+                    cr.status.as_ref().is_some_and(|status| status.ready_shards < 3)
+                })
+                .await?;
+        }
+    }
+    let time = cluster.ready(began, LIMIT).await?;
+    let report = checker.stop().await?;
+    ensure!(
+        change == Change::Crash || report.lost() == 0,
+        "acknowledged writes are lost: {}",
+        report.summary()
+    );
+    Ok(time)
+}
