@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep, timeout};
 
 use super::contact::ContactLog;
+use super::info_lines::{contains, lines_after};
 use crate::model::backoff::doubled_delay;
 use crate::util::mutex::lock;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
@@ -123,7 +124,7 @@ pub const WATCHED: [&str; 13] = [
 ];
 
 fn watched_lines(info: &str) -> String {
-    info.lines().filter(|line| WATCHED.iter().any(|start| line.starts_with(start))).collect()
+    WATCHED.iter().flat_map(|start| lines_after(info, start).chain(["\n"])).collect()
 }
 
 /// Which of the last replies of a node were slow.
@@ -269,11 +270,12 @@ impl HealthMonitor {
             let info =
                 answers.last().and_then(|info| info.as_ref().ok()?.lossy_text().ok()).unwrap_or_default();
             lock(&self.contact).read(&info, Instant::now());
-            has_replicas.store(info.contains("slave0:"), Ordering::Relaxed);
-            let before = std::mem::replace(&mut signs, UNSETTLED.map(|sign| info.contains(sign)));
+            has_replicas.store(contains(&info, "slave0:"), Ordering::Relaxed);
+            let before = std::mem::replace(&mut signs, UNSETTLED.map(|sign| contains(&info, sign)));
             let has_changed = watched.replace(watched_lines(&info)).is_some_and(|last| Some(last) != watched);
             // The next sync may already be waiting when the last one ends, or a backoff may end.
-            let awaits_fork = info.contains("state=wait_bgsave") && info.contains("rdb_bgsave_in_progress:0");
+            let awaits_fork =
+                contains(&info, "state=wait_bgsave") && contains(&info, "rdb_bgsave_in_progress:0");
             if has_changed || awaits_fork || signs.iter().zip(before).any(|(now, before)| *now && !before) {
                 report(Change::Unsettled);
             }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::info_lines::lines_after;
 use crate::model::fence::{CLOSES_AFTER_MS, LastContact};
 
 /// What the replies to `INFO` of one node have shown.
@@ -18,7 +19,7 @@ pub(super) struct ContactLog {
 impl ContactLog {
     /// Reads a reply to `INFO` with the sections `clients`, `persistence` and `commandstats`.
     pub(super) fn read(&mut self, info: &str, now: Instant) {
-        let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        let field = |name| lines_after(info, name).find_map(|rest| rest.strip_prefix(':'));
         let Some(changes) = field("rdb_changes_since_last_save").and_then(|n| n.parse().ok()) else { return };
         let renewals = field("cmdstat_client|kill").unwrap_or_default();
         if self.renewals.replace(renewals.to_owned()).is_some_and(|before| before != renewals) {

@@ -3,6 +3,7 @@
 
 pub mod connection;
 mod contact;
+mod info_lines;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
