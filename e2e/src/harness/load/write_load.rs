@@ -60,7 +60,7 @@ impl Load {
     /// # Errors
     /// If a lane does not write.
     pub(crate) async fn start_as(context: &TestContext, cluster: &Cluster, access: Access) -> Result<Self> {
-        Self::with(context, cluster, access, 0).await
+        Self::with(context, cluster, access, 0, context.shares_machine).await
     }
 
     /// Like [`Load::start`], with writes that count only when a replica has them as well.
@@ -68,14 +68,25 @@ impl Load {
     /// # Errors
     /// If a lane does not write.
     pub(crate) async fn confirmed(context: &TestContext, cluster: &Cluster) -> Result<Self> {
-        Self::with(context, cluster, cluster.access().await?, 1).await
+        Self::with(context, cluster, cluster.access().await?, 1, context.shares_machine).await
     }
 
-    async fn with(context: &TestContext, cluster: &Cluster, mut access: Access, copies: u16) -> Result<Self> {
+    /// Like [`Load::start`], at a rate that uses little CPU on the nodes.
+    pub(crate) async fn light(context: &TestContext, cluster: &Cluster) -> Result<Self> {
+        Self::with(context, cluster, cluster.access().await?, 0, true).await
+    }
+
+    async fn with(
+        context: &TestContext,
+        cluster: &Cluster,
+        mut access: Access,
+        copies: u16,
+        is_light: bool,
+    ) -> Result<Self> {
         let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
         let mut application = cluster.application();
         let mut interval = Sampler::INTERVAL;
-        if context.shares_machine {
+        if is_light {
             application.rate = Some(SHARED_RATE);
             interval = SHARED_INTERVAL;
             access.slack += SHARED_SLACK;

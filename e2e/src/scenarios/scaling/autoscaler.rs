@@ -60,7 +60,7 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     one_pod_a_shard(&cluster, LEAST).await?;
     let watching = KubectlWatch::start(context, &cluster)?;
-    let load = Load::start(context, &cluster).await?;
+    let load = Load::light(context, &cluster).await?;
     let idle = figures(context, &cluster).await?;
     context.say(format_args!("{idle:.0} millicores for each primary before the load"));
     autoscale(context, &cluster).await?;
