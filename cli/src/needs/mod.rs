@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 use valkey_cluster_core::api::{ValkeyCluster, desired};
 use valkey_cluster_core::model::addresses::Addresses;
 use valkey_cluster_core::model::advice::Advice;
+use valkey_cluster_core::model::plan::EXCEEDED_QUOTA;
 use valkey_cluster_core::model::transfer::next_scheduled;
 use valkey_cluster_core::model::{Desired, Moment};
 use valkey_cluster_core::resources::labels;
@@ -195,7 +196,7 @@ pub async fn try_network_objects(connection: &Connection, needs: &Needs) -> Vec<
 
 fn without_quota(trial: Trial, what: &str) -> Trial {
     match trial {
-        Trial::Refused(why) if why.contains("exceeded quota") => Trial::Allowed,
+        Trial::Refused(why) if why.contains(EXCEEDED_QUOTA) => Trial::Allowed,
         Trial::Refused(why) => Trial::Refused(format!("{what} cannot be created: {why}")),
         Trial::NotTried(why) => Trial::NotTried(format!("whether {what} can be created: {why}")),
         other => other,

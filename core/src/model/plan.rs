@@ -364,7 +364,7 @@ pub struct StepResult {
 }
 
 /// How the API server words a rejection by a `ResourceQuota`, which has no status code of its own.
-pub(super) const EXCEEDED_QUOTA: &str = "exceeded quota";
+pub const EXCEEDED_QUOTA: &str = "exceeded quota";
 
 /// Delays between repeated attempts of failed steps. Kept in memory only: losing them repeats a
 /// step earlier and has no other effect.

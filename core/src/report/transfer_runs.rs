@@ -3,6 +3,7 @@
 use super::types::{api_count, api_time, moment_of};
 use crate::api::transfer_status::TransferRun;
 use crate::api::{Operation, OperationKind, ValkeyClusterStatus};
+use crate::model::plan::EXCEEDED_QUOTA;
 use crate::model::transfer::{
     LastRun, Task, TransferKind, TransferPhase, TransferProgress, TransferResult, TransferState, Work,
 };
@@ -53,7 +54,7 @@ pub(super) fn ended_run<'a>(
 /// Returns what helps if the API server has refused a Pod for a quota, or for its CPU or memory.
 fn resources_hint(error: &str, kind: TransferKind) -> &'static str {
     match kind {
-        _ if error.contains("exceeded quota") => "; raise that ResourceQuota",
+        _ if error.contains(EXCEEDED_QUOTA) => "; raise that ResourceQuota",
         _ if !error.contains("cpu") && !error.contains("memory") => "",
         TransferKind::Backup | TransferKind::Journal(_) => {
             "; set its CPU and memory in spec.backup.resources"

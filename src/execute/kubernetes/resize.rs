@@ -13,7 +13,6 @@ use crate::model::{Outcome, PodRef};
 use crate::observe::pod_resources::pod_resources;
 use crate::resources::labels;
 use crate::resources::pod::plan::SERVER;
-use crate::resources::quantity::parse_thousandths;
 use crate::resources::rollout::resize::progress;
 
 /// The HTTP codes of a resize that will not succeed on a retry: a webhook, quota or permission denies it, the
@@ -34,7 +33,7 @@ impl Executor<'_> {
 
         let request = json!({
             "metadata": { "resourceVersion": live.resource_version() },
-            "spec": { "containers": [{ "name": SERVER, "resources": to_request(&attempt.to) }] },
+            "spec": { "containers": [{ "name": SERVER, "resources": attempt.to.to_request() }] },
         });
         let api = self.api::<Pod>();
         let result = api
@@ -98,35 +97,6 @@ impl Executor<'_> {
     }
 }
 
-/// Rounds memory up to whole bytes. With a value such as `1.1Gi`, the kubelet applies the resize but never clears
-/// `PodResizeInProgress` (seen on Kubernetes 1.34).
-fn to_request(spec: &Resources) -> Resources {
-    let mut request = spec.with_default_requests();
-    for amounts in [&mut request.limits, &mut request.requests] {
-        if let Some(memory) = amounts.get_mut("memory")
-            && let Some(thousandths) = parse_thousandths(memory)
-            && thousandths % 1000 != 0
-        {
-            *memory = (thousandths / 1000 + 1).to_string();
-        }
-    }
-    request
-}
-
 fn changed(pod: &PodRef) -> Outcome {
     Outcome::Stale(format!("{} has just changed", pod.name))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn requests_whole_bytes() {
-        let spec: Resources =
-            serde_json::from_value(json!({ "limits": { "memory": "1.1Gi", "cpu": "0.5" } })).unwrap();
-        let (request, amounts) = (to_request(&spec), json!({ "memory": "1181116007", "cpu": "0.5" }));
-        assert_eq!(json!(request), json!({ "limits": amounts, "requests": amounts }));
-        assert!(request.satisfies(&spec));
-    }
 }

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use k8s_openapi::jiff::Timestamp;
 use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::model::plan::EXCEEDED_QUOTA;
 use valkey_cluster_core::model::{Desired, known_faults};
 use valkey_cluster_core::protocol::rdb::unknown_release_warning;
 use valkey_cluster_core::resources::needs::{Needs, Purpose};
@@ -115,7 +116,7 @@ async fn try_members(cache: &NamespaceCache, before: Option<&Side>, after: &Side
     match needs::try_new_member(&cache.connection, &after.needs).await {
         Trial::Allowed => {}
         // A resize must pass the same policies, but needs no quota for another Pod.
-        Trial::Refused(why) if !creates_pods && why.contains("exceeded quota") => {}
+        Trial::Refused(why) if !creates_pods && why.contains(EXCEEDED_QUOTA) => {}
         Trial::Refused(why) | Trial::Doubtful(why) => {
             cost.refused.push(format!("a new Pod cannot be created: {why}"));
         }

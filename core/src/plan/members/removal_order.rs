@@ -70,7 +70,7 @@ fn removable_members<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> impl Itera
 /// Whether the primary leaves before the next replica, and has a successor. A successor counts even
 /// if clients cannot reach it yet.
 fn must_hand_over_first(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
-    (primary_should_go_first(v, shard, primary) || should_redirect_early(v, primary))
+    primary_should_go_first(v, shard, primary)
         && is_primary_next(v, shard, primary)
         && last_resort_candidates(v, shard).iter().any(|m| v.replacement_reason(m).is_none())
 }
@@ -114,9 +114,13 @@ fn next_replica_to_remove<'v, 'a>(
     })
 }
 
-/// Whether the primary should be replaced before the next replica: removing that replica would
-/// leave all synced copies on one worker, and removing the primary would not.
+/// Whether the primary should be replaced before the next replica.
 fn primary_should_go_first(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
+    replica_keeps_spread(v, shard, primary) || should_redirect_early(v, primary)
+}
+
+/// Whether removing the next replica would leave all synced copies on one worker, and removing the primary would not.
+fn replica_keeps_spread(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
     let Some(primary_node) = primary.node() else { return false };
     let Some(replica) = next_replica_to_remove(v, shard, primary_node) else { return false };
     let is_retired = replica.node().is_some_and(NodeReport::is_retiring);
@@ -203,7 +207,7 @@ fn is_primary_next(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> b
     }
     let mut others = v.staying(shard).filter(|m| m.pod.uid != primary.pod.uid);
     let is_last_to_replace = others.all(|m| v.replacement_reason(m).is_none());
-    is_last_to_replace || primary_should_go_first(v, shard, primary) || should_redirect_early(v, primary)
+    is_last_to_replace || primary_should_go_first(v, shard, primary)
 }
 
 /// With Pod addresses, a former primary redirects clients for a while. If the next Pod needs its capacity, it hands

@@ -45,6 +45,22 @@ impl Resources {
         Self { limits: self.limits.clone(), requests }
     }
 
+    /// Returns the values for `pods/resize`, with memory in whole bytes. Given a value such as `1.1Gi`, the kubelet
+    /// applies the resize but never clears `PodResizeInProgress` (seen on Kubernetes 1.34).
+    #[must_use]
+    pub fn to_request(&self) -> Self {
+        let mut request = self.with_default_requests();
+        for amounts in [&mut request.limits, &mut request.requests] {
+            let thousandths = amounts.get(MEMORY).and_then(|memory| parse_thousandths(memory));
+            if let Some(bytes) = amount(amounts, MEMORY)
+                && thousandths != bytes.checked_mul(1000)
+            {
+                amounts.insert(MEMORY.to_owned(), bytes.to_string());
+            }
+        }
+        request
+    }
+
     /// Whether a container with these resources has every CPU and memory value that `spec` asks for.
     pub fn satisfies(&self, spec: &Self) -> bool {
         let wanted = spec.with_default_requests();
@@ -128,5 +144,21 @@ fn qos_class(server: &Resources, desired: &Desired) -> QosClass {
         QosClass::Guaranteed
     } else {
         QosClass::Burstable
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn requests_whole_bytes() {
+        let spec: Resources =
+            serde_json::from_value(json!({ "limits": { "memory": "1.1Gi", "cpu": "0.5" } })).unwrap();
+        let (request, amounts) = (spec.to_request(), json!({ "memory": "1181116007", "cpu": "0.5" }));
+        assert_eq!(json!(request), json!({ "limits": amounts, "requests": amounts }));
+        assert!(request.satisfies(&spec));
     }
 }

@@ -65,6 +65,7 @@ pub fn stable_image(s: &Snapshot) -> Option<&str> {
 fn running_images(s: &Snapshot) -> ShardImages<'_> {
     let mut pods: Vec<&Pod> =
         s.kubernetes.pods.values().filter(|pod| pod.gate.is_some() && !pod.image.is_empty()).collect();
-    pods.sort_by_key(|pod| pod.created);
+    // Creation times are in whole seconds, so the desired image breaks ties.
+    pods.sort_by_key(|pod| (pod.created, pod.image == s.desired.template.image));
     pods.into_iter().map(|pod| (pod.shard, pod.image.as_str())).collect()
 }
