@@ -74,11 +74,20 @@ fn parse_segment(text: &str) -> Option<SegmentId> {
     Some(SegmentId { run: run.to_owned(), sequence: sequence.parse().ok()? })
 }
 
-/// The status has whole seconds, so windows are rounded inwards.
+/// Returns the cluster's own windows, preceded by those of earlier clusters with its name. The status has whole
+/// seconds, so they are rounded inwards.
+fn rounded_windows(report: &JournalReport) -> Vec<(Time, Time)> {
+    let Some(first) = report.windows.first() else { return Vec::new() };
+    let earlier = report.earlier_windows.iter().filter(|window| window.until < first.from);
+    earlier
+        .chain(&report.windows)
+        .map(|window| (api_time(window.from.plus_ms(999)), api_time(window.until)))
+        .filter(|(from, until)| from <= until)
+        .collect()
+}
+
 fn show_windows(status: &mut ContinuousStatus, report: &JournalReport) {
-    let rounded = |window: &Span| (api_time(window.from.plus_ms(999)), api_time(window.until));
-    let windows: Vec<(Time, Time)> =
-        report.windows.iter().map(rounded).filter(|(from, until)| from <= until).collect();
+    let windows = rounded_windows(report);
     if report.windows.is_empty() && report.wants_backup.is_some() {
         (status.first_restorable_time, status.gaps, status.flushes) = (None, Vec::new(), Vec::new());
     }

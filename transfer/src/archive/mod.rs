@@ -8,6 +8,7 @@ mod manifest;
 mod names;
 mod parts;
 mod scan;
+mod windows;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

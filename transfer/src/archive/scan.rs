@@ -12,6 +12,7 @@ use crate::error::{Error, Result};
 use crate::progress::Progress;
 
 /// What the journal has after a backup.
+#[derive(Default)]
 pub(crate) struct Scan {
     pub(crate) replay: Replay,
     /// The intact segments that the replay reads.
@@ -22,6 +23,8 @@ pub(crate) struct Scan {
     pub(crate) version: Option<Version>,
     /// What is wrong with the next one.
     pub(crate) damage: Option<String>,
+    /// The highest count of all segments in their bookmarks. Overlapping runs repeat a few counts.
+    highest_count: u64,
 }
 
 impl Scan {
@@ -34,6 +37,14 @@ impl Scan {
         self.last.as_ref()?.timeline.complete_until
     }
 
+    /// A listing does not show that the end of a run is missing, but the next run continues its count of segments.
+    fn check_follows(&self, header: &Header) -> Result<()> {
+        if self.last.is_some() && header.bookmark.segments > self.highest_count.saturating_add(1) {
+            return Err(Error::Damaged(format!("the segments before {} are missing", header.bookmark.segment)));
+        }
+        Ok(())
+    }
+
     fn add(&mut self, header: &Header) {
         let id = &header.bookmark.segment;
         match self.stretches.last_mut() {
@@ -42,6 +53,7 @@ impl Scan {
         }
         let versions = header.tracks.iter().filter_map(|track| track.server_version.parse().ok());
         self.version = self.version.max(versions.max());
+        self.highest_count = self.highest_count.max(header.bookmark.segments);
         self.last = Some(header.clone());
     }
 }
@@ -60,14 +72,9 @@ impl Archive {
         let needed = NeededSegments { starts: Vec::new(), trims: journal.trims()? };
         let stretches = journal.stretches(first, needed.end_after(first).map(|trim| &trim.segment))?;
         let mut routes = Routes::new(&manifest.snapshots(), until);
-        let mut scan = Scan {
-            replay: Replay::default(),
-            stretches: Vec::new(),
-            last: None,
-            version: None,
-            damage: None,
-        };
+        let mut scan = Scan::default();
         let read = journal.read_all(&stretches, Journal::read_header, |header| {
+            scan.check_follows(header)?;
             routes.add(header);
             scan.add(header);
             let has_passed = until.is_some() && scan.complete_until() > until;

@@ -3,7 +3,7 @@
 
 use jiff::Timestamp;
 use valkey_cluster_core::model::Moment;
-use valkey_cluster_core::model::transfer::catalog::{Backup, Catalog, Clocks};
+use valkey_cluster_core::model::transfer::catalog::{Catalog, Clocks};
 use valkey_cluster_core::model::transfer::{BackedUp, Retention, Task};
 
 use crate::archive::{Archive, BackupName, Manifest};
@@ -108,10 +108,8 @@ impl<'a> Folder<'a> {
     }
 
     fn missing_key(&self) -> Option<String> {
-        let has_key = |id: &str| self.archive.keys.as_ref().is_some_and(|keys| keys.has(id));
-        let lacks_key = |backup: &&Backup| backup.key_id.as_deref().is_some_and(|id| !has_key(id));
         let mut own = self.catalog.newest_first().filter(|backup| backup.cluster == self.task.cluster);
-        let name = &own.find(lacks_key)?.name;
+        let name = &own.find(|backup| !self.archive.has_key_for(backup))?.name;
         Some(format!(
             "backup {name} is encrypted with a key that is missing from the storage.encryption Secret; add \
              the previous key under another name"

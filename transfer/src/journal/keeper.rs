@@ -127,8 +127,13 @@ impl Keeper {
             let shards = manifest.snapshots().into_iter().map(|snapshot| snapshot.position).collect();
             Some(Base { start: manifest.journal?, shards })
         });
+        // These are only displayed, so an error must not hold up this cluster's journal.
+        let earlier_windows = archive
+            .windows_of_predecessors(&catalog, &self.cluster)
+            .inspect_err(|error| tracing::warn!(%error, "failed to read the journal of an earlier cluster"))
+            .unwrap_or_default();
         *known = Some(others);
-        Ok(Some(Event::Found(Box::new(Findings { catalog, needed, base, base_bytes }))))
+        Ok(Some(Event::Found(Box::new(Findings { catalog, needed, earlier_windows, base, base_bytes }))))
     }
 
     fn take_over(&self, archive: &Archive) -> Result<Option<Event>> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use valkey_cluster_core::model::transfer::catalog::Catalog;
-use valkey_cluster_core::model::transfer::journal::{Base, Header, NeededSegments};
+use valkey_cluster_core::model::transfer::journal::{Base, Header, NeededSegments, Span};
 
 use crate::archive::Archive;
 use crate::error::Result;
@@ -44,6 +44,8 @@ pub(super) enum Event {
 pub(super) struct Findings {
     pub(super) catalog: Catalog,
     pub(super) needed: NeededSegments,
+    /// The windows of earlier clusters with its name.
+    pub(super) earlier_windows: Vec<Span>,
     /// Its newest backup, if that refers to the journal.
     pub(super) base: Option<Base>,
     /// The size of the keys in that backup, in bytes.

@@ -1,5 +1,6 @@
 //! Chooses the backup of a restore or a refill, and says what is special about the choice.
 
+mod point_in_time;
 mod replay;
 mod run;
 mod source;
@@ -8,8 +9,9 @@ use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::catalog::Backup;
 use valkey_cluster_core::model::transfer::{BackupChoice, Loaded, Task};
 
+use self::point_in_time::broken_journal;
 use self::run::ClosedShards;
-use self::source::{Extent, Source, Sources};
+use self::source::{Extent, Sources};
 use crate::archive::{Archive, BackupName};
 use crate::error::{Error, Result};
 use crate::node::Access;
@@ -92,10 +94,15 @@ fn load_latest(
     let backup = sources.catalog.latest(&shards.task.cluster, may_be_foreign).map_err(Error::Refused)?;
     let Some(backup) = backup else { return Ok(None) };
     let source = sources.best_from(backup, Extent::LastWrite)?;
-    if let Some(why) = source.damage(None) {
-        return Err(refusal_of(&source, &why));
+    let loaded = match source.damage(None) {
+        Some(why) => Err(broken_journal(&why)),
+        None => shards.load(&source),
+    };
+    match loaded {
+        Ok(loaded) => Ok(Some(lacking(loaded, source.gap()))),
+        Err(Error::Damaged(why)) => Err(sources.refusal(backup, &BackupChoice::Latest, &why)),
+        Err(error) => Err(error),
     }
-    Ok(Some(lacking(shards.load(&source)?, source.gap())))
 }
 
 fn load_time(
@@ -104,39 +111,8 @@ fn load_time(
     time: Moment,
     among: &BackupChoice,
 ) -> Result<Loaded> {
-    let open = |time| {
-        let source = sources.best_from(sources.backup_at(time, among)?, Extent::Until(time))?;
-        match source.damage(None).or_else(|| source.gap()) {
-            Some(why) => Err(refusal_of(&source, &why)),
-            None => Ok(source),
-        }
-    };
-    let source = open(time)?;
-    let Some(period) = source.untimed_around(time) else { return shards.load(&source) };
-    let why = format!("the journal has no timestamps for some writes from {period}");
-    let earlier = open(period.from).map_err(|error| match error {
-        Error::Refused(_) => Error::Refused(format!(
-            "{why}, and the time before that cannot be restored; set spec.restore.backup.pointInTime to {} or later",
-            period.until.rfc_3339()
-        )),
-        other => other,
-    })?;
-    let warning =
-        format!("restored {} instead of {}, because {why}", period.from.rfc_3339(), time.rfc_3339());
-    Ok(lacking(shards.load(&earlier)?, Some(warning)))
-}
-
-/// A new cluster can wait for a person, so it never opens with less than it was asked for.
-fn refusal_of(source: &Source<'_>, why: &str) -> Error {
-    let name = &source.backup.name;
-    let earlier = source.last_whole_time().filter(|_| source.gap().is_none());
-    let earlier = earlier
-        .map(|time| format!("set spec.restore.backup.pointInTime to {} or earlier, or ", time.rfc_3339()));
-    Error::Refused(format!(
-        "the journal cannot be replayed ({why}); repair it, or {}set spec.restore.backup.name to {name} without a \
-         pointInTime to load only that backup",
-        earlier.unwrap_or_default()
-    ))
+    let (loaded, warning) = sources.read_at(time, among, &|source| shards.load(source))?;
+    Ok(lacking(loaded, warning))
 }
 
 /// Marks a load as incomplete if there is a reason.

@@ -76,11 +76,11 @@ impl<'a> Sources<'a> {
         Ok(Source { backup, scan: scan.transpose()?, manifest, extent })
     }
 
-    /// Returns the newest backup whose window has this time.
+    /// Returns the backups whose windows contain this time, newest first. They all lead to the same data.
     ///
     /// # Errors
     /// If there is none, or if several clusters have one.
-    pub(super) fn backup_at(self, time: Moment, among: &BackupChoice) -> Result<&'a Backup> {
+    pub(super) fn backups_at(self, time: Moment, among: &BackupChoice) -> Result<Vec<&'a Backup>> {
         let is_allowed = |backup: &&Backup| match among {
             BackupChoice::Named(name) => backup.name == *name,
             BackupChoice::LatestOfAny => true,
@@ -95,19 +95,30 @@ impl<'a> Sources<'a> {
         let mut clusters: Vec<&ClusterKey> = allowed.iter().map(|backup| &backup.cluster).collect();
         clusters.sort();
         clusters.dedup();
-        let (mut found, mut windows) = (Vec::new(), Vec::new());
+        let (mut found, mut windows, mut unreadable) = (Vec::new(), Vec::new(), None);
         for cluster in clusters {
-            let journal = self.archive.journal_of(cluster);
-            let timeline = journal.last_header(&journal.runs()?)?.0.unwrap_or_default().timeline;
-            let needed = self.catalog.needed_segments(cluster, journal.trims()?);
-            let own = allowed.iter().filter(|backup| backup.is_made_by(cluster));
-            let own: Vec<(&Backup, Span)> =
-                own.filter_map(|backup| Some((*backup, backup.window(&timeline, &needed)?))).collect();
+            let mut own = match self.archive.windows_of(self.catalog, cluster) {
+                Ok(own) => own,
+                Err(error @ Error::UnknownKey(_)) => {
+                    unreadable = Some(error);
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            own.retain(|(backup, _)| is_allowed(backup));
             windows.extend(own.iter().map(|(_, window)| *window));
-            found.extend(own.iter().find(|(_, window)| window.contains(time)).map(|(backup, _)| *backup));
+            own.retain(|(_, window)| window.contains(time));
+            let backups: Vec<&Backup> = own.into_iter().map(|(backup, _)| backup).collect();
+            if backups.is_empty() {
+                continue;
+            }
+            if cluster.uid == self.task.cluster.uid {
+                return Ok(backups);
+            }
+            found.push(backups);
         }
         if found.len() > 1 {
-            let names: Vec<&str> = found.iter().map(|backup| backup.name.as_str()).collect();
+            let names: Vec<&str> = found.iter().filter_map(|backups| Some(backups.first()?.name.as_str())).collect();
             return Err(Error::Refused(format!(
                 "several clusters in {} have data for {}; set spec.restore.backup.name to one of {}",
                 self.archive.folder,
@@ -115,7 +126,7 @@ impl<'a> Sources<'a> {
                 names.join(", ")
             )));
         }
-        found.pop().ok_or_else(|| self.outside_of(&Span::union(windows), time, among))
+        found.pop().ok_or_else(|| unreadable.unwrap_or_else(|| self.outside_of(&Span::union(windows), time, among)))
     }
 
     fn outside_of(self, windows: &[Span], time: Moment, among: &BackupChoice) -> Error {
@@ -132,11 +143,19 @@ impl<'a> Sources<'a> {
             )
         } else {
             format!(
-                "{time} is outside the recovery windows of {subject}; set spec.restore.backup.pointInTime to \
-                 a time from {}",
+                "{time} is outside the recovery windows of {subject}; {} a time from {}",
+                how_to_choose_time(among),
                 newest.join(", or from ")
             )
         })
+    }
+}
+
+/// Returns the words that precede a suggested time. Only a rewind restores the cluster's own history.
+pub(super) fn how_to_choose_time(among: &BackupChoice) -> &'static str {
+    match among {
+        BackupChoice::LatestOwn => "rewind to",
+        _ => "set spec.restore.backup.pointInTime to",
     }
 }
 

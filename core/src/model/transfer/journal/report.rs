@@ -31,7 +31,9 @@ pub struct JournalReport {
     pub backup_took_ms: i64,
     /// The times that can be restored, the oldest first.
     pub windows: Vec<Span>,
-    /// The flushes in them.
+    /// The times that can be restored from earlier clusters with the same namespace and name.
+    pub earlier_windows: Vec<Span>,
+    /// The flushes in its own windows.
     pub flushes: Vec<Flush>,
     /// The last segment that it has stored.
     pub last_segment: Option<SegmentId>,

@@ -1,0 +1,58 @@
+//! The times that can be restored. A restore and the status both use this, so that they agree.
+
+use std::collections::BTreeSet;
+
+use valkey_cluster_core::model::ClusterKey;
+use valkey_cluster_core::model::transfer::catalog::{Backup, Catalog};
+use valkey_cluster_core::model::transfer::journal::Span;
+
+use super::Archive;
+use crate::error::{Error, Result};
+
+impl Archive {
+    /// Returns each backup of a cluster that has a recovery window, newest first.
+    pub(crate) fn windows_of<'a>(
+        &self,
+        catalog: &'a Catalog,
+        cluster: &ClusterKey,
+    ) -> Result<Vec<(&'a Backup, Span)>> {
+        let journal = self.journal_of(cluster);
+        let timeline = journal.last_header(&journal.runs()?)?.0.unwrap_or_default().timeline;
+        let needed = catalog.needed_segments(cluster, journal.trims()?);
+        Ok(catalog
+            .made_by(cluster)
+            .filter_map(|backup| Some((backup, backup.window(&timeline, &needed)?)))
+            .collect())
+    }
+
+    /// Returns the windows of other clusters with this cluster's name, as far as the available keys decrypt them.
+    pub(crate) fn windows_of_predecessors(
+        &self,
+        catalog: &Catalog,
+        cluster: &ClusterKey,
+    ) -> Result<Vec<Span>> {
+        let predecessors: BTreeSet<&ClusterKey> = catalog
+            .newest_first()
+            .filter(|backup| {
+                backup.journal.is_some() && backup.has_name_of(cluster) && !backup.is_made_by(cluster)
+            })
+            .map(|backup| &backup.cluster)
+            .collect();
+        let mut all = Vec::new();
+        for predecessor in predecessors {
+            match self.windows_of(catalog, predecessor) {
+                Ok(windows) => all.extend(windows),
+                Err(Error::UnknownKey(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Span::union(
+            all.into_iter().filter(|(backup, _)| self.has_key_for(backup)).map(|(_, window)| window),
+        ))
+    }
+
+    /// Whether the backup is unencrypted, or its key is available.
+    pub(crate) fn has_key_for(&self, backup: &Backup) -> bool {
+        backup.key_id.as_ref().is_none_or(|id| self.keys.as_ref().is_some_and(|keys| keys.has(id)))
+    }
+}

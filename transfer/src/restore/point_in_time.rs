@@ -1,0 +1,109 @@
+//! Finds an intact backup and journal for a point in time, or else the last time that has one. A replicated bucket
+//! can lack any of its newest objects.
+
+use valkey_cluster_core::model::Moment;
+use valkey_cluster_core::model::transfer::BackupChoice;
+use valkey_cluster_core::model::transfer::catalog::Backup;
+
+use super::source::{Extent, Source, Sources, how_to_choose_time};
+use crate::error::{Error, Result};
+
+/// How many backups are read in search of an intact one.
+const TRIED: usize = 3;
+
+impl<'a> Sources<'a> {
+    /// Passes the data of this time to `read`, and returns its result with a warning if an earlier time had to be used.
+    /// If `read` finds the backup damaged, an older one is tried.
+    pub(super) fn read_at<T>(
+        self,
+        time: Moment,
+        among: &BackupChoice,
+        read: &impl Fn(&Source<'a>) -> Result<T>,
+    ) -> Result<(T, Option<String>)> {
+        let mut first_damage = None;
+        for backup in self.backups_at(time, among)?.into_iter().take(TRIED) {
+            match self.read_from(backup, time, among, read) {
+                Err(Error::Damaged(why)) => first_damage = first_damage.or(Some((backup, why))),
+                result => return result,
+            }
+        }
+        Err(match first_damage {
+            Some((backup, why)) => self.refusal(backup, among, &why),
+            None => Error::Refused(format!("no backup leads to {}", time.rfc_3339())),
+        })
+    }
+
+    fn read_from<T>(
+        self,
+        backup: &'a Backup,
+        time: Moment,
+        among: &BackupChoice,
+        read: &impl Fn(&Source<'a>) -> Result<T>,
+    ) -> Result<(T, Option<String>)> {
+        let source = self.best_from(backup, Extent::Until(time))?;
+        if let Some(why) = source.damage(None).or_else(|| source.gap()) {
+            return Err(broken_journal(&why));
+        }
+        let Some(period) = source.untimed_around(time) else { return Ok((read(&source)?, None)) };
+        let why = format!("the journal has no timestamps for some writes from {period}");
+        if let Err(Error::Refused(_)) = self.backups_at(period.from, among) {
+            return Err(Error::Refused(format!(
+                "{why}, and the time before that cannot be restored; {} {} or later",
+                how_to_choose_time(among),
+                period.until.rfc_3339()
+            )));
+        }
+        let (result, _) = self.read_at(period.from, among, read)?;
+        Ok((
+            result,
+            Some(format!(
+                "restored {} instead of {}, because {why}",
+                period.from.rfc_3339(),
+                time.rfc_3339()
+            )),
+        ))
+    }
+
+    /// Refuses a damaged backup or journal, and names the newest data that can still be loaded. The user can wait for
+    /// a repair, so a cluster never opens with less than it was asked for.
+    pub(super) fn refusal(self, backup: &Backup, among: &BackupChoice, why: &str) -> Error {
+        let mut choices = vec!["repair it, or wait until the storage is fully copied".to_owned()];
+        let (name, time) = self.newest_intact(backup);
+        choices
+            .extend(time.map(|time| format!("{} {} or earlier", how_to_choose_time(among), time.rfc_3339())));
+        if let Some(name) = name.filter(|_| *among != BackupChoice::LatestOwn) {
+            choices.push(format!(
+                "set spec.restore.backup.name to {name} without a pointInTime to load only that backup"
+            ));
+        }
+        Error::Refused(format!("{why}; {}", choices.join(", or ")))
+    }
+
+    /// Returns the newest intact backup up to this one, and the last time that an intact backup and journal reach.
+    fn newest_intact(self, newest: &Backup) -> (Option<&'a str>, Option<Moment>) {
+        let candidates = self.catalog.made_by(&newest.cluster).skip_while(|other| other.name != newest.name);
+        let mut name = None;
+        for backup in candidates.take(TRIED) {
+            let Ok(source) = self.best_from(backup, Extent::LastWrite) else { break };
+            if self.verify(&source).is_err() {
+                continue;
+            }
+            name = name.or(Some(source.backup.name.as_str()));
+            let time = source.last_whole_time().filter(|_| source.gap().is_none());
+            if time.is_some() || source.scan.is_none() {
+                return (name, time);
+            }
+        }
+        (name, None)
+    }
+
+    /// Reads and checks every file of the source's backup.
+    pub(super) fn verify(self, source: &Source<'_>) -> Result<()> {
+        let files = Vec::from_iter(&source.manifest.shards);
+        self.archive.verify(&source.backup.name, &source.manifest, &files, self.progress)
+    }
+}
+
+pub(super) fn broken_journal(why: &str) -> Error {
+    Error::Damaged(format!("the journal cannot be replayed ({why})"))
+}
