@@ -116,3 +116,13 @@ fn nonce_of(number: u64) -> Nonce {
     let [_, _, _, _, nonce @ ..] = u128::from(number).to_be_bytes();
     Nonce::assume_unique_for_key(nonce)
 }
+
+/// Explains why a file cannot be decrypted with these keys.
+pub(super) fn missing_key(file: &str, keys: Option<&Keys>) -> String {
+    match keys {
+        None => format!("{file} is encrypted; set storage.encryption.secretName to the Secret with its key"),
+        Some(_) => format!(
+            "{file} is encrypted with an unknown key; add the key to the Secret named in storage.encryption.secretName"
+        ),
+    }
+}

@@ -21,6 +21,7 @@ use valkey_cluster_core::protocol::segment::{
 use zstd::zstd_safe::get_frame_content_size;
 
 use super::Archive;
+use super::encryption::missing_key;
 use super::manifest::Encryption;
 use super::names::OF_UID;
 use crate::error::{Error, Result};
@@ -200,12 +201,7 @@ impl Journal<'_> {
                 let (keys, salt) = (self.archive.keys.as_ref(), envelope.salt.unwrap_or_default());
                 let cipher = keys
                     .and_then(|keys| keys.cipher_for(&Encryption { key_id }, &salt))
-                    .ok_or_else(|| {
-                        Error::UnknownKey(format!(
-                            "{path} is encrypted with an unknown key; add the key to the Secret named in \
-                         storage.encryption.secretName"
-                        ))
-                    })?;
+                    .ok_or_else(|| Error::UnknownKey(missing_key(&path, keys)))?;
                 cipher.open(0, &name_of(id), stored).ok_or_else(|| damaged(&"it cannot be decrypted"))?
             }
         };

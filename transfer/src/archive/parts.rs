@@ -11,7 +11,7 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use ring::digest::{Context, SHA256};
 use zstd::bulk::{Compressor, Decompressor};
 
-use super::encryption::{Cipher, Keys};
+use super::encryption::{Cipher, Keys, missing_key};
 use super::manifest::{Manifest, ShardFile, StoredParts};
 use crate::error::{Error, Result};
 use crate::parallel::{Stop, joined};
@@ -81,12 +81,8 @@ impl<'a> Parts<'a> {
     ) -> Result<Self> {
         let cipher = manifest.encryption.as_ref().map(|encryption| {
             let salt = file.stored.salt.as_deref().unwrap_or_default();
-            keys.and_then(|keys| keys.cipher_for(encryption, salt)).ok_or_else(|| {
-                Error::Refused(format!(
-                    "backup {backup} is encrypted with an unknown key; add the key to the Secret named in \
-                     storage.encryption.secretName"
-                ))
-            })
+            keys.and_then(|keys| keys.cipher_for(encryption, salt))
+                .ok_or_else(|| Error::Refused(missing_key(&format!("backup {backup}"), keys)))
         });
         let stored = file.stored.clone();
         Ok(Self { storage, backup, shard: file.shard, window, cipher: cipher.transpose()?, stored })

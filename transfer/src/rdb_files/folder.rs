@@ -62,6 +62,11 @@ pub(super) fn read_file<T>(
         } else {
             Box::new(stored)
         };
+        if let Some(kind) = archive_kind(bytes.fill_buf()?) {
+            return Err(Error::Refused(format!(
+                "it is {kind}; extract the RDB file, and upload that as it is or compressed with gzip"
+            )));
+        }
         let stream: &mut dyn BufRead = &mut bytes.by_ref().chain(BufReader::new(EarlyEnd));
         let mut reader = Reader::new(stream, io::sink())?;
         let result = read(&mut reader)?;
@@ -72,6 +77,24 @@ pub(super) fn read_file<T>(
         Ok(result)
     };
     read_all().map_err(|error: Error| error.within(&file.path))
+}
+
+/// Recognises the archives that an RDB file is commonly packed in, by their magic numbers.
+fn archive_kind(start: &[u8]) -> Option<&'static str> {
+    const FORMATS: [(usize, &[u8], &str); 7] = [
+        (257, b"ustar", "a tar archive"),
+        (0, b"PK\x03\x04", "a zip archive"),
+        (0, b"7z\xbc\xaf", "a 7z archive"),
+        (0, b"\x28\xb5\x2f\xfd", "compressed with zstd"),
+        (0, b"\xfd7zXZ", "compressed with xz"),
+        (0, b"BZh", "compressed with bzip2"),
+        (0, b"\x04\x22\x4d\x18", "compressed with lz4"),
+    ];
+    if start.starts_with(b"REDIS0") || start.starts_with(b"VALKEY0") {
+        return None;
+    }
+    let has_magic = |offset: usize, magic| start.get(offset..).is_some_and(|rest| rest.starts_with(magic));
+    FORMATS.into_iter().find(|(offset, magic, _)| has_magic(*offset, magic)).map(|(.., kind)| kind)
 }
 
 /// Refuses commands or a second snapshot after the first, which must not be dropped. Like a server, it ignores

@@ -27,6 +27,8 @@ use crate::model::Version;
 const CHECKSUM_VERSION: u16 = 5;
 /// The newest release of Valkey whose format this reader knows, as a replica announces it.
 pub const KNOWN_RELEASE: Version = Version::new(9, 2, 0);
+/// The lowest number that is not a value type in any known release.
+const FIRST_OPCODE: u8 = 37;
 /// How many characters of a key a message shows.
 const SHOWN: usize = 80;
 
@@ -160,6 +162,8 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         let is_of_valkey = self.version >= VALKEY_VERSION;
         loop {
             match input.byte()? {
+                // Redis Enterprise with tiered storage writes this and one length before each key.
+                107 => input.skip_lengths(1)?,
                 // Redis does not evict the next key. Valkey has no such mark.
                 241 if !is_of_valkey => {}
                 // A server sends these only to a replica that has declared that it can apply them.
@@ -203,6 +207,12 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 253 => key.expires_ms = Some(i64::from(i32::from_le_bytes(input.array()?)) * 1000),
                 254 => self.database = input.length()?,
                 255 => return input.finish(self.version >= CHECKSUM_VERSION).map(|()| None),
+                // What follows is not necessarily a key name, so reading one could look like truncation.
+                opcode @ FIRST_OPCODE.. => {
+                    return Err(RdbError::Unsupported(format!(
+                        "the snapshot contains the unknown opcode {opcode}; copy the data with a tool that uses SCAN"
+                    )));
+                }
                 number => return self.read_key(number, key).map(|key| Some(Entry::Key(key))),
             }
         }
