@@ -37,7 +37,7 @@ pub use mounts::Mounts;
 pub use node::{Access, Connection, Login, Tls, Value};
 pub use progress::Progress;
 pub use rdb_files::load_rdb_files;
-pub use restore::restore;
+pub use restore::{check_rewind, restore};
 pub use storage::{Listing, Storage, StoredFile};
 pub use task::{Process, run_task};
 pub use verify::verify;

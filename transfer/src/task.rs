@@ -20,7 +20,7 @@ use crate::node::{Access, Login, Tls};
 use crate::parallel::locked;
 use crate::progress::Progress;
 use crate::rdb_files::load_rdb_files;
-use crate::restore::restore;
+use crate::restore::{check_rewind, restore};
 use crate::verify::verify;
 
 /// What the process of a Pod adds to its mounts.
@@ -50,6 +50,10 @@ pub fn run_task(
         }
         Work::Verify { storage, name } => {
             verify(&mounts.archive(storage)?, name, progress).map(TransferResult::Verified)
+        }
+        Work::CheckRewind { storage, to } => {
+            let checked = check_rewind(task, &access(BACKUP_USER)?, &mounts.archive(storage)?, *to, progress);
+            Ok(TransferResult::RewindChecked(checked.map_err(|why| why.to_string())))
         }
         Work::Restore { storage, choice, may_be_missing } => {
             let archive = mounts.archive(storage)?;

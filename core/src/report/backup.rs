@@ -76,7 +76,7 @@ fn record_end_of_backup(status: &mut BackupStatus, EndedRun { task, result, run 
         TransferResult::Verified(_)
         | TransferResult::Loaded(_)
         | TransferResult::NeedsLayout(_)
-        | TransferResult::Stopped => {}
+        | TransferResult::RewindChecked(_) | TransferResult::Stopped => {}
     }
 }
 
@@ -188,7 +188,7 @@ pub(super) fn backup_events(
         TransferResult::Verified(_)
         | TransferResult::Loaded(_)
         | TransferResult::NeedsLayout(_)
-        | TransferResult::Stopped => Vec::new(),
+        | TransferResult::RewindChecked(_) | TransferResult::Stopped => Vec::new(),
     }
 }
 

@@ -124,7 +124,7 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
             None
         }
         TransferResult::Failed(error) => Some(error),
-        TransferResult::BackedUp(_) | TransferResult::Verified(_) | TransferResult::Stopped => None,
+        TransferResult::BackedUp(_) | TransferResult::Verified(_) | TransferResult::RewindChecked(_) | TransferResult::Stopped => None,
     };
     (status.layout, status.last_run) = (layout, Some(run));
     None

@@ -111,6 +111,7 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
         ApiStep::StartTransfer(task) => match &task.work {
             Work::Backup { .. } => (9, "BackupStarted", "Started a backup:", p.note.clone()),
             Work::Verify { name, .. } => (9, "VerificationStarted", "Started verifying backup", name.clone()),
+            Work::CheckRewind { to, .. } => (9, "VerificationStarted", "Started checking a rewind to", to.rfc_3339()),
             // The condition says when it works.
             Work::Journal { .. } => return None,
             Work::Restore { .. } | Work::LoadFiles(_) | Work::Import(_) => {

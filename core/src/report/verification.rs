@@ -44,7 +44,7 @@ fn outcome_of(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerifi
         TransferResult::BackedUp(_)
         | TransferResult::Loaded(_)
         | TransferResult::NeedsLayout(_)
-        | TransferResult::Stopped => {
+        | TransferResult::RewindChecked(_) | TransferResult::Stopped => {
             return None;
         }
     };

@@ -84,6 +84,8 @@ const EXPORTER_PERMISSIONS: &str = "resetchannels -@all +ping +info +client|setn
 /// Permissions to read a snapshot, and to guard its fork as the operator does: the sync is allowed
 /// by a setting, and writers are paced.
 const BACKUP_PERMISSIONS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|set";
+/// Permissions to check whether the nodes can hold the data of a rewind.
+const REWIND_CHECK_PERMISSIONS: &str = "+select +scan +config|get";
 /// Permissions for the dead man's switch of a backup, which disconnects its reader. On a replica it
 /// waits for a key that does not exist.
 const SWITCH_PERMISSIONS: &str = "+client|kill +readonly +xread ~valkey-operator:switch:*";
@@ -110,7 +112,9 @@ pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<
             FENCE_PERMISSIONS,
         ],
         REPLICATION_USER => &[REPLICATION_PERMISSIONS, ROLE_PERMISSION, HAND_OVER_PERMISSION],
-        BACKUP_USER => &[BACKUP_PERMISSIONS, PACING_PERMISSIONS, SWITCH_PERMISSIONS],
+        BACKUP_USER => {
+            &[BACKUP_PERMISSIONS, PACING_PERMISSIONS, SWITCH_PERMISSIONS, REWIND_CHECK_PERMISSIONS]
+        }
         RESTORE_USER => &[RESTORE_PERMISSIONS, REPLAY_PERMISSIONS, READ_PERMISSIONS],
         JOURNAL_USER => &[JOURNAL_PERMISSIONS],
         _ => &[EXPORTER_PERMISSIONS],

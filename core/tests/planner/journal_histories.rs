@@ -168,6 +168,7 @@ impl History {
             is_empty: shard.slots.is_empty() && incoming.is_empty(),
             incoming,
             maxmemory: 0,
+            used_memory: 0,
             confirmable: shard.replicated as u64,
             waived: shard.waived.clone(),
         }

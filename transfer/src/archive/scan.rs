@@ -3,7 +3,9 @@
 use std::ops::ControlFlow;
 
 use valkey_cluster_core::model::transfer::TransferPhase;
-use valkey_cluster_core::model::transfer::journal::{Header, NeededSegments, Replay, Routes, Start};
+use valkey_cluster_core::model::transfer::journal::{
+    Header, NeededSegments, PeakMemory, Replay, Routes, Start,
+};
 use valkey_cluster_core::model::{Moment, Slots, Version};
 
 use super::journal::{Journal, Stretch};
@@ -21,6 +23,8 @@ pub(crate) struct Scan {
     pub(crate) last: Option<Header>,
     /// The newest Valkey that has written to them.
     pub(crate) version: Option<Version>,
+    /// The highest memory usage in them.
+    pub(crate) peak_memory: PeakMemory,
     /// What is wrong with the next one.
     pub(crate) damage: Option<String>,
     /// The highest count of all segments in their bookmarks. Overlapping runs repeat a few counts.
@@ -40,7 +44,10 @@ impl Scan {
     /// A listing does not show that the end of a run is missing, but the next run continues its count of segments.
     fn check_follows(&self, header: &Header) -> Result<()> {
         if self.last.is_some() && header.bookmark.segments > self.highest_count.saturating_add(1) {
-            return Err(Error::Damaged(format!("the segments before {} are missing", header.bookmark.segment)));
+            return Err(Error::Damaged(format!(
+                "the segments before {} are missing",
+                header.bookmark.segment
+            )));
         }
         Ok(())
     }
@@ -54,6 +61,7 @@ impl Scan {
         let versions = header.tracks.iter().filter_map(|track| track.server_version.parse().ok());
         self.version = self.version.max(versions.max());
         self.highest_count = self.highest_count.max(header.bookmark.segments);
+        self.peak_memory.add(header);
         self.last = Some(header.clone());
     }
 }

@@ -113,6 +113,7 @@ fn primary_of(own: &NodeLine, info: &Info, replicas: &Replicas, storage: &Finger
         epoch: own.epoch,
         is_empty: !has_keys && own.slots.is_empty() && own.open_slots.is_empty(),
         maxmemory: info.count("maxmemory"),
+        used_memory: info.count("used_memory").saturating_sub(info.count("mem_not_counted_for_evict")),
         confirmable: replicas.confirmable(storage),
         waived: replicas.terms.as_ref().and_then(|terms| terms.waived.clone()),
         slots: own.slots.clone(),

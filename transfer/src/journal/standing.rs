@@ -93,7 +93,16 @@ impl Standing {
             backup_took_ms: newest.map_or(0, |backup| backup.finished_at.since(backup.started_at)),
             flushes: flushes.cloned().collect(),
             windows,
-            earlier_windows: self.findings.as_ref().map(|found| found.earlier_windows.clone()).unwrap_or_default(),
+            earlier_windows: self
+                .findings
+                .as_ref()
+                .map(|found| found.earlier_windows.clone())
+                .unwrap_or_default(),
+            restorable: self
+                .stored
+                .as_ref()
+                .map(|stored| recorder.restorable_offsets(&stored.header))
+                .unwrap_or_default(),
             last_segment: self.stored.as_ref().map(|stored| stored.header.bookmark.segment.clone()),
             confirmed: self.confirmed.clone(),
             stale: recorder.stale_primaries(),

@@ -4,7 +4,9 @@ use std::sync::OnceLock;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use valkey_cluster_core::model::transfer::{Loaded, NodeMemory, Task, fingerprint_of_owners};
+use valkey_cluster_core::model::memory_budget::percent_of;
+use valkey_cluster_core::model::transfer::journal::PeakMemory;
+use valkey_cluster_core::model::transfer::{Division, Loaded, NodeMemory, Task, fingerprint_of_owners};
 use valkey_cluster_core::model::valkey_config::IMPORT_MODE;
 use valkey_cluster_core::model::{NodeId, SLOTS, Slots, Version};
 use valkey_cluster_core::plan::algorithms::restore_layout::{LayoutChoice, SourceData, choose_layout};
@@ -19,6 +21,9 @@ use crate::parallel::map_parallel;
 const PARALLEL: usize = 16;
 /// How long replicas may take to confirm the writes. A node drops a silent one after 20 s.
 const CONFIRMATION: Duration = Duration::from_mins(2);
+
+/// The percentage of `maxmemory` that a replay may need. A closed node also has the memory of its client buffers.
+const PEAK_PERCENT: u64 = 102;
 
 /// The primaries that get the keys.
 pub(crate) struct Targets<'a> {
@@ -110,17 +115,48 @@ impl<'a> Targets<'a> {
     /// Refuses data that the nodes cannot take. If they can in another slot layout, this empties
     /// them, so that the slots move without keys, and asks for that layout.
     pub(crate) fn check(&self, task: &Task, needs: &Needs) -> Result<()> {
-        let limits = self.on_each(|target, node| {
+        match self.layout_for(task, needs)? {
+            None => Ok(()),
+            Some(division) => self.empty(false).and(Err(Error::NeedsLayout(division))),
+        }
+    }
+
+    /// Refuses a replay that needs more memory than the primaries have, in their current slot layout or a new one.
+    pub(crate) fn check_peak(&self, peak: &PeakMemory, new_layout: Option<Vec<Slots>>) -> Result<()> {
+        let layout = new_layout.unwrap_or_else(|| self.layout());
+        let needed = layout.iter().map(|slots| peak.of(slots)).max().unwrap_or(0);
+        let limit = self.lowest_maxmemory()?;
+        if limit == 0 || needed <= percent_of(limit, PEAK_PERCENT) {
+            return Ok(());
+        }
+        Err(Error::Refused(format!(
+            "a shard would need {} MiB for the data of that time, but maxmemory is {} MiB; raise \
+             spec.resources.limits.memory or spec.shards",
+            needed >> 20,
+            limit >> 20
+        )))
+    }
+
+    fn layout(&self) -> Vec<Slots> {
+        self.all.iter().map(|target| target.shard.slots.clone()).collect()
+    }
+
+    /// Returns the limit in bytes; 0 if no primary has one.
+    fn lowest_maxmemory(&self) -> Result<u64> {
+        let limits = self.on_each(|_, node| Ok(node.info(&["memory"])?.count("maxmemory")))?;
+        Ok(limits.into_iter().filter(|limit| *limit > 0).min().unwrap_or(0))
+    }
+
+    /// Like [`Self::check`], but changes nothing. Returns the slot layout if the data needs a different one.
+    pub(crate) fn layout_for(&self, task: &Task, needs: &Needs) -> Result<Option<Division>> {
+        self.on_each(|target, node| {
             check_version(target.version, needs.version)?;
             check_databases(node, needs.databases)?;
-            check_value_size(node, needs.data.largest_value)?;
-            Ok(node.info(&["memory"])?.count("maxmemory"))
+            check_value_size(node, needs.data.largest_value)
         })?;
-        let maxmemory = limits.into_iter().filter(|limit| *limit > 0).min().unwrap_or(0);
-        let present: Vec<Slots> = self.all.iter().map(|target| target.shard.slots.clone()).collect();
-        match choose_layout(task, &present, maxmemory, &needs.data) {
-            LayoutChoice::Keep => Ok(()),
-            LayoutChoice::Change(division) => self.empty(false).and(Err(Error::NeedsLayout(division))),
+        match choose_layout(task, &self.layout(), self.lowest_maxmemory()?, &needs.data) {
+            LayoutChoice::Keep => Ok(None),
+            LayoutChoice::Change(division) => Ok(Some(division)),
             LayoutChoice::TooLarge(why) => Err(Error::Refused(why.to_string())),
         }
     }

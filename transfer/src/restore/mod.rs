@@ -2,6 +2,7 @@
 
 mod point_in_time;
 mod replay;
+mod rewind;
 mod run;
 mod source;
 
@@ -10,6 +11,7 @@ use valkey_cluster_core::model::transfer::catalog::Backup;
 use valkey_cluster_core::model::transfer::{BackupChoice, Loaded, Task};
 
 use self::point_in_time::broken_journal;
+pub use self::rewind::check_rewind;
 use self::run::ClosedShards;
 use self::source::{Extent, Sources};
 use crate::archive::{Archive, BackupName};

@@ -104,18 +104,7 @@ impl Run<'_> {
 
     fn check_fit(&self) -> Result<()> {
         let files = self.files_with(&self.task.slots);
-        files.iter().try_for_each(|file| rdb::check_version(file.rdb_version))?;
-        let versions = files.iter().filter_map(|file| file.server_version.parse::<Version>().ok());
-        let owners = files.iter().filter(|file| file.slots.overlaps(&self.task.slots));
-        let needs = Needs {
-            version: versions.chain(self.scan.and_then(|scan| scan.version)).max(),
-            databases: files.iter().map(|file| file.databases).max().unwrap_or(0),
-            data: SourceData {
-                bytes: sum_by_slot(files.iter().flat_map(|file| file.memory_by_slot())),
-                shards: owners.map(|file| file.slots.clone()).collect(),
-                largest_value: files.iter().map(|file| file.largest_value).max().unwrap_or(0),
-            },
-        };
+        let needs = needs_of(&files, self.scan, &self.task.slots)?;
         let targets = Targets::find(self.task, self.access, &self.task.slots)?;
         targets.check(self.task, &needs)?;
         let old = targets.oldest_version();
@@ -124,12 +113,7 @@ impl Run<'_> {
                 "Valkey {old} cannot replay a journal; set spec.image to 8.1 or newer"
             )));
         }
-        for name in files.iter().flat_map(|file| &file.module_types) {
-            if let Some(why) = self.modules.obstacle_to(&targets, name)? {
-                return Err(Error::Refused(format!("the data has keys of {why}")));
-            }
-        }
-        Ok(())
+        check_modules(&files, &targets)
     }
 
     /// Loads these slots. Returns the shards that are complete, and why the others are not. `keyless` gets
@@ -246,4 +230,31 @@ impl Run<'_> {
     fn takes_libraries(&self) -> bool {
         self.task.slots.is_all()
     }
+}
+
+/// Returns what the nodes need in order to load these slots from the files and the journal.
+pub(super) fn needs_of(files: &[&ShardFile], scan: Option<&Scan>, slots: &Slots) -> Result<Needs> {
+    files.iter().try_for_each(|file| rdb::check_version(file.rdb_version))?;
+    let versions = files.iter().filter_map(|file| file.server_version.parse::<Version>().ok());
+    let owners = files.iter().filter(|file| file.slots.overlaps(slots));
+    Ok(Needs {
+        version: versions.chain(scan.and_then(|scan| scan.version)).max(),
+        databases: files.iter().map(|file| file.databases).max().unwrap_or(0),
+        data: SourceData {
+            bytes: sum_by_slot(files.iter().flat_map(|file| file.memory_by_slot())),
+            shards: owners.map(|file| file.slots.clone()).collect(),
+            largest_value: files.iter().map(|file| file.largest_value).max().unwrap_or(0),
+        },
+    })
+}
+
+/// Refuses files with keys of a type that the nodes have no module for.
+pub(super) fn check_modules(files: &[&ShardFile], targets: &Targets<'_>) -> Result<()> {
+    let modules = SourceModules::named(files.iter().flat_map(|file| file.modules.clone()));
+    for name in files.iter().flat_map(|file| &file.module_types) {
+        if let Some(why) = modules.obstacle_to(targets, name)? {
+            return Err(Error::Refused(format!("the data has keys of {why}")));
+        }
+    }
+    Ok(())
 }

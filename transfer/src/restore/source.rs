@@ -60,7 +60,7 @@ impl<'a> Sources<'a> {
         Ok(if is_whole && end_of(&other) >= end_of(&source) { other } else { source })
     }
 
-    fn open(self, backup: &'a Backup, extent: Extent) -> Result<Source<'a>> {
+    pub(super) fn open(self, backup: &'a Backup, extent: Extent) -> Result<Source<'a>> {
         let name = &backup.name;
         let manifest = self.archive.manifest(name)?;
         let manifest = manifest.ok_or_else(|| Error::Damaged(format!("backup {name} was deleted")))?;
@@ -118,7 +118,8 @@ impl<'a> Sources<'a> {
             found.push(backups);
         }
         if found.len() > 1 {
-            let names: Vec<&str> = found.iter().filter_map(|backups| Some(backups.first()?.name.as_str())).collect();
+            let names: Vec<&str> =
+                found.iter().filter_map(|backups| Some(backups.first()?.name.as_str())).collect();
             return Err(Error::Refused(format!(
                 "several clusters in {} have data for {}; set spec.restore.backup.name to one of {}",
                 self.archive.folder,
@@ -126,7 +127,9 @@ impl<'a> Sources<'a> {
                 names.join(", ")
             )));
         }
-        found.pop().ok_or_else(|| unreadable.unwrap_or_else(|| self.outside_of(&Span::union(windows), time, among)))
+        found
+            .pop()
+            .ok_or_else(|| unreadable.unwrap_or_else(|| self.outside_of(&Span::union(windows), time, among)))
     }
 
     fn outside_of(self, windows: &[Span], time: Moment, among: &BackupChoice) -> Error {

@@ -335,6 +335,9 @@ impl fmt::Display for ApiStep {
                 if let Work::Verify { name, .. } = &task.work {
                     return write!(f, "verify backup {name}");
                 }
+                if let Work::CheckRewind { .. } = &task.work {
+ return write!(f, "check the rewind");
+}
                 write!(f, "start {} of {}", task.work.kind(), task.slots)?;
                 task.reshard_to.map_or(Ok(()), |shards| write!(f, " for {shards} shards"))
             }

@@ -65,7 +65,9 @@ impl Transfers {
 
     /// Whether a backup may fork nodes and pause writers now.
     pub fn is_backing_up(&self) -> bool {
-        self.backup.as_ref().is_some_and(|pod| pod.result().is_none() && !pod.is_verification())
+        self.backup
+            .as_ref()
+            .is_some_and(|pod| pod.result().is_none() && !pod.is_verification() && !pod.is_rewind_check())
     }
 }
 
@@ -92,6 +94,11 @@ impl TransferPod {
     /// Whether it only reads a backup, and leaves the nodes alone.
     pub fn is_verification(&self) -> bool {
         self.task.as_ref().is_some_and(|task| matches!(task.work, Work::Verify { .. }))
+    }
+
+    /// Whether it checks a rewind, which does not change the nodes either.
+    pub fn is_rewind_check(&self) -> bool {
+        self.task.as_ref().is_some_and(|task| matches!(task.work, Work::CheckRewind { .. }))
     }
 
     /// Whether it was started to follow a source and to check the cutover. The Pods of earlier releases

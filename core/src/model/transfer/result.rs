@@ -21,6 +21,8 @@ pub enum TransferResult {
     BackedUp(BackedUp),
     /// A backup was read to its end, or up to a damage.
     Verified(Verified),
+    /// A rewind can go ahead, or the reason why not.
+    RewindChecked(Result<(), String>),
     /// The data is loaded.
     Loaded(Loaded),
     /// The shards are empty, and are to be loaded after the slots of the task are divided like this.
@@ -54,8 +56,8 @@ impl TransferResult {
             Self::BackedUp(backup) => backup.warning.iter_mut().chain(&mut backup.findings).collect(),
             Self::Verified(verified) => verified.damage.iter_mut().collect(),
             Self::Loaded(loaded) => loaded.warning.iter_mut().chain(&mut loaded.comparison).collect(),
-            Self::Failed(why) => vec![why],
-            Self::NeedsLayout(_) | Self::Stopped => Vec::new(),
+            Self::Failed(why) | Self::RewindChecked(Err(why)) => vec![why],
+            Self::NeedsLayout(_) | Self::RewindChecked(Ok(())) | Self::Stopped => Vec::new(),
         }
     }
 }

@@ -111,6 +111,13 @@ pub enum Work {
         /// Its name, or [`LATEST`] for the newest one in the directory.
         name: String,
     },
+    /// Checks that a time can be restored into the running shards, and their current data afterwards. Changes nothing.
+    CheckRewind {
+        /// Where the backups are.
+        storage: Storage,
+        /// The time.
+        to: Moment,
+    },
     /// Loads a backup.
     Restore {
         /// Where from.
@@ -139,7 +146,7 @@ impl Work {
     /// Returns the Pod that does it.
     pub fn kind(&self) -> TransferKind {
         match self {
-            Self::Backup { .. } | Self::Verify { .. } => TransferKind::Backup,
+            Self::Backup { .. } | Self::Verify { .. } | Self::CheckRewind { .. } => TransferKind::Backup,
             Self::Restore { .. } | Self::LoadFiles(_) | Self::Import(_) => TransferKind::Restore,
             Self::Journal { turn, .. } => TransferKind::Journal(*turn),
         }
@@ -158,6 +165,7 @@ impl Work {
         match self {
             Self::Backup { storage, .. }
             | Self::Verify { storage, .. }
+            | Self::CheckRewind { storage, .. }
             | Self::Restore { storage, .. }
             | Self::LoadFiles(RdbFiles { storage, .. })
             | Self::Journal { storage, .. } => Some(storage),

@@ -10,6 +10,7 @@
 mod bookmark;
 mod clock;
 mod confirmed;
+mod peak_memory;
 mod primary;
 mod recorder;
 mod report;
@@ -26,6 +27,7 @@ use crate::model::ids::Version;
 pub use bookmark::{Bookmark, SegmentId, Start};
 pub use clock::LogicalClock;
 pub use confirmed::{Ancestry, ConfirmedBranch, ConfirmedWrites};
+pub use peak_memory::PeakMemory;
 pub use primary::{Primary, Replica, Replicas};
 pub use recorder::{Confirmations, Recorder};
 pub use report::JournalReport;

@@ -37,6 +37,8 @@ pub struct Primary {
     pub is_empty: bool,
     /// Its `maxmemory` in bytes; 0 means no limit.
     pub maxmemory: u64,
+    /// The bytes that count against that limit.
+    pub used_memory: u64,
     /// See [`Replicas::confirmable`].
     pub confirmable: u64,
     /// See [`Terms::waived`].

@@ -310,6 +310,21 @@ impl Recorder {
             .map(|primary| &primary.node)
     }
 
+    /// Returns, by replication ID, the offset up to which a restore to the last complete time in this stored segment
+    /// has every write. Heartbeats after a stream's last write do not have to be stored.
+    pub fn restorable_offsets(&self, stored: &Header) -> BTreeMap<String, u64> {
+        let mut offsets = BTreeMap::new();
+        for track in
+            stored.tracks.iter().filter(|track| Some(track.seen_at) <= stored.timeline.complete_until)
+        {
+            if let Some(stream) = self.streams.get(&track.id) {
+                let is_idle = stream.last_write <= track.end;
+                offsets.insert(track.id.clone(), if is_idle { stream.read } else { track.end });
+            }
+        }
+        offsets
+    }
+
     /// Returns the slots whose streams are being recorded.
     pub fn followed_slots(&self) -> Slots {
         self.linked().fold(Slots::none(), |all, (_, primary)| all.or(&primary.slots))

@@ -35,6 +35,8 @@ pub struct JournalReport {
     pub earlier_windows: Vec<Span>,
     /// The flushes in its own windows.
     pub flushes: Vec<Flush>,
+    /// By replication ID, the offset up to which a restore to the end of the last window has every write.
+    pub restorable: BTreeMap<String, u64>,
     /// The last segment that it has stored.
     pub last_segment: Option<SegmentId>,
     /// The confirmed writes, according to the last stored segment of any Pod.

@@ -48,6 +48,8 @@ pub struct Track {
     /// The time of the segment in which that was last lowered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shrunk_at: Option<Moment>,
+    /// The bytes that counted against `maxmemory`; 0 in the segments of earlier releases.
+    pub used_memory: u64,
 }
 
 /// A moment at which a node had neither keys nor slots.

@@ -86,6 +86,7 @@ impl World {
                 outgoing,
                 incoming,
                 maxmemory: node.size(MAXMEMORY),
+                used_memory: node.memory.data,
                 confirmable: replicas.confirmable(&process.storage_id),
                 waived: replicas.terms.and_then(|terms| terms.waived),
             })
@@ -123,6 +124,7 @@ impl World {
             wants_backup: process.recorder.needs_snapshot().then(|| "the journal has a gap".to_owned()),
             newest_backup: newest.map(|backup| backup.name.clone()),
             windows: folder.catalog.windows(&cluster, &header.timeline, &needed),
+            restorable: process.recorder.restorable_offsets(&header),
             confirmed: header.confirmed.clone(),
             stale: process.recorder.stale_primaries(),
             unrecoverable: process.recorder.unrecoverable().cloned().collect(),
@@ -138,7 +140,10 @@ impl World {
         }
         let before = process.report.take().unwrap_or_default();
         let (windows, confirmed) = (report.windows.clone(), report.confirmed.clone());
-        if report != (JournalReport { windows, confirmed, at, ..before }) || !report.is_whole {
+        if report
+            != (JournalReport { windows, confirmed, restorable: report.restorable.clone(), at, ..before })
+            || !report.is_whole
+        {
             self.watch.rounds.busy_at = self.now;
             self.wake();
         }

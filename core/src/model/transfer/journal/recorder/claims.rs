@@ -148,6 +148,7 @@ impl Recorder {
         track.written_to = known.or(&seen.primary.slots).or(&seen.primary.incoming);
         (track.end, track.seen_at, track.epoch) = (offset, seen.at, seen.primary.epoch);
         track.slots = seen.primary.slots.clone();
+        track.used_memory = seen.primary.used_memory;
         track.server_version = seen.primary.version.to_string();
         stream.last = Some(seen.clone());
     }

@@ -1,0 +1,35 @@
+//! Estimates the memory that a replay needs. A backup only knows its own size, and the data may have grown since.
+
+use super::segment::Header;
+use crate::model::balance::part_of;
+use crate::model::slots::Slots;
+
+/// The slots and the memory usage, in bytes, of each primary at the time when the cluster was fullest.
+#[derive(Clone, Debug, Default)]
+pub struct PeakMemory(Vec<(Slots, u64)>);
+
+impl PeakMemory {
+    /// Takes the next segment into account.
+    pub fn add(&mut self, header: &Header) {
+        // A segment also lists the streams of former primaries.
+        let latest = header.tracks.iter().map(|track| track.seen_at).max();
+        let mut usage = Self::default();
+        for track in
+            header.tracks.iter().filter(|track| Some(track.seen_at) == latest && !track.slots.is_empty())
+        {
+            // Usage above the limit is client buffers, which a replay does not need.
+            let limit = track.maxmemory.filter(|limit| *limit > 0).unwrap_or(u64::MAX);
+            usage.0.push((track.slots.clone(), track.used_memory.min(limit)));
+        }
+        if usage.of(&Slots::all()) > self.of(&Slots::all()) {
+            *self = usage;
+        }
+    }
+
+    /// Returns the bytes for these slots, assuming that all slots of a primary were the same size.
+    pub fn of(&self, slots: &Slots) -> u64 {
+        let shares =
+            self.0.iter().map(|(own, bytes)| part_of(*bytes, own.and(slots).len().into(), own.len().into()));
+        shares.fold(0, u64::saturating_add)
+    }
+}

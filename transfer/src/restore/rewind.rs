@@ -1,0 +1,60 @@
+//! Checks a rewind while the cluster still serves clients.
+
+use valkey_cluster_core::model::Moment;
+use valkey_cluster_core::model::transfer::{BackupChoice, Task};
+
+use super::run::{check_modules, needs_of};
+use super::source::{Extent, Source, Sources};
+use crate::archive::Archive;
+use crate::error::{Error, Result, with_attempts};
+use crate::load::Targets;
+use crate::node::Access;
+use crate::progress::Progress;
+
+/// Reads everything that a rewind to this time would load, and everything that would undo it.
+///
+/// # Errors
+/// If either is missing, damaged or too large for the nodes.
+pub fn check_rewind(
+    task: &Task,
+    access: &Access,
+    archive: &Archive,
+    to: Moment,
+    progress: &Progress,
+) -> Result<()> {
+    let catalog = archive.catalog()?;
+    let sources = Sources { task, archive, catalog: &catalog, progress };
+    let (verified, _) = sources.read_at(to, &BackupChoice::LatestOwn, &|source| {
+        with_attempts(|| check_fit(task, access, source))?;
+        sources.verify(source)?;
+        Ok(source.backup.name.clone())
+    })?;
+    check_undo(sources, access, &verified).map_err(|why| {
+        Error::Refused(format!("the rewind could not be undone ({why}); take a new backup first"))
+    })
+}
+
+/// `verified` names a backup whose files have already been read.
+fn check_undo(sources: Sources<'_>, access: &Access, verified: &str) -> Result<()> {
+    let newest =
+        sources.catalog.made_by(&sources.task.cluster).next().filter(|backup| backup.journal.is_some());
+    let newest = newest.ok_or_else(|| Error::Refused("the journal has no base backup".to_owned()))?;
+    // Only the newest backup is held against retention afterwards, so an older one is no substitute.
+    let source = sources.open(newest, Extent::LastWrite)?;
+    let stored_until = sources.task.journal.as_ref().and_then(|journal| journal.stored_until);
+    if let Some(why) = source.damage(stored_until).or_else(|| source.gap()) {
+        return Err(Error::Damaged(why));
+    }
+    with_attempts(|| check_fit(sources.task, access, &source))?;
+    if newest.name == verified { Ok(()) } else { sources.verify(&source) }
+}
+
+fn check_fit(task: &Task, access: &Access, source: &Source<'_>) -> Result<()> {
+    let files = Vec::from_iter(&source.manifest.shards);
+    let targets = Targets::find(task, access, &task.slots)?;
+    let new_layout = targets.layout_for(task, &needs_of(&files, source.scan.as_ref(), &task.slots)?)?;
+    if let Some(scan) = &source.scan {
+        targets.check_peak(&scan.peak_memory, new_layout.and_then(|division| division.parts(&task.slots)))?;
+    }
+    check_modules(&files, &targets)
+}
