@@ -34,6 +34,9 @@ const DURING_HEAD_START: Duration = Duration::from_millis(50);
 /// clients have changed a library on all of them.
 const FUNCTIONS_DIFFER: Duration = Duration::from_secs(1);
 
+/// Initial delay while a rewind is under way. Its phases advance without a step, and clients wait for them.
+const DURING_REWIND: Duration = Duration::from_millis(100);
+
 /// Maximum delay while the journal works. Only a pass reads its report.
 const WHOLE_JOURNAL: Duration = Duration::from_secs(5);
 
@@ -60,6 +63,12 @@ pub(super) fn requeue_delay(
     if memory.history.observations.losses.found != snapshot.history.losses.found {
         // The next pass reports the loss that this one has found.
         delay = AFTER_STEP;
+    }
+    let rewind = memory.published.status.as_ref().and_then(|status| status.rewind.as_ref());
+    if let Some(rewind) = rewind.filter(|rewind| rewind.uid == snapshot.desired.key.uid)
+        && (!rewind.has_ended() || snapshot.is_closed_for_rewind())
+    {
+        delay = delay.min(doubled_delay(DURING_REWIND, memory.published.repeats / DOUBLING_PASSES, SLOWEST));
     }
     if memory.functions.is_repairable {
         delay = delay.min(FUNCTIONS_DIFFER);

@@ -6,13 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube::api::{Patch, PatchParams};
+use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::core::PartialObjectMeta;
 use kube::{Api, Resource, ResourceExt};
 use serde_json::json;
 use tokio::time::Instant;
 use tracing::Instrument;
 
+use crate::api::rewind_status::RewindStatus;
 use crate::api::{ValkeyCluster, ValkeyClusterStatus};
 use crate::error::{Error, Result};
 use crate::kubernetes::watch::triggers::key_of;
@@ -158,7 +159,7 @@ fn is_not_declared(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.message.contains(NOT_DECLARED))
 }
 
-/// Applies the status. Returns `false` if the object is gone or has a newer spec.
+/// Applies the status. Returns `false` if the object is gone, or has a newer spec or rewind.
 ///
 /// The write applies only to the object that was read. The API server ignores the UID in the body
 /// of a status and checks only the resourceVersion (measured on Kubernetes 1.34.4), and another
@@ -190,10 +191,11 @@ async fn apply_status(
             }
             Err(kube::Error::Api(s)) if s.is_not_found() => return Ok(false),
             Err(kube::Error::Api(s)) if s.is_conflict() && attempt < STATUS_TRIES => {
-                let live = api.get_opt(&cr.name_any()).await?;
+                let live = read_untyped(ctx, cr).await?;
                 match live.filter(|l| l.uid() == cr.uid()) {
                     // Results for an older spec do not overwrite those of a newer one.
                     Some(l) if l.metadata.generation != cr.metadata.generation => return Ok(false),
+                    Some(l) if has_newer_rewind(&l, wanted) => return Ok(false),
                     Some(l) => version = l.resource_version(),
                     None => return Ok(false),
                 }
@@ -201,4 +203,18 @@ async fn apply_status(
             Err(error) => return Err(error.into()),
         }
     }
+}
+
+/// Reads the cluster without parsing its spec, which may be invalid.
+async fn read_untyped(ctx: &Ctx, cr: &ValkeyCluster) -> kube::Result<Option<DynamicObject>> {
+    let resource = ApiResource::erase::<ValkeyCluster>(&());
+    let api = Api::namespaced_with(ctx.clients.api.clone(), &cr.namespace().unwrap_or_default(), &resource);
+    api.get_opt(&cr.name_any()).await
+}
+
+/// Whether another leader has advanced a rewind since `wanted` was derived.
+fn has_newer_rewind(live: &DynamicObject, wanted: &ValkeyClusterStatus) -> bool {
+    let Some(rewind) = live.data.pointer("/status/rewind") else { return false };
+    serde_json::from_value::<RewindStatus>(rewind.clone())
+        .is_ok_and(|live| live.supersedes(wanted.rewind.as_ref()))
 }

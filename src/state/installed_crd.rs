@@ -11,7 +11,7 @@ pub enum InstalledCrd {
     WithoutLineages,
     /// It lacks the continuous backup.
     WithoutJournal,
-    /// It lacks the source of a refill, the last segment, the image and the last working spec.
+    /// It lacks the source of a refill, the last segment, the image, the last working spec and rewinds.
     WithoutRefillSource,
     /// The CRD of this release.
     Current,
@@ -33,7 +33,7 @@ impl InstalledCrd {
     pub fn declared(self, status: &ValkeyClusterStatus) -> ValkeyClusterStatus {
         let mut status = status.clone();
         if self <= Self::WithoutRefillSource {
-            (status.last_working_spec, status.image) = (None, None);
+            (status.last_working_spec, status.image, status.rewind) = (None, None, None);
             if let Some(backup) = &mut status.backup {
                 backup.refill_from = None;
                 backup.continuous.iter_mut().for_each(|continuous| continuous.last_segment = None);

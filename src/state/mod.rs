@@ -140,9 +140,15 @@ pub struct LastPublished {
 }
 
 impl LastPublished {
-    /// Returns the newest status: the one that this process has written, or else the watched one.
+    /// Returns the newest status: the one that this process has written, or else the watched one. The watched one
+    /// also wins if it is further along in a rewind, since repeating a phase could discard new writes.
     pub fn last_status<'a>(&'a self, cluster: &'a ValkeyCluster) -> Option<&'a ValkeyClusterStatus> {
-        self.status.as_ref().or(cluster.status.as_ref())
+        let watched = cluster.status.as_ref();
+        let Some(own) = &self.status else { return watched };
+        match watched.and_then(|status| status.rewind.as_ref()) {
+            Some(rewind) if rewind.supersedes(own.rewind.as_ref()) => watched,
+            Some(_) | None => Some(own),
+        }
     }
 
     /// Returns the newest loss of data, whether or not the status has it.

@@ -27,3 +27,7 @@ pub const ACCEPT_LOSS: &str = "valkey.io/accept-loss";
 
 /// Replaces the data of stale copies with the backup's. The value lists node ids, separated by commas.
 pub const REFILL: &str = "valkey.io/refill";
+
+/// Requests a rewind. The value is `UID NUMBER TIME`: the cluster's UID, a number that is higher than
+/// `status.rewind.number`, and the time to go back to.
+pub const REWIND: &str = "valkey.io/rewind";

@@ -21,6 +21,7 @@ pub mod networking;
 pub mod pod_template;
 pub mod reasons;
 pub mod restore;
+pub mod rewind_status;
 mod salvage;
 pub mod scheduling;
 mod schema;

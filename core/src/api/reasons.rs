@@ -169,7 +169,8 @@ reasons! {
             The object is left untouched.",
             "remove the conflicting object if nothing else uses it; if the cluster has no data yet, you can \
              recreate it under another name";
-        Refilling: "A shard lost all its copies or some confirmed writes, and is loading the latest backup and journal. Clients get \
+        Refilling: "A shard lost all its copies or some confirmed writes, or is being rewound, and is loading a backup \
+            and journal. Clients get \
             `NOPERM` until it finishes.",
             "wait until the shard is loaded: `kubectl valkey status NAME -n NAMESPACE -w`";
         RestoreFailed: "A restore, import or refill failed. The shards stay closed while the operator \
@@ -232,10 +233,11 @@ reasons! {
         ModuleLimited: "A module may prevent replicas from syncing, or searches cover only one shard.",
             "use a module version that declares `handle-io-errors`, or add `--use-coordinator` to the search \
              module's `args`";
-        RestoreIgnored: "`spec.restore` has no effect because it was added to an existing cluster.",
-            "create a new cluster with this field, or remove it";
-        BackupHeld: "The last backup before a data loss, purge, incomplete restore or empty start is being \
-            held. Restoring `latest` is blocked until it is released.",
+        RestoreIgnored: "`spec.restore` has no effect because it was added to an existing cluster, or a rewind \
+            request was ignored or refused.",
+            "remove the field or annotation; to go back in time, run `kubectl valkey rewind NAME -n NAMESPACE --to TIME`";
+        BackupHeld: "The last backup before a data loss, purge, rewind, incomplete restore or empty start is being \
+            held. Except after a rewind, restoring `latest` is blocked until it is released.",
             "restore the backup if you need its keys; in either case, finish with `kubectl valkey backup \
              release NAME -n NAMESPACE BACKUP`";
         BackupFolderShared: "Another cluster has written backups to the same path, so restoring `latest` is \

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::balance::BalanceStatus;
 use super::in_sync_status::InSyncShard;
 use super::networking::AddressesSpec;
+use super::rewind_status::RewindStatus;
 use super::transfer_status::{BackupStatus, LastRestore, LastVerification, RestoreStatus};
 
 /// State of the cluster as last observed. Written by the operator only.
@@ -123,6 +124,10 @@ pub struct ValkeyClusterStatus {
     /// Result of the last restore, import or refill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_restore: Option<LastRestore>,
+
+    /// State of the last `valkey.io/rewind` request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rewind: Option<RewindStatus>,
 
     /// Result of the last `valkey.io/verify-backup` request.
     #[serde(default, skip_serializing_if = "Option::is_none")]

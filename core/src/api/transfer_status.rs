@@ -116,7 +116,7 @@ pub struct HeldBackup {
     pub cluster: Option<String>,
 
     /// What followed the backup: `ShardLost`, `WritesLost`, `KeysPurged`, `KeysVanished`,
-    /// `Restored`, `RestoreIncomplete`, `StartedEmpty` or `Unknown`. `OtherCluster` means another
+    /// `Restored`, `RestoreIncomplete`, `Rewound`, `StartedEmpty` or `Unknown`. `OtherCluster` means another
     /// cluster shares the path.
     pub reason: String,
 
@@ -165,7 +165,7 @@ pub enum VerificationResult {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct RestoreStatus {
-    /// `Create` for a new cluster, or `ShardLost` for a refill.
+    /// `Create` for a new cluster, or `ShardLost` for a refill or rewind.
     pub reason: RestoreCause,
 
     /// Indexes of the closed shards.
@@ -264,6 +264,10 @@ pub struct LastRestore {
     /// True if `spec.restore` was removed before loading finished.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped: bool,
+
+    /// True if this was a rewind.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rewound: bool,
 
     /// `NAMESPACE/NAME` of the backed-up cluster, if different.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -20,7 +20,7 @@ use super::rollout::{Resize, Rollout};
 use super::spec_source::Proven;
 use super::step::Object;
 use super::transfer::{
-    BackupRecord, JournalRecord, Origin, RefillSource, RestoreRecord, Transfers, VerificationRecord,
+    BackupRecord, JournalRecord, Origin, RefillSource, RestoreRecord, RewindPhase, RewindRecord, Transfers, VerificationRecord,
 };
 use super::valkey_config::PING_INTERVAL;
 use crate::model::node::{NodeReport, Observed};
@@ -216,6 +216,8 @@ pub struct RecordedState {
     pub in_sync: InSyncSets,
     /// The closed shards (`status.restore`).
     pub restore: Option<RestoreRecord>,
+    /// `status.rewind`, which may have been copied from another cluster. Use [`Snapshot::rewind`].
+    pub rewind: Option<RewindRecord>,
     /// Whether shards were once loaded and opened again (`status.lastRestore`).
     pub was_restored: bool,
     /// Where the data comes from (`status.lastLoss` and `status.lastRestore`).
@@ -239,9 +241,31 @@ pub struct UserRequests {
     pub backup: Option<String>,
     /// Value of the annotation that requests the verification of a backup.
     pub verification: Option<String>,
+    /// Value of the annotation that requests a rewind.
+    pub rewind: Option<String>,
 }
 
 impl Snapshot {
+    /// Returns the last rewind of this very cluster.
+    pub fn rewind(&self) -> Option<&RewindRecord> {
+        self.recorded.rewind.as_ref().filter(|record| record.request.uid == self.desired.key.uid)
+    }
+
+    /// Whether a rewind is replacing the data.
+    pub fn is_loading_rewind(&self) -> bool {
+        self.rewind().is_some_and(|record| record.phase == RewindPhase::Loading)
+    }
+
+    /// Whether a rewind keeps clients away from all keys.
+    pub fn is_closed_for_rewind(&self) -> bool {
+        self.rewind().is_some_and(|record| matches!(record.phase, RewindPhase::Closing(_) | RewindPhase::Loading))
+    }
+
+    /// Returns the time of a rewind whose data has no backup yet. The newest backup still leads to the discarded writes.
+    pub fn rewind_without_backup(&self) -> Option<Moment> {
+        self.rewind()?.refill_to
+    }
+
     /// Whether this process has reached the API server at this time or later. A cut that began
     /// earlier has then left it on the side of Kubernetes.
     pub fn has_reached_api_since(&self, time: Moment) -> bool {

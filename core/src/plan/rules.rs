@@ -145,6 +145,7 @@ const POD_METADATA: &[Rule] = &[
 /// This comes last because no other step of the pass depends on it.
 const TRANSFERS: &[Rule] = &[
     ("restore", transfer::restore::load_closed_shards),
+    ("rewind", transfer::rewind::prepare_rewind),
     ("journal", transfer::journal::keep_journal),
     ("backup", transfer::backup::make_backups),
 ];

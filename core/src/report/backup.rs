@@ -85,6 +85,13 @@ fn ended_backup<'a>(s: &'a Snapshot, done: &'a [StepResult]) -> Option<EndedRun<
     ended_run(s, done, is_backup, s.recorded.backup.as_ref().map(|last| &last.run))
 }
 
+/// Whether a backup has just completed that was started after the last loss or restore.
+pub(super) fn has_backed_up_current_data(s: &Snapshot, done: &[StepResult]) -> bool {
+    ended_backup(s, done).is_some_and(|ended| {
+        matches!(ended.result, TransferResult::BackedUp(_)) && ended.task.origin.mark == s.recorded.origin.mark
+    })
+}
+
 fn recent_backup(entry: BackupEntry) -> RecentBackup {
     let (keys, bytes) = (api_count(entry.keys), api_count(entry.bytes));
     RecentBackup {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::types::Problem;
 use crate::api::StatusReason;
 use crate::api::transfer_status::{BackupStatus, LastVerification, OTHER_CLUSTER, VerificationResult};
+use crate::model::transfer::LineageCause;
 use crate::model::{Version, known_faults};
 use crate::protocol::rdb::unknown_release_warning;
 use crate::view::ClusterView;
@@ -22,8 +23,10 @@ pub(super) fn backup_notices(
         let chosen = status.held.iter().filter(|held| (held.reason == OTHER_CLUSTER) == of_others);
         joined(chosen.take(NAMED).map(|held| held.message.clone()))
     };
-    let kept = held(false)
-        .map(|text| format!("{text}. It is held until you release it, and blocks restoring from latest"));
+    let blocks_latest = status.held.iter().any(|held| held.reason != LineageCause::Rewound.to_string());
+    let effect =
+        if blocks_latest { "and blocks restoring from latest" } else { "so that the rewind can be undone" };
+    let kept = held(false).map(|text| format!("{text}. It is held until you release it, {effect}"));
     let shared = held(true)
         .map(|text| format!("{text}, which uses the same path. This would block restoring from latest"));
     let damage = verification

@@ -8,7 +8,7 @@ use crate::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus, Flus
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
 use crate::model::in_sync::InSyncSet;
-use crate::model::transfer::journal::{JournalReport, SegmentId, Span};
+use crate::model::transfer::journal::{JournalReport, SegmentId};
 use crate::model::transfer::{
     JournalRecord, RestoreReason, SILENT_MS, TransferKind, TransferResult, TransferState, Work,
 };
@@ -132,6 +132,10 @@ pub(super) fn journal_readiness(
     previous: Option<&ValkeyClusterStatus>,
 ) -> (bool, String, String) {
     let s = v.snapshot;
+    if s.rewind_without_backup().is_some() {
+        let message = "Writes will be confirmed again once the rewound data has a backup";
+        return (false, STARTING.to_owned(), message.to_owned());
+    }
     if let Some(why) = interruption(v, status) {
         return (
             false,

@@ -30,6 +30,7 @@ mod problems;
 mod recorded;
 mod refused_writes;
 mod restore;
+mod rewind;
 mod rollout;
 mod scheduler_messages;
 mod standstill;
@@ -73,6 +74,9 @@ pub fn report(
     let backup =
         backup::backup_status(snapshot, done, previous).map(|status| BackupStatus { continuous, ..status });
     let (restore, last_restore) = restore::restore_status(&health, previous);
+    let last_rewind = previous.and_then(|previous| previous.rewind.as_ref());
+    let rewind = rewind::rewind_status(&health, restore.is_none(), last_rewind);
+    let restore = restore::closed_for_rewind(&view, rewind.as_ref()).or(restore);
     let last_verification = verification::last_verification(snapshot, done, previous);
     let conditions =
         conditions::all_conditions(&health, backup.as_ref(), last_verification.as_ref(), previous);
@@ -107,6 +111,7 @@ pub fn report(
         backup,
         restore,
         last_restore,
+        rewind,
         last_verification,
         hand_over: hand_over_status(&view),
         gone: declared_dead_nodes(&view),

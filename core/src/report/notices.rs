@@ -8,6 +8,7 @@ use super::fences::tripped_fences;
 use super::health::Health;
 use super::modules::{module_limits, modules_not_loaded};
 use super::restore::ignored_restore;
+use super::rewind::ignored_rewind;
 use super::rollout::failed_resize;
 use super::types::Problem;
 use crate::api::StatusReason;
@@ -33,7 +34,7 @@ pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = P
         (StatusReason::WritesSlowed, writes_slowed(v)),
         (StatusReason::ModulesNotLoaded, modules_not_loaded(&v.snapshot.desired)),
         (StatusReason::ModuleLimited, module_limits(v)),
-        (StatusReason::RestoreIgnored, ignored_restore(v.snapshot)),
+        (StatusReason::RestoreIgnored, ignored_rewind(v.snapshot).or_else(|| ignored_restore(v.snapshot))),
     ];
     all.into_iter().filter_map(|(reason, message)| Some(Problem::new(reason, message?)))
 }

@@ -14,6 +14,9 @@ use crate::model::transfer::{LineageCause, Origin, fingerprint_of};
 pub fn origin_of(loss: Option<&DataLoss>, restore: Option<&LastRestore>) -> Origin {
     let cause = match (loss, restore) {
         (None, None) => return Origin::default(),
+        (_, Some(restore)) if restore.rewound && loss.is_none_or(|loss| loss.time <= restore.finished_at) => {
+            LineageCause::Rewound
+        }
         (Some(loss), _) => match StatusReason::from(loss.reason.as_str()) {
             StatusReason::WritesLost => LineageCause::WritesLost,
             StatusReason::KeysPurged => LineageCause::KeysPurged,
@@ -24,14 +27,12 @@ pub fn origin_of(loss: Option<&DataLoss>, restore: Option<&LastRestore>) -> Orig
     };
     let lost_at = loss.map(|loss| moment_of(&loss.time));
     let restored_at = restore.map(|restore| moment_of(&restore.finished_at));
-    let replayed_until =
-        restore.and_then(|restore| restore.point_in_time.as_ref()?.parse::<jiff::Timestamp>().ok());
     Origin {
         mark: fingerprint_of(&(lost_at, restored_at)),
         cause,
         lost_at,
         last_good: loss.and_then(|loss| loss.backup.clone()),
         source: restore.map(|restore| restore.source.clone()).filter(|source| !source.is_empty()),
-        replayed_until: replayed_until.map(|time| Moment(time.as_millisecond())),
+        replayed_until: restore.and_then(|restore| Moment::from_rfc_3339(restore.point_in_time.as_ref()?)),
     }
 }

@@ -6,6 +6,7 @@ use super::in_sync::recorded_in_sync;
 use super::journal::recorded_journal;
 use super::origin::origin_of;
 use super::restore::recorded_restore;
+use super::rewind::recorded_rewind;
 use super::verification::recorded_verification;
 use crate::api::status::HandOverState;
 use crate::api::{ShardTopology, StatusReason, ValkeyClusterStatus};
@@ -35,6 +36,7 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
         in_sync: recorded_in_sync(&status.in_sync),
         journal: recorded_journal(status),
         restore: status.restore.as_ref().map(recorded_restore),
+        rewind: status.rewind.as_ref().and_then(recorded_rewind),
         was_restored: status.last_restore.as_ref().is_some_and(|last| !last.stopped),
         origin: origin_of(status.last_loss.as_ref(), status.last_restore.as_ref()),
         verification: status.last_verification.as_ref().map(recorded_verification),

@@ -6,6 +6,7 @@ use super::health::Health;
 use super::import::{import_status, recorded_findings};
 use super::transfer_runs::{EndedRun, ended_run, progress_of, progress_text, recorded_run};
 use super::types::{Problem, api_count, api_time, short_list};
+use crate::api::rewind_status::{RewindState, RewindStatus};
 use crate::api::transfer_status::{LastRestore, RestoreCause, RestoreStatus, ShardSlots};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
@@ -15,6 +16,7 @@ use crate::model::transfer::{
 use crate::model::{Moment, Shard, Slots, Snapshot};
 use crate::plan::analysis::closed_layout::ClosedLayout;
 use crate::plan::analysis::closed_shards::{closed_owners, closed_shards, has_lost_its_status, wanted_load};
+use crate::plan::analysis::rewind::has_detached_replica;
 use crate::view::ClusterView;
 
 /// Returns `status.restore` and `status.lastRestore` after this pass.
@@ -61,6 +63,7 @@ fn last_restore(v: &ClusterView<'_>, closed: RestoreStatus, loaded: Loaded) -> L
         complete: loaded.is_complete && loaded.warning.is_some(),
         warning: loaded.warning,
         stopped: closed.reason == RestoreCause::Create && wanted_load(v).is_none(),
+        rewound: v.snapshot.is_loading_rewind(),
         cluster: loaded.cluster,
         comparison: loaded.comparison,
         readiness: closed.import.map(|import| import.readiness),
@@ -76,17 +79,32 @@ fn first_record(health: &Health<'_, '_>) -> Option<RestoreStatus> {
     } else {
         (RestoreCause::ShardLost, health.plan.shards_to_close.clone())
     };
-    (!shards.is_empty()).then(|| RestoreStatus {
+    (!shards.is_empty()).then(|| new_record(reason, &shards, s.now))
+}
+
+/// Returns the record that closes all shards, if a rewind starts loading or changes its time in this pass.
+pub(super) fn closed_for_rewind(v: &ClusterView<'_>, rewind: Option<&RewindStatus>) -> Option<RestoreStatus> {
+    let s = v.snapshot;
+    let rewind =
+        rewind.filter(|rewind| rewind.phase == RewindState::Loading && rewind.uid == s.desired.key.uid)?;
+    if s.is_loading_rewind() && s.rewind()?.request.number == rewind.number {
+        return None;
+    }
+    Some(new_record(RestoreCause::ShardLost, &v.shards().map(|(shard, _)| shard).collect(), s.now))
+}
+
+fn new_record(reason: RestoreCause, shards: &BTreeSet<Shard>, now: Moment) -> RestoreStatus {
+    RestoreStatus {
         reason,
-        shards: shard_indexes(&shards),
-        since: api_time(s.now),
+        shards: shard_indexes(shards),
+        since: api_time(now),
         progress: None,
         lag_bytes: None,
         import: None,
         layout: Vec::new(),
         last_error: None,
         last_run: None,
-    })
+    }
 }
 
 fn shard_indexes(shards: &BTreeSet<Shard>) -> Vec<i32> {
@@ -98,6 +116,9 @@ fn shard_indexes(shards: &BTreeSet<Shard>) -> Vec<i32> {
 fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Option<Loaded> {
     let (v, s) = (health.view, health.view.snapshot);
     let Some(load) = wanted_load(v) else {
+        if s.is_loading_rewind() {
+            return None;
+        }
         let warning =
             "a spec change stopped the load, so the shards contain only the keys loaded up to that point";
         return Some(Loaded { warning: Some(warning.to_owned()), ..Loaded::default() });
@@ -112,7 +133,8 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
             // A primary that is silent for a moment has not lost its keys: wait for it.
             let (slots, owners) = closed_owners(v)?;
             if slots == task.slots && owners == loaded.owners && load.follow != Follow::On {
-                return Some(loaded);
+                let must_wait = s.is_loading_rewind() && has_detached_replica(v);
+                return (!must_wait).then_some(loaded);
             }
             None
         }
@@ -124,7 +146,10 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
             None
         }
         TransferResult::Failed(error) => Some(error),
-        TransferResult::BackedUp(_) | TransferResult::Verified(_) | TransferResult::RewindChecked(_) | TransferResult::Stopped => None,
+        TransferResult::BackedUp(_)
+        | TransferResult::Verified(_)
+        | TransferResult::RewindChecked(_)
+        | TransferResult::Stopped => None,
     };
     (status.layout, status.last_run) = (layout, Some(run));
     None
@@ -148,6 +173,11 @@ pub(super) fn recorded_restore(status: &RestoreStatus) -> RestoreRecord {
 
 /// Returns the problem of a serving cluster with closed shards.
 pub(super) fn refilling_problem(v: &ClusterView<'_>) -> Option<Problem> {
+    if let Some(rewind) = v.snapshot.rewind().filter(|_| v.snapshot.is_closed_for_rewind()) {
+        let message =
+            format!("All shards are closed to clients for the rewind to {}", rewind.request.to.rfc_3339());
+        return Some(Problem::new(StatusReason::Refilling, message));
+    }
     let record =
         v.snapshot.recorded.restore.as_ref().filter(|record| record.reason == RestoreReason::ShardLost)?;
     let shards = short_list(record.shards.iter().map(ToString::to_string).collect());

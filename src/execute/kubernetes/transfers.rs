@@ -7,7 +7,8 @@ use kube::api::{DeleteParams, PostParams, Preconditions};
 use crate::api::ValkeyCluster;
 use crate::execute::Executor;
 use crate::model::transfer::{RestoreReason, Task, TransferKind, Work};
-use crate::model::{Outcome, PodUid};
+use crate::model::{Outcome, PodUid, RecordedState};
+use crate::report::recorded_state;
 use crate::resources::labels::{self, transfer_pod_name};
 use crate::resources::pod::transfer::build_transfer_pod;
 
@@ -24,6 +25,11 @@ impl Executor<'_> {
         };
         if kind == TransferKind::Restore && !self.has_closed_shards().await? {
             return Ok(Outcome::Stale("the shards are open".to_owned()));
+        }
+        if matches!(task.work, Work::CheckRewind { .. }) && self.live_records().await?.rewind.is_none() {
+            return Ok(Outcome::Failed(
+                "the installed CRD has no status.rewind; apply this release's CRD".to_owned(),
+            ));
         }
         let Some(image) = self.ctx.own_image().await? else {
             return Ok(Outcome::Failed(
@@ -43,13 +49,18 @@ impl Executor<'_> {
 
     /// Asks the API server, because a restore deletes all keys of its shards first.
     async fn has_closed_shards(&self) -> kube::Result<bool> {
+        let live = self.live_records().await?;
+        Ok(live.restore.is_some() && (live.rewind.is_none() || live.rewind == self.snapshot.recorded.rewind))
+    }
+
+    async fn live_records(&self) -> kube::Result<RecordedState> {
         let key = &self.snapshot.desired.key;
         let live = self
             .api::<ValkeyCluster>()
             .get_opt(&key.name)
             .await?
             .filter(|live| live.uid().as_ref() == Some(&key.uid));
-        Ok(live.and_then(|live| live.status).is_some_and(|status| status.restore.is_some()))
+        Ok(live.and_then(|live| live.status).as_ref().map(recorded_state).unwrap_or_default())
     }
 
     /// Handles a Pod of this name that the watch does not show as one of this cluster. It will in a

@@ -10,6 +10,7 @@ mod origin;
 mod pod;
 mod records;
 mod result;
+mod rewind;
 mod schedule;
 mod settings;
 mod storage;
@@ -24,6 +25,7 @@ pub use records::{
     BackupRecord, JournalRecord, LastRun, RefillSource, RestoreReason, RestoreRecord, VerificationRecord,
 };
 pub use result::{BackedUp, BackupEntry, HeldBackup, HoldReason, Loaded, TransferResult, Verified};
+pub use rewind::{RewindPhase, RewindRecord, RewindRequest};
 pub use schedule::next_scheduled;
 pub use settings::{
     BackupChoice, BackupSettings, Consistency, LATEST, PodSettings, RdbFiles, RestoreSettings, Retention,

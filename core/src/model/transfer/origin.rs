@@ -43,6 +43,8 @@ pub enum LineageCause {
     KeysPurged,
     /// Nearly all keys of a shard were gone for no known reason, as after `FLUSHALL`.
     KeysVanished,
+    /// The cluster was rewound to an earlier time.
+    Rewound,
     /// The release that has made the backup does not record a cause, or has recorded a new one.
     #[serde(other)]
     Unknown,
@@ -59,6 +61,7 @@ impl LineageCause {
             Self::WritesLost => "a loss of writes",
             Self::KeysPurged => "a purge",
             Self::KeysVanished => "most of a shard's keys disappeared",
+            Self::Rewound => "a rewind",
             Self::Unknown => "the data was replaced",
         }
     }

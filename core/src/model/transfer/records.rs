@@ -108,7 +108,7 @@ pub struct RestoreRecord {
 pub enum RestoreReason {
     /// The cluster is new, and has `spec.restore`.
     Create,
-    /// They have lost all copies.
+    /// They have lost all copies, or the cluster is being rewound.
     ShardLost,
 }
 

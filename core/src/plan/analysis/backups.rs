@@ -23,6 +23,9 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     if s.requests.backup.is_some() && s.requests.backup != last.request {
         return Some((s.now, "requested by the valkey.io/backup annotation"));
     }
+    if last.run.failures == 0 && s.rewind_without_backup().is_some() {
+        return Some((s.now, FOR_JOURNAL));
+    }
     // Only a manifest can tell a later restore of the release.
     if last.run.failures == 0 && !last.held.is_disjoint(&settings.keep.released) {
         return Some((s.now, "a held backup was released"));

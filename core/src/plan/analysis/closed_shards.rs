@@ -7,7 +7,8 @@
 //! restore user, but their readiness gate shows that a new cluster has been opened.
 //!
 //! The exception is a shard that lacks confirmed writes. Its in-sync set, which is only written conditionally,
-//! closes it until its nodes show that they are closed.
+//! closes it until its nodes show that they are closed. The record of a rewind, which is
+//! also written conditionally, closes all shards.
 
 use std::collections::BTreeSet;
 
@@ -30,6 +31,9 @@ pub(crate) fn admits_restore(node: &NodeReport) -> Option<bool> {
 /// Returns the shards that are closed now.
 pub fn closed_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let Some(record) = &v.snapshot.recorded.restore else { return BTreeSet::new() };
+    if v.snapshot.is_loading_rewind() {
+        return v.shards().map(|(shard, _)| shard).collect();
+    }
     // Before the formation, no user can have written.
     let opened = v.responding().filter(|(_, node)| admits_restore(node) == Some(false));
     let opened = opened.filter(|(member, node)| !is_excluded_copy(v, member, node));
@@ -117,16 +121,27 @@ pub fn wanted_load<'a>(v: &ClusterView<'a>) -> Option<WantedLoad<'a>> {
             (restore.work.clone(), &restore.pod, wanted_layout(v).to_string())
         }
         RestoreReason::ShardLost => {
-            let backup = desired.backup.as_ref().filter(|backup| backup.refills)?;
+            let backup =
+                desired.backup.as_ref().filter(|backup| backup.refills || v.snapshot.is_loading_rewind())?;
             let known = v.snapshot.recorded.refill_from.as_ref();
             // Every other attempt reads the storage in the spec, in case the files were moved there.
             let failures = record.run.as_ref().map_or(0, |run| run.failures);
             let storage =
                 known.filter(|_| failures % 2 == 0).map_or(&backup.storage, |known| &known.storage).clone();
+            let choice = match v.snapshot.rewind_without_backup() {
+                Some(time) => BackupChoice::At(time, Box::new(BackupChoice::LatestOwn)),
+                None => BackupChoice::LatestOwn,
+            };
             (
-                Work::Restore { storage, choice: BackupChoice::LatestOwn, may_be_missing: known.is_none() },
+                Work::Restore { storage, choice, may_be_missing: known.is_none() },
                 &backup.pod,
-                format!("{:?}", record.shards),
+                match v.snapshot.rewind() {
+                    // The Pod of an earlier rewind to the same time proves nothing.
+                    Some(rewind) if v.snapshot.is_loading_rewind() => {
+                        format!("{:?} {}", record.shards, rewind.request)
+                    }
+                    Some(_) | None => format!("{:?}", record.shards),
+                },
             )
         }
     };

@@ -34,11 +34,13 @@ pub(crate) fn storage_with_keys(s: &Snapshot, settings: &BackupSettings) -> Fing
     fingerprint_of(&(&settings.storage, &s.secrets.backup_keys_version))
 }
 
-/// Identifies the storage whose journal may confirm writes. While a refill would still read the previous one, the
-/// result matches no Pod.
+/// Identifies the storage whose journal may confirm writes. While a refill would still read the previous one, or
+/// stop at the time of a rewind, the result matches no Pod.
 pub(crate) fn confirming_storage(s: &Snapshot) -> Fingerprint {
     match journal_settings(s) {
-        Some(settings) if !is_changing_storage(s) => storage_with_keys(s, settings),
+        Some(settings) if !is_changing_storage(s) && s.rewind_without_backup().is_none() => {
+            storage_with_keys(s, settings)
+        }
         Some(_) | None => Fingerprint::new("none"),
     }
 }

@@ -27,6 +27,7 @@ pub(crate) mod prestarted;
 pub mod purge;
 pub(crate) mod replacement_backoff;
 pub mod requested_hand_over;
+pub mod rewind;
 pub(crate) mod rival_epochs;
 pub(crate) mod safe_fences;
 pub(crate) mod settings;

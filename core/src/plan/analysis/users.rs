@@ -24,6 +24,9 @@ const FILE_COMMANDS: [&str; 3] = ["-save", "-bgsave", "-bgrewriteaof"];
 /// 9.1.2).
 const CLOSED: [&str; 5] = ["resetkeys", "clearselectors", "-flushall", "-flushdb", "-swapdb"];
 
+/// Rules that also deny listing and counting keys, which would show a rewind halfway.
+const LISTING_COMMANDS: [&str; 4] = ["-scan", "-keys", "-randomkey", "-dbsize"];
+
 /// The rules of the users of the spec and of the user `default`.
 pub struct UserRules<'v, 'a> {
     v: &'v ClusterView<'a>,
@@ -58,17 +61,29 @@ impl<'v, 'a> UserRules<'v, 'a> {
     pub(crate) fn is_closed(&self, node: &NodeReport) -> bool {
         let is_in_closed_shard =
             || self.v.by_id(&node.id).is_some_and(|m| self.closed.contains(&m.pod.shard));
-        admits_restore(node) == Some(true) || (!self.closed.is_empty() && is_in_closed_shard())
+        self.v.snapshot.is_closed_for_rewind() || admits_restore(node) == Some(true) || (!self.closed.is_empty() && is_in_closed_shard())
     }
 
     fn on_node<'r>(&self, node: &NodeReport, rules: &'r AclRules) -> Cow<'r, AclRules> {
-        if self.is_closed(node) { Cow::Owned(with_more_rules(rules, &CLOSED)) } else { Cow::Borrowed(rules) }
+        if self.v.snapshot.is_closed_for_rewind() {
+            Cow::Owned(with_more_rules(rules, &[&CLOSED[..], &LISTING_COMMANDS].concat()))
+        } else if self.is_closed(node) { Cow::Owned(with_more_rules(rules, &CLOSED)) } else { Cow::Borrowed(rules) }
     }
 
     /// Whether the node has every user that can be set.
     pub(crate) fn has_all_users(&self, node: &NodeReport) -> bool {
         let lacks = |shown, user: &str| matches!(self.change_on(node, shown, user), UserChange::Set(_));
         node.users.as_ref().is_some_and(|shown| !self.rules.keys().any(|user| lacks(shown, user)))
+    }
+
+    /// Whether each client user on the node has the rules from the spec. A user that was added manually, or that is
+    /// left unchanged, may still have access to keys.
+    pub(crate) fn has_only_wanted_users(&self, node: &NodeReport) -> bool {
+        let Some(shown) = &node.users else { return false };
+        shown.keys().filter(|user| !user.starts_with('_')).all(|user| {
+            self.rules.get(user.as_str()).is_some_and(Option::is_some)
+                && matches!(self.change_on(node, shown, user), UserChange::InEffect)
+        })
     }
 
     pub(crate) fn change_on(&self, node: &NodeReport, shown: &AclList, user: &str) -> UserChange {

@@ -10,7 +10,8 @@ use crate::view::ClusterView;
 
 pub(crate) fn copy_function_libraries(v: &ClusterView<'_>) -> Plan {
     let (mut plan, functions) = (Plan::default(), &v.snapshot.valkey.functions);
-    if !functions.settled {
+    // A rewind deletes and reloads the libraries on one primary after another.
+    if !functions.settled || v.snapshot.is_loading_rewind() {
         return plan;
     }
     let owners = || v.responding().filter_map(|(m, n)| Some((m, functions.by_node.get(&n.id)?)));

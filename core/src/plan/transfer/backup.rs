@@ -11,15 +11,18 @@ use crate::plan::analysis::backups::{next_backup, verified_storage};
 use crate::plan::analysis::in_sync::is_missing_writes;
 use crate::plan::analysis::journal::is_journal_starting;
 use crate::plan::analysis::members;
+use crate::plan::analysis::rewind::holds_backups;
 use crate::plan::analysis::slot_ownership::is_migrating_slots;
 use crate::plan::analysis::transfers::has_other_settings;
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
+const REWINDING: &str = "the cluster is being rewound";
 const NO_ROOM: &str = "a member may need the capacity";
 
 pub(crate) fn make_backups(v: &ClusterView<'_>) -> Plan {
     let step = match &v.snapshot.kubernetes.transfers.backup {
+        Some(pod) if pod.is_rewind_check() => None,
         Some(pod) if pod.is_verification() => stop_verification(v, pod),
         Some(pod) => stop_backup(v, pod),
         None => start_verification(v).or_else(|| start_backup(v)),
@@ -35,7 +38,11 @@ fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
     if due > s.now || !is_whole || is_journal_starting(v) || more_important_work(v).is_some() {
         return None;
     }
-    let BackupSettings { storage, keep, consistency, .. } = settings.clone();
+    let BackupSettings { storage, mut keep, consistency, .. } = settings.clone();
+    // A lost shard needs the source of a rewind until the status has recorded this backup.
+    if s.rewind_without_backup().is_some() {
+        keep.pinned.extend(s.recorded.origin.source.clone());
+    }
     start_step(v, Work::Backup { storage, keep, consistency }, Slots::all(), essentials_of(settings), why)
 }
 
@@ -66,7 +73,7 @@ fn start_verification(v: &ClusterView<'_>) -> Option<Proposal> {
     let s = v.snapshot;
     let (request, (storage, pod)) = (s.requests.verification.as_ref()?, verified_storage(&s.desired)?);
     let is_answered = s.recorded.verification.as_ref().is_some_and(|last| last.request == *request);
-    if is_answered || members::has_just_found_no_room(v) {
+    if is_answered || holds_backups(s) || members::has_just_found_no_room(v) {
         return None;
     }
     let name = request.split_whitespace().next().unwrap_or(LATEST).to_owned();
@@ -78,6 +85,7 @@ fn stop_verification(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal>
     let s = v.snapshot;
     let obsolete = match verified_storage(&s.desired) {
         _ if pod.result().is_some() => None,
+        _ if holds_backups(s) => Some(REWINDING),
         Some(settings) if !has_other_settings(pod, &fingerprint_of(&settings)) => {
             members::has_just_found_no_room(v).then_some(NO_ROOM)
         }
@@ -90,6 +98,9 @@ fn stop_verification(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal>
 fn more_important_work(v: &ClusterView<'_>) -> Option<&'static str> {
     if v.snapshot.recorded.restore.is_some() {
         return Some("shards are being loaded");
+    }
+    if holds_backups(v.snapshot) {
+        return Some(REWINDING);
     }
     // Its retention could delete the confirmed writes, and a refill would begin with it.
     if v.snapshot.recorded.in_sync.iter().any(|(shard, set)| is_missing_writes(v, *shard, set)) {

@@ -57,6 +57,7 @@ fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> 
         // It stays until the status has the failure.
         Some(TransferResult::Failed(_)) => None,
         Some(_) => Some("another Pod has taken over"),
+        None if s.is_loading_rewind() => Some("the cluster is being rewound"),
         // Without the Secret, the essentials are not known.
         None if s.secrets.system_users.is_none() => None,
         None if has_other_settings(pod, &journal_essentials(s, settings)) => {
@@ -100,6 +101,7 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
         return None;
     }
     if !s.recorded.formation_complete
+        || s.is_loading_rewind()
         || too_old_version(v).is_some()
         || !v.responding().any(|(_, node)| admits_journal(node) && has_data_to_record(node))
     {

@@ -3,3 +3,4 @@
 pub(crate) mod backup;
 pub(crate) mod journal;
 pub(crate) mod restore;
+pub(crate) mod rewind;

@@ -19,7 +19,7 @@ use crate::plan::analysis::closed_shards::{
 };
 use crate::plan::analysis::transfers::has_other_settings;
 use crate::plan::analysis::users::UserRules;
-use crate::plan::analysis::{purge, settings, slot_ownership};
+use crate::plan::analysis::{purge, rewind, settings, slot_ownership};
 use crate::plan::slots::migrate;
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::{ClusterView, Member};
@@ -45,7 +45,10 @@ pub(crate) fn load_closed_shards(v: &ClusterView<'_>) -> Plan {
 fn stop_loading(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     plan.steps.extend(stop_step(v, TransferKind::Restore, None, Some("there is nothing to load")));
-    if v.snapshot.recorded.restore.is_some() {
+    if v.snapshot.is_loading_rewind() {
+        let message = "The rewind cannot finish without spec.backup; add it back".to_owned();
+        plan.block(BlockReason::RestoreFailed, None, message);
+    } else if v.snapshot.recorded.restore.is_some() {
         plan.wait(None, Stage::Restoring, "Opening the shards".to_owned());
     }
     plan
@@ -138,6 +141,9 @@ fn waiting_message(v: &ClusterView<'_>, record: &RestoreRecord, load: &WantedLoa
         },
         (Work::LoadFiles(_), _) => "Loading RDB files; the cluster is closed to clients".to_owned(),
         (_, RestoreReason::Create) => "Restoring a backup; the cluster is closed to clients".to_owned(),
+        (_, RestoreReason::ShardLost) if v.snapshot.is_loading_rewind() => {
+            "Rewinding; the cluster is closed to clients".to_owned()
+        }
         (_, RestoreReason::ShardLost) => "Refilling lost shards from the latest backup".to_owned(),
     }
 }
@@ -166,6 +172,7 @@ fn may_start(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout)
         || s.kubernetes.transfers.is_backing_up()
         || record.shards.iter().any(|shard| is_closing(v, *shard))
         || is_backing_off(v, record, layout)
+        || (s.is_loading_rewind() && !rewind::is_journal_locked_out(v))
     {
         return false;
     }

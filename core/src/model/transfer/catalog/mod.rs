@@ -180,9 +180,13 @@ impl Catalog {
         self.newest_first().filter(|backup| seen.insert(&backup.lineage.id)).collect()
     }
 
-    /// Returns the last backup of each open lineage, the newest first.
+    /// Returns the last backup of each open lineage, the newest first. A rewind closes the lineage before it, because
+    /// the user has chosen the data.
     fn open_ends(&self) -> Vec<&Backup> {
-        self.ends().into_iter().filter(|end| !self.is_continued(end) && !self.is_released(end)).collect()
+        let mut ends = self.ends();
+        ends.retain(|end| !self.is_continued(end) && !self.is_released(end));
+        ends.retain(|end| self.cause_after(end) != Some(LineageCause::Rewound));
+        ends
     }
 
     /// Whether a restore has continued the lineage that ends with this backup. If its cluster has made

@@ -1,0 +1,120 @@
+//! The facts that let a rewind advance.
+
+use std::collections::BTreeMap;
+
+use super::fences::is_linked;
+use super::journal::{confirming_storage, is_changing_storage, journal_report, journal_settings};
+use super::missing_primaries::may_hold_copy;
+use super::missing_writes::has_closed_acl;
+use super::users::{UserRules, users_state};
+use crate::model::in_sync::InSyncSet;
+use crate::model::transfer::journal::{JournalReport, Terms};
+use crate::model::transfer::{RewindPhase, RewindRecord, RewindRequest, Work, fingerprint_of};
+use crate::model::{Fingerprint, Moment, Snapshot};
+use crate::view::ClusterView;
+
+/// Returns the request in an annotation if it is new, or `None` if it is the recorded one.
+///
+/// # Errors
+/// Why the annotation is ignored.
+pub fn new_request(
+    annotation: &str,
+    uid: &str,
+    last: Option<&RewindRecord>,
+) -> Result<Option<RewindRequest>, String> {
+    let request: RewindRequest = annotation.parse()?;
+    if request.uid != uid {
+        return Err("it has the UID of another cluster".to_owned());
+    }
+    match last.map(|record| &record.request).filter(|last| last.uid == uid) {
+        Some(last) if *last == request => Ok(None),
+        Some(last) if last.number >= request.number => {
+            Err(format!("the numbers up to {} have already been used", last.number))
+        }
+        Some(_) | None => Ok(Some(request)),
+    }
+}
+
+/// Returns the journal's report if a restore would lead to the current data.
+fn healthy_journal(s: &Snapshot) -> Option<&JournalReport> {
+    if s.rewind_without_backup().is_some() || is_changing_storage(s) {
+        return None;
+    }
+    journal_report(s).filter(|report| report.is_whole && report.problem.is_none())
+}
+
+/// Returns what keeps a rewind to this time from going ahead now.
+pub(crate) fn obstacle(v: &ClusterView<'_>, to: Moment) -> Option<&'static str> {
+    let s = v.snapshot;
+    let serves_all = v.owned_slots().is_all() && s.recorded.restore.is_none();
+    if !serves_all || s.recorded.in_sync.values().any(InSyncSet::is_in_doubt) {
+        return Some("a shard is being repaired");
+    }
+    // Such a node could not be closed, and would go on serving the discarded data.
+    if v.all_members().any(|member| may_hold_copy(v, member)) {
+        return Some("a node is not responding");
+    }
+    if !users_state(v).refused.is_empty() {
+        return Some("a user in spec.users cannot be applied");
+    }
+    let has_its_shards = s.recorded.shards_with_slots.iter().copied().eq(s.desired.shards());
+    if !has_its_shards || v.responding().any(|(_, node)| node.is_moving_slots()) {
+        return Some("slots are moving");
+    }
+    match healthy_journal(s).and_then(|report| report.windows.last()) {
+        None => Some("the continuous backup does not have the current data"),
+        Some(window) if window.until < to => Some("the journal has not reached that time"),
+        Some(_) => None,
+    }
+}
+
+/// Returns the check that the rewind needs, and a fingerprint of everything that its result depends on.
+pub(crate) fn wanted_check(s: &Snapshot) -> Option<(Work, Fingerprint)> {
+    let request = &s.rewind().filter(|record| record.phase == RewindPhase::Checking)?.request;
+    let work = Work::CheckRewind { storage: journal_settings(s)?.storage.clone(), to: request.to };
+    let layout: Vec<_> = s.recorded.slots.values().collect();
+    let inputs =
+        fingerprint_of(&(&work, request.number, s.desired.generation, confirming_storage(s), layout));
+    Some((work, inputs))
+}
+
+/// Whether backups must wait, because their retention could delete what the rewind needs. A backup that the journal
+/// depends on comes first, and the check is repeated afterwards.
+pub(crate) fn holds_backups(s: &Snapshot) -> bool {
+    let has_gap = journal_report(s).is_some_and(|report| !report.is_whole && report.wants_backup.is_some());
+    let needs_backup = has_gap || s.rewind_without_backup().is_some() || is_changing_storage(s);
+    s.is_closed_for_rewind() || (wanted_check(s).is_some() && !needs_backup)
+}
+
+/// Returns the offset of each primary's replication stream, once no client can write on any node.
+pub(crate) fn closed_offsets(v: &ClusterView<'_>) -> Option<BTreeMap<String, u64>> {
+    let users = UserRules::new(v);
+    if !v.responding().all(|(_, node)| users.has_only_wanted_users(node)) {
+        return None;
+    }
+    let ends = v.responding_owners().map(|node| &node.write_history.end);
+    Some(ends.map(|end| (end.id.clone(), end.offset)).collect())
+}
+
+/// Returns a time whose restore has every write up to these offsets.
+pub(crate) fn time_covering(s: &Snapshot, offsets: &BTreeMap<String, u64>) -> Option<Moment> {
+    let report = healthy_journal(s)?;
+    let is_stored = offsets.iter().all(|(id, offset)| report.restorable.get(id) >= Some(offset));
+    report.windows.last().filter(|_| is_stored).map(|window| window.until)
+}
+
+/// Whether the journal can neither record half-loaded shards, nor confirm writes as soon as they open.
+pub(crate) fn is_journal_locked_out(v: &ClusterView<'_>) -> bool {
+    let (users, storage) = (UserRules::new(v), confirming_storage(v.snapshot));
+    v.responding().all(|(_, node)| has_closed_acl(&users, node))
+        && v.responding_owners()
+            .filter_map(|node| Terms::in_settings(&node.config))
+            .all(|terms| terms.storage == storage)
+}
+
+/// Whether a replica may have missed the load, and would serve the discarded data.
+pub(crate) fn has_detached_replica(v: &ClusterView<'_>) -> bool {
+    v.responding().any(|(member, node)| {
+        node.keys > 0 && !v.primary(member.pod.shard).is_some_and(|(_, primary)| is_linked(member, primary))
+    })
+}

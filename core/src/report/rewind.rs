@@ -1,0 +1,218 @@
+//! Advances the record of a rewind. The operator acts on a phase only after the status with it has been written.
+
+use std::collections::BTreeMap;
+
+use super::backup::has_backed_up_current_data;
+use super::health::Health;
+use super::transfer_runs::ended_run;
+use super::types::{api_count, api_time, moment_of};
+use crate::api::annotations::REWIND;
+use crate::api::rewind_status::{RewindState, RewindStatus};
+use crate::model::transfer::{RewindPhase, RewindRecord, RewindRequest, TransferResult, TransferState, Work};
+use crate::model::{Moment, Snapshot, StepKind};
+use crate::plan::analysis::rewind::{closed_offsets, new_request, obstacle, time_covering, wanted_check};
+
+/// How long a request waits for an obstacle to clear, in milliseconds. It must not take effect hours later.
+const CHECKING_MS: i64 = 300_000;
+/// How long clients may be locked out without progress, in milliseconds.
+const CLOSING_MS: i64 = 120_000;
+/// How far the requested time may be ahead of the operator's clock, in milliseconds.
+const CLOCK_SKEW_MS: i64 = 5_000;
+
+/// Returns `status.rewind` after this pass. `is_open` says that no shard is left to load.
+pub(super) fn rewind_status(
+    health: &Health<'_, '_>,
+    is_open: bool,
+    previous: Option<&RewindStatus>,
+) -> Option<RewindStatus> {
+    let s = health.view.snapshot;
+    match next_record(health, is_open) {
+        Some(next) if Some(&next) != s.rewind() => {
+            Some(to_status(next, s.now, previous.map_or(1, |previous| previous.revision + 1)))
+        }
+        Some(_) | None => previous.cloned(),
+    }
+}
+
+fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
+    let s = health.view.snapshot;
+    let mut record = s.rewind().cloned();
+    if let Some(record) = &mut record {
+        match record.phase.clone() {
+            RewindPhase::Checking => record.phase = after_checking(health, record),
+            RewindPhase::Closing(offsets) => advance_closing(health, record, &offsets),
+            RewindPhase::Loading if is_open => record.phase = RewindPhase::Done,
+            RewindPhase::Loading | RewindPhase::Done | RewindPhase::Refused(_) => {}
+        }
+        let is_unloaded = record.phase == RewindPhase::Loading || s.recorded.restore.is_some();
+        if !is_unloaded && has_backed_up_current_data(s, health.done) {
+            record.refill_to = None;
+        }
+    }
+    match s.requests.rewind.as_ref().map(|text| new_request(text, &s.desired.key.uid, s.rewind())) {
+        Some(Ok(Some(request))) => Some(accept(s, request, record.as_ref())),
+        _ => record,
+    }
+}
+
+/// Records a new request, which uses up its number.
+fn accept(s: &Snapshot, request: RewindRequest, last: Option<&RewindRecord>) -> RewindRecord {
+    let undo_to = last.and_then(|last| last.undo_to);
+    let mut refill_to = last.and_then(|last| last.refill_to);
+    let phase = if last.is_some_and(|last| last.phase == RewindPhase::Loading) {
+        // The shards have nothing left to lose, and this is the way out of a load that keeps failing.
+        refill_to = Some(request.to);
+        RewindPhase::Loading
+    } else if request.to.since(s.now) > CLOCK_SKEW_MS {
+        RewindPhase::Refused("that time is in the future; check its time zone".to_owned())
+    } else {
+        refusal(s).unwrap_or(RewindPhase::Checking)
+    };
+    RewindRecord { request, phase, since: s.now, undo_to, refill_to }
+}
+
+/// Returns the refusal of a rewind that waiting would not help.
+fn refusal(s: &Snapshot) -> Option<RewindPhase> {
+    let why = if s.requests.rewind.is_none() {
+        "its annotation was removed"
+    } else if !s.recorded.formation_complete {
+        // The numbers that were used may have been erased with the status.
+        "the cluster is new or has lost its status"
+    } else if !s.desired.has_journal() {
+        "the cluster has no continuous backup; restore a backup into a new cluster instead"
+    } else if s.desired.paused {
+        "the cluster is paused; resume it, and request the rewind again"
+    } else {
+        return None;
+    };
+    Some(RewindPhase::Refused(why.to_owned()))
+}
+
+fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase {
+    let s = health.view.snapshot;
+    if let Some(refused) = refusal(s) {
+        return refused;
+    }
+    let mut delay = current_obstacle(health, record).map(str::to_owned);
+    let inputs = wanted_check(s).map(|(_, inputs)| inputs);
+    let ended = ended_run(s, health.done, |work| matches!(work, Work::CheckRewind { .. }), None);
+    if let Some(ended) = ended.filter(|ended| Some(&ended.task.order.settings) == inputs.as_ref()) {
+        match ended.result {
+            TransferResult::RewindChecked(Ok(())) if delay.is_none() => {
+                return RewindPhase::Closing(BTreeMap::new());
+            }
+            TransferResult::RewindChecked(Err(why)) => return RewindPhase::Refused(why),
+            TransferResult::Failed(why) if ended.run.pod_uid.is_empty() => return RewindPhase::Refused(why),
+            TransferResult::Failed(why) => delay = Some(why),
+            _ => {}
+        }
+    }
+    match s.kubernetes.transfers.backup.as_ref().map(|pod| &pod.state) {
+        // Reading or taking a large backup may take any time.
+        Some(TransferState::Running(_) | TransferState::Ended(TransferResult::BackedUp(_))) => delay = None,
+        Some(TransferState::Pending(problem)) => delay.clone_from(problem),
+        Some(TransferState::Ended(_)) | None => {}
+    }
+    match delay {
+        Some(why) if s.now.since(record.since) > CHECKING_MS => RewindPhase::Refused(why),
+        Some(_) | None => RewindPhase::Checking,
+    }
+}
+
+fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded: &BTreeMap<String, u64>) {
+    let s = health.view.snapshot;
+    if let Some(refused) = refusal(s) {
+        record.phase = refused;
+        return;
+    }
+    let obstacle = current_obstacle(health, record);
+    let offsets = closed_offsets(health.view).filter(|_| obstacle.is_none()).unwrap_or_default();
+    if !offsets.keys().eq(recorded.keys()) {
+        // The nodes have just closed, or something has happened that may have let a write through.
+        record.phase = RewindPhase::Closing(offsets);
+    } else if let Some(time) = time_covering(s, recorded).filter(|_| !recorded.is_empty()) {
+        record.phase = RewindPhase::Loading;
+        record.undo_to = Some(time);
+        record.refill_to = Some(record.request.to);
+    } else if s.now.since(record.since) > CLOSING_MS {
+        record.phase =
+            RewindPhase::Refused(obstacle.unwrap_or("the last writes were not stored in time").to_owned());
+    }
+}
+
+/// Includes a migration that this pass has started, which the snapshot does not show.
+fn current_obstacle(health: &Health<'_, '_>, record: &RewindRecord) -> Option<&'static str> {
+    let mut kinds = health.plan.steps.iter().map(|proposal| proposal.step.kind());
+    if kinds.any(|kind| matches!(kind, StepKind::MigrateSlots | StepKind::MigrateSlotsByKey)) {
+        return Some("slots are moving");
+    }
+    obstacle(health.view, record.request.to)
+}
+
+fn to_status(record: RewindRecord, now: Moment, revision: i64) -> RewindStatus {
+    let (mut message, mut offsets) = (String::new(), BTreeMap::new());
+    let phase = match record.phase {
+        RewindPhase::Checking => RewindState::Checking,
+        RewindPhase::Closing(ends) => {
+            offsets.extend(ends.into_iter().map(|(id, offset)| (id, api_count(offset))));
+            RewindState::Closing
+        }
+        RewindPhase::Loading => RewindState::Loading,
+        RewindPhase::Done => RewindState::Done,
+        RewindPhase::Refused(why) => {
+            message = why;
+            RewindState::Refused
+        }
+    };
+    RewindStatus {
+        uid: record.request.uid,
+        number: record.request.number,
+        to: record.request.to.rfc_3339(),
+        phase,
+        message,
+        undo_to: record.undo_to.map(Moment::rfc_3339),
+        refill_to: record.refill_to.map(Moment::rfc_3339),
+        offsets,
+        since: api_time(now),
+        revision,
+    }
+}
+
+/// Reads the record back from the status.
+pub(super) fn recorded_rewind(status: &RewindStatus) -> Option<RewindRecord> {
+    let offsets = status.offsets.iter().map(|(id, offset)| (id.clone(), offset.unsigned_abs()));
+    Some(RewindRecord {
+        request: RewindRequest {
+            uid: status.uid.clone(),
+            number: status.number,
+            to: Moment::from_rfc_3339(&status.to)?,
+        },
+        phase: match status.phase {
+            RewindState::Checking => RewindPhase::Checking,
+            RewindState::Closing => RewindPhase::Closing(offsets.collect()),
+            RewindState::Loading => RewindPhase::Loading,
+            RewindState::Done => RewindPhase::Done,
+            RewindState::Refused => RewindPhase::Refused(status.message.clone()),
+        },
+        since: moment_of(&status.since),
+        undo_to: status.undo_to.as_deref().and_then(Moment::from_rfc_3339),
+        refill_to: status.refill_to.as_deref().and_then(Moment::from_rfc_3339),
+    })
+}
+
+/// Returns a message while the annotation is ignored, or its request was refused.
+pub(super) fn ignored_rewind(s: &Snapshot) -> Option<String> {
+    let key = &s.desired.key;
+    let remove =
+        format!("remove the annotation: kubectl annotate vkc {} -n {} {REWIND}-", key.name, key.namespace);
+    match new_request(s.requests.rewind.as_ref()?, &key.uid, s.rewind()) {
+        Err(why) => Some(format!("The {REWIND} annotation is ignored because {why}; {remove}")),
+        Ok(Some(_)) => None,
+        Ok(None) => match &s.rewind()?.phase {
+            RewindPhase::Refused(why) => {
+                Some(format!("The rewind was refused and changed no data: {why}; {remove}"))
+            }
+            _ => None,
+        },
+    }
+}
