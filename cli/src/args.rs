@@ -79,10 +79,18 @@ pub enum Command {
     ///
     /// Sets `spec.restartedAt`, which replaces all Pods.
     Restart(RequestArguments),
-    /// Rotate the operator's internal passwords.
+    /// Rotate the operator's internal passwords, or the generated ones.
     ///
     /// Sets the `valkey.io/rotate-passwords` annotation. No connections are dropped.
-    RotatePasswords(RequestArguments),
+    RotatePasswords {
+        /// The cluster, and how long to wait.
+        #[command(flatten)]
+        to: RequestArguments,
+        /// Rotate the passwords of users with `passwordSecret.generate` instead, by setting
+        /// `valkey.io/rotate-generated-passwords`. The previous password stays valid.
+        #[arg(long)]
+        generated: bool,
+    },
     /// Promote a replica in a planned failover.
     ///
     /// Sets the `valkey.io/hand-over` annotation. The result appears in `status.handOver`.

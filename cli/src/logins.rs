@@ -9,6 +9,7 @@ use valkey_cluster_core::api::working_spec::in_effect;
 use valkey_cluster_core::api::{ValkeyCluster, desired, valkey_io};
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::acl::{Passwords, User};
+use valkey_cluster_core::resources::generated_secret::PASSWORD;
 
 use crate::connection::{Connection, Known, describe_error};
 use crate::namespace_cache::NamespaceCache;
@@ -61,6 +62,7 @@ pub async fn app_users(cache: &NamespaceCache, desired: &Desired) -> Vec<AppUser
             Passwords::None => continue,
             // Without any password, `valkey-cli` would not log in.
             Passwords::Any => Ok("any".to_owned()),
+            Passwords::Generated { secret } => read_password(cache, secret, PASSWORD, "get secrets").await,
             Passwords::In { secret, keys } => {
                 read_password(cache, secret, keys.first().unwrap_or(name), "get secrets").await
             }
@@ -120,7 +122,8 @@ pub async fn user_password(connection: &Connection, cluster: &ValkeyCluster, use
         bail!("the spec has no user {user}; it has: {}", names.join(", "));
     };
     let Some(secret) = found.secret(name) else { return Ok(String::new()) };
-    let key = found.password_secret.keys.first().map_or(user, String::as_str);
+    let default_key = if found.password_secret.generate { PASSWORD } else { user };
+    let key = found.password_secret.keys.first().map_or(default_key, String::as_str);
     let cache = NamespaceCache::new(connection);
     match read_password(&cache, &secret, key, "get secrets (kubectl valkey rights prints the Role)").await {
         Ok(password) => Ok(password),

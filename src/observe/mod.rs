@@ -9,6 +9,7 @@ mod container_exit;
 mod effective_spec;
 mod failed_reads;
 pub mod functions;
+mod generated_secrets;
 pub mod kubernetes;
 mod load;
 mod members;

@@ -61,6 +61,7 @@ pub(super) fn user_requests(cluster: &ValkeyCluster, published: &LastPublished) 
         accept_loss: listed_nodes(cluster, annotations::ACCEPT_LOSS),
         refill: listed_nodes(cluster, annotations::REFILL),
         backup: request(annotations::BACKUP),
+        password_rotation: request(annotations::ROTATE_GENERATED).unwrap_or_default(),
         rewind: request(annotations::REWIND),
         verification: request(annotations::VERIFY_BACKUP),
     }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 
+use super::generated_secrets::add_generated_secrets;
 use crate::api::annotations;
 use crate::error::Result;
 use crate::model::acl::{Digest, Passwords, SystemUserHashes};
@@ -62,7 +63,7 @@ pub(super) async fn observe_passwords(
     if !urgent {
         refresh_system_secret(ctx, desired, memory).await;
     }
-    SecretState {
+    let mut secrets = SecretState {
         credentials_known,
         user_passwords: user_passwords(ctx, desired, memory, urgent).await,
         system_users: system_user_hashes(desired, memory),
@@ -70,7 +71,10 @@ pub(super) async fn observe_passwords(
         certificates: None,
         backup_keys_version: backup_keys_version(ctx, desired),
         missing_for_backup: missing_backup_secrets(ctx, desired),
-    }
+        generated: BTreeMap::new(),
+    };
+    add_generated_secrets(ctx, desired, &mut memory.credentials, urgent, &mut secrets).await;
+    secrets
 }
 
 fn backup_keys_version(ctx: &Ctx, desired: &Desired) -> Option<String> {
@@ -153,7 +157,7 @@ async fn user_passwords(
 ) -> UserPasswords {
     let named = desired.users.values().filter_map(|u| match &u.passwords {
         Passwords::In { secret, .. } => Some(secret.as_str()),
-        Passwords::None | Passwords::Any => None,
+        Passwords::None | Passwords::Any | Passwords::Generated { .. } => None,
     });
     let mut troubles = BTreeMap::new();
     for name in named.collect::<BTreeSet<_>>() {

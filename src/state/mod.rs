@@ -114,6 +114,8 @@ pub struct KnownCredentials {
     pub system_secret: Option<Secret>,
     /// Secrets that users of the spec name, by name.
     pub user_secrets: BTreeMap<String, UserSecret>,
+    /// Secrets under the names of the generated ones, as last read.
+    pub generated_secrets: BTreeMap<String, Secret>,
 }
 
 /// What this process has last written to the status and to the log.

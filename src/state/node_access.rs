@@ -97,6 +97,14 @@ pub(crate) struct NodeSecret {
 }
 
 impl CertificateState {
+    /// Returns the CAs that clients must trust, in PEM format; `None` while they are unknown. During a CA rotation,
+    /// these are the old and the new one.
+    pub(crate) fn server_ca_bundle(&self) -> Option<String> {
+        let source = self.source.as_ref().filter(|source| source.held.is_ok())?;
+        let published = self.node_secret.as_ref()?.given.as_ref()?;
+        self.known_certificates().bundle(&(&published.current.authorities - &source.only_clients))
+    }
+
     /// Returns all known certificates.
     pub fn known_certificates(&self) -> CertificateStore {
         let mut all = self.node_secret.as_ref().map(|r| r.stock.clone()).unwrap_or_default();

@@ -51,7 +51,12 @@ pub async fn run(arguments: Arguments) -> Result<bool> {
         Command::Pause(to) => request::set_paused(&connection, &to, true).await,
         Command::Resume(to) => request::set_paused(&connection, &to, false).await,
         Command::Restart(to) => request::restart_pods(&connection, &to).await,
-        Command::RotatePasswords(to) => request::rotate_passwords(&connection, &to).await,
+        Command::RotatePasswords { to, generated: true } => {
+            request::rotate_generated_passwords(&connection, &to).await
+        }
+        Command::RotatePasswords { to, generated: false } => {
+            request::rotate_passwords(&connection, &to).await
+        }
         Command::Failover { name, target, keep, wait } => {
             request::request_failover(&connection, &name, &target, keep, wait).await
         }

@@ -9,7 +9,7 @@ use kube::api::ListParams;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use valkey_cluster_core::api::ValkeyCluster;
-use valkey_cluster_core::api::annotations::{GONE, HAND_OVER, PAUSE, ROTATE};
+use valkey_cluster_core::api::annotations::{GONE, HAND_OVER, PAUSE, ROTATE, ROTATE_GENERATED};
 use valkey_cluster_core::api::status::{GoneState, HandOver, HandOverState};
 
 use super::follow::{follow_until, has_condition, is_current, note_timeout};
@@ -96,6 +96,31 @@ async fn follow_request(
         return Ok(true);
     }
     follow_until(connection, name, what, Some(wait.timeout), reached).await
+}
+
+/// Rotates the passwords in the generated Secrets.
+///
+/// # Errors
+/// If the cluster has none, is paused or cannot be changed.
+pub async fn rotate_generated_passwords(connection: &Connection, to: &RequestArguments) -> Result<bool> {
+    let cluster = connection.cluster(&to.name).await?;
+    if cluster.status.as_ref().is_none_or(|status| status.generated_secrets.is_empty()) {
+        let why = format!("{} has no generated Secrets: set passwordSecret.generate for a user", to.name);
+        return Err(Failure::Refused(why).into());
+    }
+    refuse_if_paused(&cluster)?;
+    let request = format!("{:.6}", Timestamp::now());
+    patch_cluster(connection, &to.name, annotation_patch(ROTATE_GENERATED, Some(&request))).await?;
+    let reached = |cluster: &ValkeyCluster| {
+        cluster.status.as_ref()?.generated_secrets.values().all(|last| *last == request).then_some(true)
+    };
+    let is_done = follow_request(connection, &to.name, "the new passwords", to.wait, reached).await?;
+    if is_done && !to.wait.no_wait {
+        print_note(
+            "restart the applications, and then remove the key previous-password from each generated Secret",
+        );
+    }
+    Ok(is_done)
 }
 
 /// Renews the passwords of the system users. The end is an event, because the status has no

@@ -31,3 +31,6 @@ pub const REFILL: &str = "valkey.io/refill";
 /// Requests a rewind. The value is `UID NUMBER TIME`: the cluster's UID, a number that is higher than
 /// `status.rewind.number`, and the time to go back to.
 pub const REWIND: &str = "valkey.io/rewind";
+
+/// Requests new passwords for the users with `passwordSecret.generate` each time its value changes.
+pub const ROTATE_GENERATED: &str = "valkey.io/rotate-generated-passwords";

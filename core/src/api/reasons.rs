@@ -155,7 +155,7 @@ reasons! {
              is invalid, fix `spec.networking`";
         StatusFailed: "The API server rejected a status update.",
             "allow the operator to patch `valkeyclusters/status`, in its role and in any policy or webhook";
-        PasswordsFailed: "The API server rejected the system users' password Secret.",
+        PasswordsFailed: "The API server rejected a Secret with the system users' passwords or a generated one.",
             "allow the operator to write Secrets in this namespace, in its role and in any quota, policy or webhook";
         SwitchFailed: "The nodes failed to switch between plaintext and TLS. The operator retries.", "";
         CertificateRefused: "The TLS Secret is missing or invalid, or the certificate has expired. The cluster stays \

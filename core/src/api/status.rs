@@ -148,6 +148,10 @@ pub struct ValkeyClusterStatus {
     #[schemars(schema_with = "functions_schema")]
     pub functions: BTreeMap<String, String>,
 
+    /// Secrets that the operator has generated, each with its last rotation request.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub generated_secrets: BTreeMap<String, String>,
+
     /// The last spec that worked, as JSON. Repairs use it while the spec is invalid or its Pods cannot start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_working_spec: Option<String>,

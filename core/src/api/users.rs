@@ -123,6 +123,9 @@ pub struct PasswordSecretSpec {
     /// Keys in the Secret; none means the name of the user.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<String>,
+    /// Whether the operator creates the Secret with a random password.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub generate: bool,
 }
 
 impl UserSpec {
@@ -145,7 +148,7 @@ impl UserSpec {
     /// Returns the name of the Secret with the passwords, if the user needs one.
     pub fn secret(&self, cluster: &str) -> Option<String> {
         match desired_user(cluster, self).ok()?.passwords {
-            Passwords::In { secret, .. } => Some(secret),
+            Passwords::In { secret, .. } | Passwords::Generated { secret } => Some(secret),
             Passwords::None | Passwords::Any => None,
         }
     }
@@ -174,6 +177,12 @@ const KEY: &str = r"^[-._a-zA-Z0-9]+$";
 
 /// Returns the schema of the list of users.
 pub(super) fn users_schema(_: &mut SchemaGenerator) -> Schema {
+    let mut password_secret = password_secret_schema();
+    if let Some(Value::Object(properties)) = password_secret.get_mut("properties") {
+        let generate = json!({"type": "boolean", "description": "Have the operator create the Secret, with a random \
+            password and the connection details. Requires a `name` that no other user has, and no `keys`."});
+        properties.insert("generate".to_owned(), generate);
+    }
     users_schema_with(&json!({
         "enabled": {"type": "boolean", "description": "Whether the user can authenticate. Defaults to true. \
             Disabling a user does not close existing connections."},
@@ -182,7 +191,7 @@ pub(super) fn users_schema(_: &mut SchemaGenerator) -> Schema {
             authenticate only with a certificate. Defaults to false."},
         "password": schema::open_object("Always rejected: use passwordSecret instead."),
         "state": {"type": "string", "description": "Always rejected: use enabled instead."},
-        "passwordSecret": password_secret_schema()
+        "passwordSecret": password_secret
     }))
 }
 
@@ -294,6 +303,14 @@ pub(super) const FOREIGN: (&str, &str) = (
      resetpass), and enabled: false to disable a user",
 );
 
+/// CEL rule and its message: a generated Secret has an explicit name, so that admission policies see it.
+pub(super) const GENERATED: (&str, &str) = (
+    "self.all(u, !has(u.passwordSecret) || !has(u.passwordSecret.generate) || !u.passwordSecret.generate || \
+     (has(u.passwordSecret.name) && u.passwordSecret.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$') && \
+     !u.passwordSecret.name.startsWith('internal-') && !has(u.passwordSecret.keys)))",
+    "users: passwordSecret.generate requires a valid Secret name that does not start with internal-, and no keys",
+);
+
 /// CEL rule and its message: the reverse for `acl.users`.
 pub(super) const FOREIGN_TO_ACL: (&str, &str) = (
     "self.all(u, !has(u.enabled) && !has(u.nopass) && !has(u.resetpass) && !has(u.passwordSecret))",
@@ -306,6 +323,22 @@ pub(super) const FOREIGN_TO_ACL: (&str, &str) = (
 /// # Errors
 /// A sentence, for an object that was stored before a rule existed.
 pub(super) fn desired_users(cluster: &str, given: &[UserSpec]) -> Result<BTreeMap<String, User>, String> {
+    for user in given.iter().filter(|user| user.password_secret.generate) {
+        let PasswordSecretSpec { name, keys, .. } = &user.password_secret;
+        if name.is_empty() || name.starts_with("internal-") || !keys.is_empty() {
+            return Err(format!("spec.{}", GENERATED.1));
+        }
+        if given
+            .iter()
+            .filter(|other| other.password_secret.generate && other.password_secret.name == *name)
+            .count()
+            > 1
+        {
+            return Err(format!(
+                "spec.users: several users generate the Secret {name}; give each its own passwordSecret.name"
+            ));
+        }
+    }
     given.iter().map(|u| Ok((u.name.clone(), desired_user(cluster, u)?))).collect()
 }
 
@@ -352,7 +385,10 @@ fn allowed_databases(u: &UserSpec) -> Result<Option<BTreeSet<u32>>, String> {
 }
 
 fn password_source(cluster: &str, u: &UserSpec) -> Passwords {
-    let PasswordSecretSpec { name, keys } = &u.password_secret;
+    let PasswordSecretSpec { name, keys, generate } = &u.password_secret;
+    if *generate {
+        return Passwords::Generated { secret: name.clone() };
+    }
     let secret = if name.is_empty() { format!("{cluster}-users") } else { name.clone() };
     let keys = if keys.is_empty() { vec![u.name.clone()] } else { keys.clone() };
     Passwords::In { secret, keys }

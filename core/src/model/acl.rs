@@ -25,6 +25,14 @@ pub struct User {
 }
 
 impl User {
+    /// Returns the name of the Secret that the operator generates for this user.
+    pub fn generated_secret(&self) -> Option<&str> {
+        match &self.passwords {
+            Passwords::Generated { secret } => Some(secret),
+            Passwords::None | Passwords::Any | Passwords::In { .. } => None,
+        }
+    }
+
     /// Whether any password is accepted, by its field or by one of the rules.
     pub fn is_open(&self) -> bool {
         self.passwords == Passwords::Any || needs_no_password(self.rules.iter().map(String::as_str))
@@ -49,6 +57,11 @@ pub enum Passwords {
         secret: String,
         /// Keys of the Secret.
         keys: Vec<String>,
+    },
+    /// The passwords that the operator generates.
+    Generated {
+        /// Name of the Secret that it stores them in.
+        secret: String,
     },
 }
 

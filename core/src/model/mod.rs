@@ -16,6 +16,7 @@ pub mod fence;
 pub mod fork_guard;
 pub mod full_sync;
 pub mod functions;
+pub mod generated_secret;
 pub mod hand_over_request;
 pub mod harmful_settings;
 pub mod history;

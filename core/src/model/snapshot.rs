@@ -11,6 +11,7 @@ use super::certificates::Certificates;
 use super::data_layout::DataLayout;
 use super::desired::Desired;
 use super::functions::Functions;
+use super::generated_secret::GeneratedSecret;
 use super::hand_over_request::HandOverRequest;
 use super::history::ObservationHistory;
 use super::ids::{Moment, NodeId, PodName, PodUid, Revision, Shard, WorkerName};
@@ -20,7 +21,8 @@ use super::rollout::{Resize, Rollout};
 use super::spec_source::Proven;
 use super::step::Object;
 use super::transfer::{
-    BackupRecord, JournalRecord, Origin, RefillSource, RestoreRecord, RewindPhase, RewindRecord, Transfers, VerificationRecord,
+    BackupRecord, JournalRecord, Origin, RefillSource, RestoreRecord, RewindPhase, RewindRecord, Transfers,
+    VerificationRecord,
 };
 use super::valkey_config::PING_INTERVAL;
 use crate::model::node::{NodeReport, Observed};
@@ -153,6 +155,8 @@ pub struct SecretState {
     /// Password hashes of each user of the spec that has passwords, or what is missing, as a
     /// sentence.
     pub user_passwords: BTreeMap<String, Result<Vec<Digest>, String>>,
+    /// The generated Secrets by user name. One that cannot be judged in this pass is left out.
+    pub generated: BTreeMap<String, GeneratedSecret>,
     /// Problems with passwords of the spec that can still be used, as sentences.
     pub password_warnings: BTreeSet<String>,
     /// The Secrets of `spec.backup.storage` that do not exist.
@@ -200,6 +204,8 @@ pub struct RecordedState {
     pub image: Option<String>,
     /// The message of the condition `KnownFault`; empty if the status has none.
     pub known_faults: String,
+    /// The Secrets that were generated, each with its last rotation request (`status.generatedSecrets`).
+    pub generated_secrets: BTreeMap<String, String>,
     /// `status.addresses`.
     pub addresses: Option<Addresses>,
     /// The port in `status.endpoints`, which external clients were given.
@@ -243,6 +249,8 @@ pub struct UserRequests {
     pub verification: Option<String>,
     /// Value of the annotation that requests a rewind.
     pub rewind: Option<String>,
+    /// Value of the annotation that requests new generated passwords; empty if there is none.
+    pub password_rotation: String,
 }
 
 impl Snapshot {
@@ -258,7 +266,8 @@ impl Snapshot {
 
     /// Whether a rewind keeps clients away from all keys.
     pub fn is_closed_for_rewind(&self) -> bool {
-        self.rewind().is_some_and(|record| matches!(record.phase, RewindPhase::Closing(_) | RewindPhase::Loading))
+        self.rewind()
+            .is_some_and(|record| matches!(record.phase, RewindPhase::Closing(_) | RewindPhase::Loading))
     }
 
     /// Returns the time of a rewind whose data has no backup yet. The newest backup still leads to the discarded writes.

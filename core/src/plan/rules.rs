@@ -57,6 +57,7 @@ const CONFIGURATION: &[Rule] = &[
     ("close misled connections", addresses::connections::close_misled_connections),
     ("host names and zones", addresses::announcements::update_announcements),
     ("Services of nodes", addresses::services::apply_node_services),
+    ("generated Secrets", configuration::generated_secrets::write_generated_secrets),
     ("users", configuration::users::apply_users),
     ("function libraries", configuration::functions::copy_function_libraries),
     ("TLS mode", configuration::tls_mode::switch_tls_mode),

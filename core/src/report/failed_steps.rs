@@ -39,7 +39,9 @@ pub(super) fn reason_of(failure: &StepFailure) -> Option<StatusReason> {
         | StepKind::DeleteService
         | StepKind::PublishCertificates => StatusReason::ApplyFailed,
         StepKind::MarkFormed | StepKind::RecordInSync => StatusReason::StatusFailed,
-        StepKind::RotatePasswords | StepKind::DropPreviousPassword => StatusReason::PasswordsFailed,
+        StepKind::RotatePasswords | StepKind::DropPreviousPassword | StepKind::WriteUserSecret => {
+            StatusReason::PasswordsFailed
+        }
         StepKind::MigrateSlotsByKey | StepKind::RollBackSlots => StatusReason::SlotsStuck,
         StepKind::GuardFork => StatusReason::WouldNotFit,
         StepKind::SwitchTlsMode => StatusReason::SwitchFailed,

@@ -46,7 +46,7 @@ use crate::api::{State, StatusReason, ValkeyCluster, ValkeyClusterStatus};
 use crate::model::{ApiStep, DataLayout, Moment, Outcome, Plan, Snapshot, Step, StepResult};
 use crate::plan::analysis::addresses::endpoints;
 use crate::plan::analysis::requested_hand_over::{HandOverProgress, request_progress};
-use crate::plan::analysis::{declared_dead, purge};
+use crate::plan::analysis::{declared_dead, generated_secrets, purge};
 use crate::report::types::{Gauges, Report};
 use crate::resources::labels::primary_selector;
 use crate::resources::rollout::canary::stable_image;
@@ -116,6 +116,7 @@ pub fn report(
         hand_over: hand_over_status(&view),
         gone: declared_dead_nodes(&view),
         functions: snapshot.valkey.functions.agreement(),
+        generated_secrets: generated_secrets::to_record(snapshot),
         last_working_spec: previous.and_then(|previous| previous.last_working_spec.clone()),
         topology: topology::cluster_topology(&health, previous),
         conditions,

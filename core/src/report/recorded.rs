@@ -24,6 +24,7 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
         shards_with_slots: with_slots.filter_map(|t| u16::try_from(t.shard).ok()).map(Shard).collect(),
         shape: status.shape.as_deref().and_then(|text| text.parse().ok()),
         image: status.image.clone(),
+        generated_secrets: status.generated_secrets.clone(),
         addresses: status.addresses.map(Into::into),
         external_port: status
             .endpoints

@@ -99,6 +99,9 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
         ApiStep::RotatePasswords => {
             (0, "PasswordsRenewed", "Updated the system users Secret:", p.note.clone())
         }
+        ApiStep::WriteUserSecret { user, .. } => {
+            (0, "UserSecretWritten", "Wrote the Secret for", format!("{user} ({})", p.note))
+        }
         ApiStep::DropPreviousPassword => {
             (6, "PasswordsSettled", "Completed password rotation:", p.note.clone())
         }
@@ -111,7 +114,9 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
         ApiStep::StartTransfer(task) => match &task.work {
             Work::Backup { .. } => (9, "BackupStarted", "Started a backup:", p.note.clone()),
             Work::Verify { name, .. } => (9, "VerificationStarted", "Started verifying backup", name.clone()),
-            Work::CheckRewind { to, .. } => (9, "VerificationStarted", "Started checking a rewind to", to.rfc_3339()),
+            Work::CheckRewind { to, .. } => {
+                (9, "VerificationStarted", "Started checking a rewind to", to.rfc_3339())
+            }
             // The condition says when it works.
             Work::Journal { .. } => return None,
             Work::Restore { .. } | Work::LoadFiles(_) | Work::Import(_) => {

@@ -68,6 +68,8 @@ pub const CERTIFICATES: &str = "valkey.io/certificates";
 /// Annotation of the Secret: the value of [`ROTATE`](crate::api::annotations::ROTATE) for which its
 /// passwords were generated.
 pub const ROTATED: &str = "valkey.io/rotated";
+/// Annotation on a generated Secret: `CLUSTER/USER`. It has no UID, so that a restored cluster keeps its passwords.
+pub const GENERATED_FOR: &str = "valkey.io/generated-for";
 /// Annotation of the Secret: when the password of the exporters was generated, in milliseconds
 /// since 1970.
 pub const EXPORTER_SINCE: &str = "valkey.io/exporter-since";

@@ -1,6 +1,7 @@
 //! Dispatches the steps that write to the API server, and executes those that concern the whole cluster.
 
 mod addresses;
+mod generated_secrets;
 mod in_sync;
 mod objects;
 mod pod_patches;
@@ -61,6 +62,7 @@ impl Executor<'_> {
             ApiStep::PublishCertificates(given) => {
                 self.if_all_pods_are_seen(self.publish_certificates(given)).await
             }
+            ApiStep::WriteUserSecret { user, change } => Box::pin(self.write_user_secret(user, change)).await,
             ApiStep::DropPreviousPassword => self.if_all_pods_are_seen(self.drop_previous_password()).await,
             ApiStep::RotatePasswords => self.rotate_passwords().await,
             ApiStep::CreatePod { name, shard, index, worker, constraints, failures } => {
@@ -221,6 +223,7 @@ fn creates_object(step: &ApiStep) -> bool {
             | ApiStep::ApplyService { .. }
             | ApiStep::PublishCertificates(_)
             | ApiStep::CreatePod { .. }
+            | ApiStep::WriteUserSecret { .. }
             | ApiStep::StartTransfer(_)
     )
 }

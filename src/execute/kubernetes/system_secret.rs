@@ -142,7 +142,7 @@ impl Executor<'_> {
 
 /// Returns 32 letters and digits (190 bits) from a random generator that the operating system
 /// seeds.
-fn random_password() -> String {
+pub(super) fn random_password() -> String {
     use rand::distr::{Alphanumeric, SampleString};
     Alphanumeric.sample_string(&mut rand::rng(), 32)
 }

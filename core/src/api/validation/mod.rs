@@ -44,7 +44,13 @@ pub fn all() -> Vec<Placed> {
     rules.extend([modules_once(), modules_outside(), config_names(), config_name_length()]);
     rules.extend(MANAGED.iter().map(managed_settings_rule));
     rules.extend([node_timeout(), safe_node_timeout(), safe_fencing(), diskless_load()]);
-    rules.extend([user_names(), user_permissions(), user_passwords(), user_databases()]);
+    rules.extend([
+        user_names(),
+        user_permissions(),
+        user_passwords(),
+        user_generated_secrets(),
+        user_databases(),
+    ]);
     rules.extend([acl_user_names(), acl_user_permissions(), acl_user_fields(), acl_user_databases()]);
     rules.extend([replicas_once(), users_once()]);
     rules.extend(AMOUNTS.iter().map(|(id, path)| quantities_rule(id, path)));
@@ -356,6 +362,10 @@ fn user_permissions() -> Placed {
 
 fn user_passwords() -> Placed {
     rule_at("user-passwords", USERS, users::FOREIGN.0, users::FOREIGN.1)
+}
+
+fn user_generated_secrets() -> Placed {
+    rule_at("user-generated-secrets", USERS, users::GENERATED.0, users::GENERATED.1)
 }
 
 fn user_databases() -> Placed {

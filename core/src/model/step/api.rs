@@ -10,6 +10,7 @@ use crate::model::addresses::Route;
 use crate::model::addresses::external::{KnownAddress, ServiceKind, ServiceTarget};
 use crate::model::certificates::PublishedCertificates;
 use crate::model::data_layout::DataLayout;
+use crate::model::generated_secret::SecretChange;
 use crate::model::ids::{Fingerprint, PodName, PodRef, PodUid, Shard, WorkerName};
 use crate::model::placement::PlacementConstraints;
 use crate::model::pod::RoleLabel;
@@ -156,6 +157,13 @@ pub enum ApiStep {
     RotatePasswords,
     /// Removes the operator's previous password from the Secret.
     DropPreviousPassword,
+    /// Writes the generated Secret of a user.
+    WriteUserSecret {
+        /// The user's name.
+        user: String,
+        /// What changes.
+        change: SecretChange,
+    },
     /// Creates the Pod of a transfer.
     StartTransfer(Box<Task>),
     /// Deletes the Pod of a transfer.
@@ -201,6 +209,7 @@ impl ApiStep {
             | Self::PurgeKeys { .. }
             | Self::RotatePasswords
             | Self::DropPreviousPassword
+            | Self::WriteUserSecret { .. }
             | Self::StartTransfer(_)
             | Self::StopTransfer { .. }
             | Self::CutOver { .. } => None,
@@ -215,6 +224,7 @@ impl ApiStep {
             Self::Apply(Object::Secret) | Self::RotatePasswords | Self::DropPreviousPassword => {
                 "Writing the system users Secret"
             }
+            Self::WriteUserSecret { .. } => "Writing a generated Secret",
             Self::Apply(Object::ConfigMap) => "Writing the ConfigMap",
             Self::Apply(Object::Service) | Self::ApplyService { .. } => "Writing the Services",
             Self::RouteService { .. } => "Changing the selector of a Service",
@@ -258,6 +268,7 @@ impl ApiStep {
             | Self::DeleteService { .. }
             | Self::RotatePasswords
             | Self::DropPreviousPassword
+            | Self::WriteUserSecret { .. }
             | Self::DeletePod { .. }
             | Self::ResizePod { .. }
             | Self::CompleteResize { .. }
@@ -331,13 +342,14 @@ impl fmt::Display for ApiStep {
             Self::PurgeKeys { on, shape } => write!(f, "purge {} primaries for {shape}", on.len()),
             Self::RotatePasswords => write!(f, "rotate passwords"),
             Self::DropPreviousPassword => write!(f, "drop previous password"),
+            Self::WriteUserSecret { user, change } => write!(f, "{change} the Secret of {user}"),
             Self::StartTransfer(task) => {
                 if let Work::Verify { name, .. } = &task.work {
                     return write!(f, "verify backup {name}");
                 }
                 if let Work::CheckRewind { .. } = &task.work {
- return write!(f, "check the rewind");
-}
+                    return write!(f, "check the rewind");
+                }
                 write!(f, "start {} of {}", task.work.kind(), task.slots)?;
                 task.reshard_to.map_or(Ok(()), |shards| write!(f, " for {shards} shards"))
             }

@@ -65,6 +65,7 @@ step_kinds! {
         PurgeKeys = "Purge", "Deletes all keys, as requested in the spec";
         RotatePasswords = "Renew", "Writes new passwords for the system users";
         DropPreviousPassword = "Settle", "Removes the operator's previous password";
+        WriteUserSecret = "WriteUserSecret", "Creates, updates or rotates a generated Secret";
         StartTransfer = "StartTransfer", "Creates a backup, restore or import Pod";
         StopTransfer = "StopTransfer", "Deletes a backup, restore or import Pod";
         CutOver = "CutOver", "Tells an import to stop following its source, or cancels that request";

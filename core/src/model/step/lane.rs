@@ -96,6 +96,7 @@ impl Step {
                     | ApiStep::DeleteService { .. }
                     | ApiStep::StartTransfer(_)
                     | ApiStep::StopTransfer { .. }
+                    | ApiStep::WriteUserSecret { .. }
                     | ApiStep::CutOver { .. }
             ) | Step::Node(
                 NodeStep::Configure { .. }

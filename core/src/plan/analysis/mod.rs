@@ -13,6 +13,7 @@ pub mod faults;
 pub mod fences;
 pub mod forks;
 pub mod formation;
+pub(crate) mod generated_secrets;
 pub(crate) mod given_up;
 pub mod in_sync;
 pub(crate) mod initial_primaries;

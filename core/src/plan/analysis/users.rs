@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::closed_shards::{admits_restore, closed_shards};
+use super::generated_secrets;
 use super::user_databases::{database_rules, unenforceable_limits};
 use crate::model::acl::{
     AclList, AclRules, Digest, Passwords, User, is_in_effect, is_open, rules_of, stored_refusal,
@@ -61,13 +62,19 @@ impl<'v, 'a> UserRules<'v, 'a> {
     pub(crate) fn is_closed(&self, node: &NodeReport) -> bool {
         let is_in_closed_shard =
             || self.v.by_id(&node.id).is_some_and(|m| self.closed.contains(&m.pod.shard));
-        self.v.snapshot.is_closed_for_rewind() || admits_restore(node) == Some(true) || (!self.closed.is_empty() && is_in_closed_shard())
+        self.v.snapshot.is_closed_for_rewind()
+            || admits_restore(node) == Some(true)
+            || (!self.closed.is_empty() && is_in_closed_shard())
     }
 
     fn on_node<'r>(&self, node: &NodeReport, rules: &'r AclRules) -> Cow<'r, AclRules> {
         if self.v.snapshot.is_closed_for_rewind() {
             Cow::Owned(with_more_rules(rules, &[&CLOSED[..], &LISTING_COMMANDS].concat()))
-        } else if self.is_closed(node) { Cow::Owned(with_more_rules(rules, &CLOSED)) } else { Cow::Borrowed(rules) }
+        } else if self.is_closed(node) {
+            Cow::Owned(with_more_rules(rules, &CLOSED))
+        } else {
+            Cow::Borrowed(rules)
+        }
     }
 
     /// Whether the node has every user that can be set.
@@ -173,7 +180,9 @@ pub(crate) fn wanted_rules(v: &ClusterView<'_>, user: &str) -> Option<Vec<String
     };
     let digests: &[Digest] = match &spec.passwords {
         Passwords::None | Passwords::Any => &[],
-        Passwords::In { .. } => v.snapshot.secrets.user_passwords.get(user)?.as_ref().ok()?,
+        Passwords::In { .. } | Passwords::Generated { .. } => {
+            v.snapshot.secrets.user_passwords.get(user)?.as_ref().ok()?
+        }
     };
     Some(rules_of_user(spec, digests))
 }
@@ -191,7 +200,8 @@ pub fn rules_of_user(spec: &User, digests: &[Digest]) -> Vec<String> {
 /// enforced.
 pub(crate) fn user_problems(v: &ClusterView<'_>) -> Vec<Blocked> {
     let errors = v.snapshot.secrets.user_passwords.values().filter_map(|p| p.as_ref().err());
-    let missing = errors.map(|message| Blocked::new(BlockReason::UserRefused, None, message.clone()));
+    let errors = errors.cloned().chain(generated_secrets::problems(v.snapshot));
+    let missing = errors.map(|message| Blocked::new(BlockReason::UserRefused, None, message));
     missing.chain(unenforceable_limits(v)).collect()
 }
 

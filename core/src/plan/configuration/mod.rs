@@ -2,6 +2,7 @@
 
 pub mod certificates;
 pub(crate) mod functions;
+pub(crate) mod generated_secrets;
 pub(crate) mod objects;
 mod password_rotation;
 pub(crate) mod settings;

@@ -1,0 +1,57 @@
+//! Tells a Secret that is yet to be generated from one that was deleted while applications use its password.
+
+use std::collections::BTreeMap;
+
+use crate::model::Snapshot;
+use crate::model::generated_secret::GeneratedSecret;
+
+/// Whether the annotation has changed since a Secret last saw it. Removing it requests nothing.
+pub(crate) fn is_rotation_requested(s: &Snapshot, last: &str) -> bool {
+    !s.requests.password_rotation.is_empty() && s.requests.password_rotation != last
+}
+
+/// Whether this user's missing Secret may be created: it never existed, or new passwords were requested since.
+pub(crate) fn may_create(s: &Snapshot, user: &str) -> bool {
+    let recorded = secret_of(s, user).and_then(|name| s.recorded.generated_secrets.get(name));
+    recorded.is_none_or(|last| is_rotation_requested(s, last))
+}
+
+fn secret_of<'a>(s: &'a Snapshot, user: &str) -> Option<&'a str> {
+    s.desired.users.get(user)?.generated_secret()
+}
+
+/// Returns a message for each generated Secret that needs the user's attention.
+pub(crate) fn problems(s: &Snapshot) -> Vec<String> {
+    let (key, mut all) = (&s.desired.key, Vec::new());
+    for (user, state) in &s.secrets.generated {
+        let name = secret_of(s, user).unwrap_or_default();
+        match state {
+            GeneratedSecret::Foreign => all.push(format!(
+                "spec.users: the Secret {name} was not generated for {user}, so it is left unchanged and unused; \
+                 choose another passwordSecret.name, or remove generate and list its keys"
+            )),
+            GeneratedSecret::Missing if !may_create(s, user) => all.push(format!(
+                "spec.users: the generated Secret {name} was deleted, and the nodes still accept its password; \
+                 restore it, or replace the password and restart the applications: kubectl valkey rotate-passwords {} \
+                 -n {} --generated",
+                key.name, key.namespace
+            )),
+            GeneratedSecret::Missing | GeneratedSecret::Present { .. } => {}
+        }
+    }
+    all
+}
+
+/// Returns `status.generatedSecrets`. A rotation is recorded once it is complete.
+pub(crate) fn to_record(s: &Snapshot) -> BTreeMap<String, String> {
+    let mut all = BTreeMap::new();
+    for user in s.desired.users.keys() {
+        let Some(name) = secret_of(s, user) else { continue };
+        let last = match s.secrets.generated.get(user) {
+            Some(GeneratedSecret::Present { rotation, next: None, .. }) => Some(rotation),
+            Some(_) | None => s.recorded.generated_secrets.get(name),
+        };
+        all.extend(last.map(|last| (name.to_owned(), last.clone())));
+    }
+    all
+}

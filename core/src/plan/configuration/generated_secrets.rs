@@ -1,0 +1,42 @@
+//! Generated Secrets: creates them, keeps their connection details current, and rotates their passwords.
+//!
+//! Applications see a new password only after every node accepts it.
+
+use crate::model::acl::password_digests;
+use crate::model::generated_secret::{GeneratedSecret, SecretChange};
+use crate::model::{ApiStep, Plan, Proposal, Reason};
+use crate::plan::analysis::generated_secrets::{is_rotation_requested, may_create};
+use crate::plan::analysis::missing_primaries::may_hold_copy;
+use crate::view::ClusterView;
+
+pub(crate) fn write_generated_secrets(v: &ClusterView<'_>) -> Plan {
+    let (s, mut plan) = (v.snapshot, Plan::default());
+    for (user, state) in &s.secrets.generated {
+        let (change, note) = match state {
+            GeneratedSecret::Missing if may_create(s, user) => (SecretChange::Create, "generated a password"),
+            GeneratedSecret::Present { next: Some(next), .. } if is_accepted_everywhere(v, user, next) => {
+                (SecretChange::FinishRotation(next.clone()), "published the new password")
+            }
+            GeneratedSecret::Present { rotation, next: None, .. } if is_rotation_requested(s, rotation) => {
+                (SecretChange::StartRotation, "started a password rotation")
+            }
+            GeneratedSecret::Present { is_outdated: true, .. } => {
+                (SecretChange::Refresh, "updated the connection details")
+            }
+            GeneratedSecret::Missing | GeneratedSecret::Foreign | GeneratedSecret::Present { .. } => continue,
+        };
+        let step = ApiStep::WriteUserSecret { user: user.clone(), change };
+        plan.steps.push(Proposal::new(step, Reason::Settings, note));
+    }
+    plan
+}
+
+fn is_accepted_everywhere(v: &ClusterView<'_>, user: &str, digest: &str) -> bool {
+    v.all_members().all(|member| match member.node() {
+        Some(node) => {
+            let line = node.users.as_ref().and_then(|users| users.get(user));
+            line.is_some_and(|line| password_digests(line).any(|accepted| accepted == digest))
+        }
+        None => !may_hold_copy(v, member),
+    })
+}

@@ -1,0 +1,61 @@
+//! Reads the Secrets in which the operator generates passwords.
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
+
+use crate::model::generated_secret::GeneratedSecret;
+use crate::model::{Desired, SecretState};
+use crate::resources::generated_secret::{Binding, valid_passwords};
+use crate::state::KnownCredentials;
+use crate::state::context::Ctx;
+
+/// Adds the state and the passwords of each generated Secret. An urgent pass uses only what is already known.
+pub(super) async fn add_generated_secrets(
+    ctx: &Ctx,
+    desired: &Desired,
+    known: &mut KnownCredentials,
+    is_urgent: bool,
+    secrets: &mut SecretState,
+) {
+    for (user, spec) in &desired.users {
+        let Some(name) = spec.generated_secret() else { continue };
+        if !is_urgent && let Err(error) = refresh(ctx, &desired.key.namespace, name, known).await {
+            secrets
+                .user_passwords
+                .insert(user.clone(), Err(format!("spec.users: the Secret {name} cannot be read: {error}")));
+            continue;
+        }
+        let ca = known.certificates.server_ca_bundle();
+        let Some(live) = known.generated_secrets.get(name) else {
+            // An application starts as soon as the Secret exists, so it must have the CA from the beginning.
+            if !is_urgent && (desired.template.tls.is_none() || ca.is_some()) {
+                secrets.generated.insert(user.clone(), GeneratedSecret::Missing);
+            }
+            continue;
+        };
+        let state = Binding { desired, user, ca: ca.as_deref() }.state_of(live);
+        if state != GeneratedSecret::Foreign {
+            let passwords = valid_passwords(live).ok_or_else(|| {
+                format!(
+                    "spec.users: the generated Secret {name} has no password; put the key back, or rotate it"
+                )
+            });
+            secrets.user_passwords.insert(user.clone(), passwords);
+        }
+        secrets.generated.insert(user.clone(), state);
+    }
+}
+
+/// Reads the Secret unless the watch shows the known version. The watch alone never proves that it is missing.
+async fn refresh(ctx: &Ctx, namespace: &str, name: &str, known: &mut KnownCredentials) -> kube::Result<()> {
+    if let (Some(watched), Some(read)) = (ctx.secret_meta(namespace, name), known.generated_secrets.get(name))
+        && watched.metadata.resource_version == read.metadata.resource_version
+    {
+        return Ok(());
+    }
+    match Api::<Secret>::namespaced(ctx.clients.api.clone(), namespace).get_opt(name).await? {
+        Some(live) => known.generated_secrets.insert(name.to_owned(), live),
+        None => known.generated_secrets.remove(name),
+    };
+    Ok(())
+}
