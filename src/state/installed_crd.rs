@@ -35,7 +35,7 @@ impl InstalledCrd {
         if self <= Self::WithoutRefillSource {
             (status.last_working_spec, status.image, status.rewind) = (None, None, None);
             if let Some(backup) = &mut status.backup {
-                backup.refill_from = None;
+                (backup.refill_from, backup.failed_verification) = (None, None);
                 backup.continuous.iter_mut().for_each(|continuous| continuous.last_segment = None);
             }
         }

@@ -288,9 +288,9 @@ reasons! {
             "grant permission to remove objects from the storage";
         BackupDamaged: "Verification found a missing or modified backup file.",
             "run `kubectl valkey backup now NAME -n NAMESPACE`, and find out what modified the storage";
-        VerificationFailed: "A backup could not be verified, so its integrity is unknown.",
-            "make sure the storage is readable, and rerun `kubectl valkey backup verify NAME -n NAMESPACE \
-             BACKUP`";
+        VerificationFailed: "A backup could not be verified, so its integrity is unknown. If the newest backup fails \
+            verification for any reason, the `BackupReady` condition reports this until the newest backup passes.",
+            "repair the storage or take a new backup, and rerun `kubectl valkey backup verify NAME -n NAMESPACE`";
         OlderBackupRestored: "`spec.restore.backup.name` selected an older backup, although newer ones exist \
             at that path.",
             "set the field back to `latest`; if you need the newer data, restore it into a new cluster";
@@ -321,6 +321,11 @@ impl StatusReason {
     /// Returns how much it matters.
     pub fn severity(&self) -> Severity {
         self.row().0
+    }
+
+    /// Whether it says that the backups cannot be relied on.
+    pub fn is_backup_failure(&self) -> bool {
+        matches!(self, Self::BackupFailed | Self::JournalInterrupted | Self::VerificationFailed)
     }
 
     /// Returns what it means, as sentences in Markdown.

@@ -31,7 +31,7 @@ pub struct ValkeyClusterStatus {
     pub state: Option<State>,
 
     /// `Paused`, or the reason from `Degraded`, `Ready` or `Progressing`, in that order. A Ready
-    /// cluster can still show a mistake such as `SettingRefused`.
+    /// cluster can still show a mistake such as `SettingRefused`, or a failing backup.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
 
@@ -150,6 +150,7 @@ pub struct ValkeyClusterStatus {
 
     /// Secrets that the operator has generated, each with its last rotation request.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("additionalProperties" = {"type": "string", "description": "Annotation value."}))]
     pub generated_secrets: BTreeMap<String, String>,
 
     /// The last spec that worked, as JSON. Repairs use it while the spec is invalid or its Pods cannot start.

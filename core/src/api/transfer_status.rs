@@ -54,6 +54,10 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
 
+    /// Why the newest backup failed verification. Cleared when the newest backup passes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_verification: Option<String>,
+
     /// Value of the `valkey.io/backup` annotation when the last finished backup started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,

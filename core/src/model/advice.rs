@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// Separates the problems in the message of a condition.
+pub const PROBLEM_SEPARATOR: &str = "; also: ";
+
 /// A problem, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advice {

@@ -2,6 +2,7 @@
 
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
 use super::types::{BackupGauges, api_count, api_time, moment_of};
+use super::verification::record_failed_verification;
 use crate::api::transfer_status::{BackupStatus, HeldBackup, OTHER_CLUSTER, RecentBackup, RefillFrom};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
@@ -29,6 +30,7 @@ pub(super) fn backup_status(
     if let Some(ended) = ended_backup(s, done) {
         record_end_of_backup(&mut status, ended);
     }
+    record_failed_verification(s, done, &mut status);
     status.refill_from = complete_storage(s, &status).or(refill_from);
     let next = recorded_backup(&status).and_then(|last| next_planned_backup(&s.desired, &last));
     status.next_at = next.map(|(at, _)| api_time(at));
@@ -76,7 +78,8 @@ fn record_end_of_backup(status: &mut BackupStatus, EndedRun { task, result, run 
         TransferResult::Verified(_)
         | TransferResult::Loaded(_)
         | TransferResult::NeedsLayout(_)
-        | TransferResult::RewindChecked(_) | TransferResult::Stopped => {}
+        | TransferResult::RewindChecked(_)
+        | TransferResult::Stopped => {}
     }
 }
 
@@ -88,7 +91,8 @@ fn ended_backup<'a>(s: &'a Snapshot, done: &'a [StepResult]) -> Option<EndedRun<
 /// Whether a backup has just completed that was started after the last loss or restore.
 pub(super) fn has_backed_up_current_data(s: &Snapshot, done: &[StepResult]) -> bool {
     ended_backup(s, done).is_some_and(|ended| {
-        matches!(ended.result, TransferResult::BackedUp(_)) && ended.task.origin.mark == s.recorded.origin.mark
+        matches!(ended.result, TransferResult::BackedUp(_))
+            && ended.task.origin.mark == s.recorded.origin.mark
     })
 }
 
@@ -195,7 +199,8 @@ pub(super) fn backup_events(
         TransferResult::Verified(_)
         | TransferResult::Loaded(_)
         | TransferResult::NeedsLayout(_)
-        | TransferResult::RewindChecked(_) | TransferResult::Stopped => Vec::new(),
+        | TransferResult::RewindChecked(_)
+        | TransferResult::Stopped => Vec::new(),
     }
 }
 

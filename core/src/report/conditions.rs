@@ -14,6 +14,7 @@ use super::types::api_time;
 use crate::api::journal_status::CONTINUOUS_BACKUP_READY;
 use crate::api::transfer_status::{BackupStatus, LastVerification};
 use crate::api::{State, StatusReason, ValkeyClusterStatus};
+use crate::model::advice::PROBLEM_SEPARATOR;
 use crate::model::transfer::RestoreReason;
 use crate::model::{BlockReason, Moment, SLOTS, Stage};
 use crate::plan::analysis::users;
@@ -64,7 +65,10 @@ pub(super) fn all_conditions(
         let (holds, reason, message) = journal_readiness(health.view, status, previous);
         draft_condition(CONTINUOUS_BACKUP_READY, holds, reason, message)
     });
-    let backup = backup.map(|status| backup_readiness(s, status));
+    let backup = backup.map(|status| match (backup_readiness(s, status), &status.failed_verification) {
+        ((true, ..), Some(message)) => (false, "VerificationFailed", message.clone()),
+        (readiness, _) => readiness,
+    });
     let all = all
         .chain(backup.map(|(holds, reason, message)| draft_condition("BackupReady", holds, reason, message)));
     let all = all.chain(journal).chain(paused_conditions(health)).chain(upgrade_condition(health));
@@ -124,14 +128,18 @@ pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition])
     if let Some(stalled) = holds(STALLED) {
         let others = degraded.into_iter().chain(holds("Paused"));
         let messages: Vec<&str> = [stalled].into_iter().chain(others).map(|c| c.message.as_str()).collect();
-        return (State::Failed, stalled.reason.clone(), messages.join("; also: "));
+        return (State::Failed, stalled.reason.clone(), messages.join(PROBLEM_SEPARATOR));
     }
     let state = match (degraded, ready) {
         (_, Some(_)) => State::Ready,
         (Some(_), None) => State::Degraded,
         (None, None) => busy,
     };
-    let shown = degraded.or(ready).or_else(|| find("Progressing"));
+    let failing_backup = ["BackupReady", CONTINUOUS_BACKUP_READY]
+        .into_iter()
+        .filter_map(find)
+        .find(|c| ready.is_some() && StatusReason::from(c.reason.as_str()).is_backup_failure());
+    let shown = degraded.or(failing_backup).or(ready).or_else(|| find("Progressing"));
     let (reason, message) = shown.map(|c| (c.reason.as_str(), c.message.as_str())).unwrap_or_default();
     let paused = health.view.snapshot.desired.pause_message();
     if !health.view.snapshot.desired.paused || message.contains(paused) {
@@ -239,7 +247,7 @@ fn degraded_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
             messages.push(&problem.message);
         }
     }
-    Some(draft_condition("Degraded", true, worst.reason.as_str(), messages.join("; also: ")))
+    Some(draft_condition("Degraded", true, worst.reason.as_str(), messages.join(PROBLEM_SEPARATOR)))
 }
 
 fn formed_condition(health: &Health<'_, '_>) -> ConditionDraft {

@@ -12,11 +12,13 @@ use super::restore::refilling_problem;
 use super::scheduler_messages::with_related_fields;
 use super::standstill::{failing_step, no_progress, undone_step};
 use crate::api::{Severity, StatusReason};
+use crate::model::plan::EXCEEDED_QUOTA;
 use crate::model::{
     BlockReason, Blocked, Moment, Observed, Outcome, Phase, Pod, ProbeFailure, Proposal, Scheduling, Stage,
     StepFailure, StepKind, StepResult,
 };
 use crate::report::types::{Problem, short_list};
+use crate::resources::needs;
 use crate::view::{ClusterView, Member};
 
 /// A Pod that has not started after this time is reported, even if Kubernetes gives no reason. In
@@ -104,7 +106,7 @@ pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
     let (for_addresses, failed): (BTreeSet<StepFailure>, BTreeSet<StepFailure>) =
         failing_steps(health).partition(|failure| failure.is_for_address);
     // It is the cause of the members without an address below, and repeats itself for each Service.
-    all.extend(for_addresses.first().and_then(|failure| persistent_failure(scheduling, failure)));
+    all.extend(for_addresses.first().and_then(|failure| address_failure(health.view, failure)));
     let refusals = health.plan.blocked.iter().filter(|blocked| blocked.failure.is_none());
     all.extend(refusals.filter_map(|blocked| persistent_problem(scheduling, blocked)));
     all.extend(failed.iter().filter_map(|failure| persistent_failure(scheduling, failure)));
@@ -252,6 +254,20 @@ pub(crate) fn persistent_problem(scheduling: &Scheduling, blocked: &Blocked) -> 
     }
     let reason = StatusReason::from(blocked.code);
     (reason.severity() != Severity::Delay).then(|| Problem::new(reason, blocked.message.clone()))
+}
+
+/// Adds how many Services the cluster needs if a quota has rejected one.
+fn address_failure(v: &ClusterView<'_>, failure: &StepFailure) -> Option<Problem> {
+    let desired = &v.snapshot.desired;
+    let mut problem = persistent_failure(&desired.template.scheduling, failure)?;
+    if failure.kind == StepKind::ApplyService && failure.error.contains(EXCEEDED_QUOTA) {
+        problem.message = format!(
+            "{}; raise the quota to allow {} Services for this cluster, or set spec.networking.addresses to Pod",
+            problem.message,
+            needs::services(desired).len()
+        );
+    }
+    Some(problem)
 }
 
 /// Returns the problem of a failed step that needs a user.

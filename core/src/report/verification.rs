@@ -1,10 +1,10 @@
 //! The result of the verification of a backup.
 
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
-use crate::api::transfer_status::{LastVerification, VerificationResult};
+use crate::api::transfer_status::{BackupStatus, LastVerification, VerificationResult};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
-use crate::model::transfer::{TransferResult, VerificationRecord, Verified, Work};
+use crate::model::transfer::{LATEST, TransferResult, VerificationRecord, Verified, Work};
 use crate::model::{Snapshot, StepResult};
 
 /// Returns `status.lastVerification` after this pass.
@@ -13,9 +13,24 @@ pub(super) fn last_verification(
     done: &[StepResult],
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<LastVerification> {
+    ended_verification(s, done).or_else(|| previous?.last_verification.clone())
+}
+
+/// Updates `status.backup.failedVerification`. A mistyped name or an old backup says nothing about the newest one, so
+/// it neither sets nor clears the failure.
+pub(super) fn record_failed_verification(s: &Snapshot, done: &[StepResult], status: &mut BackupStatus) {
+    let Some((ended, newest)) = ended_verification(s, done).zip(status.recent.first()) else { return };
+    if ended.backup == newest.name
+        || ended.request.split_whitespace().next().is_none_or(|name| name == LATEST)
+    {
+        status.failed_verification = (ended.result != VerificationResult::Intact).then_some(ended.message);
+    }
+}
+
+fn ended_verification(s: &Snapshot, done: &[StepResult]) -> Option<LastVerification> {
     let is_verification = |work: &Work| matches!(work, Work::Verify { .. });
     let ended = ended_run(s, done, is_verification, s.recorded.verification.as_ref().map(|last| &last.run));
-    ended.and_then(outcome_of).or_else(|| previous?.last_verification.clone())
+    ended.and_then(outcome_of)
 }
 
 fn outcome_of(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerification> {
@@ -44,7 +59,8 @@ fn outcome_of(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerifi
         TransferResult::BackedUp(_)
         | TransferResult::Loaded(_)
         | TransferResult::NeedsLayout(_)
-        | TransferResult::RewindChecked(_) | TransferResult::Stopped => {
+        | TransferResult::RewindChecked(_)
+        | TransferResult::Stopped => {
             return None;
         }
     };

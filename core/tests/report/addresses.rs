@@ -20,14 +20,14 @@ fn a_refused_service_is_named_once_and_before_its_consequence() {
     let plan = planned(&s);
     let mut failed = Vec::new();
     for proposal in plan.steps.iter().filter(|p| p.step.kind() == StepKind::ApplyService) {
-        let outcome = Outcome::Failed(format!("Service {} is forbidden", failed.len()));
+        let outcome = Outcome::Failed(format!("Service {} exceeded quota", failed.len()));
         failed.push(StepResult { proposal: proposal.clone(), outcome });
     }
     assert_eq!(failed.len(), 2);
 
     let conditions = report(&s, &plan, &failed, None).status.conditions;
     let message = &conditions.iter().find(|c| c.type_ == "Degraded").unwrap().message;
-    let expected =
-        "Writing the Services failed: Service 0 is forbidden; also: valkey-c-0-1 has no stable address";
+    let expected = "Writing the Services failed: Service 0 exceeded quota; raise the quota to allow 5 Services for this \
+         cluster, or set spec.networking.addresses to Pod; also: valkey-c-0-1 has no stable address";
     assert!(message.starts_with(expected) && !message.contains("Service 1"), "{message}");
 }

@@ -83,6 +83,7 @@ fn pod_or_worker_advice(v: &ClusterView<'_>, node: &MissingPrimary<'_, '_>, pric
     if let Some(member) = node.pod {
         return Some(declared_dead::give_up_advice(v, member, price));
     }
-    let worker = node.worker(v).filter(|worker| v.snapshot.kubernetes.workers.contains_key(*worker))?;
-    Some(declared_dead::taint_advice(worker, price))
+    // Tainting a healthy worker would evict all its other Pods.
+    let worker = v.snapshot.kubernetes.workers.get(node.worker(v)?).filter(|worker| worker.is_given_up())?;
+    Some(declared_dead::taint_advice(&worker.name, price))
 }

@@ -161,7 +161,7 @@ fn sample_task(desired: &Desired, work: Work) -> Task {
     }
 }
 
-fn services(desired: &Desired) -> Vec<Service> {
+pub(crate) fn services(desired: &Desired) -> Vec<Service> {
     let access = &desired.access;
     let outside = access.external.as_ref().and_then(|external| external.mode.service_kind());
     let inside =
