@@ -12,6 +12,7 @@ use valkey_cluster_core::model::acl::{Passwords, User};
 use valkey_cluster_core::model::addresses::external::ExternalMode;
 use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::model::certificates::CertificateLogin;
+use valkey_cluster_core::resources::quantity::parse_thousandths;
 
 use crate::network_policies::contains;
 
@@ -27,6 +28,31 @@ pub(crate) fn held_update(cluster: &ValkeyCluster) -> Option<Advice> {
         format!("spec.canaryShards limits {new} to {limit} of {shards} shards"),
         format!("raise or remove it to continue, or set spec.image to {old} to roll back"),
     ))
+}
+
+/// Describes a point-in-time restore whose field is still in the spec.
+pub(crate) fn leftover_point_in_time(cluster: &ValkeyCluster) -> Option<Advice> {
+    let time = cluster.spec.restore.as_ref()?.backup.as_ref()?.point_in_time.as_ref()?;
+    cluster.status.as_ref()?.last_restore.as_ref()?;
+    Some(Advice::new(
+        format!(
+            "the cluster was created without the writes after {time}, and recreating it would go back there again"
+        ),
+        "remove spec.restore.backup.pointInTime",
+    ))
+}
+
+/// `maxmemory` follows the limit, so a node grows beyond a lower request.
+pub(crate) fn unreserved_memory(desired: &Desired) -> Option<Advice> {
+    let resources = &desired.template.resources;
+    let request = &resources.requests.as_ref()?.get("memory")?.0;
+    let limit = &resources.limits.as_ref()?.get("memory")?.0;
+    (parse_thousandths(request)? < parse_thousandths(limit)?).then(|| {
+        Advice::new(
+            format!("the memory request ({request}) is below the limit ({limit}), so a full worker may evict the Pods"),
+            format!("set spec.resources.requests.memory to {limit}"),
+        )
+    })
 }
 
 /// Returns the advice for a spec. `clients` are the peers that may connect; `None` means all.

@@ -66,6 +66,9 @@ pub enum Command {
         /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
+        /// Also list the checks that passed.
+        #[arg(long)]
+        verbose: bool,
     },
     /// Pause reconciliation, including repairs.
     ///

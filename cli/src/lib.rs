@@ -28,6 +28,7 @@ pub mod network_policies;
 pub mod operator;
 pub mod permissions;
 pub mod port_forward;
+pub mod problems;
 pub mod render;
 pub mod slot_sample;
 pub mod terminal;

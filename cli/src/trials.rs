@@ -12,7 +12,7 @@ use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::valkey_conf::SOCKET;
 
 use crate::connection::{Connection, describe_error, lacks_permission};
-use crate::in_pod::{NoReply, Nodes};
+use crate::in_pod::{NoReply, Nodes, Printed};
 use crate::logins::AppUser;
 
 /// Remaining time above which a pause is not one of the operator, in milliseconds.
@@ -145,15 +145,21 @@ async fn delete_unused_key(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u1
     for user in users {
         let (Ok(login), Some(key)) = (&user.login, user.unused_key(slot)) else { continue };
         let printed = nodes.run(pod, login, &["-s", SOCKET, "del", &key]).await;
-        match printed {
-            Err(NoReply::TimedOut(_)) => return WriteTrial::Paused,
-            // The check of the logins names a refused password.
-            Ok(printed) if printed.errors.contains("AUTH failed") => {}
-            Ok(printed) if login.user.is_some() && printed.replies.starts_with("NOPERM") => {}
-            other => return classify_write_reply(&other.map(|printed| printed.replies)),
+        if let Some(trial) = classify_deletion(printed, login.user.is_some()) {
+            return trial;
         }
     }
     WriteTrial::NotTried("no user with a readable password is allowed to delete a test key".to_owned())
+}
+
+/// Returns `None` if the next user should try.
+fn classify_deletion(printed: Result<Printed, NoReply>, is_named_user: bool) -> Option<WriteTrial> {
+    match printed {
+        // The login check reports a rejected password.
+        Ok(printed) if printed.errors.contains("AUTH failed") => None,
+        Ok(printed) if is_named_user && printed.replies.starts_with("NOPERM") => None,
+        other => Some(classify_write_reply(&other.map(|printed| printed.replies))),
+    }
 }
 
 fn classify_write_reply(reply: &Result<String, NoReply>) -> WriteTrial {
@@ -166,5 +172,18 @@ fn classify_write_reply(reply: &Result<String, NoReply>) -> WriteTrial {
         Ok(words) => WriteTrial::Refused(words.to_owned()),
         Err(NoReply::Denied(permission)) => WriteTrial::NotTried(permission.clone()),
         Err(why) => WriteTrial::Silent(why.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn timeout_is_not_a_pause() {
+        let trial = classify_deletion(Err(NoReply::TimedOut(Duration::from_secs(5))), false);
+        assert_eq!(trial, Some(WriteTrial::Silent("no reply within 5 s".to_owned())));
     }
 }

@@ -10,11 +10,10 @@ use valkey_cluster_core::model::Desired;
 use super::facts::ClusterFacts;
 use super::needs::check_reference;
 use super::{Finding, Level};
-use crate::render::backups::{
-    describe_last_backup, describe_next_backup, describe_restore, failure_of_backups,
-};
+use crate::problems::{problems_of, remedy_for};
+use crate::render::backups::{describe_last_backup, describe_next_backup, describe_restore};
 use crate::render::journal::Journal;
-use crate::render::status::{cluster_arguments, remedy_for};
+use crate::render::status::cluster_arguments;
 use crate::render::text::format_time;
 use crate::trials::Trial;
 
@@ -30,6 +29,10 @@ pub(super) fn check_backups(
     let name = found.cluster.name_any();
     let mut all = Vec::new();
     all.extend(status.last_restore.as_ref().map(|restore| check_restore(&found.cluster, restore, now)));
+    // The failure has its own finding, and anything else here would repeat or contradict it.
+    if problems_of(&found.cluster).iter().any(|problem| problem.reason.is_backup_failure()) {
+        return all;
+    }
     if let Some(backups) = &status.backup {
         let (last, next) = (describe_last_backup(backups, now), describe_next_backup(backups, now));
         let text = format!("last backup: {last}; next backup: {next}");
@@ -37,7 +40,7 @@ pub(super) fn check_backups(
             all.push(Finding::new(&name, Level::Ok, text));
             all.push(unchecked_storage(&found.cluster, &newest.name));
             all.extend(check_changed_secrets(found, newest.finished_at.0));
-        } else if failure_of_backups(status).is_none() && status.restore.is_none() {
+        } else if status.restore.is_none() {
             let next = "see what the first backup is waiting for: kubectl valkey status";
             all.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
         }
@@ -62,22 +65,21 @@ pub(super) fn check_backups(
             );
         }
     }
-    all.extend(check_next_backup(found, failure_of_backups(status)));
+    all.extend(check_next_backup(found));
     all
 }
 
-/// Judges what the next backup needs. `reported` is the failure that the status names already.
-fn check_next_backup(found: &ClusterFacts, reported: Option<&str>) -> Vec<Finding> {
+/// Judges what the next backup needs.
+fn check_next_backup(found: &ClusterFacts) -> Vec<Finding> {
     let name = found.cluster.name_any();
     let mut all = Vec::new();
     for trial in &found.backup_needs {
         match trial {
-            Trial::Refused(why) if reported.is_some_and(|reported| reported.contains(&why.to_string())) => {}
             Trial::Refused(_) => all.extend(check_reference(&name, "the next backup will fail", trial)),
             _ => all.extend(check_reference(&name, "needed for backups", trial)),
         }
     }
-    if all.is_empty() && reported.is_none() && !found.backup_needs.is_empty() {
+    if all.is_empty() && !found.backup_needs.is_empty() {
         let text = "the objects required for the next backup exist, and its Pod can be created";
         all.push(Finding::new(&name, Level::Ok, text));
     }

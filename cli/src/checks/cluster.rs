@@ -21,11 +21,9 @@ use super::loading::{are_all_closed, check_loading, is_closed};
 use super::needs::check_needs;
 use super::services::check_services;
 use super::{Finding, Level};
-use crate::advice::held_update;
-use crate::render::status::{
-    cluster_arguments, describe_loss, describe_problem, pause_condition, problem_conditions, remedy_for,
-    remedy_for_condition,
-};
+use crate::advice::{held_update, leftover_point_in_time, unreserved_memory};
+use crate::problems::{Problem, problems_of, remedy_for};
+use crate::render::status::{cluster_arguments, describe_loss, pause_condition};
 use crate::render::text::format_count;
 use crate::trials::{EvictionTrial, WriteTrial};
 
@@ -65,7 +63,10 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
             all.push(Finding::new(&name, Level::Unchecked, format!("Pods and client connectivity: {why}")));
         }
     }
-    if let Some(advice) = held_update(&found.cluster) {
+    let memory = desired(&in_effect(&found.cluster)).ok().as_ref().and_then(unreserved_memory);
+    for advice in
+        [held_update(&found.cluster), leftover_point_in_time(&found.cluster), memory].into_iter().flatten()
+    {
         all.push(Finding::new(&name, Level::Warning, advice.problem).with_next_step(advice.next));
     }
     all.extend(check_needs(found));
@@ -107,16 +108,11 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
                 .with_next_step("fix the operator first: see the operator section of kubectl valkey check"),
         ];
     }
-    let found = problem_conditions(status).map(|condition| {
-        let reason = StatusReason::from(condition.reason.as_str());
+    let found = problems_of(cluster).into_iter().map(|Problem { reason, is_failure, advice }| {
         let network = if NETWORK_REASONS.contains(&reason) { "network: " } else { "" };
-        let is_failure = condition.type_ == "Degraded"
-            || [StatusReason::InvalidSpec, StatusReason::BackupFailed, StatusReason::JournalInterrupted]
-                .contains(&reason);
         let level = if is_failure { Level::Failure } else { Level::Warning };
-        let text = format!("{network}{} ({reason})", describe_problem(condition));
-        Finding::new(&name, level, text)
-            .with_next_step(remedy_for_condition(cluster, condition).unwrap_or_default())
+        Finding::new(&name, level, format!("{network}{} ({reason})", advice.problem))
+            .with_next_step(advice.next)
     });
     let mut all: Vec<Finding> = found.collect();
     if pause_condition(status).is_some() {

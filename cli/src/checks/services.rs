@@ -10,7 +10,8 @@ use valkey_cluster_core::resources::labels;
 use super::facts::ClusterFacts;
 use super::loading::are_all_closed;
 use super::{Finding, Level};
-use crate::render::status::{pause_condition, problem_conditions, remedy_for};
+use crate::problems::{problem_conditions, remedy_for};
+use crate::render::status::pause_condition;
 use crate::render::text::format_count;
 use crate::trials::Trial;
 

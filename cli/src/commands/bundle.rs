@@ -53,7 +53,7 @@ pub async fn run(connection: &Connection, name: &str, output: Option<PathBuf>) -
     let inactive = operator::Presence::read(connection).await.inactivity(style.now);
     archive.add("status.txt", Ok(render_status(&cluster, inactive.as_deref(), &style).join("\n")))?;
     let findings = check::check_namespace(connection, Some(name)).await?;
-    archive.add("check.txt", Ok(render_findings(&findings, &style).join("\n")))?;
+    archive.add("check.txt", Ok(render_findings(&findings, true, &style).join("\n")))?;
     archive.add("cluster.yaml", redacted_yaml(connection.object(name).await?))?;
     let events: Api<Event> = Api::namespaced(connection.client.clone(), &connection.namespace);
     let events = events.list(&ListParams::default()).await;

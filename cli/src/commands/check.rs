@@ -23,6 +23,7 @@ pub async fn run(
     name: Option<&str>,
     everywhere: bool,
     output: Output,
+    is_verbose: bool,
 ) -> Result<bool> {
     let findings = if everywhere {
         check_all_namespaces(connection).await?
@@ -30,7 +31,7 @@ pub async fn run(
         check_namespace(connection, name).await?
     };
     if output == Output::Text {
-        print_line(&render_findings(&findings, &Screen::default().style()).join("\n"));
+        print_line(&render_findings(&findings, is_verbose, &Screen::default().style()).join("\n"));
     } else {
         print_document(&serde_json::to_value(&findings)?, output)?;
     }

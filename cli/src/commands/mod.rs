@@ -45,8 +45,8 @@ pub async fn run(arguments: Arguments) -> Result<bool> {
     match command {
         Command::Status(arguments) => status::run(&connection, &arguments).await,
         Command::Plan(arguments) => Box::pin(plan::run(&connection, &selection, &arguments)).await,
-        Command::Check { name, all_namespaces, output } => {
-            check::run(&connection, name.as_deref(), all_namespaces, output).await
+        Command::Check { name, all_namespaces, output, verbose } => {
+            check::run(&connection, name.as_deref(), all_namespaces, output, verbose).await
         }
         Command::Pause(to) => request::set_paused(&connection, &to, true).await,
         Command::Resume(to) => request::set_paused(&connection, &to, false).await,

@@ -22,7 +22,7 @@ use valkey_cluster_core::model::modules::SEARCH;
 use valkey_cluster_core::model::{Desired, Version, known_faults};
 use valkey_cluster_core::plan::algorithms::room::Shortage;
 
-use crate::advice::{spec_advice, unchecked_gateway};
+use crate::advice::{spec_advice, unchecked_gateway, unreserved_memory};
 use crate::layouts::is_in_round;
 use crate::network_policies::clients_of_spec;
 use crate::render::text::format_bytes;
@@ -98,6 +98,7 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
             .chain(failover::notes(None, &after))
             .chain(journal::notes(None, &after))
             .chain(restore.note)
+            .chain(restore::unprotected_data(&after))
             .chain(advice_notes(&after))
             .collect(),
         unchecked: unchecked_aspects(None, &after, true).into_iter().chain(restore.unchecked).collect(),
@@ -187,7 +188,8 @@ fn unchecked_aspects(before: Option<&Desired>, after: &Desired, creates_pods: bo
 fn advice_notes(desired: &Desired) -> impl Iterator<Item = String> {
     spec_advice(desired, clients_of_spec(desired))
         .into_iter()
-        .map(|advice| format!("{}; {}", advice.problem, advice.next))
+        .chain(unreserved_memory(desired))
+        .map(|advice| advice.to_string())
 }
 
 /// Returns what the full sync of a new Pod costs with valkey-search (`AtForkPrepare` in its sources).

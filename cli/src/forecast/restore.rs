@@ -3,8 +3,8 @@
 
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::transfer_status::RestoreCause;
-use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::transfer::Follow;
+use valkey_cluster_core::model::{ClientAuth, Desired};
 
 const CLOSED: &str = "clients are rejected until the data from spec.restore is loaded";
 const FOLLOWS: &str = "clients are rejected until you finish the import with kubectl valkey import cut";
@@ -35,6 +35,16 @@ pub(super) fn in_creation(after: &Desired) -> RestoreForecast {
     let Some(restore) = &after.restore else { return RestoreForecast::default() };
     let note = if restore.follow == Follow::On { FOLLOWS } else { CLOSED };
     RestoreForecast { note: Some(note.to_owned()), unchecked: Some(UNREAD.to_owned()), hides_sizes: false }
+}
+
+/// Warns about restoring into a cluster that has no authentication. Backups do not contain users.
+pub(super) fn unprotected_data(after: &Desired) -> Option<String> {
+    let needs_certificate =
+        after.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
+    let is_open = after.users.get("default").is_none_or(|user| user.enabled && user.is_open());
+    (after.restore.is_some() && is_open && !needs_certificate).then(|| {
+        "the restored data will be readable without a password; add spec.users and disable the default user".to_owned()
+    })
 }
 
 /// Returns what closed shards, or a `spec.restore` that comes too late, mean for a change of `old`.

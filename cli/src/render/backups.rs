@@ -72,6 +72,9 @@ fn maker_of(backup: &RecentBackup, cluster: &ValkeyCluster) -> String {
     match &backup.cluster {
         Some(other) => other.clone(),
         None if is_own => cluster.name_any(),
+        None if Some(&backup.finished_at) < cluster.metadata.creation_timestamp.as_ref() => {
+            format!("{} (before it was recreated)", cluster.name_any())
+        }
         None => format!("another {}", cluster.name_any()),
     }
 }
@@ -156,13 +159,9 @@ pub(super) fn backup_cells(status: &ValkeyClusterStatus, now: Timestamp) -> [Cel
             [StatusReason::BackupHeld, StatusReason::BackupFolderShared, StatusReason::BackupWarning];
         let notice =
             of_backups.iter().find(|reason| status.conditions.iter().any(|c| c.type_ == reason.as_str()));
-        let is_interrupted =
-            status.conditions.iter().any(|c| c.reason == StatusReason::JournalInterrupted.as_str());
-        match (failure_of_backups(status), notice) {
-            (None, _) if is_interrupted => {
-                Cell::new(Tone::Bad, format!("{age} ({})", StatusReason::JournalInterrupted))
-            }
-            (Some(_), _) => Cell::new(Tone::Bad, format!("{age} ({})", StatusReason::BackupFailed)),
+        let mut reasons = status.conditions.iter().map(|c| StatusReason::from(c.reason.as_str()));
+        match (reasons.find(StatusReason::is_backup_failure), notice) {
+            (Some(reason), _) => Cell::new(Tone::Bad, format!("{age} ({reason})")),
             (None, Some(reason)) => Cell::new(Tone::Busy, format!("{age} ({reason})")),
             (None, None) => age.into(),
         }

@@ -1,5 +1,7 @@
 //! The result of the checks.
 
+use std::cmp::Reverse;
+
 use super::text::{format_count, wrap_line};
 use super::{Style, Tone};
 use crate::checks::{Finding, Level};
@@ -7,11 +9,15 @@ use crate::checks::{Finding, Level};
 /// Space before the text of a finding: the longest level and two blanks.
 const INDENT: usize = 13;
 
-/// Returns the lines that `kubectl valkey check` prints.
-pub fn render_findings(findings: &[Finding], style: &Style) -> Vec<String> {
+/// Returns the lines that `kubectl valkey check` prints, worst first. Checks that passed are only counted, unless
+/// `is_verbose` is set.
+pub fn render_findings(findings: &[Finding], is_verbose: bool, style: &Style) -> Vec<String> {
+    let mut shown: Vec<&Finding> =
+        findings.iter().filter(|finding| is_verbose || finding.level != Level::Ok).collect();
+    shown.sort_by_key(|finding| Reverse(finding.level));
     let mut lines = Vec::new();
     let mut about = "";
-    for finding in findings {
+    for finding in shown {
         if finding.about != about {
             about = &finding.about;
             lines.push(about.to_owned());
@@ -35,11 +41,12 @@ pub fn render_findings(findings: &[Finding], style: &Style) -> Vec<String> {
     let count = |level| findings.iter().filter(|finding| finding.level == level).count();
     let (failures, warnings) = (count(Level::Failure), count(Level::Warning));
     lines.push(format!(
-        "{}, {}, {} ok, {} unchecked",
+        "{}, {}, {} ok, {} unchecked{}",
         format_count(failures, "failure"),
         format_count(warnings, "warning"),
         count(Level::Ok),
-        count(Level::Unchecked)
+        count(Level::Unchecked),
+        if is_verbose { "" } else { " (--verbose lists all)" }
     ));
     lines
 }

@@ -17,6 +17,8 @@ use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::addresses::external::ServiceTarget;
 use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::resources::addresses::services::service_name;
+use valkey_cluster_core::resources::generated_secret::client_host;
+use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
 use super::backups::backup_entries;
 use super::import::{import_action, import_entries};
@@ -25,10 +27,10 @@ use super::text::{
     Entry, format_age, format_count, format_duration, format_time, render_entries, wrap_sentence,
 };
 use super::{Style, Tone};
-use crate::advice::held_update;
-use crate::advice::spec_advice;
+use crate::advice::{held_update, leftover_point_in_time, spec_advice};
 use crate::layouts::is_in_round;
 use crate::network_policies::clients_of_spec;
+use crate::problems::{problem_conditions, problems_of, remedy_for};
 
 /// Number of shards up to which all members are listed. Of more, only incomplete shards are.
 const LISTED: usize = 20;
@@ -46,6 +48,10 @@ pub fn render_status(cluster: &ValkeyCluster, inactive: Option<&str>, style: &St
     if let Some(status) = cluster.status.as_ref().filter(|status| !status.endpoints.is_empty()) {
         facts.push(format!("External clients connect to {}", status.endpoints.join(", ")));
     }
+    if let Some(status) = cluster.status.as_ref().filter(|status| !status.generated_secrets.is_empty()) {
+        let names: Vec<&str> = status.generated_secrets.keys().map(String::as_str).collect();
+        facts.push(format!("Generated Secrets: {}", names.join(", ")));
+    }
     lines.extend(facts.iter().flat_map(|fact| wrap_sentence(style, fact)));
     if let Some(status) = cluster.status.as_ref().filter(|status| !status.topology.is_empty()) {
         lines.push(String::new());
@@ -60,14 +66,18 @@ fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
         AddressesSpec::Service => "stable addresses",
         AddressesSpec::Pod => "Pod addresses",
     };
-    let access = desired(&in_effect(cluster)).map(|desired| desired.access).unwrap_or_default();
-    let primary =
-        access.has_primary_service.then(|| service_name(&cluster.name_any(), ServiceTarget::Primary));
+    let desired = desired(&in_effect(cluster)).ok()?;
+    let access = &desired.access;
+    let primary = (access.has_primary_service && !access.has_standalone_clients)
+        .then(|| service_name(&cluster.name_any(), ServiceTarget::Primary));
     let more =
         primary.map(|name| format!("; without cluster mode they connect to {name}")).unwrap_or_default();
     let failovers =
         if access.has_standalone_clients { ", and planned failovers disconnect them" } else { "" };
-    Some(format!("Clients are given {kind}{more}{failovers}"))
+    Some(format!(
+        "Clients connect to {}:{CLIENT_PORT} and are given {kind}{more}{failovers}",
+        client_host(&desired)
+    ))
 }
 
 /// Returns how `spec.failoverPolicy` differs from the default, and which shards could not fail over.
@@ -108,11 +118,17 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
             &[busy("Waiting", format!("the operator has not reported yet; if this persists, run: {check}"))],
         );
     };
-    let mut all: Vec<Entry> = problem_conditions(status).map(problem_entry).chain(loss).collect();
+    let mut problems: Vec<_> =
+        problems_of(cluster).into_iter().map(|found| (found.is_failure, found.advice)).collect();
     let advice = desired(&in_effect(cluster))
         .map(|spec| spec_advice(&spec, clients_of_spec(&spec)))
         .unwrap_or_default();
-    all.extend(advice.iter().map(|advice| busy("Warning", advice.problem.clone())));
+    problems.extend(advice.into_iter().chain(leftover_point_in_time(cluster)).map(|advice| (false, advice)));
+    let mut all: Vec<Entry> = problems
+        .iter()
+        .flat_map(|(is_failure, advice)| problem_entries(*is_failure, advice))
+        .chain(loss)
+        .collect();
     all.extend(
         status
             .operation
@@ -124,16 +140,23 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     let unread = || format!("the operator has not read the latest spec yet; if this persists, run: {check}");
     all.extend(newer.then(|| busy("Waiting", unread())));
     all.extend(status.waiting.iter().map(|step| busy("Waiting", message_with_shard(step))));
-    // The problems contain the worst refusals.
-    let shown = |step: &&DelayedStep| !problem_conditions(status).any(|p| p.message.contains(&step.message));
     all.extend(
-        status.refused.iter().filter(shown).map(|step| busy(refusal_label(step), message_with_shard(step))),
+        other_refusals(status).into_iter().map(|step| busy(refusal_label(step), message_with_shard(step))),
     );
     all.extend(held_update(cluster).map(|advice| busy("Canary", advice.to_string())));
     all.extend(request_entries(status));
     all.extend(backup_entries(status, style.now));
     all.extend(status.restore.iter().flat_map(import_entries));
-    all.extend(action_entries(cluster, status, advice, newer));
+    let actions = remaining_actions(cluster, status);
+    if actions.is_empty() && problems.iter().all(|(_, advice)| advice.next.is_empty()) {
+        let is_idle = status.state == Some(State::Ready)
+            && status.operation.is_none()
+            && !newer
+            && !is_in_round(cluster);
+        let sentence = if is_idle { "none" } else { "none, the operator continues automatically" };
+        all.push(Entry::new(Tone::Good, "Action", sentence));
+    }
+    all.extend(actions);
     render_entries(style, &all)
 }
 
@@ -146,41 +169,28 @@ fn refusal_label(step: &DelayedStep) -> &'static str {
     }
 }
 
-fn problem_entry(condition: &Condition) -> Entry {
-    match cause_of(condition).severity() {
-        Severity::Notice => Entry::new(Tone::Busy, "Warning", describe_problem(condition)),
-        _ => Entry::new(Tone::Bad, "Problem", describe_problem(condition)),
+/// Returns a problem, followed by its next step.
+fn problem_entries(is_failure: bool, advice: &Advice) -> Vec<Entry> {
+    let (tone, label) = if is_failure { (Tone::Bad, "Problem") } else { (Tone::Busy, "Warning") };
+    let mut entries = vec![Entry::new(tone, label, &advice.problem)];
+    if !advice.next.is_empty() {
+        entries.push(Entry::new(tone, "Action", &advice.next));
     }
+    entries
 }
 
-/// Returns the message of a condition, with its subject if only the reason has that.
-pub fn describe_problem(condition: &Condition) -> String {
-    let subject = match cause_of(condition) {
-        StatusReason::BackupFailed => "backups are failing: ",
-        StatusReason::RestoreFailed => "the data cannot be loaded: ",
-        _ => "",
-    };
-    format!("{subject}{}", condition.message)
-}
-
-/// Returns the reason that has the severity and the remedy of a condition. For `Unbalanced` that is
-/// its type.
-fn cause_of(condition: &Condition) -> StatusReason {
-    match StatusReason::from(condition.type_.as_str()) {
-        StatusReason::Unbalanced => StatusReason::Unbalanced,
-        _ => StatusReason::from(condition.reason.as_str()),
+/// Returns the refused steps that no problem describes. One cause usually refuses the same step for many objects, so
+/// each reason appears once.
+fn other_refusals(status: &ValkeyClusterStatus) -> Vec<&DelayedStep> {
+    let mut all: Vec<&DelayedStep> = Vec::new();
+    for step in &status.refused {
+        let is_problem =
+            problem_conditions(status).any(|c| c.reason == step.reason || c.message.contains(&step.message));
+        if !is_problem && all.iter().all(|earlier| earlier.reason != step.reason) {
+            all.push(step);
+        }
     }
-}
-
-/// Returns what a user has to do about a condition; `None` if the operator continues by itself.
-pub fn remedy_for_condition(cluster: &ValkeyCluster, condition: &Condition) -> Option<String> {
-    let is_loading = cluster.status.as_ref().is_some_and(|status| status.restore.is_some());
-    match cause_of(condition) {
-        StatusReason::Unbalanced if condition.reason == "Waiting" => None,
-        // No backup is made of closed shards, so the restore comes first.
-        StatusReason::BackupFailed | StatusReason::JournalInterrupted if is_loading => None,
-        cause => remedy_for(cluster, cause.as_str()),
-    }
+    all
 }
 
 fn describe_round(cluster: &ValkeyCluster) -> String {
@@ -202,11 +212,6 @@ pub fn describe_loss(loss: &DataLoss, now: Timestamp) -> String {
         loss.slots,
         loss.message
     )
-}
-
-/// Returns what a user has to do about a reason; `None` if the operator continues by itself.
-pub fn remedy_for(cluster: &ValkeyCluster, reason: &str) -> Option<String> {
-    StatusReason::from(reason).remedy_for(&cluster.name_any(), &cluster.namespace().unwrap_or_default())
 }
 
 /// Returns name and namespace as arguments of a command.
@@ -262,19 +267,6 @@ pub fn state_tone(state: Option<State>) -> Tone {
 /// Returns the condition `Paused` if it is true.
 pub(crate) fn pause_condition(status: &ValkeyClusterStatus) -> Option<&Condition> {
     status.conditions.iter().find(|c| c.type_ == "Paused" && c.status == "True")
-}
-
-/// Returns the conditions that report a problem.
-pub fn problem_conditions(status: &ValkeyClusterStatus) -> impl Iterator<Item = &Condition> {
-    let degraded = status.conditions.iter().any(|c| c.type_ == "Degraded" && c.status == "True");
-    status.conditions.iter().filter(move |c| match c.type_.as_str() {
-        "Degraded" => c.status == "True",
-        "UsersReady" => c.reason == StatusReason::UsersACLError.as_str() && !degraded,
-        "BackupReady" => c.reason == StatusReason::BackupFailed.as_str(),
-        CONTINUOUS_BACKUP_READY => c.reason == StatusReason::JournalInterrupted.as_str(),
-        "Ready" => c.reason == StatusReason::InvalidSpec.as_str(),
-        other => c.status == "True" && StatusReason::from(other).severity() == Severity::Notice,
-    })
 }
 
 /// Returns kind, stage, bar, counter, rate and times of an operation.
@@ -335,37 +327,29 @@ fn request_entries(status: &ValkeyClusterStatus) -> impl Iterator<Item = Entry> 
     failover.chain(gone)
 }
 
-/// Returns what the user has to do.
-fn action_entries(
-    cluster: &ValkeyCluster,
-    status: &ValkeyClusterStatus,
-    advice: Vec<Advice>,
-    newer: bool,
-) -> Vec<Entry> {
-    let paused = pause_condition(status);
-    let (notices, problems): (Vec<_>, Vec<_>) =
-        problem_conditions(status).partition(|c| cause_of(c).severity() == Severity::Notice);
-    // The most urgent come first.
-    let mut remedies: Vec<String> =
-        problems.into_iter().chain(paused).filter_map(|c| remedy_for_condition(cluster, c)).collect();
-    remedies.extend(status.refused.iter().filter_map(|step| remedy_for(cluster, &step.reason)));
-    remedies.extend(advice.into_iter().map(|advice| advice.next));
-    remedies.extend(notices.into_iter().filter_map(|c| remedy_for_condition(cluster, c)));
-    let mut all: Vec<String> = Vec::new();
-    for remedy in remedies {
-        if !all.contains(&remedy) {
-            all.push(remedy);
+/// Returns what the user has to do about a pause, an import, or a refusal that has no next step yet.
+fn remaining_actions(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Vec<Entry> {
+    let advised: Vec<_> =
+        problems_of(cluster).into_iter().filter(|found| !found.advice.next.is_empty()).collect();
+    let refusals = status.refused.iter().filter(|step| {
+        !advised
+            .iter()
+            .any(|found| found.reason.as_str() == step.reason || step.message.ends_with(&found.advice.next))
+    });
+    let reasons = pause_condition(status)
+        .map(|paused| &paused.reason)
+        .into_iter()
+        .chain(refusals.map(|step| &step.reason));
+    let mut all = Vec::new();
+    for entry in
+        reasons.filter_map(|reason| Some(Entry::new(Tone::Bad, "Action", remedy_for(cluster, reason)?)))
+    {
+        if !all.contains(&entry) {
+            all.push(entry);
         }
     }
-    let remedies = all.into_iter().map(|remedy| Entry::new(Tone::Bad, "Action", remedy));
-    let actions: Vec<Entry> = remedies.chain(import_action(cluster)).collect();
-    if !actions.is_empty() {
-        return actions;
-    }
-    let idle =
-        status.state == Some(State::Ready) && status.operation.is_none() && !newer && !is_in_round(cluster);
-    let sentence = if idle { "none" } else { "none, the operator continues automatically" };
-    vec![Entry::new(Tone::Good, "Action", sentence)]
+    all.extend(import_action(cluster));
+    all
 }
 
 /// Returns the tree of shards and members.

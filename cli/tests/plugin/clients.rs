@@ -231,7 +231,7 @@ fn the_output_of_valkey_cli_is_understood() {
 fn check_and_status_fit_a_narrow_terminal() {
     let found = with_spec(&external("NodePort", &json!([{ "podSelector": {} }])));
     let lines = |style: &Style| {
-        let findings = render_findings(&check_cluster(&found, &Ok(Vec::new()), now()), style);
+        let findings = render_findings(&check_cluster(&found, &Ok(Vec::new()), now()), true, style);
         [findings, render_status(&found.cluster, None, style)].concat()
     };
     let narrow = lines(&Style { width: Some(60), ..Style::plain(now()) });

@@ -45,7 +45,7 @@ fn first_words(words: &[&str]) -> Vec<String> {
 
 #[test]
 fn commands_and_options_are_proposed_and_names_are_left_to_the_cluster() {
-    assert_eq!(first_words(&["re"]), ["resume", "restart"]);
+    assert_eq!(first_words(&["re"]), ["resume", "restart", "rewind"]);
     assert!(first_words(&["status", "--un"]).contains(&"--until".to_owned()));
     assert_eq!(first_words(&["backup", "n"]), ["now"]);
     assert_eq!(first_words(&["import", "cut", "demo", "--no"]), ["--no-wait"]);

@@ -99,7 +99,7 @@ async fn keeps_working(context: &TestContext, sandbox: &Sandbox, cluster: &Clust
     back_up(cluster).await?;
     let value = plugin.run(&["cli", "demo", "--", "get", "a"])?;
     ensure!(value.trim() == "kept", "the key has the value {value:?}");
-    let checked = plugin.run(&["check", "demo"])?;
+    let checked = plugin.run(&["check", "demo", "--verbose"])?;
     ensure!(checked.contains("follow a redirect"), "{checked}");
     Ok(())
 }

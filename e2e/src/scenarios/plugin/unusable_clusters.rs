@@ -84,7 +84,7 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Waits until `check` succeeds with these texts, and leaves nothing unchecked.
 async fn is_usable(plugin: &Plugin, texts: &[&str]) -> Result<()> {
     eventually("a client to work", LIMIT, async || {
-        let checked = plugin.run(&["check", "demo"])?;
+        let checked = plugin.run(&["check", "demo", "--verbose"])?;
         ensure!(texts.iter().chain(&[" 0 unchecked"]).all(|text| checked.contains(text)), "{checked}");
         Ok(())
     })

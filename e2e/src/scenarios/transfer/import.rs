@@ -189,7 +189,7 @@ async fn load_files(
 
 /// Runs `check` and `import cut` while the source is being written to.
 fn ensure_cut_is_refused(plugin: &Plugin) -> Result<()> {
-    let checked = plugin.run(&["check", "demo"])?;
+    let checked = plugin.run(&["check", "demo", "--verbose"])?;
     ensure!(checked.contains("closed to clients while the import follows"), "{checked}");
     let cut = plugin.output(&["import", "cut", "demo"])?;
     let said = String::from_utf8_lossy(&cut.stderr);

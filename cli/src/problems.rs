@@ -1,0 +1,122 @@
+//! Turns the conditions of a cluster into separate problems, each with its next step. Pure.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::ResourceExt as _;
+use valkey_cluster_core::api::journal_status::CONTINUOUS_BACKUP_READY;
+use valkey_cluster_core::api::{Severity, StatusReason, ValkeyCluster, ValkeyClusterStatus};
+use valkey_cluster_core::model::advice::{Advice, PROBLEM_SEPARATOR};
+
+/// The verbs with which the advice in a message begins. They only decide where a line breaks: a message without one is
+/// shown whole, with the general remedy of its reason.
+const ADVICE_VERBS: &[&str] = &[
+    "add", "allow", "apply", "bring", "check", "choose", "copy", "correct", "create", "extract", "fix",
+    "generate", "give", "grant", "issue", "load", "lower", "make", "put", "raise", "remove", "renew",
+    "repair", "restore", "resume", "rewind", "run", "set", "store", "take", "upgrade", "use",
+];
+
+/// One problem that the status reports.
+#[derive(Clone, Debug)]
+pub struct Problem {
+    /// The reason of its condition.
+    pub reason: StatusReason,
+    /// Whether something does not work, as opposed to a risk.
+    pub is_failure: bool,
+    /// What is wrong, and what to do.
+    pub advice: Advice,
+}
+
+/// Returns the problems, failures first. A cause that breaks both the backups and the journal appears once.
+pub fn problems_of(cluster: &ValkeyCluster) -> Vec<Problem> {
+    let Some(status) = &cluster.status else { return Vec::new() };
+    let mut all: Vec<Problem> = Vec::new();
+    for condition in problem_conditions(status) {
+        // The reason belongs to the first message only.
+        let mut general_remedy = remedy_for_condition(cluster, condition);
+        for message in condition.message.split(PROBLEM_SEPARATOR) {
+            let mut problem = Problem {
+                reason: StatusReason::from(condition.reason.as_str()),
+                is_failure: cause_of(condition).severity() != Severity::Notice,
+                advice: split_advice(message),
+            };
+            if all.iter().any(|earlier| has_same_cause(earlier, &problem)) {
+                continue;
+            }
+            if let Some(remedy) = general_remedy.take().filter(|_| problem.advice.next.is_empty()) {
+                problem.advice.next = remedy;
+            }
+            all.push(problem);
+        }
+    }
+    for problem in &mut all {
+        problem.advice.problem.insert_str(0, subject_of(&problem.reason));
+    }
+    all.sort_by_key(|problem| !problem.is_failure);
+    all
+}
+
+fn has_same_cause(earlier: &Problem, later: &Problem) -> bool {
+    let are_about_backups = earlier.reason.is_backup_failure() && later.reason.is_backup_failure();
+    let has_same_fix = !later.advice.next.is_empty() && later.advice.next == earlier.advice.next;
+    later.advice.problem.ends_with(&earlier.advice.problem) || (are_about_backups && has_same_fix)
+}
+
+/// Returns the subject of messages that do not name it.
+fn subject_of(reason: &StatusReason) -> &'static str {
+    match reason {
+        StatusReason::BackupFailed => "backups are failing: ",
+        StatusReason::RestoreFailed => "the data cannot be loaded: ",
+        _ => "",
+    }
+}
+
+/// Breaks a message before its advice, unless that is in parentheses or follows only a field name.
+fn split_advice(message: &str) -> Advice {
+    for (position, separator) in message.match_indices([';', ':']) {
+        let (problem, rest) = message.split_at(position);
+        let Some(next) = rest.trim_start_matches(separator).strip_prefix(' ') else { continue };
+        let is_nested = problem.matches('(').count() > problem.matches(')').count();
+        if !is_nested
+            && problem.contains(' ')
+            && next.split(' ').next().is_some_and(|word| ADVICE_VERBS.contains(&word))
+        {
+            return Advice::new(problem, next);
+        }
+    }
+    Advice::new(message, "")
+}
+
+/// Returns the conditions that report a problem.
+pub fn problem_conditions(status: &ValkeyClusterStatus) -> impl Iterator<Item = &Condition> {
+    let degraded = status.conditions.iter().any(|c| c.type_ == "Degraded" && c.status == "True");
+    status.conditions.iter().filter(move |c| match c.type_.as_str() {
+        "Degraded" => c.status == "True",
+        "UsersReady" => c.reason == StatusReason::UsersACLError.as_str() && !degraded,
+        "BackupReady" | CONTINUOUS_BACKUP_READY => StatusReason::from(c.reason.as_str()).is_backup_failure(),
+        "Ready" => c.reason == StatusReason::InvalidSpec.as_str(),
+        other => c.status == "True" && StatusReason::from(other).severity() == Severity::Notice,
+    })
+}
+
+/// Returns the reason that has the severity and the remedy of a condition. For `Unbalanced`, that is its type.
+fn cause_of(condition: &Condition) -> StatusReason {
+    match StatusReason::from(condition.type_.as_str()) {
+        StatusReason::Unbalanced => StatusReason::Unbalanced,
+        _ => StatusReason::from(condition.reason.as_str()),
+    }
+}
+
+/// Returns what a user has to do about a condition; `None` if the operator continues by itself.
+fn remedy_for_condition(cluster: &ValkeyCluster, condition: &Condition) -> Option<String> {
+    let is_loading = cluster.status.as_ref().is_some_and(|status| status.restore.is_some());
+    match cause_of(condition) {
+        StatusReason::Unbalanced if condition.reason == "Waiting" => None,
+        // No backup is made of closed shards, so the restore comes first.
+        StatusReason::BackupFailed | StatusReason::JournalInterrupted if is_loading => None,
+        cause => remedy_for(cluster, cause.as_str()),
+    }
+}
+
+/// Returns what a user has to do about a reason; `None` if the operator continues by itself.
+pub fn remedy_for(cluster: &ValkeyCluster, reason: &str) -> Option<String> {
+    StatusReason::from(reason).remedy_for(&cluster.name_any(), &cluster.namespace().unwrap_or_default())
+}
