@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use k8s_openapi::jiff::Timestamp;
+
 use jiff::SignedDuration;
 use valkey_cluster_core::api::{Severity, StatusReason};
 
@@ -56,4 +58,9 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     duration
         .filter(|_| !text.contains(' '))
         .ok_or_else(|| "expected a duration such as 60s, 5m or 1h".to_owned())
+}
+
+/// Parses an RFC 3339 time. Guessing its time zone could discard hours of writes.
+pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
+    text.parse().map_err(|_| "expected a date, time and time zone, such as 2027-01-31T13:04:59Z".to_owned())
 }

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use k8s_openapi::jiff::Timestamp;
 
-use crate::arg_values::{parse_cluster_name, parse_condition, parse_duration, parse_node_id};
+use crate::arg_values::{parse_cluster_name, parse_condition, parse_duration, parse_node_id, parse_time};
 use crate::forecast::change::{Assignment, Assignments};
 use crate::kube_selection::KubeSelection;
 use crate::permissions::COMMANDS;
@@ -129,6 +130,11 @@ pub enum Command {
     /// Create, list, verify, pin or release backups.
     #[command(subcommand)]
     Backup(BackupCommand),
+    /// Take a running cluster back to an earlier time.
+    ///
+    /// Requires a continuous backup. Shows what will be discarded and asks first. Sets the
+    /// `valkey.io/rewind` annotation. The result appears in `status.rewind`.
+    Rewind(RewindArguments),
     /// Finish an import from a running Valkey or Redis server.
     #[command(subcommand)]
     Import(ImportCommand),
@@ -339,6 +345,20 @@ pub struct RequestArguments {
     /// How long to wait.
     #[command(flatten)]
     pub wait: Wait,
+}
+
+/// The arguments of `rewind`.
+#[derive(Args, Clone, Debug)]
+pub struct RewindArguments {
+    /// The cluster, and how long to wait.
+    #[command(flatten)]
+    pub cluster: RequestArguments,
+    /// Time with a time zone, such as `2027-01-31T13:04:59Z`.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub to: Timestamp,
+    /// Do not ask for confirmation.
+    #[arg(short, long)]
+    pub yes: bool,
 }
 
 /// How long to wait for the end of a change.

@@ -99,6 +99,7 @@ pub const COMMANDS: &[CommandPermissions] = &[
     required_permissions("failover", &[CHANGE]),
     required_permissions("gone", &[CHANGE]),
     required_permissions("backup", &[CHANGE]),
+    required_permissions("rewind", &[CHANGE]),
     required_permissions("import", &[CHANGE]),
     CommandPermissions {
         optional: &[(SECRETS, "password for --user")],

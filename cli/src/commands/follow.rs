@@ -30,7 +30,7 @@ pub async fn follow_until(
     limit: Option<Duration>,
     mut reached: impl FnMut(&ValkeyCluster) -> Option<bool>,
 ) -> Result<bool> {
-    let mut cluster = connection.cluster(name).await?;
+    let mut cluster = Box::new(connection.cluster(name).await?);
     let mut changes = connection.changes(&cluster);
     let mut screen = Screen::default();
     let deadline = limit.map(|limit| Instant::now() + limit);
@@ -38,7 +38,7 @@ pub async fn follow_until(
     loop {
         let result = reached(&cluster);
         if result.is_some() || looked_at.is_none_or(|at: Instant| at.elapsed() >= 2 * TICK) {
-            inactive = Presence::read(connection).await.inactivity(Timestamp::now());
+            inactive = Box::pin(Presence::read(connection)).await.inactivity(Timestamp::now());
             looked_at = Some(Instant::now());
         }
         let result = if inactive.is_some() {
@@ -66,7 +66,7 @@ pub async fn follow_until(
             }
         };
         tokio::select! {
-            next = changes.next() => cluster = next?,
+            next = Box::pin(changes.next()) => *cluster = next?,
             () = sleep(TICK) => {}
             () = over => {
                 let style = screen.style();

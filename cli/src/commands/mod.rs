@@ -9,6 +9,7 @@ pub mod logs;
 pub mod plan;
 pub mod probe;
 pub mod request;
+pub mod rewind;
 pub mod shell;
 pub mod status;
 pub mod top;
@@ -64,6 +65,7 @@ pub async fn run(arguments: Arguments) -> Result<bool> {
             request::declare_nodes_dead(&connection, &name, &nodes, wait).await
         }
         Command::Backup(command) => backup::run(&connection, &command).await,
+        Command::Rewind(arguments) => rewind::run(&connection, &arguments).await,
         Command::Import(ImportCommand::Cut { to, force }) => import::cut_over(&connection, &to, force).await,
         Command::Cli(arguments) => shell::run(&connection, &arguments).await,
         Command::Logs { name, follow, shard, tail, operator } => {

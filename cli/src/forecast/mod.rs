@@ -10,6 +10,7 @@ pub mod manifest;
 pub mod obstacles;
 mod pods;
 mod restore;
+pub mod rewind;
 pub mod slots;
 mod wrong_types;
 
@@ -154,6 +155,7 @@ pub fn forecast_change(
             .into_iter()
             .chain(pods.notes)
             .chain(restore.note)
+            .chain(rewind::in_change(old, new))
             .chain(change_notes(old, &before, &after))
             .chain(search_note(&after).filter(|_| outdated || after.members() > kept))
             .chain(advice_notes(&after))

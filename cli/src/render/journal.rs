@@ -1,7 +1,9 @@
 //! The continuous backup of a cluster.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
 use valkey_cluster_core::api::ValkeyClusterStatus;
-use valkey_cluster_core::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus};
+use valkey_cluster_core::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus, Flush};
 
 use super::Style;
 use super::table::{Cell, render_table};
@@ -30,6 +32,22 @@ impl<'a> Journal<'a> {
             "now".clone_into(until);
         }
         all
+    }
+
+    /// Whether this time is known to be outside the windows, which the status rounds inwards to whole seconds.
+    pub fn excludes(&self, time: Timestamp) -> bool {
+        let is_before = |start: &Time| time.as_second() < start.0.as_second() - 1;
+        self.status.first_restorable_time.as_ref().is_some_and(is_before)
+            || self
+                .status
+                .gaps
+                .iter()
+                .any(|gap| time.as_second() > gap.from.0.as_second() && is_before(&gap.until))
+    }
+
+    /// Returns the recent `FLUSHALL` and `FLUSHDB` calls, oldest first.
+    pub fn flushes(&self) -> &[Flush] {
+        &self.status.flushes
     }
 
     /// Returns one line about the times that can be restored.

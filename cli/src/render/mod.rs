@@ -8,6 +8,7 @@ pub mod journal;
 pub mod load;
 pub mod operator_log;
 pub mod overview;
+pub(crate) mod rewind;
 pub mod slot_sample;
 pub mod status;
 pub mod table;

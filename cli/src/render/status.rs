@@ -5,7 +5,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::desired;
-use valkey_cluster_core::api::journal_status::CONTINUOUS_BACKUP_READY;
 use valkey_cluster_core::api::networking::AddressesSpec;
 use valkey_cluster_core::api::status::{DataLoss, DelayedStep, GoneState, HandOverState};
 use valkey_cluster_core::api::working_spec::in_effect;
@@ -22,6 +21,7 @@ use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
 use super::backups::backup_entries;
 use super::import::{import_action, import_entries};
+use super::rewind::describe_undo;
 use super::table::{Cell, render_table};
 use super::text::{
     Entry, format_age, format_count, format_duration, format_time, render_entries, wrap_sentence,
@@ -124,11 +124,9 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
         .map(|spec| spec_advice(&spec, clients_of_spec(&spec)))
         .unwrap_or_default();
     problems.extend(advice.into_iter().chain(leftover_point_in_time(cluster)).map(|advice| (false, advice)));
-    let mut all: Vec<Entry> = problems
-        .iter()
-        .flat_map(|(is_failure, advice)| problem_entries(*is_failure, advice))
-        .chain(loss)
-        .collect();
+    let (failures, warnings): (Vec<_>, Vec<_>) = problems.iter().partition(|(is_failure, _)| *is_failure);
+    let mut all: Vec<Entry> =
+        failures.iter().flat_map(|(_, advice)| problem_entries(true, advice)).chain(loss).collect();
     all.extend(
         status
             .operation
@@ -145,6 +143,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     );
     all.extend(held_update(cluster).map(|advice| busy("Canary", advice.to_string())));
     all.extend(request_entries(status));
+    all.extend(describe_undo(cluster).map(|undo| Entry::new(Tone::Good, "Rewind", undo)));
     all.extend(backup_entries(status, style.now));
     all.extend(status.restore.iter().flat_map(import_entries));
     let actions = remaining_actions(cluster, status);
@@ -157,6 +156,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
         all.push(Entry::new(Tone::Good, "Action", sentence));
     }
     all.extend(actions);
+    all.extend(warnings.iter().flat_map(|(_, advice)| problem_entries(false, advice)));
     render_entries(style, &all)
 }
 

@@ -4,9 +4,11 @@ use std::fmt::Display;
 
 use k8s_openapi::jiff::Timestamp;
 use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::model::generated_secret::GeneratedSecret;
 use valkey_cluster_core::model::plan::EXCEEDED_QUOTA;
 use valkey_cluster_core::model::{Desired, known_faults};
 use valkey_cluster_core::protocol::rdb::unknown_release_warning;
+use valkey_cluster_core::resources::generated_secret::Binding;
 use valkey_cluster_core::resources::needs::{Needs, Purpose};
 
 use crate::advice::workers_are_not_admitted;
@@ -59,6 +61,7 @@ pub(super) async fn try_namespace(
     add_findings(cost, find_foreign_selectors(cache, &after.desired, &after.needs).await);
     try_quotas(connection, before, &after, cost).await;
     try_backups(cache, before, &after, cost).await;
+    try_generated_secrets(cache, &after.desired, cost).await;
     if old.is_none() {
         add_results(cost, needs::try_restore(cache, &after.needs).await, None);
     }
@@ -84,6 +87,19 @@ fn add_findings(cost: &mut Forecast, findings: Vec<Finding>) {
     for Finding { level, text, next, .. } in findings {
         let list = if level == Level::Unchecked { &mut cost.unchecked } else { &mut cost.notes };
         list.push(if next.is_empty() { text } else { format!("{text}: {next}") });
+    }
+}
+
+/// Checks that the names of the generated Secrets are not taken.
+async fn try_generated_secrets(cache: &NamespaceCache, desired: &Desired, cost: &mut Forecast) {
+    for (user, spec) in &desired.users {
+        let Some(name) = spec.generated_secret() else { continue };
+        let binding = Binding { desired, user, ca: None };
+        if cache.secret(name).await.is_ok_and(|live| binding.state_of(&live) == GeneratedSecret::Foreign) {
+            cost.refused.push(format!(
+                "the Secret {name} exists and was not generated for {user}; choose another passwordSecret.name"
+            ));
+        }
     }
 }
 

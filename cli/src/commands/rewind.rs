@@ -1,0 +1,91 @@
+//! `rewind`: shows what a rewind would discard, asks for confirmation, and follows it to its end.
+
+use std::io::IsTerminal as _;
+
+use anyhow::Result;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::api::annotations::REWIND;
+use valkey_cluster_core::api::rewind_status::{RewindState, RewindStatus};
+use valkey_cluster_core::model::Moment;
+use valkey_cluster_core::model::transfer::RewindRequest;
+
+use super::follow::{follow_until, has_condition};
+use super::request::{annotation_patch, patch_cluster, refuse_if_paused};
+use crate::args::RewindArguments;
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::forecast::rewind::describe_discarded;
+use crate::operator::Presence;
+use crate::render::rewind::own_rewind;
+use crate::terminal::{print_note, print_sentence};
+
+/// Runs the command.
+///
+/// # Errors
+/// If the rewind is refused or not confirmed, or the cluster cannot be changed.
+pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result<bool> {
+    let (name, wait) = (&arguments.cluster.name, arguments.cluster.wait);
+    let cluster = connection.cluster(name).await?;
+    refuse_if_paused(&cluster)?;
+    // The request would take effect whenever an operator returns, which could be much later.
+    if let Some(why) = Presence::read(connection).await.inactivity(Timestamp::now()) {
+        return Err(Failure::Refused(format!("no operator is active: {why}")).into());
+    }
+    for sentence in describe_discarded(&cluster, arguments.to, Timestamp::now()).map_err(Failure::Refused)? {
+        print_sentence(&sentence);
+    }
+    if !arguments.yes {
+        confirm(name)?;
+    }
+    let request = RewindRequest {
+        uid: cluster.uid().unwrap_or_default(),
+        number: own_rewind(&cluster).map_or(1, |last| last.number + 1),
+        to: Moment(arguments.to.as_millisecond()),
+    };
+    patch_cluster(connection, name, annotation_patch(REWIND, Some(&request.to_string()))).await?;
+    if wait.no_wait {
+        return Ok(true);
+    }
+    let mut ended = None;
+    let reached = |cluster: &ValkeyCluster| {
+        ended = outcome(cluster, &request).cloned();
+        ended.as_ref().map(|_| true)
+    };
+    follow_until(connection, name, "the rewind, which continues", Some(wait.timeout), reached).await?;
+    let Some(ended) = ended else { return Ok(false) };
+    if ended.number != request.number || ended.to != request.to.rfc_3339() {
+        return Err(Failure::Refused(format!("someone else requested a rewind to {}", ended.to)).into());
+    }
+    patch_cluster(connection, name, annotation_patch(REWIND, None)).await?;
+    if ended.phase == RewindState::Refused {
+        return Err(Failure::Refused(format!("no data was changed: {}", ended.message)).into());
+    }
+    Ok(true)
+}
+
+/// Returns the record once the request has been refused or replaced, or the rewound cluster serves again.
+fn outcome<'a>(cluster: &'a ValkeyCluster, request: &RewindRequest) -> Option<&'a RewindStatus> {
+    let rewind = own_rewind(cluster).filter(|rewind| rewind.number >= request.number)?;
+    // A cluster with another problem never becomes Ready, but it does take its next backup.
+    let is_serving = has_condition(cluster, "Ready") || rewind.refill_to.is_none();
+    let has_ended = rewind.phase == RewindState::Refused || (rewind.phase == RewindState::Done && is_serving);
+    (has_ended || rewind.number > request.number).then_some(rewind)
+}
+
+fn confirm(name: &str) -> Result<()> {
+    if !std::io::stdin().is_terminal() {
+        return Err(
+            Failure::Usage("nothing was changed; add --yes to rewind without a prompt".to_owned()).into()
+        );
+    }
+    print_note("Type the cluster's name to continue:");
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    if answer.trim() == name {
+        Ok(())
+    } else {
+        Err(Failure::Refused("nothing was changed".to_owned()).into())
+    }
+}

@@ -1,0 +1,63 @@
+//! What a rewind would discard. Pure.
+
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::api::annotations::REWIND;
+use valkey_cluster_core::plan::analysis::rewind::new_request;
+use valkey_cluster_core::report::recorded_state;
+
+use crate::render::journal::Journal;
+use crate::render::status::cluster_arguments;
+use crate::render::text::format_age;
+
+/// Returns what to tell a user before a rewind to this time.
+///
+/// # Errors
+/// Why the operator would refuse it, as far as the status shows.
+pub fn describe_discarded(
+    cluster: &ValkeyCluster,
+    to: Timestamp,
+    now: Timestamp,
+) -> Result<Vec<String>, String> {
+    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let Some(journal) = cluster.status.as_ref().and_then(Journal::of) else {
+        return Err(format!(
+            "{name} has no continuous backup, so it cannot be rewound; restore a backup into a new cluster instead"
+        ));
+    };
+    if to > now {
+        return Err(format!("{to} is in the future; check its time zone"));
+    }
+    if journal.excludes(to) {
+        return Err(format!(
+            "{to} is outside the recovery windows; list them with: kubectl valkey backup list {}",
+            cluster_arguments(cluster)
+        ));
+    }
+    let mut sentences = vec![format!(
+        "This discards all writes to {name} in namespace {namespace} since {to}, which was {} ago.",
+        format_age(to, now)
+    )];
+    for flush in
+        journal.flushes().iter().filter(|flush| flush.before.parse().is_ok_and(|at: Timestamp| at >= to))
+    {
+        sentences.push(format!("That includes the {} just after {}.", flush.command, flush.before));
+    }
+    sentences.push(
+        "Clients get errors until the data is loaded. A second rewind can bring the writes back.".to_owned(),
+    );
+    Ok(sentences)
+}
+
+/// Returns a note if a manifest sets the annotation.
+pub(super) fn in_change(old: &ValkeyCluster, new: &ValkeyCluster) -> Option<String> {
+    let last = old.status.as_ref().and_then(|status| recorded_state(status).rewind);
+    match new_request(new.annotations().get(REWIND)?, &old.uid()?, last.as_ref()) {
+        Ok(request) => Some(format!(
+            "the {REWIND} annotation discards all writes since {}, and clients get errors until the data is loaded",
+            request?.to.rfc_3339()
+        )),
+        Err(why) => Some(format!("the {REWIND} annotation is ignored because {why}")),
+    }
+}

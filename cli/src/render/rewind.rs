@@ -1,0 +1,28 @@
+//! The last rewind of a cluster.
+
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::api::rewind_status::RewindStatus;
+
+use super::journal::Journal;
+
+/// Returns the last rewind, unless the status was copied from another cluster.
+pub(crate) fn own_rewind(cluster: &ValkeyCluster) -> Option<&RewindStatus> {
+    cluster
+        .status
+        .as_ref()?
+        .rewind
+        .as_ref()
+        .filter(|rewind| Some(&rewind.uid) == cluster.metadata.uid.as_ref())
+}
+
+/// Says how to get the discarded writes back, for as long as that is possible.
+pub(super) fn describe_undo(cluster: &ValkeyCluster) -> Option<String> {
+    let time = own_rewind(cluster)?.undo_to.as_ref()?;
+    if Journal::of(cluster.status.as_ref()?)?.excludes(time.parse::<Timestamp>().ok()?) {
+        return None;
+    }
+    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    Some(format!("to undo it: kubectl valkey rewind {name} -n {namespace} --to {time}"))
+}
