@@ -5,11 +5,26 @@
 # cluster and deletes the previous one, including its data.
 name: ""
 
+# `cache` or `store`. Both set a memory limit of 1Gi, disable the default user, and generate passwords for
+# the users `app` and `admin` in the Secrets `valkey-NAME-app` and `valkey-NAME-admin`. A cache evicts keys
+# when it is full. A store adds `Safe` failover, deletion protection and a continuous backup, and requires
+# `spec.backup.storage`. Anything in `spec` overrides the preset.
+preset: ""
+
+tls:
+  # Name of a cert-manager issuer that provides its CA, such as a CA or Vault issuer. The chart then creates a
+  # Certificate and enables TLS.
+  issuer: ""
+  # Kind of that issuer, such as `Issuer` or `ClusterIssuer`.
+  issuerKind: Issuer
+  # API group of that issuer.
+  issuerGroup: cert-manager.io
+
 # Labels for the ValkeyCluster.
 labels: {}
 
 # Annotations for the ValkeyCluster. With `helm.sh/resource-policy: keep`, Helm never deletes the
-# cluster or its data.
+# cluster or its data. `spec.deletionProtection` adds that annotation.
 annotations: {}
 
 # The ValkeyCluster spec; see `kubectl explain vkc.spec`. `shards` is applied on install and whenever

@@ -55,6 +55,7 @@ fn schema_of_value(value: &ChartValue) -> Result<Value> {
             json!({ "type": "array", "items": { "type": "string", "pattern": "^[!-~]+$" } })
         }
         ("defaultImage", _) => json!({ "type": "string", "pattern": "^[\\w./:@-]*$" }),
+        ("preset", _) => json!({ "enum": ["", "cache", "store"] }),
         ("logFormat", _) => json!({ "enum": ["", "json", "text"] }),
         ("namespaces", _) => json!({ "type": "array", "items": { "type": "string" } }),
         ("concurrency" | "runAsUser", _) => json!({ "type": ["integer", "null"], "minimum": 1 }),
