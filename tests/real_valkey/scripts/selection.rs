@@ -83,6 +83,8 @@ pub(crate) const NOT: &[(&str, &str)] = &[
     ("journal_migration_source_lost", WITH_A_BACKUP),
     ("journal_migration_target_lost", WITH_A_BACKUP),
     ("journal_power_cut", WITH_A_BACKUP),
+    ("rewind", WITH_A_BACKUP),
+    ("generated_password", "the sandbox rotates one in `secure_start`"),
     ("stale_election_refilled", WITH_A_BACKUP),
     ("stale_election_served_long", WITH_A_BACKUP),
     ("stale_replica_refilled", WITH_A_BACKUP),

@@ -11,6 +11,7 @@ mod checks;
 pub mod clients;
 mod evictions;
 mod faults;
+mod generated_secrets;
 pub mod kubernetes;
 pub mod operator;
 mod operator_network;

@@ -82,6 +82,7 @@ impl World {
 
     /// Stores the status, and what later passes read from it.
     fn write(&mut self, status: ValkeyClusterStatus) {
+        self.accept_rewind(status.rewind.as_ref());
         let resource = &mut self.resource;
         let recorded = recorded_state(&status);
         resource.whole |= recorded.formation_complete;

@@ -73,7 +73,7 @@ impl World {
                 certificates,
                 system_users: Some(self.system_secret.accounts()),
                 backup_keys_version: Some(self.transfers.key_secret_version.to_string()),
-                ..SecretState::default()
+                ..self.generated_secrets()
             },
             valkey: ValkeyState { nodes, podless_nodes, applied: applied.clone(), ..ValkeyState::default() },
             recorded: RecordedState {
@@ -86,6 +86,8 @@ impl World {
             requests: UserRequests {
                 backup: self.transfers.request.clone(),
                 verification: self.transfers.verification.clone(),
+                rewind: self.transfers.rewind.clone(),
+                password_rotation: self.system_secret.asked.to_string(),
                 accept_loss: self.resource.accept_loss.clone(),
                 refill: self.resource.refill.clone(),
                 declared_dead: self.resource.declared_dead.clone(),

@@ -15,7 +15,8 @@ pub const FIRST_SEED: u64 = 2_000_000_000;
 type Story = fn(&mut StdRng) -> (u16, String);
 
 /// The seeds take these in turn.
-const STORIES: [Story; 10] = [
+const STORIES: [Story; 11] = [
+    rewind_is_disturbed,
     scaled_cluster_loses_two_shards,
     slot_cannot_finish,
     balanced_cluster_is_restored,
@@ -113,6 +114,28 @@ fn restore_is_disturbed(rng: &mut StdRng) -> (u16, String) {
     let (shards, at, upset) = (rng.random_range(1..=4), rng.random_range(250..340), upset(rng));
     let fault = pick(rng, &["kill transfers", "restart the operator", "delete primary 0", "shards 2"]);
     (3, format!("at 15 back up\nat 25 restore into {shards}\n{upset}\nat {}.{} {fault}", at / 10, at % 10))
+}
+
+/// A fault comes at any moment of a rewind, or before its backup. The rewind is then undone.
+fn rewind_is_disturbed(rng: &mut StdRng) -> (u16, String) {
+    let (shards, at, upset) = (rng.random_range(1..=3), rng.random_range(400..540), upset(rng));
+    let fault = pick(
+        rng,
+        &[
+            "kill transfers",
+            "restart the operator",
+            "kill primary 0",
+            "kill shard 0",
+            "delete primary 0",
+            "shards 4",
+            "image valkey:10",
+            "cordon 1",
+            "back up",
+            "rewind 15",
+        ],
+    );
+    let start = format!("at 15 back up continuously\nat 40 rewind 10\n{upset}");
+    (shards, format!("{start}\nat {}.{} {fault}\nquiet undo rewind", at / 10, at % 10))
 }
 
 fn scale_in_does_not_fit(rng: &mut StdRng) -> (u16, String) {

@@ -66,6 +66,7 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
             "cluster created from other data"
         }
         Action::Transfer(TransferAction::StopWriters | TransferAction::CutOver) => "step of a cut-over",
+        Action::Transfer(TransferAction::Rewind(_) | TransferAction::UndoRewind) => "rewind requested",
         Action::Transfer(TransferAction::Kill) => "Pods of transfers killed",
         Action::Memory(_) => "spec: memory limit",
         Action::Canary(_) => "spec: canary",

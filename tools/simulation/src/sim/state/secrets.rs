@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::core::v1::Secret;
 use valkey_cluster_operator::model::acl::{AclList, SystemUserHashes, password_digests};
 use valkey_cluster_operator::model::{CertificateSet, Certificates, Moment, PodUid, PublishedCertificates};
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
@@ -54,7 +55,7 @@ impl SystemSecret {
     }
 }
 
-/// All certificates of the cluster.
+/// The certificates and the generated Secrets of the cluster.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Secrets {
     pub certificates: Option<Certificates>,
@@ -64,4 +65,6 @@ pub(crate) struct Secrets {
     pub due: BTreeMap<PodUid, i64>,
     /// All certificates that the operator has published so far.
     pub known: Vec<CertificateSet>,
+    /// The generated Secrets, by user name.
+    pub generated: BTreeMap<String, Secret>,
 }

@@ -110,6 +110,10 @@ pub(crate) struct TransferWorld {
     pub request: Option<String>,
     /// The value of the annotation that requests a verification.
     pub verification: Option<String>,
+    /// The value of the annotation that requests a rewind.
+    pub rewind: Option<String>,
+    /// The acknowledged counters when the last rewind began to load.
+    pub discarded: Counters,
     /// The counters that the last restore has loaded. A higher value is the write of a client.
     pub loaded: BTreeMap<u16, u64>,
     /// Whether the cluster was created from a backup that is not loaded yet.

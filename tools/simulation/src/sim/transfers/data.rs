@@ -21,7 +21,9 @@ impl Node {
     /// Whether its clients get `NOPERM` for every key, because the operator has closed its shard.
     pub(crate) fn is_closed(&self) -> bool {
         let has_keys = |line: &String| line.split(' ').any(|rule| rule == "~*");
-        self.users.contains_key(RESTORE_USER) && !self.users.get("default").is_some_and(has_keys)
+        let default = self.users.get("default");
+        let is_rewinding = default.is_some_and(|line| line.contains("-scan"));
+        (is_rewinding || self.users.contains_key(RESTORE_USER)) && !default.is_some_and(has_keys)
     }
 }
 
@@ -125,7 +127,8 @@ impl World {
             }
             LayoutChoice::TooLarge(why) => return Err(why.to_string()),
         }
-        self.replay_journal(&source, task, &mut backup);
+        let until = if let BackupChoice::At(time, _) = choice { Some(*time) } else { None };
+        self.replay_journal(&source, task, until, &mut backup);
         let keys = ids.iter().map(|id| self.load_into(id, &backup)).sum();
         self.transfers.is_restore_owed = false;
         self.tally.one(tally::RESTORES);

@@ -103,7 +103,7 @@ impl World {
             BackupChoice::Named(name) => folder.catalog.find(name),
             BackupChoice::Latest => folder.catalog.latest(&cluster, false)?,
             BackupChoice::LatestOfAny => folder.catalog.latest(&cluster, true)?,
-            BackupChoice::At(..) => return Err("users here restore no point in time".to_owned()),
+            BackupChoice::At(time, _) => folder.catalog.find(self.backup_at(folder, *time)?),
             BackupChoice::LatestOwn => {
                 folder.catalog.refill_candidates(&cluster, &task.origin).first().copied()
             }

@@ -10,10 +10,10 @@ use valkey_cluster_operator::model::transfer::journal::{
     Base, Bookmark, Chunk, JournalReport, NeededSegments, Primary, Routes, SegmentId, Snapshot, Start,
 };
 use valkey_cluster_operator::model::valkey_config::MAXMEMORY;
-use valkey_cluster_operator::model::{NodeId, Slots};
+use valkey_cluster_operator::model::{Moment, NodeId, Slots};
 use valkey_cluster_operator::resources::system_users::JOURNAL_USER;
 
-use crate::sim::state::transfers::{Backup, JournalProcess, Segment};
+use crate::sim::state::transfers::{Backup, Counters, Folder, JournalProcess, Segment};
 use crate::sim::ticks;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
@@ -171,30 +171,48 @@ impl World {
         primaries.iter().enumerate().filter_map(snapshot).collect()
     }
 
-    /// Brings the counters of a backup of this cluster up to the last stored write. It is a violation if a
-    /// confirmed one is missing then.
-    pub(super) fn replay_journal(&mut self, name: &str, task: &Task, backup: &mut Backup) {
-        let (cluster, folder) = (self.maker(), self.folder_of(task));
-        let own = folder.catalog.find(name).filter(|found| found.is_made_by(&cluster));
+    /// Brings the counters of a backup of this cluster up to a time, or else to the last stored write. It is a violation
+    /// if a confirmed one is missing then.
+    pub(super) fn replay_journal(
+        &mut self,
+        name: &str,
+        task: &Task,
+        until: Option<Moment>,
+        backup: &mut Backup,
+    ) {
         let mut written_in = BTreeMap::new();
-        if let Some(start) = own.and_then(|own| own.journal.as_ref()) {
-            let mut routes = Routes::new(&backup.snapshots, None);
-            let headers = folder.segments.iter().map(|segment| &segment.header);
-            headers
-                .filter(|header| header.bookmark.segment >= start.bookmark.segment)
-                .for_each(|header| routes.add(header));
-            let replay = routes.replay(&task.slots);
-            backup.counters.clear();
-            for leg in replay.owners.iter().chain(&replay.importers) {
-                let last = leg.route.pieces.last().expect("a route has a piece");
-                let state = self.transfers.journal.state_at(&last.id, last.until).expect("it was recorded");
-                for (slot, value) in state.iter().filter(|(slot, _)| leg.slots.contains(**slot)) {
-                    backup.counters.insert(*slot, *value);
-                    written_in.insert(*slot, last.id.clone());
-                }
-            }
+        if let Some(replayed) = self.replayed(self.folder_of(task), name, &task.slots, until) {
+            (backup.counters, written_in) = replayed;
         }
         self.check_refill(&task.slots, &backup.counters, &written_in);
+    }
+
+    /// Returns the counters after a replay, and the stream that each comes from; `None` without a journal.
+    pub(super) fn replayed(
+        &self,
+        folder: &Folder,
+        name: &str,
+        slots: &Slots,
+        until: Option<Moment>,
+    ) -> Option<(Counters, BTreeMap<u16, String>)> {
+        let start =
+            folder.catalog.find(name).filter(|found| found.is_made_by(&self.maker()))?.journal.as_ref()?;
+        let mut routes = Routes::new(&folder.data[name].snapshots, until);
+        for segment in folder.segments.iter().filter(|s| s.header.bookmark.segment >= start.bookmark.segment)
+        {
+            routes.add(&segment.header);
+        }
+        let replay = routes.replay(slots);
+        let (mut counters, mut written_in) = (Counters::new(), BTreeMap::new());
+        for leg in replay.owners.iter().chain(&replay.importers) {
+            let last = leg.route.pieces.last().expect("a route has a piece");
+            let state = self.transfers.journal.state_at(&last.id, last.until).expect("it was recorded");
+            for (slot, value) in state.iter().filter(|(slot, _)| leg.slots.contains(**slot)) {
+                counters.insert(*slot, *value);
+                written_in.insert(*slot, last.id.clone());
+            }
+        }
+        Some((counters, written_in))
     }
 
     /// Returns an error if a cluster at rest asks for a journal that does not work.

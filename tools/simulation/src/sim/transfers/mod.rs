@@ -9,6 +9,7 @@ mod journal;
 mod journal_pods;
 mod point_in_time;
 mod requests;
+mod rewind;
 mod streams;
 
 use valkey_cluster_operator::model::PodUid;
@@ -96,6 +97,7 @@ impl World {
                     Work::Verify { name, .. } => {
                         self.verify_backup(&task, name).map(TransferResult::Verified)
                     }
+                    Work::CheckRewind { to, .. } => Ok(self.check_rewind(*to)),
                     Work::Restore { choice, may_be_missing, .. } => {
                         self.restore(&task, choice, *may_be_missing)
                     }
@@ -142,6 +144,8 @@ impl World {
             "the backup was never loaded"
         } else if self.transfers.verification.as_ref().is_some_and(|request| !self.has_verified(request)) {
             "the backup was never verified"
+        } else if self.has_unfinished_rewind() {
+            "the rewind has not ended with a backup"
         } else if self.transfers.pods.restore.is_some() {
             "the Pod of the restore is left"
         } else if self.valkey.nodes.values().any(|node| node.leads() && node.is_closed()) {

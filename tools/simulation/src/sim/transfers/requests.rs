@@ -78,6 +78,10 @@ impl World {
                 self.create_again(shards, Work::Import(Server::default()), Follow::On);
                 self.transfers.is_source_written = true;
             }
+            TransferAction::Rewind(seconds) => {
+                self.request_rewind(self.moment().plus_ms(-1000 * i64::from(seconds)));
+            }
+            TransferAction::UndoRewind => self.undo_rewind(),
             TransferAction::StopWriters => self.transfers.is_source_written = false,
             TransferAction::CutOver => {
                 let desired = &mut self.resource.desired;

@@ -32,13 +32,18 @@ impl Node {
 }
 
 impl World {
-    /// Sets or removes a user of the spec, which needs no password. The server may refuse the rule.
+    /// Sets or removes a user of the spec, which needs no password unless it is named `generated`. The server may
+    /// refuse the rule.
     pub(crate) fn user(&mut self, name: &str, rule: Option<&str>) {
         let desired = &mut self.resource.desired;
         match rule {
             Some(rule) => {
                 let rules = vec![rule.to_owned()];
-                let user = User { enabled: true, passwords: Passwords::Any, rules, databases: None };
+                let passwords = match name {
+                    "generated" => Passwords::Generated { secret: "valkey-c-generated".to_owned() },
+                    _ => Passwords::Any,
+                };
+                let user = User { enabled: true, passwords, rules, databases: None };
                 desired.users.insert(name.to_owned(), user);
             }
             None => drop(desired.users.remove(name)),

@@ -90,6 +90,9 @@ impl World {
             ApiStep::StartTransfer(task) => self.start_transfer(task).map_err(stale)?,
             ApiStep::StopTransfer { kind, uid, at_once } => self.stop_transfer(*kind, uid, *at_once),
             ApiStep::CutOver { uid, follow } => self.tell_import(uid, *follow).map_err(stale)?,
+            ApiStep::WriteUserSecret { user, change } => {
+                self.write_user_secret(user, change).map_err(stale)?;
+            }
             ApiStep::RotatePasswords => self.system_secret.renew(),
             ApiStep::DropPreviousPassword => {
                 self.all_seen(facts)?;

@@ -23,6 +23,7 @@
 //! ```
 
 mod parse;
+mod transfer_action;
 
 use std::fmt;
 
@@ -30,6 +31,7 @@ use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::balance::{BalanceSettings, Measure};
 use valkey_cluster_operator::model::failover_settings::FailoverSettings;
 
+pub use self::transfer_action::TransferAction;
 use crate::sim::kubernetes::ResizeAnswer;
 use crate::sim::state::demand::Demand;
 use crate::sim::state::start::Start;
@@ -76,37 +78,6 @@ const MEASURES: [(&str, Measure); 3] =
 /// Returns `spec.balance` with the default tolerance and the shortest window.
 pub(crate) fn short_window(by: Measure, is_automatic: bool) -> BalanceSettings {
     BalanceSettings { by, is_automatic, tolerance_percent: 25, window_ms: 10_000 }
-}
-
-/// An event about backups and restores.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TransferAction {
-    /// Sets `spec.backup` with `onShardLoss: Refill`, and requests a backup.
-    BackUp,
-    /// The same, with `spec.backup.continuous`.
-    BackUpContinuously,
-    /// Requests the verification of the newest backup.
-    Verify,
-    /// Deletes the cluster, and creates it with this many shards from the newest backup.
-    Restore(u16),
-    /// The same, from RDB files with the data of that backup.
-    LoadFiles(u16),
-    /// The same, by following a server that has the data of that backup and is being written to.
-    Import(u16),
-    /// Stops the writers of that server.
-    StopWriters,
-    /// Ends `spec.restore.server.follow`.
-    CutOver,
-    /// Sets a new `spec.backup.storage.path`. The first backup there is slow.
-    MoveStorage,
-    /// Replaces the encryption key in its Secret, without keeping the old one.
-    ReplaceKey,
-    /// Adds all earlier keys to that Secret again.
-    ReturnKeys,
-    /// Makes the scheduler prefer this worker for new journal Pods.
-    PlaceJournal(u16),
-    /// Kills the Pods of transfers.
-    Kill,
 }
 
 /// The events of a run.
@@ -425,10 +396,7 @@ impl fmt::Display for Action {
             Action::StopOperator => write!(f, "stop the operator"),
             Action::StartOperator => write!(f, "start the operator"),
             Action::LeaderExits => write!(f, "the leader exits"),
-            Action::Transfer(TransferAction::MoveStorage) => write!(f, "move the storage"),
-            Action::Transfer(TransferAction::ReplaceKey) => write!(f, "replace the key"),
-            Action::Transfer(TransferAction::ReturnKeys) => write!(f, "return the keys"),
-            Action::Transfer(TransferAction::PlaceJournal(w)) => write!(f, "journal on w{w}"),
+            Action::Transfer(action) => action.fmt(f),
             Action::Heal(w) => write!(f, "heal w{w}"),
             Action::Hide(w) => write!(f, "hide w{w}"),
             Action::Show(w) => write!(f, "show w{w}"),
@@ -455,15 +423,6 @@ impl fmt::Display for Action {
             Action::Certificate(leaf, authorities) => {
                 write!(f, "certificate {leaf} {}", authorities.join(" "))
             }
-            Action::Transfer(TransferAction::BackUp) => write!(f, "back up"),
-            Action::Transfer(TransferAction::BackUpContinuously) => write!(f, "back up continuously"),
-            Action::Transfer(TransferAction::Verify) => write!(f, "verify backup"),
-            Action::Transfer(TransferAction::Restore(shards)) => write!(f, "restore into {shards}"),
-            Action::Transfer(TransferAction::LoadFiles(shards)) => write!(f, "load files into {shards}"),
-            Action::Transfer(TransferAction::Import(shards)) => write!(f, "import into {shards}"),
-            Action::Transfer(TransferAction::StopWriters) => write!(f, "stop writers"),
-            Action::Transfer(TransferAction::CutOver) => write!(f, "end import"),
-            Action::Transfer(TransferAction::Kill) => write!(f, "kill transfers"),
             Action::Canary(Some(n)) => write!(f, "canary {n}"),
             Action::Canary(None) => write!(f, "canary off"),
             Action::Resizes(w, answer) => write!(f, "resizes {w} {answer:?}"),

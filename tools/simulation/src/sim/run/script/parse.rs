@@ -151,6 +151,8 @@ fn action(text: &str) -> Result<Action, String> {
         ["load", "files", "into", _] => Action::Transfer(TransferAction::LoadFiles(short(3)?)),
         ["import", "into", _] => Action::Transfer(TransferAction::Import(short(2)?)),
         ["stop", "writers"] => Action::Transfer(TransferAction::StopWriters),
+        ["rewind", _] => Action::Transfer(TransferAction::Rewind(short(1)?)),
+        ["undo", "rewind"] => Action::Transfer(TransferAction::UndoRewind),
         ["end", "import"] => Action::Transfer(TransferAction::CutOver),
         ["restore", "into", _] => Action::Transfer(TransferAction::Restore(short(2)?)),
         ["canary", "off"] => Action::Canary(None),

@@ -1,0 +1,109 @@
+//! Rewinds: their requests, their check, and what must hold as they advance.
+
+use valkey_cluster_operator::api::rewind_status::{RewindState, RewindStatus};
+use valkey_cluster_operator::model::transfer::journal::NeededSegments;
+use valkey_cluster_operator::model::transfer::{RewindRequest, TransferResult};
+use valkey_cluster_operator::model::{Moment, Slots};
+
+use crate::sim::state::transfers::{Counters, Folder};
+use crate::sim::world::World;
+
+impl World {
+    fn rewind_status(&self) -> Option<&RewindStatus> {
+        self.resource.status.as_ref()?.rewind.as_ref()
+    }
+
+    pub(super) fn has_unfinished_rewind(&self) -> bool {
+        self.transfers.rewind.is_some()
+            && self.rewind_status().is_none_or(|last| !last.has_ended() || last.refill_to.is_some())
+    }
+
+    pub(super) fn request_rewind(&mut self, to: Moment) {
+        let number = self.rewind_status().map_or(1, |last| last.number + 1);
+        let request = RewindRequest { uid: self.resource.desired.key.uid.clone(), number, to };
+        self.transfers.rewind = Some(request.to_string());
+    }
+
+    pub(super) fn undo_rewind(&mut self) {
+        if let Some(time) =
+            self.rewind_status().and_then(|last| Moment::from_rfc_3339(last.undo_to.as_ref()?))
+        {
+            self.request_rewind(time);
+        }
+    }
+
+    /// Returns the name of the newest backup whose window contains this time.
+    pub(super) fn backup_at<'a>(&self, folder: &'a Folder, time: Moment) -> Result<&'a str, String> {
+        let timeline = &folder.segments.last().ok_or("there is no journal")?.header.timeline;
+        let (cluster, needed) = (self.maker(), NeededSegments { starts: Vec::new(), trims: Vec::new() });
+        let mut backups = folder.catalog.made_by(&cluster);
+        let found = backups
+            .find(|backup| backup.window(timeline, &needed).is_some_and(|window| window.contains(time)));
+        Ok(&found.ok_or("the time is outside the recovery windows")?.name)
+    }
+
+    fn counters_at(&self, time: Moment) -> Result<Counters, String> {
+        let folder = self.transfers.folder(&self.storage());
+        let name = self.backup_at(folder, time)?;
+        Ok(self.replayed(folder, name, &Slots::all(), Some(time)).ok_or("the backup has no journal")?.0)
+    }
+
+    pub(super) fn check_rewind(&self, to: Moment) -> TransferResult {
+        TransferResult::RewindChecked(self.counters_at(to).map(drop))
+    }
+
+    /// Checks a record that is about to be written.
+    pub(crate) fn accept_rewind(&mut self, next: Option<&RewindStatus>) {
+        let Some(next) = next else { return };
+        let was_loading = self.rewind_status().is_some_and(|last| last.phase == RewindState::Loading);
+        let is_loading = next.phase == RewindState::Loading;
+        if is_loading && !was_loading {
+            self.transfers.discarded = std::mem::take(&mut self.clients.acknowledged);
+            self.watch.guarantees.confirmed.clear();
+            self.watch.guarantees.missing.clear();
+        }
+        let mut violation = None;
+        if self.rewind_status() != Some(next) {
+            violation = self.unrestorable_write(next);
+        }
+        if was_loading {
+            violation = violation.or_else(|| self.open_node());
+        }
+        if was_loading && !is_loading {
+            violation = violation.or_else(|| self.wrong_counter(next));
+        }
+        if let Some(why) = violation {
+            self.watch.broken(self.now, format!("rewind: {why}"));
+        }
+    }
+
+    /// Every write that was discarded can be brought back, even after retention has run.
+    fn unrestorable_write(&self, rewind: &RewindStatus) -> Option<String> {
+        let restored = match self.counters_at(Moment::from_rfc_3339(rewind.undo_to.as_ref()?)?) {
+            Ok(restored) => restored,
+            Err(why) => return Some(format!("it cannot be undone, because {why}")),
+        };
+        let (slot, value) =
+            self.transfers.discarded.iter().find(|(slot, value)| restored.get(slot) < Some(value))?;
+        Some(format!("undoing it would lose write {value} to slot {slot}"))
+    }
+
+    /// No node serves data while the shards are being loaded.
+    fn open_node(&self) -> Option<String> {
+        let mut nodes = self.valkey.nodes.values().filter(|node| node.cluster == 0 && !node.data.is_empty());
+        nodes.find(|node| !node.is_closed()).map(|node| format!("{} is open to clients", node.id))
+    }
+
+    /// The shards open with exactly the data of that time.
+    fn wrong_counter(&self, rewind: &RewindStatus) -> Option<String> {
+        let expected = self.counters_at(Moment::from_rfc_3339(&rewind.to)?).ok()?;
+        let owners =
+            self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.leads() && !self.valkey.is_absent(n));
+        for node in owners {
+            if !expected.iter().filter(|(slot, _)| node.slots.contains(**slot)).eq(&node.data) {
+                return Some(format!("{} opens with data from another time", node.id));
+            }
+        }
+        None
+    }
+}
