@@ -11,7 +11,7 @@ use serde_json::{Value, from_value, json};
 use super::checks::{Change, assert_each_is_named, closed, facts, judged, now};
 
 fn printed(found: &ClusterFacts) -> String {
-    render_findings(&check_cluster(found, &Ok(Vec::new()), now()), &Style::plain(now())).join("\n")
+    render_findings(&check_cluster(found, &Ok(Vec::new()), now()), true, &Style::plain(now())).join("\n")
 }
 
 fn condition(type_: &str, reason: &str) -> Value {

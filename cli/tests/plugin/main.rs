@@ -13,6 +13,7 @@ mod manifests;
 mod needs;
 mod objects;
 mod program;
+mod readable_output;
 mod requests;
 mod streams;
 mod texts;

@@ -6,6 +6,7 @@ use valkey_cluster_core::model::transfer::{
     BackedUp, BackupEntry, HeldBackup, HoldReason, LineageCause, Task, TransferResult, TransferState,
     Verified, Work,
 };
+use valkey_cluster_core::report::in_sync_status;
 
 use super::passes::Passes;
 use super::restores::lose;
@@ -261,7 +262,10 @@ fn a_verification_waits_for_the_backup_and_is_no_backup_itself() {
         c.condition("BackupWarning"),
         "True BackupWarning: Backup t1000000 is damaged: a part is missing"
     );
-    assert_eq!((c.count_events("BackupDamaged"), &c.status.backup), (1, &backups));
+    assert_eq!(
+        (c.count_events("BackupDamaged"), &c.status.backup.as_ref().unwrap().last_run),
+        (1, &backups.unwrap().last_run)
+    );
     assert_eq!(
         [c.after(&["backup verify=other"]), c.after(&[FAILED])].concat(),
         ["verify backup other", STOP]
@@ -269,7 +273,37 @@ fn a_verification_waits_for_the_backup_and_is_no_backup_itself() {
     c.wait(1000);
     assert_eq!(c.after(&[]), NOTHING, "it is not repeated");
     assert_eq!(c.status.last_verification.as_ref().unwrap().result, VerificationResult::Failed);
-    assert!(c.condition("BackupReady").starts_with("True"));
+}
+
+#[test]
+fn failed_verification_stays_until_one_succeeds() {
+    let mut c = backed_up();
+    for (request, outcome, reason) in [
+        ("backup verify=mistyped", FAILED, "ClusterHealthy"),
+        ("backup verify=t1000000", FAILED, "VerificationFailed"),
+        ("backup verify=older", SUCCEEDED, "VerificationFailed"),
+        ("backup request=a", SUCCEEDED, "VerificationFailed"),
+        ("backup verify=latest", SUCCEEDED, "ClusterHealthy"),
+    ] {
+        c.after(&[request]);
+        c.after(&[outcome]);
+        assert_eq!((c.is_ready(), c.status.reason.as_str()), (true, reason), "{request}");
+    }
+}
+
+#[test]
+fn reason_shows_failing_backup_or_journal() {
+    let mut c = running();
+    c.after(&[FAILED]);
+    assert_eq!((c.is_ready(), c.status.reason.as_str()), (true, "BackupFailed"));
+
+    let mut c = Passes::new(&["cluster 2x0 healthy", "backup continuous"]);
+    c.change(&["in-sync recorded"]);
+    c.status.in_sync = in_sync_status(&c.snapshot.recorded.in_sync);
+    for lines in [&[][..], &["journal works"], &[SUCCEEDED], &["journal refused"]] {
+        c.after(lines);
+    }
+    assert_eq!((c.is_ready(), c.status.reason.as_str()), (true, "JournalInterrupted"));
 }
 
 #[test]

@@ -116,7 +116,7 @@ fn network_spec() -> Value {
     json!({
         "shards": 2,
         "users": [user(json!({ "name": "default", "enabled": true, "nopass": false, "resetpass": false,
-            "passwordSecret": { "name": "valkey-users", "keys": ["app"] } }))],
+            "passwordSecret": { "name": "valkey-users", "keys": ["app"], "generate": false } }))],
         "networking": {
             "addresses": "Service", "clientMode": "Cluster", "minReachableSeconds": 1,
             "clusterDomain": "cluster.local", "perNodeServices": {},

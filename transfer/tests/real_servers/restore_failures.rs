@@ -78,8 +78,11 @@ fn a_damaged_backup_is_refused_before_the_first_key_and_no_older_one_is_taken() 
         }
     }
     let other = b"another key that has enough characters";
-    for archive in [folder.plain(), folder.encrypted(other, &[])] {
-        assert_refused_at_once(&target, &target.task(), &archive, "an unknown key");
+    for (archive, words) in [
+        (folder.plain(), "is encrypted; set storage.encryption"),
+        (folder.encrypted(other, &[]), "an unknown key"),
+    ] {
+        assert_refused_at_once(&target, &target.task(), &archive, words);
     }
     restore(&target.task(), &folder.encrypted(other, &[[KEY, b"\n"].concat()])).unwrap();
     assert_equal(&target, &contents(&source));

@@ -191,3 +191,15 @@ fn keys_and_other_data_of_a_module_have_the_name_of_its_type() {
     reading.read_value(&mut payload).unwrap();
     assert!(payload.starts_with(&[b"\x07", &value[..], b"\x0b\0"].concat()));
 }
+
+#[test]
+fn skips_tiered_storage_opcode() {
+    let key = Key { name: b"c".to_vec(), ..Key::default() };
+    assert_eq!(entries(&snapshot("REDIS0011", b"\x6b\x32\x00\x01c\x01d")).unwrap(), [Entry::Key(key)]);
+}
+
+#[test]
+fn names_unknown_opcode() {
+    let error = entries(&snapshot("REDIS0011", b"\x6c\x32\x00\x01c\x01d")).unwrap_err();
+    assert!(error.to_string().contains("unknown opcode 108"), "{error}");
+}

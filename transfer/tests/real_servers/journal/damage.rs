@@ -17,7 +17,7 @@ use crate::support::{
 };
 
 /// Returns all segments below a directory, in their order.
-fn segments_in(folder: &Path) -> Vec<PathBuf> {
+pub(super) fn segments_in(folder: &Path) -> Vec<PathBuf> {
     let mut all = Vec::new();
     for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
@@ -31,7 +31,7 @@ fn segments_in(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Stores so many increments, each in a segment of its own.
-fn write_segments(source: &Cluster, count: usize) {
+pub(super) fn write_segments(source: &Cluster, count: usize) {
     let mut node = connect(source.primaries[0].addr());
     for _ in 0..count {
         durable_increment(&mut node, "count", "30000").unwrap();

@@ -4,4 +4,6 @@ mod benchmark;
 mod confirmations;
 mod damage;
 mod history;
+mod incomplete_copy;
 mod recoveries;
+mod rewind;

@@ -1,0 +1,95 @@
+//! The order and wording of problems, and what the plugin says before a rewind or restore.
+
+use kubectl_valkey::checks::cluster::check_cluster;
+use kubectl_valkey::checks::facts::ClusterFacts;
+use kubectl_valkey::forecast::forecast_creation;
+use kubectl_valkey::forecast::rewind::describe_discarded;
+use kubectl_valkey::render::Style;
+use kubectl_valkey::render::checks::render_findings;
+use kubectl_valkey::render::status::render_summary;
+use kubectl_valkey::trials::Trial;
+use serde_json::{Value, from_value, json};
+use valkey_cluster_core::model::advice::Advice;
+
+use super::checks::{facts, judged, now};
+
+fn condition(type_: &str, status: &str, reason: &str, message: &str) -> Value {
+    json!({ "type": type_, "status": status, "reason": reason, "message": message, "lastTransitionTime": now() })
+}
+
+fn check(found: &ClusterFacts) -> Vec<String> {
+    render_findings(&check_cluster(found, &Ok(Vec::new()), now()), false, &Style::plain(now()))
+}
+
+#[test]
+fn each_problem_has_its_own_action() {
+    let message = "a is wrong (x; set y); correct a; also: b is missing; create b";
+    let found = facts(&json!([condition("Degraded", "True", "SettingRefused", message)]));
+    assert_eq!(
+        render_summary(&found.cluster, None, &Style::plain(now())),
+        [
+            "Problem    a is wrong (x; set y)",
+            "Action     correct a",
+            "Problem    b is missing",
+            "Action     create b"
+        ]
+    );
+}
+
+#[test]
+fn check_starts_with_each_cause_once() {
+    let mut found = facts(&json!([
+        condition("KnownFault", "True", "KnownFault", "a bug"),
+        condition("BackupReady", "False", "BackupFailed", "no backup Pod; set its CPU"),
+        condition("ContinuousBackupReady", "False", "JournalInterrupted", "no journal Pod; set its CPU"),
+    ]));
+    found.backup_needs = vec![Trial::Refused(Advice::new("no Pod", "set its CPU")); 2];
+    let lines = check(&found);
+    assert!(lines[1].starts_with("  failure    backups are failing: no backup Pod"), "{lines:#?}");
+    assert!(lines.last().unwrap().starts_with("1 failure, 1 warning") && lines.len() == 6, "{lines:#?}");
+}
+
+#[test]
+fn failed_verification_fails_the_check() {
+    let found = facts(&json!([condition("BackupReady", "False", "VerificationFailed", "unknown key")]));
+    assert_eq!(judged(&found), "Failure: unknown key (VerificationFailed)");
+}
+
+#[test]
+fn warns_about_risky_restores_and_requests() {
+    let mut found = facts(&json!([]));
+    let storage = json!({ "persistentVolumeClaim": { "claimName": "backups" } });
+    found.cluster.spec = from_value(json!({
+        "shards": 1,
+        "resources": { "requests": { "memory": "128Mi" }, "limits": { "memory": "1Gi" } },
+        "restore": { "backup": { "pointInTime": "2026-01-01T00:00:00Z", "storage": storage } },
+    }))
+    .unwrap();
+    let notes = forecast_creation(&found.cluster).notes.join("\n");
+    assert!(notes.contains("readable without a password") && notes.contains("below the limit"), "{notes}");
+    found.cluster.status.as_mut().unwrap().last_restore =
+        from_value(json!({ "finishedAt": now(), "keys": 1 })).unwrap();
+    let text = judged(&found);
+    assert!(text.contains("without the writes after 2026") && text.contains("below the limit"), "{text}");
+}
+
+#[test]
+fn rewind_says_what_it_discards() {
+    let mut cluster = facts(&json!([])).cluster;
+    let at = |time: &str| format!("2026-01-01T{time}Z");
+    assert!(describe_discarded(&cluster, now(), now()).unwrap_err().contains("no continuous backup"));
+    cluster.status.as_mut().unwrap().backup = from_value(json!({ "continuous": {
+        "firstRestorableTime": at("01:00:00"),
+        "lastRestorableTime": at("09:00:00"),
+        "gaps": [{ "from": at("02:00:00"), "until": at("03:00:00") }],
+        "flushes": [{ "command": "FLUSHALL", "before": at("04:00:00.5") }],
+    } }))
+    .unwrap();
+    let describe =
+        |time| describe_discarded(&cluster, at(time).parse().unwrap(), at("10:00:00").parse().unwrap());
+    assert!(describe("04:00:00.5").unwrap()[1].contains("includes the FLUSHALL"));
+    assert!(describe("02:00:00.9").is_ok(), "the status rounds the end of a window down");
+    for (time, why) in [("00:59:00", "outside"), ("02:30:00", "outside"), ("11:00:00", "in the future")] {
+        assert!(describe(time).unwrap_err().contains(why), "{time}");
+    }
+}

@@ -1,0 +1,101 @@
+//! Tests the life of a generated Secret over several passes.
+
+use k8s_openapi::api::core::v1::Secret;
+use valkey_cluster_core::model::acl::{Passwords, User, password_digests};
+use valkey_cluster_core::model::generated_secret::GeneratedSecret;
+use valkey_cluster_core::model::{ApiStep, Observed, Step};
+use valkey_cluster_core::resources::generated_secret::{Binding, valid_passwords};
+use valkey_cluster_core::resources::system_users::password_digest;
+
+use super::passes::Passes;
+
+const USER: &str = "app@shop";
+
+struct Namespace {
+    cluster: Passes,
+    secret: Option<Secret>,
+}
+
+impl Namespace {
+    fn with(secret: Option<Secret>) -> Self {
+        let mut cluster = Passes::new(&["cluster 2x1 healthy"]);
+        let passwords = Passwords::Generated { secret: "valkey-c-app".to_owned() };
+        let user = User { enabled: true, passwords, rules: Vec::new(), databases: None };
+        cluster.snapshot.desired.users.insert(USER.to_owned(), user);
+        let mut this = Self { cluster, secret };
+        this.settle("first");
+        this
+    }
+
+    /// Runs passes in which any new password is this one.
+    fn settle(&mut self, password: &str) {
+        let desired = self.cluster.snapshot.desired.clone();
+        let binding = Binding { desired: &desired, user: USER, ca: None };
+        for _ in 0..6 {
+            let (live, observed) = (self.secret.as_ref(), &mut self.cluster.snapshot.secrets);
+            observed.generated.insert(
+                USER.to_owned(),
+                live.map_or(GeneratedSecret::Missing, |live| binding.state_of(live)),
+            );
+            observed.user_passwords =
+                live.and_then(valid_passwords).map(|all| (USER.to_owned(), Ok(all))).into_iter().collect();
+            for step in self.cluster.pass() {
+                if let Step::Api(ApiStep::WriteUserSecret { change, .. }) = step {
+                    let request = &self.cluster.snapshot.requests.password_rotation;
+                    self.secret =
+                        Some(binding.changed(self.secret.as_ref(), &change, request, password).unwrap());
+                }
+            }
+        }
+    }
+
+    fn rotate(&mut self, password: &str) {
+        password.clone_into(&mut self.cluster.snapshot.requests.password_rotation);
+        self.settle(password);
+    }
+
+    fn entry(&self, key: &str) -> &str {
+        str::from_utf8(&self.secret.as_ref().unwrap().data.as_ref().unwrap()[key].0).unwrap()
+    }
+
+    fn accepts(&self, password: &str) -> bool {
+        let mut nodes = self.cluster.snapshot.valkey.nodes.values().filter_map(Observed::reported);
+        let digest = password_digest(password.as_bytes());
+        nodes.all(|node| password_digests(&node.users.as_ref().unwrap()[USER]).any(|known| known == digest))
+    }
+}
+
+#[test]
+fn rotation_keeps_the_previous_password() {
+    let mut namespace = Namespace::with(None);
+    assert_eq!(namespace.entry("uri"), format!("redis://app%40shop:first@{}:6379", namespace.entry("host")));
+    namespace.rotate("second");
+    assert!(
+        namespace.entry("uri").contains(":second@")
+            && namespace.accepts("first")
+            && namespace.accepts("second")
+    );
+    namespace.secret.as_mut().unwrap().data.as_mut().unwrap().remove("previous-password");
+    namespace.rotate("");
+    assert!(namespace.entry("password") == "second" && !namespace.accepts("first"));
+}
+
+#[test]
+fn deleted_secret_is_replaced_only_on_request() {
+    let mut namespace = Namespace::with(None);
+    namespace.secret = None;
+    namespace.cluster.restart_operator();
+    namespace.settle("second");
+    assert!(namespace.secret.is_none() && namespace.accepts("first"));
+    assert!(namespace.cluster.condition("UsersReady").contains("was deleted"));
+    namespace.rotate("third");
+    assert!(namespace.accepts("third") && namespace.cluster.status.reason == "ClusterHealthy");
+}
+
+#[test]
+fn foreign_secret_is_left_alone() {
+    let mut namespace = Namespace::with(Some(Secret::default()));
+    namespace.rotate("second");
+    assert_eq!(namespace.secret, Some(Secret::default()));
+    assert!(namespace.cluster.condition("UsersReady").contains("was not generated for"));
+}

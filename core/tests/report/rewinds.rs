@@ -1,0 +1,149 @@
+//! Tests rewinds and recovery windows over several passes.
+
+use valkey_cluster_core::api::ValkeyClusterStatus;
+use valkey_cluster_core::api::rewind_status::RewindState;
+use valkey_cluster_core::model::transfer::journal::{JournalReport, Span};
+use valkey_cluster_core::model::transfer::{RewindRequest, TransferResult, TransferState};
+use valkey_cluster_core::model::{Moment, RecordedState};
+
+use super::passes::Passes;
+
+const TIME: Moment = Moment(900_000);
+const NOTHING: [&str; 0] = [];
+
+/// Returns a cluster whose journal covers [`TIME`].
+pub(super) fn recording() -> Passes {
+    let mut c = Passes::new(&["cluster 2x1 healthy", "backup continuous"]);
+    c.after(&[]);
+    c.after(&["journal works"]);
+    journal(&mut c).windows = vec![span(800, 1000)];
+    c.after(&["transfer backup succeeded"]);
+    c
+}
+
+fn span(from_s: i64, until_s: i64) -> Span {
+    Span { from: Moment(from_s * 1000), until: Moment(until_s * 1000) }
+}
+
+fn journal(c: &mut Passes) -> &mut JournalReport {
+    c.snapshot.kubernetes.transfers.contact.as_mut().unwrap().report.as_mut().unwrap()
+}
+
+fn request(c: &mut Passes, number: i64, to: Moment) -> Vec<String> {
+    let request = RewindRequest { uid: c.snapshot.desired.key.uid.clone(), number, to };
+    c.snapshot.requests.rewind = Some(request.to_string());
+    c.after(&[])
+}
+
+/// Returns a cluster whose rewind number 2 was checked with this result.
+fn checked(result: Result<(), String>) -> Passes {
+    let mut c = recording();
+    assert_eq!(request(&mut c, 2, TIME), ["check the rewind"]);
+    assert_ne!(c.nodes_open_to("default"), "");
+    c.snapshot.kubernetes.transfers.backup.as_mut().unwrap().state =
+        TransferState::Ended(TransferResult::RewindChecked(result));
+    assert_eq!(c.after(&[]), ["stop backup"]);
+    c
+}
+
+fn loading() -> Passes {
+    let mut c = checked(Ok(()));
+    let offsets = c.status.rewind.clone().unwrap().offsets;
+    journal(&mut c).restorable =
+        offsets.into_iter().map(|(id, offset)| (id, offset.unsigned_abs())).collect();
+    assert_eq!(c.after(&[]), ["stop journal-a", "start restore of 0-16383"]);
+    c
+}
+
+fn phase(c: &Passes) -> RewindState {
+    c.status.rewind.as_ref().unwrap().phase
+}
+
+#[test]
+fn reopens_if_the_last_writes_are_not_stored() {
+    let mut c = checked(Ok(()));
+    assert_eq!(c.after(&["backup request=a"]), NOTHING);
+    assert_eq!((phase(&c), c.nodes_open_to("default").as_str()), (RewindState::Closing, ""));
+    c.wait(120);
+    assert_eq!(c.after(&[]), ["start backup of 0-16383"]);
+    assert_eq!(
+        (phase(&c), c.nodes_open_to("default").as_str()),
+        (RewindState::Refused, "n0-0 n0-1 n1-0 n1-1")
+    );
+}
+
+#[test]
+fn never_opens_half_loaded() {
+    let mut c = loading();
+    c.snapshot.requests.rewind = None;
+    c.wait(3600);
+    c.after(&["backup off"]);
+    assert_eq!((phase(&c), c.nodes_open_to("default").as_str()), (RewindState::Loading, ""));
+    assert!(c.condition("Degraded").contains("cannot finish without spec.backup"));
+}
+
+#[test]
+fn new_request_replaces_a_failing_load() {
+    let mut c = loading();
+    let undo_to = c.status.rewind.clone().unwrap().undo_to;
+    c.after(&["transfer restore failed"]);
+    assert_eq!(request(&mut c, 3, TIME.plus_ms(1)), ["start restore of 0-16383"]);
+    c.after(&["transfer restore succeeded"]);
+    assert_eq!((phase(&c), c.status.rewind.unwrap().undo_to), (RewindState::Done, undo_to));
+}
+
+#[test]
+fn ignores_used_numbers_and_other_uids() {
+    let mut c = checked(Err("it would not fit".to_owned()));
+    assert!(c.condition("RestoreIgnored").contains("changed no data: it would not fit"));
+    let uid = c.snapshot.desired.key.uid.clone();
+    for (annotation, why) in [
+        (format!("{uid} 1 1970-01-01T00:15:00Z"), "already been used"),
+        (format!("{uid} 2 1970-01-01T00:15:01Z"), "already been used"),
+        ("other 3 1970-01-01T00:15:00Z".to_owned(), "another cluster"),
+        (format!("{uid} 3 1970-01-01T00:15:00"), "RFC 3339"),
+        (format!("{uid} -3 1970-01-01T00:15:00Z"), "positive integer"),
+        ("true".to_owned(), "UID NUMBER TIME"),
+    ] {
+        c.snapshot.requests.rewind = Some(annotation);
+        assert_eq!(c.after(&[]), NOTHING);
+        assert!(c.condition("RestoreIgnored").contains(why), "{}", c.condition("RestoreIgnored"));
+    }
+}
+
+#[test]
+fn erased_status_does_not_repeat_a_rewind() {
+    let mut c = loading();
+    c.after(&["transfer restore succeeded"]);
+    c.status = ValkeyClusterStatus::default();
+    c.snapshot.recorded = RecordedState::default();
+    c.after(&[]);
+    assert_eq!(phase(&c), RewindState::Refused);
+}
+
+#[test]
+fn outdated_record_never_replaces_a_newer_one() {
+    let mut c = checked(Ok(()));
+    let closing = c.status.rewind.clone().unwrap();
+    c.wait(120);
+    c.pass();
+    let (refused, loading) = (c.status.rewind.unwrap(), loading().status.rewind.unwrap());
+    assert!(loading.supersedes(Some(&closing)) && !closing.supersedes(Some(&loading)));
+    assert!(loading.supersedes(Some(&refused)) && refused.supersedes(Some(&loading)), "the first write wins");
+}
+
+#[test]
+fn windows_follow_the_storage() {
+    let shown = |c: &mut Passes| -> Vec<Span> {
+        c.pass();
+        let windows = c.status.backup.as_ref().unwrap().continuous.as_ref().unwrap().windows();
+        windows.into_iter().map(|(from, until)| span(from.0.as_second(), until.0.as_second())).collect()
+    };
+    let mut c = recording();
+    journal(&mut c).earlier_windows = vec![span(100, 200)];
+    assert_eq!(shown(&mut c), [span(100, 200), span(800, 1000)]);
+    c.change(&["journal refused"]);
+    assert_eq!(shown(&mut c), [span(100, 200), span(800, 1000)], "a revoked key deletes nothing");
+    c.change(&["journal gap"]);
+    assert_eq!(shown(&mut c), [], "the base backup was deleted");
+}

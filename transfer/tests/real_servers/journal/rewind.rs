@@ -1,0 +1,40 @@
+//! The check before a rewind refuses what could not be loaded or undone, and changes nothing.
+
+use std::fs;
+
+use valkey_cluster_core::resources::system_users::BACKUP_USER;
+use valkey_cluster_transfer::{Progress, check_rewind};
+
+use super::damage::{segments_in, write_segments};
+use crate::support::journal::{JournalPod, now, with_journal};
+use crate::support::{Cluster, Folder, assert_equal, assert_refused, clusters, contents, valkey};
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn check_covers_both_directions() {
+    let [cluster] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let folder = Folder::new();
+    let pod = JournalPod::recording(&cluster, folder.plain());
+    cluster.client().run("SETRANGE large 30000000 x");
+    pod.wait_until_stored();
+    let time = now();
+    pod.wait_until_stored();
+    cluster.client().run("FLUSHALL");
+    write_segments(&cluster, 4);
+    drop(pod);
+    let (before, task) = (contents(&cluster), with_journal(cluster.task()));
+    let check =
+        |to| check_rewind(&task, &Cluster::access(BACKUP_USER), &folder.plain(), to, &Progress::default());
+    check(time).unwrap();
+    assert_refused(check(time.plus_ms(-3_600_000)), "rewind to a time from");
+
+    // The backup is empty, so only the journal knows the size of the data.
+    cluster.client().run("CONFIG SET maxmemory 20mb");
+    assert_refused(check(time), "raise spec.resources.limits.memory");
+    cluster.client().run("CONFIG SET maxmemory 0");
+
+    let segments = segments_in(&folder.path());
+    fs::remove_file(&segments[segments.len() - 2]).unwrap();
+    assert_refused(check(time), "could not be undone");
+    assert_equal(&cluster, &before);
+}
