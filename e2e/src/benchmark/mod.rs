@@ -10,6 +10,7 @@ mod idle;
 mod job_queues;
 mod measurement;
 mod operator_image;
+mod rewind;
 mod slots;
 mod table;
 mod upgrades;
@@ -40,6 +41,7 @@ const MEASUREMENTS: &[Measurement] = &[
     failures::busy_primary::MEASUREMENT,
     failures::lost_worker::NODE_TIMEOUT,
     guarantees::MEASUREMENT,
+    rewind::MEASUREMENT,
     // Changes
     addresses::MEASUREMENT,
     job_queues::MEASUREMENT,

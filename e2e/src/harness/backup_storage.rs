@@ -18,7 +18,7 @@ use crate::harness::results::Skipped;
 pub(crate) const SECRETS: [&str; 2] = [SECRET_KEY, ENCRYPTION_KEY];
 /// The login of the S3 server.
 pub(crate) const KEY_ID: &str = "scenario";
-const SECRET_KEY: &str = "s3-secret-of-the-scenario";
+pub(crate) const SECRET_KEY: &str = "s3-secret-of-the-scenario";
 const ENCRYPTION_KEY: &str = "encryption-key-of-the-scenario-0123456789";
 const BUCKET: &str = "backups";
 const PORT: u16 = 9000;

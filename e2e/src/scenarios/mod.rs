@@ -102,6 +102,8 @@ pub fn all_scenarios() -> Vec<Scenario> {
         transfer::refill::SCENARIO,
         transfer::power_cut::SCENARIO,
         transfer::point_in_time::SCENARIO,
+        transfer::rewind::SCENARIO,
+        installation::secure_start::SCENARIO,
         transfer::durable_writes::SCENARIO,
         transfer::import::SCENARIO,
         modules::module_keys::SCENARIO,
@@ -168,8 +170,8 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// changes of the other scenarios in the words of the manual. `promtool` tests the rules of `alerts`,
 /// and the test `tls_switch` makes the changes of `tls_on_and_off` on real servers. `external_gateway`
 /// has clients that verify `host_names`. Plans and expected objects cover `pod_template`, plans cover
-/// `taints`, and simulated runs cover `purge_keys` and `canary`.
-const FULL_ONLY: [&str; 40] = [
+/// `taints`, and simulated runs cover `purge_keys` and `canary`. `secure_start` has to compile cert-manager.
+const FULL_ONLY: [&str; 41] = [
     "alerts",
     "autoscaler",
     "backup_after_loss",
@@ -205,6 +207,7 @@ const FULL_ONLY: [&str; 40] = [
     "restore_layouts",
     "scale_large_data",
     "scale_under_load",
+    "secure_start",
     "stuck_slot",
     "switched_addresses",
     "taints",

@@ -142,7 +142,7 @@ fn pages_below(folder: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Returns the kind and the text of each fenced block.
-fn fenced_blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
+pub(crate) fn fenced_blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
     page.split("\n```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'))
 }
 

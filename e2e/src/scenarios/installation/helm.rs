@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 /// The program.
 pub(super) struct Helm {
     version: HelmVersion,
-    program: PathBuf,
+    pub(super) program: PathBuf,
     /// The Kubernetes on which it works.
     kubeconfig: PathBuf,
 }

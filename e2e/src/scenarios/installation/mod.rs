@@ -7,4 +7,5 @@ pub(crate) mod namespaced_install;
 pub(crate) mod neighbours;
 pub(crate) mod permissions;
 pub(crate) mod reproducible_image;
+pub(crate) mod secure_start;
 pub(crate) mod shared_cluster;

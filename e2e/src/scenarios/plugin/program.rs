@@ -26,7 +26,7 @@ pub(crate) struct Plugin {
     path: String,
     pub(super) namespace: String,
     /// The kubeconfig files of both accounts.
-    administrator: PathBuf,
+    pub(crate) administrator: PathBuf,
     visitor: PathBuf,
 }
 

@@ -12,4 +12,5 @@ pub(crate) mod power_cut;
 pub(crate) mod refill;
 pub(crate) mod restore_failures;
 pub(crate) mod restore_layouts;
+pub(crate) mod rewind;
 pub(crate) mod steps;

@@ -80,6 +80,21 @@ pub(crate) const NETWORK_POLICIES: GoProgram = GoProgram {
     slim: None,
 };
 
+/// The controllers of cert-manager for CA and self-signed issuers.
+pub(crate) const CERT_MANAGER: GoProgram = GoProgram {
+    name: "cert-manager",
+    files: &[
+        ("go.mod", include_bytes!("../../addons/cert-manager/go.mod")),
+        ("go.sum", include_bytes!("../../addons/cert-manager/go.sum")),
+        ("main.go", include_bytes!("../../addons/cert-manager/main.go")),
+    ],
+    package: ".",
+    tags: "",
+    linker_flags: "-s -w",
+    hint: "about four minutes if Go has not built it before",
+    slim: None,
+};
+
 /// The container that holds the namespaces of a Pod.
 pub(crate) const PAUSE: GoProgram = GoProgram {
     name: "pause",

@@ -2,12 +2,17 @@
 //! Nothing is installed on the host, and no service starts. No network is needed for what is cached.
 
 use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use serde_json::Value;
 
 use crate::build_cache::{Cache, content_key};
+use crate::command::run_for_stdout;
 use crate::programs::conda::{self, Packages};
 use crate::programs::debian::{Dependencies, unpack_packages};
+use crate::programs::golang;
 use crate::progress::Progress;
 
 /// Change this whenever the way to unpack changes, so that earlier cache entries are not used.
@@ -52,6 +57,20 @@ pub fn redis_8_program(cache: &Cache, progress: &Progress) -> Result<Option<Path
 pub fn rclone_program(cache: &Cache, progress: &Progress) -> Result<Option<PathBuf>> {
     let Some(micromamba) = start::micromamba() else { return Ok(None) };
     Ok(Some(conda::install_packages(&micromamba, &RCLONE, cache, progress)?.join("rclone")))
+}
+
+/// Returns the path of cert-manager's controllers, and the directory with its CRDs.
+///
+/// # Errors
+/// If its Go module cannot be downloaded or built.
+pub fn cert_manager(cache: &Cache, progress: &Progress) -> Result<(PathBuf, PathBuf)> {
+    let program = golang::build_program(&golang::CERT_MANAGER, cache, progress)?;
+    let mut download = Command::new("go");
+    download.args(["mod", "download", "-json", "github.com/cert-manager/cert-manager"]);
+    download.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/addons/cert-manager"));
+    let module: Value = serde_json::from_str(&run_for_stdout(&mut download, Duration::from_mins(5))?)?;
+    let folder = module.get("Dir").and_then(Value::as_str).context("Go names no directory for the module")?;
+    Ok((program, PathBuf::from(folder).join("deploy/crds")))
 }
 
 /// Returns the root of the files of a package and of others that it needs.

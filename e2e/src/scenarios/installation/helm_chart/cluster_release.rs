@@ -43,3 +43,33 @@ pub(super) fn check_cluster_release(helm: &Helm, sandbox: &Sandbox, namespace: &
     has_size("6 shards, 1 replicas")?;
     sandbox.kubectl(["delete", OBJECT, "-n", namespace]).map(drop)
 }
+
+/// Checks that the API server accepts both presets, that values override them, and that a protected cluster does not
+/// block an uninstall. The cluster is paused, so it has no Pods.
+pub(super) fn check_presets(helm: &Helm, sandbox: &Sandbox, namespace: &str) -> Result<()> {
+    let upgrade = |values| {
+        [
+            "upgrade",
+            "--install",
+            "shop",
+            CLUSTER,
+            "--namespace",
+            namespace,
+            "--set=spec.paused=true",
+            "--set",
+            values,
+        ]
+    };
+    let store = "preset=store,spec.backup.storage.persistentVolumeClaim.claimName=backups";
+    let unprotected = format!("{store},spec.deletionProtection=false");
+    helm.is_refused(&upgrade("preset=store"), "Set spec.backup.storage")?;
+    helm.run(&upgrade("preset=cache,spec.users[0].name=reader"))?;
+    let users = sandbox.kubectl(["get", OBJECT, "-n", namespace, "-ojsonpath={.spec.users[*].name}"])?;
+    ensure!(users.trim() == "reader app admin default", "the users are {users}");
+    for (values, is_kept) in [(store, true), (&unprotected, false)] {
+        helm.run(&upgrade(values))?;
+        helm.run(&["uninstall", "shop", "--namespace", namespace])?;
+        ensure!(sandbox.kubectl(["get", OBJECT, "-n", namespace]).is_ok() == is_kept, "with {values}");
+    }
+    Ok(())
+}

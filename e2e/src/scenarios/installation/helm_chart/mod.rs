@@ -112,6 +112,7 @@ async fn releases(context: &TestContext, sandbox: &Sandbox, helms: &[Helm], fold
     let earlier = earlier.unwrap_or_else(|| OPERATOR.to_owned());
     for helm in helms {
         apply_with_kubectl(sandbox)?;
+        cluster_release::check_presets(helm, sandbox, &cluster.namespace)?;
         upgrade_and_back(context, sandbox, helm, &earlier).await?;
         foreign_crd(sandbox, helm)?;
         uninstall(context, helm).await?;

@@ -1,0 +1,113 @@
+//! Follows the README from an installed operator to an application that writes with a password over TLS, with a
+//! continuous backup. cert-manager's own controllers issue the certificate.
+
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use sandbox::build_cache::Cache;
+use sandbox::{HelmVersion, Sandbox};
+use serde_json::{Value, json};
+use tokio::task::block_in_place;
+
+use super::helm::Helm;
+use crate::harness::backup_storage::{BackupStorage, KEY_ID, SECRET_KEY};
+use crate::harness::context::TestContext;
+use crate::harness::host_server::{HostServer, empty_folder};
+use crate::harness::load::outage_report::LIMIT;
+use crate::harness::wait::eventually;
+use crate::scenarios::configuration::manual::fenced_blocks;
+use crate::scenarios::plugin::program::Plugin;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "the README's four commands and one file give a secure, backed-up cluster with an application",
+    run: |context| run(context).boxed_local(),
+};
+
+const SECTION: &str = "## Create a production cluster";
+const MOST_COMMANDS: usize = 4;
+
+async fn run(context: &TestContext) -> Result<()> {
+    let sandbox = context.sandbox("runs cert-manager")?;
+    let namespace = context.namespace().await?;
+    let plugin = Plugin::new(context, sandbox, &namespace).await?;
+    let bucket = BackupStorage::bucket(context, &namespace).await?;
+    let _cert_manager = start_cert_manager(context, sandbox, &plugin).await?;
+    let helm = Helm::new(HelmVersion::V4, sandbox.kubeconfig(), &context.progress)?;
+
+    let readme = fs::read_to_string(crate::root().join("README.md"))?;
+    let mut blocks = fenced_blocks(readme.split_once(SECTION).context("the README has no such section")?.1);
+    let ((_, values), (_, commands)) =
+        blocks.next().zip(blocks.next()).context("the section has no example")?;
+    ensure!(commands.replace("\\\n", "").lines().count() <= MOST_COMMANDS, "it takes too many commands");
+    let file = empty_folder(sandbox, "secure-start")?.join("shop.yaml");
+    fs::write(&file, with_local_names(values, &bucket)?.to_string())?;
+    let setup = format!(
+        "helm() {{ {} \"$@\"; }}; AWS_ACCESS_KEY_ID={KEY_ID}; AWS_SECRET_ACCESS_KEY={SECRET_KEY}",
+        helm.program.display()
+    );
+    let shell = |script: &str| plugin.shell(&format!("{setup}\n{script}"));
+    let result = async {
+        context.say(shell(&commands.replace("shop.yaml", &file.to_string_lossy()))?);
+        check_application(context, &plugin).await?;
+        shell("helm uninstall shop; kubectl get vkc/shop certificate/valkey-shop").map(drop)
+    };
+    let result = result.await;
+    result.and(
+        shell(r#"kubectl patch vkc shop --type=merge -p '{"spec": {"deletionProtection": false}}'"#)
+            .map(drop),
+    )
+}
+
+/// Runs cert-manager, and creates the CA issuer of the TLS sample, which is the file's first three objects.
+async fn start_cert_manager(context: &TestContext, sandbox: &Sandbox, plugin: &Plugin) -> Result<HostServer> {
+    let (program, crds) =
+        block_in_place(|| sandbox::servers::cert_manager(&Cache::open()?, &context.progress))?;
+    let crds = crds.to_string_lossy();
+    context.kubectl(&["apply", "--server-side", "-f", &crds]).await?;
+    context.kubectl(&["wait", "--for=condition=Established", "-f", &crds]).await?;
+    let server = HostServer::start(sandbox, &program, 9403, |command, address, _| {
+        command.arg(&plugin.administrator).arg(address.to_string());
+        Ok(())
+    })
+    .await?;
+    let sample = fs::read_to_string(crate::root().join("manifests/samples/tls.yaml"))?;
+    let issuer = sample.split("---\n").take(3).collect::<Vec<_>>().join("---\n").replace("secured", "shop");
+    plugin.shell(&format!("kubectl apply -f - <<'EOF'\n{issuer}EOF"))?;
+    Ok(server)
+}
+
+/// Adds the endpoint of the local bucket and an image that the sandbox has.
+fn with_local_names(values: &str, bucket: &BackupStorage) -> Result<Value> {
+    let mut values: Value = serde_saphyr::from_str(values)?;
+    let s3 = json!({ "endpoint": bucket.spec.pointer("/s3/endpoint"), "caSecretName": "s3-ca" });
+    let local = json!({ "spec": { "image": "docker.io/valkey/valkey:9.1.2", "backup": { "storage": { "s3": s3 } } } });
+    json_patch::merge(&mut values, &local);
+    Ok(values)
+}
+
+/// The application connects anew for each write, so it would notice a rotation that locks out its password.
+async fn check_application(context: &TestContext, plugin: &Plugin) -> Result<()> {
+    let log = || plugin.shell("kubectl logs shop-example");
+    let wait_for_lines = async |count: usize| {
+        eventually("the application to write", LIMIT, async || {
+            let log = log()?;
+            ensure!(log.lines().count() >= count, "its log is {log:?}");
+            Ok(log)
+        })
+        .await
+    };
+    wait_for_lines(1).await?;
+    let password = || plugin.shell("kubectl get secret valkey-shop-app -o jsonpath={.data.password}");
+    let before = password()?;
+    plugin.run(&["rotate-passwords", "shop", "--generated"])?;
+    ensure!(password()? != before, "the password is unchanged");
+    let written = wait_for_lines(log()?.lines().count() + 3).await?;
+    ensure!(written.lines().zip(1_u32..).all(|(line, count)| line == count.to_string()), "{written}");
+    let anonymous = plugin.output(&["cli", "shop", "--", "get", "visits"])?;
+    ensure!(String::from_utf8_lossy(&anonymous.stderr).contains("NOAUTH"), "{anonymous:?}");
+    context.say(plugin.run(&["status", "shop"])? + &plugin.run(&["check", "shop"])?);
+    Ok(())
+}

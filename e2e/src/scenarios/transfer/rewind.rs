@@ -1,0 +1,220 @@
+//! An application keeps writing through a `FLUSHALL`, a rewind to the second before it, and a rewind that undoes the
+//! first one.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use k8s_openapi::jiff::Timestamp;
+use ledger::resp::key_slot;
+use nix::sys::signal::Signal;
+use sandbox::Container;
+use serde_json::json;
+use tokio::time::sleep;
+use valkey_cluster_operator::api::ValkeyCluster;
+use valkey_cluster_operator::api::annotations::REWIND;
+use valkey_cluster_operator::api::rewind_status::RewindState;
+use valkey_cluster_operator::model::Moment;
+use valkey_cluster_operator::model::transfer::RewindRequest;
+
+use super::steps::{LIMIT, condition, filled_cluster, patch, running_pod, wait_for_journal};
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::{Suite, TestContext};
+use crate::harness::fault_guard::kill_operator;
+use crate::harness::load::every_type::{Contents, write_large_key};
+use crate::harness::load::pipelines::{Command, Pipelines};
+use crate::harness::operator::operator_install::leader_pod;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::plugin::program::Plugin;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "one command undoes a FLUSHALL under load, and a second one undoes the first",
+    run: |context| run(context).boxed_local(),
+};
+
+/// The journal samples the primaries every 100 ms, and a round may take 250 ms.
+const PRECISION: Duration = Duration::from_millis(350);
+
+/// What is killed while the shards are being loaded.
+#[derive(Clone, Copy, Debug)]
+enum Victim {
+    RestorePod,
+    Operator,
+}
+
+/// An acknowledged write of a new key.
+#[derive(Clone, Debug)]
+pub(crate) struct Write {
+    key: String,
+    sent: Moment,
+    pub(crate) acknowledged: Moment,
+}
+
+pub(crate) fn now() -> Moment {
+    Moment(Timestamp::now().as_millisecond())
+}
+
+async fn run(context: &TestContext) -> Result<()> {
+    let victims: &[Option<Victim>] = match context.suite {
+        Suite::Ci => &[None],
+        Suite::Full => &[None, Some(Victim::RestorePod), Some(Victim::Operator)],
+    };
+    for victim in victims {
+        let namespace = context.namespace().await?;
+        let storage = BackupStorage::volume(context, &namespace, "backups", None).await?;
+        let backup = json!({ "storage": storage.spec, "continuous": true, "keep": { "last": 1 } });
+        let spec =
+            json!({ "shards": 2, "replicas": 1, "failoverPolicy": { "mode": "Safe" }, "backup": backup });
+        let cluster = filled_cluster(context, &namespace, spec).await?;
+        if victim.is_some() {
+            // The load must last long enough to be interrupted.
+            write_large_key(&mut Pipelines::new(&cluster, LIMIT).await?, 50).await?;
+        }
+        wait_for_journal(&cluster).await?;
+        let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &namespace).await?;
+        let (members, contents) = (cluster.uids().await?, Contents::of(&cluster).await?);
+        let trial = Trial { context, cluster: &cluster, plugin, victim: *victim, writes: RefCell::default() };
+        while_writing(&cluster, &trial.writes, trial.flush_rewind_and_undo(&contents))
+            .await
+            .with_context(|| format!("with {victim:?} killed"))?;
+        ensure!(cluster.uids().await? == members, "a Pod was replaced");
+        context.say(format_args!("{victim:?} killed:\n{}", trial.plugin.run(&["status", "demo"])?));
+        context.clean().await?;
+    }
+    Ok(())
+}
+
+/// Runs `work` while an application writes on the same connections throughout. Its only errors may be `NOPERM`.
+pub(crate) async fn while_writing(
+    cluster: &Cluster,
+    writes: &RefCell<Vec<Write>>,
+    work: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    let (mut pipelines, is_done) = (Pipelines::new(cluster, LIMIT).await?, Cell::new(false));
+    let application = async {
+        for number in (0_u64..=u64::MAX).take_while(|_| !is_done.get()) {
+            let (key, sent) = (format!("order:{number}"), now());
+            let replies =
+                pipelines.send(&[Command { slot: key_slot(&key), words: vec!["SET", &key, "1"] }]).await?;
+            match replies.first().context("there is no reply")?.error() {
+                None => writes.borrow_mut().push(Write { key, sent, acknowledged: now() }),
+                Some(error) => ensure!(error.starts_with("NOPERM"), "the application got {error}"),
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+        Ok(())
+    };
+    futures::try_join!(application, Box::pin(work).inspect(|_| is_done.set(true))).map(drop)
+}
+
+/// Waits until the rewind with this number is done and the cluster is Ready. Returns the time that undoes it.
+pub(crate) async fn wait_for_rewind(cluster: &Cluster, number: i64) -> Result<Moment> {
+    let ended = |cr: &ValkeyCluster| {
+        let rewind = cr.status.as_ref()?.rewind.clone()?;
+        (rewind.number == number && rewind.has_ended() && condition(cr, "Ready")?.status == "True")
+            .then_some(rewind)
+    };
+    let rewind =
+        eventually("the rewind to end", LIMIT, async || ended(&cluster.get().await?).context("it has not"))
+            .await?;
+    ensure!(rewind.phase == RewindState::Done, "it was refused: {}", rewind.message);
+    rewind.undo_to.as_deref().and_then(Moment::from_rfc_3339).context("it cannot be undone")
+}
+
+/// Requests a rewind without the plugin.
+pub(crate) async fn annotate(cluster: &Cluster, number: i64, to: Moment) -> Result<()> {
+    let request = RewindRequest { uid: cluster.get().await?.metadata.uid.unwrap_or_default(), number, to };
+    patch(cluster, json!({ "metadata": { "annotations": { REWIND: request.to_string() } } })).await
+}
+
+struct Trial<'a> {
+    context: &'a TestContext,
+    cluster: &'a Cluster,
+    plugin: Plugin,
+    victim: Option<Victim>,
+    writes: RefCell<Vec<Write>>,
+}
+
+impl Trial<'_> {
+    async fn flush_rewind_and_undo(&self, contents: &Contents) -> Result<()> {
+        let cluster = self.cluster;
+        self.write_for(Duration::from_secs(4)).await?;
+        let before = now().plus_ms(-1000);
+        for primary in cluster.primaries().await? {
+            Server::of_pod(cluster, &primary).await?.call(&["FLUSHALL"]).await?;
+        }
+        let flushed = now();
+        self.write_for(Duration::from_secs(1)).await?;
+        let unconfirmed = self.plugin.output(&["rewind", "demo", "--to", &before.rfc_3339()])?;
+        ensure!(unconfirmed.status.code() == Some(2), "it did not ask: {unconfirmed:?}");
+
+        let first_closed = self.rewind(1, before).await?;
+        contents.are_in(&Contents::of(cluster).await?)?;
+        let certain = before.plus_ms(-i64::try_from(self.context.bound(PRECISION).as_millis())?);
+        self.expect(true, |write| write.acknowledged < certain || write.sent > first_closed).await?;
+        self.expect(false, |write| write.sent > before && write.sent <= first_closed).await?;
+
+        let second_closed = self.rewind(2, first_closed).await?;
+        self.expect(true, |write| write.sent > flushed && write.sent <= first_closed).await?;
+        self.expect(false, |write| {
+            write.sent < before || (write.sent > first_closed && write.sent <= second_closed)
+        })
+        .await?;
+
+        // A Git revert brings the first request back.
+        annotate(cluster, 1, before).await?;
+        cluster
+            .says("the old request to be ignored", LIMIT, |cr| condition(cr, "RestoreIgnored").is_some())
+            .await?;
+        wait_for_journal(cluster).await?;
+        self.expect(true, |write| write.sent > second_closed).await
+    }
+
+    async fn write_for(&self, duration: Duration) -> Result<()> {
+        let until = now().plus_ms(duration.as_millis().try_into()?);
+        eventually("the application to write", LIMIT, async || {
+            ensure!(self.writes.borrow().last().is_some_and(|last| last.sent > until), "it has not");
+            Ok(())
+        })
+        .await
+    }
+
+    async fn rewind(&self, number: i64, to: Moment) -> Result<Moment> {
+        let (context, cluster) = (self.context, self.cluster);
+        self.plugin.run(&["rewind", "demo", "--to", &to.rfc_3339(), "--yes", "--no-wait"])?;
+        if let Some(victim) = self.victim {
+            let pod = running_pod(cluster, "restore").await?;
+            let container = Container { namespace: &cluster.namespace, pod: &pod, name: "transfer" };
+            match victim {
+                Victim::RestorePod => {
+                    context.sandbox("kills a process")?.signal(&container, Signal::SIGKILL).await?;
+                }
+                Victim::Operator => kill_operator(context, &leader_pod(&context.client).await?).await?,
+            }
+        }
+        let undo_to = wait_for_rewind(cluster, number).await?;
+        self.write_for(Duration::from_millis(200)).await?;
+        Ok(undo_to)
+    }
+
+    /// Checks that the keys of the chosen writes all exist, or that none does.
+    async fn expect(&self, exists: bool, is_chosen: impl Fn(&Write) -> bool) -> Result<()> {
+        let chosen: Vec<Write> =
+            self.writes.borrow().iter().filter(|write| is_chosen(write)).cloned().collect();
+        ensure!(!chosen.is_empty(), "the application wrote nothing in that period");
+        let commands: Vec<_> = chosen
+            .iter()
+            .map(|write| Command { slot: key_slot(&write.key), words: vec!["EXISTS", &write.key] })
+            .collect();
+        let replies = Pipelines::new(self.cluster, LIMIT).await?.send(&commands).await?;
+        for (write, reply) in chosen.iter().zip(replies) {
+            ensure!(reply.number() == Some(exists.into()), "EXISTS returned {reply:?} for {write:?}");
+        }
+        Ok(())
+    }
+}
