@@ -40,8 +40,6 @@ const VICTIM: &str = "victim";
 const NAME: &str = "c";
 /// Deaths of which the median counts.
 const DEATHS: usize = 7;
-/// Time for the first passes of a new operator over all clusters.
-const WARM_UP: Duration = Duration::from_secs(5);
 /// How long the CPU time is measured: the mean time between two passes of a settled cluster.
 const AT_REST: Duration = Duration::from_secs(30);
 /// Limit for each wait.
@@ -138,13 +136,18 @@ async fn ready_pair(
     .await
 }
 
-/// Adds clusters up to this number, and starts an operator for them.
+/// Adds clusters up to this number, starts an operator for them, and waits until it is idle.
 async fn start_with_more_clusters(program: &Path, api: &ApiServer, total: usize) -> Result<OperatorProcess> {
     let present = api.names::<ValkeyCluster>().len();
     let namespaces: Vec<String> = (present..total).map(|number| format!("copy-{number}")).collect();
     block_in_place(|| copy_prototype(api, &namespaces, (present * MEMBERS..).map(worker_name)))?;
     let operator = OperatorProcess::start(program, api).await?;
-    sleep(WARM_UP).await;
+    eventually("the operator to observe every cluster", LIMIT, async || {
+        let idle = operator.idle_namespaces().len();
+        ensure!(idle == total, "it has nothing to do in {idle} of {total}");
+        Ok(())
+    })
+    .await?;
     Ok(operator)
 }
 

@@ -1,11 +1,12 @@
 //! Runs the program of the operator against a simulated API server, and reads what it uses.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result};
-use serde_json::json;
+use serde_json::{Value, json};
 use simulation::api_server::ApiServer;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -61,11 +62,25 @@ impl OperatorProcess {
         Ok(user_and_system.sum::<Result<f64, _>>()? / 100.0)
     }
 
+    /// Returns the namespaces of the clusters for which a pass has found nothing to do.
+    pub(super) fn idle_namespaces(&self) -> BTreeSet<String> {
+        self.log()
+            .lines()
+            .filter(|line| line.contains("nothing to do"))
+            .filter_map(|line| serde_json::from_str::<Value>(line).ok())
+            .filter_map(|entry| entry.pointer("/span/namespace").map(Value::to_string))
+            .collect()
+    }
+
     /// Returns the last lines of its log.
     pub(super) fn log_tail(&self) -> String {
-        let log = fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
+        let log = self.log();
         let earlier = log.lines().count().saturating_sub(LOG_TAIL);
         log.lines().skip(earlier).collect::<Vec<_>>().join("\n")
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
     fn read_proc(&self, file: &str) -> Result<String> {
