@@ -54,7 +54,8 @@ spec:
     tls: {certificates: {server: {secretName: shop-tls}}}
     discovery: {preferredEndpointType: Hostname}
   backup:
-    # If all copies of a shard are lost, so are its writes since the last backup.
+    # Record every write, so that a lost shard is refilled and the cluster can be rewound.
+    continuous: true
     schedule: "0 */6 * * *"
     keep: {last: 7, days: 14}
     storage:
