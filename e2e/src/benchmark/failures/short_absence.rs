@@ -35,8 +35,9 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let (shard, worker) = replica_apart_from(&cluster, &worker_of_leader(context).await?).await?;
     let data = BulkData::of(Values::Strings(20_000)).in_shard(&cluster, shard).await?;
     data.fill(&cluster, Level::Bytes(MEGABYTES * 1_000_000)).await?;
-    let mut primary = Server::primary(&cluster, shard).await?;
-    let [before] = primary.info(["sync_full"]).await?;
+    let primary = cluster.primary_of(shard).await?;
+    let full_syncs = async || Server::of_pod(&cluster, &primary).await?.info(["sync_full"]).await;
+    let [before] = full_syncs().await?;
     let checker = start_writes(&cluster, 1).await?;
 
     let cable = cut_worker(context.sandbox("takes cables from workers")?, &worker)?;
@@ -46,7 +47,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     cluster.whole(SHARDS.into(), 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
 
-    let [after] = primary.info(["sync_full"]).await?;
+    let [after] = full_syncs().await?;
     let syncs = Figure::new(u32::try_from(after - before)?.into(), "full syncs");
     let work = format!("the worker of a replica with {MEGABYTES} MB is back after {} s", AWAY.as_secs());
     table.add(Row::new(work, syncs).with_goal(Goal::AtMost(0.0)));
