@@ -3075,6 +3075,11 @@ spec:
                         password, so two can be valid during a rotation. Changes to the Secret take effect
                         within seconds.
                       properties:
+                        generate:
+                          description: >-
+                            Have the operator create the Secret, with a random password and the connection
+                            details. Requires a `name` that no other user has, and no `keys`.
+                          type: boolean
                         keys:
                           description: >-
                             Keys in the Secret. Each holds a password, or `#` followed by its SHA-256 hash
@@ -3125,6 +3130,12 @@ spec:
                     !u.permissions.matches('(^|\\s)[><#!]|[\\x00-\\x1f\\x7f]'))
                 - message: "users: password and state are not supported: use passwordSecret with name and keys (or nopass or resetpass), and enabled: false to disable a user"
                   rule: self.all(u, !has(u.password) && !has(u.state))
+                - message: "users: passwordSecret.generate requires a valid Secret name that does not start with internal-, and no keys"
+                  rule: >-
+                    self.all(u, !has(u.passwordSecret) || !has(u.passwordSecret.generate) ||
+                    !u.passwordSecret.generate || (has(u.passwordSecret.name) &&
+                    u.passwordSecret.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$') &&
+                    !u.passwordSecret.name.startsWith('internal-') && !has(u.passwordSecret.keys)))
                 - message: "users: databases.ids, allDbs and resetDbs are mutually exclusive; keep one of them"
                   rule: "self.all(u, !has(u.databases) || (has(u.databases.ids) ? 1 : 0) + (has(u.databases.allDbs) && u.databases.allDbs ? 1 : 0) + (has(u.databases.resetDbs) && u.databases.resetDbs ? 1 : 0) <= 1)"
               valkeyConfig:
@@ -3321,11 +3332,21 @@ spec:
                         description: Last segment known to be stored, as `RUN/NUMBER`.
                         nullable: true
                         type: string
+                      onlyRestorableTime:
+                        description: A restorable time in milliseconds, while the journal covers no whole second.
+                        nullable: true
+                        type: string
                       pod:
                         description: Name of the journal Pod.
                         nullable: true
                         type: string
                     type: object
+                  failedVerification:
+                    description: >-
+                      Why the newest backup failed verification. Cleared when the newest backup
+                      passes.
+                    nullable: true
+                    type: string
                   held:
                     description: >-
                       Last backup of every other lineage, newest first. These are kept, and block
@@ -3358,7 +3379,7 @@ spec:
                         reason:
                           description: |-
                             What followed the backup: `ShardLost`, `WritesLost`, `KeysPurged`, `KeysVanished`,
-                            `Restored`, `RestoreIncomplete`, `StartedEmpty` or `Unknown`. `OtherCluster` means another
+                            `Restored`, `RestoreIncomplete`, `Rewound`, `StartedEmpty` or `Unknown`. `OtherCluster` means another
                             cluster shares the path.
                           type: string
                       required:
@@ -3590,6 +3611,12 @@ spec:
                   of its SHA-256. Changes propagate within a minute.
                 type: object
                 x-kubernetes-map-type: atomic
+              generatedSecrets:
+                additionalProperties:
+                  description: Annotation value.
+                  type: string
+                description: Secrets that the operator has generated, each with its last rotation request.
+                type: object
               gone:
                 description: Result for each node that the `valkey.io/gone` annotation declares dead.
                 items:
@@ -3822,6 +3849,9 @@ spec:
                     - crossSlotTransactions
                     - unsupportedCommands
                     type: object
+                  rewound:
+                    description: True if this was a rewind.
+                    type: boolean
                   source:
                     description: Backup name, RDB files or server address. Omitted if no load completed.
                     type: string
@@ -3992,7 +4022,7 @@ spec:
                 format: int32
                 type: integer
               reason:
-                description: "`Paused`, or the reason from `Degraded`, `Ready` or `Progressing`, in that order. A Ready cluster can still show a mistake such as `SettingRefused`."
+                description: "`Paused`, or the reason from `Degraded`, `Ready` or `Progressing`, in that order. A Ready cluster can still show a mistake such as `SettingRefused`, or a failing backup."
                 type: string
               refused:
                 description: >-
@@ -4141,7 +4171,7 @@ spec:
                     nullable: true
                     type: string
                   reason:
-                    description: "`Create` for a new cluster, or `ShardLost` for a refill."
+                    description: "`Create` for a new cluster, or `ShardLost` for a refill or rewind."
                     enum:
                     - Create
                     - ShardLost
@@ -4161,6 +4191,64 @@ spec:
                 - reason
                 - shards
                 - since
+                type: object
+              rewind:
+                description: State of the last `valkey.io/rewind` request.
+                nullable: true
+                properties:
+                  message:
+                    description: Why it was refused.
+                    type: string
+                  number:
+                    description: Number in the request. The next one must be higher.
+                    format: int64
+                    type: integer
+                  offsets:
+                    additionalProperties:
+                      description: Offset.
+                      format: int64
+                      type: integer
+                    description: Replication offsets that the journal must store before loading starts.
+                    type: object
+                    x-kubernetes-map-type: atomic
+                  phase:
+                    description: No data changes before `Loading`.
+                    enum:
+                    - Checking
+                    - Closing
+                    - Loading
+                    - Done
+                    - Refused
+                    type: string
+                  refillTo:
+                    description: Time that a lost shard gets, until the rewound data is backed up.
+                    nullable: true
+                    type: string
+                  revision:
+                    description: Number of changes to this record.
+                    format: int64
+                    type: integer
+                  since:
+                    description: When this record last changed.
+                    format: date-time
+                    type: string
+                  to:
+                    description: Requested time.
+                    type: string
+                  uid:
+                    description: Cluster UID in the request.
+                    type: string
+                  undoTo:
+                    description: Time that undoes the last rewind.
+                    nullable: true
+                    type: string
+                required:
+                - number
+                - phase
+                - revision
+                - since
+                - to
+                - uid
                 type: object
               selector:
                 description: Label selector for the primary Pods, used by autoscalers.
