@@ -85,10 +85,10 @@ impl Kubernetes {
     /// If Go is missing or a build fails.
     pub(crate) fn programs(self, cache: &Cache, progress: &Progress) -> Result<Programs> {
         let (packages, source) = match self {
-            Self::V1_34 => (Some(&PACKAGES), &V1_34),
-            Self::V1_29 => (None, &V1_29),
+            Self::V1_34 => (&PACKAGES, &V1_34),
+            Self::V1_29 => (&OLDEST_PACKAGES, &V1_29),
         };
-        if let Some((micromamba, packages)) = start::micromamba().zip(packages) {
+        if let Some(micromamba) = start::micromamba() {
             match conda::install_packages(&micromamba, packages, cache, progress) {
                 Ok(folder) => {
                     return Ok(Programs::Packaged {
@@ -123,6 +123,19 @@ const PACKAGES: Packages = Packages {
         "kubernetes-client==1.34.3",
         // Replaces Debian's 1.8.1, which compiles the same seccomp filter for every container and
         // so takes nearly twice the CPU time.
+        "crun==1.27",
+        "libcap==2.77",
+        "libseccomp==2.6.0",
+        "yajl==2.1.0",
+    ],
+};
+
+const OLDEST_PACKAGES: Packages = Packages {
+    name: "kubernetes-1.29",
+    specs: &[
+        "kubernetes-server==1.29.4",
+        "kubernetes-node==1.29.4",
+        "kubernetes-client==1.29.4",
         "crun==1.27",
         "libcap==2.77",
         "libseccomp==2.6.0",
