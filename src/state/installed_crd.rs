@@ -36,7 +36,9 @@ impl InstalledCrd {
             (status.last_working_spec, status.image, status.rewind) = (None, None, None);
             if let Some(backup) = &mut status.backup {
                 (backup.refill_from, backup.failed_verification) = (None, None);
-                backup.continuous.iter_mut().for_each(|continuous| continuous.last_segment = None);
+                if let Some(continuous) = &mut backup.continuous {
+                    (continuous.last_segment, continuous.only_restorable_time) = (None, None);
+                }
             }
         }
         if self <= Self::WithoutJournal {

@@ -28,6 +28,7 @@ impl<'a> Journal<'a> {
     fn windows(&self) -> Vec<[String; 2]> {
         let all = self.status.windows().into_iter();
         let mut all: Vec<_> = all.map(|(from, until)| [from.0.to_string(), until.0.to_string()]).collect();
+        all.extend(self.status.only_restorable_time.iter().map(|time| [time.clone(), time.clone()]));
         if let Some([_, until]) = all.last_mut().filter(|_| self.is_recording) {
             "now".clone_into(until);
         }

@@ -26,6 +26,10 @@ pub struct ContinuousStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_restorable_time: Option<Time>,
 
+    /// A restorable time in milliseconds, while the journal covers no whole second.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub only_restorable_time: Option<String>,
+
     /// Last segment known to be stored, as `RUN/NUMBER`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_segment: Option<String>,

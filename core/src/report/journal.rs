@@ -8,7 +8,7 @@ use crate::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus, Flus
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
 use crate::model::in_sync::InSyncSet;
-use crate::model::transfer::journal::{JournalReport, SegmentId};
+use crate::model::transfer::journal::{JournalReport, SegmentId, Span};
 use crate::model::transfer::{
     JournalRecord, RestoreReason, SILENT_MS, TransferKind, TransferResult, TransferState, Work,
 };
@@ -74,21 +74,24 @@ fn parse_segment(text: &str) -> Option<SegmentId> {
     Some(SegmentId { run: run.to_owned(), sequence: sequence.parse().ok()? })
 }
 
-/// Returns the cluster's own windows, preceded by those of earlier clusters with its name. The status has whole
-/// seconds, so they are rounded inwards.
+/// Rounds a window inwards, because the status has whole seconds.
+fn rounded(window: &Span) -> Option<(Time, Time)> {
+    let (from, until) = (api_time(window.from.plus_ms(999)), api_time(window.until));
+    (from <= until).then_some((from, until))
+}
+
+/// Returns the cluster's own windows, preceded by those of earlier clusters with its name.
 fn rounded_windows(report: &JournalReport) -> Vec<(Time, Time)> {
-    let Some(first) = report.windows.first() else { return Vec::new() };
-    let earlier = report.earlier_windows.iter().filter(|window| window.until < first.from);
-    earlier
-        .chain(&report.windows)
-        .map(|window| (api_time(window.from.plus_ms(999)), api_time(window.until)))
-        .filter(|(from, until)| from <= until)
-        .collect()
+    let Some((first, _)) = report.windows.iter().find_map(rounded) else { return Vec::new() };
+    let earlier = report.earlier_windows.iter().filter(|window| window.until < moment_of(&first));
+    earlier.chain(&report.windows).filter_map(rounded).collect()
 }
 
 fn show_windows(status: &mut ContinuousStatus, report: &JournalReport) {
     let windows = rounded_windows(report);
-    if report.windows.is_empty() && report.wants_backup.is_some() {
+    status.only_restorable_time =
+        report.windows.last().filter(|_| windows.is_empty()).map(|window| window.until.rfc_3339());
+    if windows.is_empty() && (report.wants_backup.is_some() || !report.windows.is_empty()) {
         (status.first_restorable_time, status.gaps, status.flushes) = (None, Vec::new(), Vec::new());
     }
     // A new Pod has not read the backups yet.
@@ -108,7 +111,7 @@ fn show_windows(status: &mut ContinuousStatus, report: &JournalReport) {
     };
     let shown = status.last_restorable_time.as_ref().map(moment_of);
     let is_close = shown.is_some_and(|shown| (0..SHOWN_STEP_MS).contains(&moment_of(last).since(shown)));
-    if new != *status || !is_close || !report.is_whole {
+    if new != *status || !is_close || !report.is_whole || report.problem.is_some() {
         *status = ContinuousStatus { last_restorable_time: Some(last.clone()), ..new };
     }
 }

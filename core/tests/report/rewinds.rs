@@ -12,7 +12,7 @@ const TIME: Moment = Moment(900_000);
 const NOTHING: [&str; 0] = [];
 
 /// Returns a cluster whose journal covers [`TIME`].
-pub(super) fn recording() -> Passes {
+fn recording() -> Passes {
     let mut c = Passes::new(&["cluster 2x1 healthy", "backup continuous"]);
     c.after(&[]);
     c.after(&["journal works"]);
@@ -146,4 +146,14 @@ fn windows_follow_the_storage() {
     assert_eq!(shown(&mut c), [span(100, 200), span(800, 1000)], "a revoked key deletes nothing");
     c.change(&["journal gap"]);
     assert_eq!(shown(&mut c), [], "the base backup was deleted");
+}
+
+#[test]
+fn window_shorter_than_a_second_is_shown() {
+    let mut c = recording();
+    journal(&mut c).windows = vec![Span { from: Moment(800_100), until: Moment(800_400) }];
+    c.pass();
+    let journal = c.status.backup.unwrap().continuous.unwrap();
+    assert_eq!(journal.windows(), []);
+    assert_eq!(journal.only_restorable_time, Some(Moment(800_400).rfc_3339()));
 }
