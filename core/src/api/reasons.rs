@@ -54,8 +54,8 @@ macro_rules! reasons {
                     Self::Other(_) => (
                         Severity::Failure,
                         "Kubernetes cannot start a Pod.",
-                        "create or fix the Secret, volume or image that the Pod is waiting for; see `kubectl \
-                         get events -n NAMESPACE`",
+                        "create or fix the Secret, volume or image that the Pod is waiting for, or its security \
+                         context; see `kubectl get events -n NAMESPACE`",
                     ),
                 }
             }

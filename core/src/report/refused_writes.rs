@@ -4,7 +4,7 @@ use super::types::{Problem, short_list};
 use crate::api::StatusReason;
 use crate::model::fence::LONGEST_HOLD_MS;
 use crate::model::pacing::LONGEST_PAUSE_MS;
-use crate::model::valkey_config::is_marked_by_guard;
+use crate::model::valkey_config::{MAXMEMORY, is_marked_by_guard};
 use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
 use crate::model::{NodeReport, Shard};
 use crate::plan::analysis::fences::is_closed;
@@ -143,8 +143,10 @@ fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
     let shards: Vec<String> = v.shards().filter_map(|(shard, _)| full(shard)).collect();
     (!shards.is_empty()).then(|| {
         // Without a memory limit, the setting is that of the spec, or it was set by hand.
-        let has_limit = valkey_conf::memory_limit(&v.snapshot.desired).is_some();
-        let field = if has_limit { "spec.resources.limits.memory" } else { "maxmemory in spec.config" };
+        let desired = &v.snapshot.desired;
+        let is_derived = valkey_conf::memory_limit(desired).is_some()
+            && !desired.config.keys().any(|key| key.eq_ignore_ascii_case(MAXMEMORY));
+        let field = if is_derived { "spec.resources.limits.memory" } else { "maxmemory in spec.config" };
         let message = format!(
             "Writes are failing because maxmemory has been reached: {}; raise {field}, add shards, delete \
              keys, or set maxmemory-policy in spec.config to one that evicts keys",

@@ -28,8 +28,7 @@ pub(super) fn ended_run<'a>(
 ) -> Option<EndedRun<'a>> {
     let not_created = done.iter().find_map(|result| match (&result.proposal.step, &result.outcome) {
         (Step::Api(ApiStep::StartTransfer(task)), Outcome::Failed(error)) if is_wanted(&task.work) => {
-            let why =
-                format!("its Pod cannot be created: {error}{}", resources_hint(error, task.work.kind()));
+            let why = format!("its Pod cannot be created: {error}{}", refusal_hint(error, task.work.kind()));
             Some((&**task, "", TransferResult::Failed(why)))
         }
         _ => None,
@@ -51,10 +50,11 @@ pub(super) fn ended_run<'a>(
     Some(EndedRun { task, result, run })
 }
 
-/// Returns what helps if the API server has refused a Pod for a quota, or for its CPU or memory.
-fn resources_hint(error: &str, kind: TransferKind) -> &'static str {
+/// Returns what helps if the API server has refused a Pod for a quota, its service account, or its CPU or memory.
+fn refusal_hint(error: &str, kind: TransferKind) -> &'static str {
     match kind {
         _ if error.contains(EXCEEDED_QUOTA) => "; raise that ResourceQuota",
+        _ if error.contains("looking up service account") => "; create it, or remove serviceAccountName",
         _ if !error.contains("cpu") && !error.contains("memory") => "",
         TransferKind::Backup | TransferKind::Journal(_) => {
             "; set its CPU and memory in spec.backup.resources"

@@ -352,7 +352,7 @@ fn describe_verification_error(error: &Error, end: &str) -> String {
         Error::InvalidCertificate(
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
         ) => format!(
-            "{CERTIFICATE} is not valid for {end}: nodes act as both server and client, so issue it with the \
+            "{CERTIFICATE} is not valid for {end}: nodes act as both server and client; issue it with the \
              usages server auth and client auth"
         ),
         Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
