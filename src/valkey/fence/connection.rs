@@ -3,7 +3,7 @@
 //! It bypasses the client library, which sends one packet per command. A network partition between
 //! two packets would disarm the old fence without arming the new one.
 
-use std::io::{Error, ErrorKind, Result};
+use std::io::{Error, ErrorKind, Result, Write as _};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +50,9 @@ const LATE: Duration = Duration::from_millis(CLOSES_AFTER_MS - 500);
 
 /// The longest reply that is read, in bytes. All expected ones are short lines.
 const LONGEST_REPLY: u64 = 512;
+
+/// Bytes that each connection buffers.
+const READ_BUFFER: usize = 128;
 
 /// Sessions that are kept for one node. It sends two tickets for each connection.
 const SESSIONS: usize = 32;
@@ -140,7 +143,11 @@ impl FenceConnection {
 impl Session {
     /// Logs in with the current or the previous password.
     async fn log_in(stream: Box<dyn Transport>, access: &ConnectOptions) -> Result<Self> {
-        let mut session = Self { stream: BufReader::new(stream), client: 0, opened_at: Instant::now() };
+        let mut session = Self {
+            stream: BufReader::with_capacity(READ_BUFFER, stream),
+            client: 0,
+            opened_at: Instant::now(),
+        };
         let user = access.user();
         let mut outcome = Ok(());
         for password in access.password.iter().chain(&access.former) {
@@ -162,12 +169,14 @@ impl Session {
 
     /// Sends the commands in one write, which is smaller than any packet.
     async fn send(&mut self, commands: impl Iterator<Item = &Vec<String>>) -> Result<()> {
-        let mut lines = Vec::new();
+        let mut packet = Vec::new();
         for words in commands {
-            lines.push(format!("*{}\r\n", words.len()));
-            lines.extend(words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())));
+            write!(packet, "*{}\r\n", words.len())?;
+            for word in words {
+                write!(packet, "${}\r\n{word}\r\n", word.len())?;
+            }
         }
-        self.stream.write_all(lines.concat().as_bytes()).await?;
+        self.stream.write_all(&packet).await?;
         self.stream.flush().await
     }
 

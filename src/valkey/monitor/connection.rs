@@ -5,13 +5,13 @@
 //!
 //! It decides nothing: a report is a reason to observe the cluster, never a fact about it.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::contact::ContactLog;
 use super::info_lines::{contains, lines_after};
@@ -19,20 +19,21 @@ use crate::model::backoff::doubled_delay;
 use crate::util::mutex::lock;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
 use crate::valkey::protocol::error::ValkeyError;
+use crate::valkey::protocol::reply::Reply;
 
 /// Intervals and time limits of a monitor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LinkSettings {
-    /// Between two `PING`s with `INFO`.
+    /// Between two `INFO`s.
     pub interval: Duration,
-    /// Between two further `PING`s to a primary that has a replica to take over.
+    /// Between two commands to a primary that has a replica to take over.
     pub heartbeat: Duration,
     /// See [`ConnectOptions::ack_timeout`]. It counts from the first retransmission, which Linux
     /// makes after up to 0.42 s (measured). The kernel of a busy process still acknowledges.
     pub ack_timeout: Duration,
     /// Time limit for connecting, and for each reply.
     pub timeout: Duration,
-    /// Replies that take at least this long count as slow. A `PING` during a 500 ms command waits
+    /// Replies that take at least this long count as slow. An `INFO` during a 500 ms command waits
     /// 250 ms on average.
     pub slow: Duration,
     /// Pause before the first new attempt; doubled after each, up to `retry_soon` or `retry_late`.
@@ -173,8 +174,8 @@ pub(crate) struct HealthMonitor {
     pub(super) contact: Arc<Mutex<ContactLog>>,
     /// Limits the connections that all monitors open at the same time.
     pub(crate) opening: Arc<Semaphore>,
-    /// The same for all monitors: to wake the process costs more than to send a `PING`.
-    pub(crate) first_heartbeat: Instant,
+    /// The same for all monitors: waking the process costs more than sending a command.
+    pub(crate) first_tick: Instant,
 }
 
 impl HealthMonitor {
@@ -216,11 +217,9 @@ impl HealthMonitor {
 
     /// Returns the reason when the node does not reply any more. `LOADING` and `BUSY` are replies.
     async fn watch(&self, node: &dyn Connection, report: &mut impl FnMut(Change)) -> ValkeyError {
-        let has_replicas = AtomicBool::new(false);
         let why = tokio::select! {
             why = node.closed() => return why,
-            why = self.read_changes(node, &has_replicas, report) => why,
-            why = self.send_heartbeats(node, &has_replicas) => why,
+            Err(why) = self.poll(node, report) => why,
         };
         // A command learns only that its connection is closed, and not why.
         match why {
@@ -229,48 +228,42 @@ impl HealthMonitor {
         }
     }
 
-    /// Gives the host of a primary something to acknowledge, until the connection fails.
-    async fn send_heartbeats(&self, node: &dyn Connection, has_replicas: &AtomicBool) -> ValkeyError {
-        let mut tick = interval_at(self.first_heartbeat, self.settings.heartbeat);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    /// Returns the last of the ticks that all monitors share.
+    fn last_tick(&self) -> Instant {
+        let step = self.settings.heartbeat.min(self.settings.interval);
+        let now = Instant::now();
+        let offset = (now - self.first_tick).as_nanos() % step.as_nanos();
+        now - Duration::from_nanos(offset.try_into().unwrap_or_default())
+    }
+
+    /// Gives the host of a primary something to acknowledge between two `INFO`s.
+    async fn send_heartbeats(&self, node: &dyn Connection, until: Instant) -> Result<(), ValkeyError> {
         loop {
-            tick.tick().await;
-            if !has_replicas.load(Ordering::Relaxed) {
-                continue;
+            let next = self.last_tick() + self.settings.heartbeat;
+            if next >= until {
+                return Ok(());
             }
-            if let Some(why) = node.call(&["PING"]).await.err().filter(ValkeyError::is_connection) {
-                return why;
-            }
+            sleep_until(next).await;
+            reply_text(node, &["PING"]).await?;
         }
     }
 
     /// Reports the changes that `INFO` shows, until the connection fails.
-    async fn read_changes(
+    async fn poll(
         &self,
         node: &dyn Connection,
-        has_replicas: &AtomicBool,
         report: &mut impl FnMut(Change),
-    ) -> ValkeyError {
-        let mut tick = interval(self.settings.interval);
+    ) -> Result<Infallible, ValkeyError> {
         let mut pace = LatencyWindow::default();
         let mut signs = UNSETTLED.map(|_| false);
-        let burst =
-            [vec!["PING"], vec!["INFO", "clients", "persistence", "stats", "replication", "commandstats"]];
         let mut watched: Option<String> = None;
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut due = Instant::now();
         loop {
-            tick.tick().await;
-            let asked = Instant::now();
-            let answers = node.call_many(&burst).await;
-            if let Some(why) =
-                answers.iter().find_map(|answer| answer.as_ref().err().filter(|why| why.is_connection()))
-            {
-                return why.clone();
-            }
+            let next = self.last_tick() + self.settings.interval;
             let info =
-                answers.last().and_then(|info| info.as_ref().ok()?.lossy_text().ok()).unwrap_or_default();
+                reply_text(node, &["INFO", "clients", "persistence", "stats", "replication", "commandstats"])
+                    .await?;
             lock(&self.contact).read(&info, Instant::now());
-            has_replicas.store(contains(&info, "slave0:"), Ordering::Relaxed);
             let before = std::mem::replace(&mut signs, UNSETTLED.map(|sign| contains(&info, sign)));
             let has_changed = watched.replace(watched_lines(&info)).is_some_and(|last| Some(last) != watched);
             // The next sync may already be waiting when the last one ends, or a backoff may end.
@@ -279,10 +272,25 @@ impl HealthMonitor {
             if has_changed || awaits_fork || signs.iter().zip(before).any(|(now, before)| *now && !before) {
                 report(Change::Unsettled);
             }
-            if let Some(slow) = pace.see(asked.elapsed() >= self.settings.slow) {
+            if let Some(slow) = pace.see(due.elapsed() >= self.settings.slow) {
                 report(Change::Slow(slow));
             }
+            due = next.max(Instant::now());
+            if contains(&info, "slave0:") {
+                self.send_heartbeats(node, due).await?;
+            }
+            sleep_until(due).await;
         }
+    }
+}
+
+/// Returns the reply to a command, which is empty if the node rejects it.
+async fn reply_text(node: &dyn Connection, command: &[&str]) -> Result<String, ValkeyError> {
+    match node.call(command).await {
+        Ok(Reply::Text(text)) => Ok(text),
+        Ok(Reply::Bytes(bytes)) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Err(why) if why.is_connection() => Err(why),
+        Ok(_) | Err(_) => Ok(String::new()),
     }
 }
 

@@ -224,7 +224,7 @@ where
             settings: self.settings,
             connector: Arc::clone(&self.connector),
             opening: Arc::clone(&self.opening),
-            first_heartbeat: self.started,
+            first_tick: self.started,
         };
         let state = Arc::new(Mutex::new(State::default()));
         let (cluster, member, events) = (cluster.clone(), member.clone(), self.events.clone());

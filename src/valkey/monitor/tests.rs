@@ -19,6 +19,10 @@ fn links() -> (HealthMonitors<&'static str, u8>, Events) {
     (HealthMonitors::new(Arc::new(FredConnector), settings, sender), events)
 }
 
+fn is_poll(argv: &[String]) -> bool {
+    argv.contains(&"replication".to_owned())
+}
+
 async fn next(events: &mut Events) -> Event<&'static str, u8> {
     tokio::time::timeout(Duration::from_secs(5), events.recv()).await.expect("an event within 5 s").unwrap()
 }
@@ -57,7 +61,7 @@ async fn a_node_that_stops_answering_is_lost_after_the_time_out() {
     let script = {
         let mute = Arc::clone(&mute);
         move |argv: &[String]| {
-            let stuck = argv[0] == "PING" && mute.load(std::sync::atomic::Ordering::SeqCst);
+            let stuck = is_poll(argv) && mute.load(std::sync::atomic::Ordering::SeqCst);
             stuck.then(|| SILENCE.to_owned())
         }
     };
@@ -82,7 +86,7 @@ async fn a_primary_with_a_replica_gets_heartbeats() {
     let (commands, mut received) = mpsc::unbounded_channel();
     let primary = move |argv: &[String]| {
         let _ = commands.send(argv[0].clone());
-        argv.contains(&"replication".to_owned()).then(|| bulk("slave0:ip=10.0.0.2,state=online\r\n"))
+        is_poll(argv).then(|| bulk("slave0:ip=10.0.0.2,state=online\r\n"))
     };
     let server = TinyServer::start(primary).await;
     links.keep(&"a", &[(1, server.addr)], &access());
@@ -105,7 +109,7 @@ fn a_host_counts_as_lost_until_it_is_connected_again() {
 #[tokio::test]
 async fn a_server_that_is_loading_is_there() {
     let (links, mut events) = links();
-    let loading = |argv: &[String]| (argv[0] == "PING").then(|| "-LOADING wait\r\n".to_owned());
+    let loading = |argv: &[String]| is_poll(argv).then(|| "-LOADING wait\r\n".to_owned());
     let server = TinyServer::start(loading).await;
     links.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
@@ -150,7 +154,7 @@ async fn one_slow_node_is_reported_and_none_where_half_are_slow() {
     let settings = LinkSettings { interval, slow, ..LinkSettings::default() };
     let links = HealthMonitors::new(Arc::new(FredConnector), settings, sender);
     let late = |argv: &[String]| {
-        if argv[0] == "PING" {
+        if is_poll(argv) {
             std::thread::sleep(Duration::from_millis(150));
         }
         None
@@ -176,7 +180,7 @@ async fn a_replica_that_waits_for_a_fork_is_reported_once() {
     let asked = Arc::new(tokio::sync::Semaphore::new(0));
     let count = Arc::clone(&asked);
     let waits = move |argv: &[String]| {
-        argv.contains(&"replication".to_owned()).then(|| {
+        is_poll(argv).then(|| {
             count.add_permits(1);
             bulk("slave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0\r\n")
         })
@@ -194,7 +198,7 @@ async fn a_command_by_hand_is_reported() {
     let (links, mut events) = links();
     let replies = std::sync::atomic::AtomicUsize::new(0);
     let changes = move |argv: &[String]| {
-        argv.contains(&"commandstats".to_owned()).then(|| {
+        is_poll(argv).then(|| {
             let calls = replies.fetch_add(1, std::sync::atomic::Ordering::Relaxed).min(1);
             bulk(&format!("cmdstat_config|set:calls={calls}\r\n"))
         })
