@@ -16,7 +16,7 @@ use crate::model::transfer::{
 use crate::model::{Moment, Shard, Slots, Snapshot};
 use crate::plan::analysis::closed_layout::ClosedLayout;
 use crate::plan::analysis::closed_shards::{closed_owners, closed_shards, has_lost_its_status, wanted_load};
-use crate::plan::analysis::rewind::has_detached_replica;
+use crate::plan::analysis::rewind::is_detached_replica;
 use crate::view::ClusterView;
 
 /// Returns `status.restore` and `status.lastRestore` after this pass.
@@ -53,7 +53,12 @@ pub(super) fn restore_status(
     (Some(status), last)
 }
 
-fn last_restore(v: &ClusterView<'_>, closed: RestoreStatus, loaded: Loaded) -> LastRestore {
+fn last_restore(v: &ClusterView<'_>, closed: RestoreStatus, mut loaded: Loaded) -> LastRestore {
+    if v.snapshot.rewind_without_backup().is_some() && !v.snapshot.is_loading_rewind() {
+        loaded.is_complete = false;
+        loaded.warning =
+            Some("the writes since the rewind are lost, because no backup had followed it".to_owned());
+    }
     LastRestore {
         finished_at: api_time(v.snapshot.now),
         source: loaded.source,
@@ -133,7 +138,8 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
             // A primary that is silent for a moment has not lost its keys: wait for it.
             let (slots, owners) = closed_owners(v)?;
             if slots == task.slots && owners == loaded.owners && load.follow != Follow::On {
-                let must_wait = s.is_loading_rewind() && has_detached_replica(v);
+                let must_wait =
+                    s.is_loading_rewind() && v.all_members().any(|member| is_detached_replica(v, member));
                 return (!must_wait).then_some(loaded);
             }
             None

@@ -14,6 +14,8 @@ use crate::plan::analysis::rewind::{closed_offsets, new_request, obstacle, time_
 
 /// How long a request waits for an obstacle to clear, in milliseconds. It must not take effect hours later.
 const CHECKING_MS: i64 = 300_000;
+/// How often a long check or backup renews that time, in milliseconds.
+const RENEWAL_MS: i64 = 60_000;
 /// How long clients may be locked out without progress, in milliseconds.
 const CLOSING_MS: i64 = 120_000;
 /// How far the requested time may be ahead of the operator's clock, in milliseconds.
@@ -39,7 +41,14 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
     let mut record = s.rewind().cloned();
     if let Some(record) = &mut record {
         match record.phase.clone() {
-            RewindPhase::Checking => record.phase = after_checking(health, record),
+            RewindPhase::Checking => {
+                record.phase = after_checking(health, record);
+                if is_long_transfer_running(s, record) {
+                    record.since = s.now;
+                }
+            }
+            // A paused cluster could not be reopened.
+            RewindPhase::Closing(_) if s.desired.paused => {}
             RewindPhase::Closing(offsets) => advance_closing(health, record, &offsets),
             RewindPhase::Loading if is_open => record.phase = RewindPhase::Done,
             RewindPhase::Loading | RewindPhase::Done | RewindPhase::Refused(_) => {}
@@ -50,9 +59,25 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
         }
     }
     match s.requests.rewind.as_ref().map(|text| new_request(text, &s.desired.key.uid, s.rewind())) {
-        Some(Ok(Some(request))) => Some(accept(s, request, record.as_ref())),
+        Some(Ok(Some(request))) if can_replace(s, record.as_ref(), &request) => {
+            Some(accept(s, request, record.as_ref()))
+        }
         _ => record,
     }
+}
+
+/// Whether the rewind has been waiting for a Pod that is still at work. Reading or taking a large backup may take hours.
+fn is_long_transfer_running(s: &Snapshot, record: &RewindRecord) -> bool {
+    let Some(pod) = &s.kubernetes.transfers.backup else { return false };
+    matches!(pod.state, TransferState::Running(_))
+        && pod.task.as_ref().is_some_and(|task| s.now.since(task.order.at.max(record.since)) > RENEWAL_MS)
+}
+
+/// A request waits for a running load, because it cannot be checked until the journal records again.
+fn can_replace(s: &Snapshot, last: Option<&RewindRecord>, request: &RewindRequest) -> bool {
+    let Some(loading) = last.filter(|last| last.phase == RewindPhase::Loading) else { return true };
+    let has_failed = s.recorded.restore.as_ref().is_some_and(|restore| restore.error.is_some());
+    has_failed && Some(request.to) <= loading.undo_to
 }
 
 /// Records a new request, which uses up its number.
@@ -78,6 +103,9 @@ fn refusal(s: &Snapshot) -> Option<RewindPhase> {
     } else if !s.recorded.formation_complete {
         // The numbers that were used may have been erased with the status.
         "the cluster is new or has lost its status"
+    } else if s.recorded.image.is_none() {
+        // Releases without this field ignore the annotation, so it could be of any age.
+        "it was requested before the operator and its CRD were upgraded"
     } else if !s.desired.has_journal() {
         "the cluster has no continuous backup; restore a backup into a new cluster instead"
     } else if s.desired.paused {
@@ -94,29 +122,34 @@ fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase
         return refused;
     }
     let mut delay = current_obstacle(health, record).map(str::to_owned);
+    let is_overdue = s.now.since(record.since) > CHECKING_MS;
     let inputs = wanted_check(s).map(|(_, inputs)| inputs);
     let ended = ended_run(s, health.done, |work| matches!(work, Work::CheckRewind { .. }), None);
     if let Some(ended) = ended.filter(|ended| Some(&ended.task.order.settings) == inputs.as_ref()) {
         match ended.result {
-            TransferResult::RewindChecked(Ok(())) if delay.is_none() => {
+            TransferResult::RewindChecked(Ok(())) if delay.is_none() && !is_overdue => {
                 return RewindPhase::Closing(BTreeMap::new());
             }
             TransferResult::RewindChecked(Err(why)) => return RewindPhase::Refused(why),
-            TransferResult::Failed(why) if ended.run.pod_uid.is_empty() => return RewindPhase::Refused(why),
+            // Retrying a check that ran long enough to renew the time could go on forever.
+            TransferResult::Failed(why)
+                if ended.run.pod_uid.is_empty() || ended.task.order.at < record.since =>
+            {
+                return RewindPhase::Refused(why);
+            }
             TransferResult::Failed(why) => delay = Some(why),
             _ => {}
         }
     }
-    match s.kubernetes.transfers.backup.as_ref().map(|pod| &pod.state) {
-        // Reading or taking a large backup may take any time.
-        Some(TransferState::Running(_) | TransferState::Ended(TransferResult::BackedUp(_))) => delay = None,
-        Some(TransferState::Pending(problem)) => delay.clone_from(problem),
-        Some(TransferState::Ended(_)) | None => {}
+    if !is_overdue {
+        return RewindPhase::Checking;
     }
-    match delay {
-        Some(why) if s.now.since(record.since) > CHECKING_MS => RewindPhase::Refused(why),
-        Some(_) | None => RewindPhase::Checking,
+    if let Some(TransferState::Pending(problem)) =
+        s.kubernetes.transfers.backup.as_ref().map(|pod| &pod.state)
+    {
+        delay.clone_from(problem);
     }
+    RewindPhase::Refused(delay.unwrap_or_else(|| "it made no progress for five minutes".to_owned()))
 }
 
 fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded: &BTreeMap<String, u64>) {
@@ -127,16 +160,16 @@ fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded:
     }
     let obstacle = current_obstacle(health, record);
     let offsets = closed_offsets(health.view).filter(|_| obstacle.is_none()).unwrap_or_default();
-    if !offsets.keys().eq(recorded.keys()) {
+    if s.now.since(record.since) > CLOSING_MS {
+        record.phase =
+            RewindPhase::Refused(obstacle.unwrap_or("the last writes were not stored in time").to_owned());
+    } else if !offsets.keys().eq(recorded.keys()) {
         // The nodes have just closed, or something has happened that may have let a write through.
         record.phase = RewindPhase::Closing(offsets);
     } else if let Some(time) = time_covering(s, recorded).filter(|_| !recorded.is_empty()) {
         record.phase = RewindPhase::Loading;
         record.undo_to = Some(time);
         record.refill_to = Some(record.request.to);
-    } else if s.now.since(record.since) > CLOSING_MS {
-        record.phase =
-            RewindPhase::Refused(obstacle.unwrap_or("the last writes were not stored in time").to_owned());
     }
 }
 

@@ -13,7 +13,8 @@ const NOTHING: [&str; 0] = [];
 
 /// Returns a cluster whose journal covers [`TIME`].
 fn recording() -> Passes {
-    let mut c = Passes::new(&["cluster 2x1 healthy", "backup continuous"]);
+    let mut c = Passes::new(&["cluster 2x1 healthy", "backup continuous", "user app ~* +@all"]);
+    c.snapshot.recorded.image = Some(c.snapshot.desired.template.image.clone());
     c.after(&[]);
     c.after(&["journal works"]);
     journal(&mut c).windows = vec![span(800, 1000)];
@@ -90,6 +91,55 @@ fn new_request_replaces_a_failing_load() {
     assert_eq!(request(&mut c, 3, TIME.plus_ms(1)), ["start restore of 0-16383"]);
     c.after(&["transfer restore succeeded"]);
     assert_eq!((phase(&c), c.status.rewind.unwrap().undo_to), (RewindState::Done, undo_to));
+}
+
+#[test]
+fn new_request_waits_for_a_healthy_load() {
+    let mut c = loading();
+    assert_eq!(request(&mut c, 3, TIME.plus_ms(1)), NOTHING);
+    c.after(&["transfer restore succeeded"]);
+    assert_eq!(phase(&c), RewindState::Checking);
+}
+
+#[test]
+fn request_from_before_an_upgrade_is_refused() {
+    let mut c = recording();
+    c.snapshot.recorded.image = None;
+    assert_eq!(request(&mut c, 1, TIME), NOTHING);
+    assert_eq!(phase(&c), RewindState::Refused);
+}
+
+#[test]
+fn outlasts_a_long_check_but_not_a_frozen_operator() {
+    let mut c = recording();
+    request(&mut c, 1, TIME);
+    for _ in 0..10 {
+        c.wait(100);
+        c.pass();
+    }
+    assert_eq!(phase(&c), RewindState::Checking);
+    c.wait(3600);
+    c.pass();
+    assert_eq!(phase(&c), RewindState::Refused);
+}
+
+#[test]
+fn stays_closing_while_paused() {
+    let mut c = checked(Ok(()));
+    c.after(&["spec paused=true"]);
+    c.wait(3600);
+    c.pass();
+    assert_eq!(phase(&c), RewindState::Closing);
+    c.after(&["spec paused=false"]);
+    assert_eq!(phase(&c), RewindState::Refused);
+}
+
+#[test]
+fn reopens_a_user_whose_secret_was_deleted() {
+    let mut c = loading();
+    c.snapshot.secrets.user_passwords.clear();
+    c.after(&["transfer restore succeeded"]);
+    assert_eq!(c.nodes_open_to("app"), "n0-0 n0-1 n1-0 n1-1");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::closed_shards::admits_restore;
 use super::fences::is_linked;
 use super::journal::{confirming_storage, is_changing_storage, journal_report, journal_settings};
 use super::missing_primaries::may_hold_copy;
@@ -11,7 +12,7 @@ use crate::model::in_sync::InSyncSet;
 use crate::model::transfer::journal::{JournalReport, Terms};
 use crate::model::transfer::{RewindPhase, RewindRecord, RewindRequest, Work, fingerprint_of};
 use crate::model::{Fingerprint, Moment, Snapshot};
-use crate::view::ClusterView;
+use crate::view::{ClusterView, Member};
 
 /// Returns the request in an annotation if it is new, or `None` if it is the recorded one.
 ///
@@ -112,9 +113,10 @@ pub(crate) fn is_journal_locked_out(v: &ClusterView<'_>) -> bool {
             .all(|terms| terms.storage == storage)
 }
 
-/// Whether a replica may have missed the load, and would serve the discarded data.
-pub(crate) fn has_detached_replica(v: &ClusterView<'_>) -> bool {
-    v.responding().any(|(member, node)| {
-        node.keys > 0 && !v.primary(member.pod.shard).is_some_and(|(_, primary)| is_linked(member, primary))
-    })
+/// Whether this is a replica that may have missed the load, and would serve the discarded data.
+pub(crate) fn is_detached_replica(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let Some(node) = member.node().filter(|_| v.snapshot.rewind().is_some()) else { return false };
+    node.keys > 0
+        && admits_restore(node) == Some(true)
+        && !v.primary(member.pod.shard).is_some_and(|(_, primary)| is_linked(member, primary))
 }

@@ -7,7 +7,8 @@ use super::closed_shards::{admits_restore, closed_shards};
 use super::generated_secrets;
 use super::user_databases::{database_rules, unenforceable_limits};
 use crate::model::acl::{
-    AclList, AclRules, Digest, Passwords, User, is_in_effect, is_open, rules_of, stored_refusal,
+    AclList, AclRules, Digest, Passwords, User, is_in_effect, is_open, password_digests, rules_of,
+    stored_refusal,
 };
 use crate::model::addresses::external::Hold;
 use crate::model::{BlockReason, Blocked, NodeReport, Shard};
@@ -181,10 +182,21 @@ pub(crate) fn wanted_rules(v: &ClusterView<'_>, user: &str) -> Option<Vec<String
     let digests: &[Digest] = match &spec.passwords {
         Passwords::None | Passwords::Any => &[],
         Passwords::In { .. } | Passwords::Generated { .. } => {
-            v.snapshot.secrets.user_passwords.get(user)?.as_ref().ok()?
+            match v.snapshot.secrets.user_passwords.get(user) {
+                Some(Ok(digests)) => digests,
+                Some(Err(_)) | None => &passwords_before_rewind(v, user)?,
+            }
         }
     };
     Some(rules_of_user(spec, digests))
+}
+
+/// Returns the passwords of a user that a rewind has locked out. It must get its keys back even if its Secret is gone.
+fn passwords_before_rewind(v: &ClusterView<'_>, user: &str) -> Option<Vec<Digest>> {
+    v.snapshot.rewind()?;
+    let mut lines = v.responding().filter_map(|(_, node)| node.users.as_ref()?.get(user));
+    let closed = lines.find(|line| LISTING_COMMANDS.iter().all(|rule| line.contains(rule)))?;
+    Some(password_digests(closed).map(str::to_owned).collect())
 }
 
 /// Returns the rules for a user with these passwords.

@@ -12,6 +12,7 @@ use crate::model::acl::{
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{BlockReason, NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::journal::{has_outdated_journal, journal_settings};
+use crate::plan::analysis::rewind::is_detached_replica;
 use crate::plan::analysis::users::{DEFAULT_USER, UserChange, UserRules, user_problems};
 use crate::plan::configuration::password_rotation::{fully_rotated_users, hash_of, rotate_passwords};
 use crate::resources::system_users::{
@@ -31,7 +32,7 @@ pub(crate) fn apply_users(v: &ClusterView<'_>) -> Plan {
         if let Some(shown) = &node.users {
             apply_system_users(v, member, node, shown, &done, &mut known, &mut plan);
             apply_spec_users(&user_rules, member, node, shown, &mut plan);
-            let is_closed = user_rules.closed.contains(&member.pod.shard);
+            let is_closed = user_rules.closed.contains(&member.pod.shard) || is_detached_replica(v, member);
             apply_transfer_users(v, member, node, shown, is_closed, &mut plan);
         } else {
             let acl_permissions = ACL_PERMISSIONS.map(str::to_owned).to_vec();
