@@ -183,3 +183,12 @@ fn backlog_of_a_full_primary_waits_for_maxmemory() {
     change_world(&mut s, &["pod 0-1 memory=1073741824"]).unwrap();
     assert!(planned(&mut s).contains("repl-backlog-size"));
 }
+
+#[test]
+fn larger_replacement_gets_the_backlog_of_the_smallest_member() {
+    let mut s = changed(LARGE, LARGE);
+    let replacement = "node 0-1 config.repl-backlog-size=33554432";
+    change_world(&mut s, &["pod 0-0 memory=268435456", "pod 0-1 memory=1073741824", replacement]).unwrap();
+    let plan = planned(&mut s);
+    assert!(plan.lines().any(|step| step.contains(REPLICA) && step.contains("repl-backlog-size")), "{plan}");
+}

@@ -137,7 +137,11 @@ pub(crate) fn memory_settings(
     if !node.modules.allow_sync_beside_keys() {
         all.extend(WITHOUT_SWAP.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
-    if let Some(budget) = forks::member_budget(member, desired) {
+    if let Some(mut budget) = forks::member_budget(member, desired) {
+        // The backlog counts towards `maxmemory`, so it must also suit the smallest member.
+        if let Some(smallest) = smallest_limit(v, member.pod.shard) {
+            budget.backlog = budget.backlog.min(MemoryBudget::new(smallest, &desired.config).backlog);
+        }
         all.extend(budget.buffer_settings(&desired.config));
         if maxmemory_follows_limit(v, member, node, budget.limit) {
             all.insert(MAXMEMORY.to_owned(), default_maxmemory(v, member, budget.limit).to_string());
