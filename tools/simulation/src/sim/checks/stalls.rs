@@ -29,7 +29,9 @@ impl World {
             self.watch.broken(self.now, "a stalled migration has held back a backup".to_owned());
         }
         let revision = Self::revision(&self.resource.desired);
-        if self.kube.pods.values().any(|object| object.pod.revision != revision) {
+        // The operator does not upgrade a shard that it is removing.
+        let stays = |shard| self.resource.desired.wants(shard);
+        if self.kube.pods.values().any(|object| stays(object.pod.shard) && object.pod.revision != revision) {
             self.watch.broken(self.now, "a stalled migration has held back an upgrade".to_owned());
         }
     }
