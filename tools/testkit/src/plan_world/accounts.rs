@@ -1,6 +1,7 @@
 //! Parses the lines about users and their passwords.
 
 use valkey_cluster_core::model::acl::{Passwords, User, expected_line};
+use valkey_cluster_core::model::generated_secret::GeneratedSecret;
 use valkey_cluster_core::model::{Moment, NodeReport, Observed, Snapshot};
 use valkey_cluster_core::plan::analysis::users;
 
@@ -20,6 +21,14 @@ pub(super) fn user(s: &mut Snapshot, name: &str, words: &[&str]) {
             .users
             .insert(name.into(), User { enabled: true, passwords, rules: Vec::new(), databases: None });
         s.secrets.user_passwords.insert(name.into(), Err(format!("{name} has no password")));
+        return;
+    }
+    if words == ["generated"] {
+        let passwords = Passwords::Generated { secret: format!("valkey-c-{name}") };
+        s.desired
+            .users
+            .insert(name.into(), User { enabled: true, passwords, rules: Vec::new(), databases: None });
+        s.secrets.generated.insert(name.into(), GeneratedSecret::Missing);
         return;
     }
     let wish = User { enabled: true, passwords: Passwords::Any, rules: words, databases };

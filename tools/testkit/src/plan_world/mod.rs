@@ -29,7 +29,7 @@
 //! node 0-0 modules=json:io,search indexes=2 indexing  # and `pod 0-0 modules=/a.so`, `spec modules=/a.so`
 //! dead 1-0 Refused               # the process has ended: all others have lost the connection
 //! user app on nopass +get        # a user of the spec that every node has
-//! user app missing               # the Secret with its passwords does not exist
+//! user app missing               # the Secret with its passwords does not exist; generated
 //! node 1-0 lacks=app has=eve     # users of a node; users=hidden
 //! node 1-0 takes=old,new login=new         # passwords of the system users
 //! passwords new                  # the current ones of the system users; former, asked
@@ -68,7 +68,7 @@
 //! declared-dead n1-0                   # declared dead by annotation
 //! podless dead ip=10.0.9.9 slots=0-99 seen=Refused by=0-0,1-0    # a podless node
 //! backup refill schedule=@hourly # spec.backup; claim=<name>, request=<annotation>, off
-//! restore backup                 # spec.restore; import, follow, off
+//! restore backup                 # spec.restore; import, follow, off; rewind
 //! closed new                     # the status has closed shards; or 1,2: lost ones
 //! closed layout 0:0-9 2:10-19    # the slots that they are to have; or `closed failed <ms ago>`
 //! transfer restore needs=0-9/10-19         # its Pod has asked for this layout

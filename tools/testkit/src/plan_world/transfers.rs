@@ -5,8 +5,9 @@ use valkey_cluster_core::model::transfer::journal::JournalReport;
 use valkey_cluster_core::model::transfer::{
     BackedUp, BackupChoice, BackupEntry, BackupSettings, Consistency, Division, Follow, ImportReport,
     JournalContact, KeyFilter, LastRun, Loaded, PodSettings, RdbFiles, RestoreReason, RestoreRecord,
-    RestoreSettings, Retention, Server, Storage, TransferKind, TransferPhase, TransferPod, TransferProgress,
-    TransferResult, TransferState, Turn, Verified, Work, fingerprint_of_owners,
+    RestoreSettings, Retention, RewindPhase, RewindRecord, RewindRequest, Server, Storage, TransferKind,
+    TransferPhase, TransferPod, TransferProgress, TransferResult, TransferState, Turn, Verified, Work,
+    fingerprint_of_owners,
 };
 use valkey_cluster_core::model::{
     ApiStep, FailureBackoff, NodeReport, NodeStep, Observed, PodUid, Role, Shard, Snapshot, Step, Target,
@@ -22,6 +23,7 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
         ["backup", "off"] => s.desired.backup = None,
         ["backup", "new-keys"] => s.secrets.backup_keys_version = Some("2".to_owned()),
         ["backup", rest @ ..] => backup(s, rest)?,
+        ["restore", "rewind"] => start_rewind(s),
         ["restore", "off"] => s.desired.restore = None,
         ["restore", "backup"] => {
             let (storage, choice) = (storage("backups"), BackupChoice::Latest);
@@ -104,6 +106,19 @@ fn journal(s: &mut Snapshot, words: &[&str]) -> Done {
     }
     s.kubernetes.transfers.contact = Some(JournalContact { report: Some(report), silent_ms });
     Ok(())
+}
+
+/// Records a rewind to a second ago, which is yet to be checked.
+fn start_rewind(s: &mut Snapshot) {
+    let request = RewindRequest { uid: s.desired.key.uid.clone(), number: 1, to: s.now.plus_ms(-1000) };
+    s.requests.rewind = Some(request.to_string());
+    s.recorded.rewind = Some(RewindRecord {
+        request,
+        phase: RewindPhase::Checking,
+        since: s.now,
+        undo_to: None,
+        refill_to: None,
+    });
 }
 
 fn record_of(s: &mut Snapshot) -> Result<&mut RestoreRecord, String> {
