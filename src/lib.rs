@@ -25,6 +25,7 @@
 //! 7. [`execute`]: carries out steps, each behind its guard. [`node_metrics`]: metrics of Valkey
 //!    nodes. [`transfer`]: the program in the Pod of a backup or restore.
 //! 8. [`controller`]: schedules passes and cleans up after deleted clusters.
+//! 9. [`process`]: starts and stops all of the above.
 //!
 //! [`model`], [`view`], [`resources`], [`plan`], [`installation`] and [`report`] are pure: no I/O,
 //! no clock, no randomness, no unordered maps. A test checks this.
@@ -38,6 +39,7 @@ pub mod execute;
 pub mod kubernetes;
 pub mod node_metrics;
 pub mod observe;
+pub mod process;
 pub mod state;
 pub mod telemetry;
 pub mod transfer;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::imports::{Module, circles, imports};
 
 /// The layers of `core/src/` and `src/`: a directory uses those of lower numbers, and itself.
-const LAYERS: [(&str, u8); 22] = [
+const LAYERS: [(&str, u8); 23] = [
     ("model", 1),
     ("error", 1),
     ("api", 2),
@@ -29,7 +29,8 @@ const LAYERS: [(&str, u8); 22] = [
     ("node_metrics", 7),
     ("transfer", 7),
     ("controller", 8),
-    ("main", 9),
+    ("process", 9),
+    ("main", 10),
 ];
 /// Folders of `core/src/plan` that hold rules.
 const RULES: [&str; 8] =

@@ -1,0 +1,281 @@
+//! Runs the operator: starts its parts, stops them in order and sets the exit code. Or runs another
+//! program that a subcommand names.
+//!
+//! `--help` lists the exit codes, with the text in `cli.rs`.
+
+use std::pin::pin;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::Parser;
+use kube::Api;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use crate::cli::{Command, Flags};
+use crate::controller::{self, cleanup, last_pass, own_pods, reconcile};
+use crate::installation::TOKEN_REFUSED;
+use crate::kubernetes::client::{self, Timeouts};
+use crate::kubernetes::leader_election::{Election, Ended, Leadership, LeaseSettings};
+use crate::kubernetes::watch;
+use crate::model::NetworkDefaults;
+use crate::node_metrics::exporter;
+use crate::node_metrics::inventory::OperatorInventory;
+use crate::node_metrics::pages::NodePages;
+use crate::state::context::Ctx;
+use crate::telemetry::http::{self, LaterPages};
+use crate::telemetry::{Metrics, Readiness, logs};
+use crate::{transfer, valkey};
+
+/// Number of runtime threads. It is enough to read from a thousand nodes, which is mostly waiting;
+/// a large machine does not need one thread per core.
+const WORKER_THREADS: usize = 4;
+/// Time that running passes have to end after a signal. A pass is limited to much less; the grace
+/// period of the Pod is 30 s.
+const DRAIN: Duration = Duration::from_secs(20);
+/// Time that the guards of forks then have to end their copies and free the writers.
+const GUARDS_END: Duration = Duration::from_secs(4);
+
+/// Runs the program that the command line selects, and returns its exit code.
+pub fn run() -> ExitCode {
+    let flags = Flags::parse();
+    let ended = match &flags.command {
+        None => start_runtime(&flags),
+        Some(Command::Exporter(node)) => {
+            run_until_signal(&flags, |stop| exporter::run(node, stop)).map(|()| ExitCode::SUCCESS)
+        }
+        Some(Command::Transfer) => {
+            let run = |stop| {
+                raise_open_files_limit();
+                transfer::run(stop)
+            };
+            run_until_signal(&flags, run).map(|is_done| u8::from(!is_done).into())
+        }
+    };
+    match ended {
+        Ok(code) => code,
+        Err(error) => {
+            // Print the error even if logging does not work.
+            eprintln!("valkey-cluster-operator: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn start_runtime(flags: &Flags) -> anyhow::Result<ExitCode> {
+    // Install it before the first TLS configuration is created. It fails only if a provider is
+    // already installed.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    logs::start_logging(flags.log_format, &flags.log_level)?;
+    std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "panic")));
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(WORKER_THREADS)
+        .thread_stack_size(valkey::STACK)
+        .enable_all()
+        .build()
+        .context("failed to start the asynchronous runtime")?
+        .block_on(run_operator(flags))
+}
+
+/// Raises the soft limit of open files to the hard one. Each node takes up to two connections, and
+/// containerd 2 starts containers with a soft limit of 1024.
+fn raise_open_files_limit() {
+    match rlimit::increase_nofile_limit(u64::MAX) {
+        Ok(limit) => tracing::info!(limit, "set the limit on open files"),
+        Err(error) => tracing::warn!(%error, "failed to raise the open file limit"),
+    }
+}
+
+/// Runs the program of a subcommand, which is told to stop when a signal arrives.
+fn run_until_signal<T>(
+    flags: &Flags,
+    program: impl AsyncFnOnce(CancellationToken) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    logs::start_logging(flags.log_format, &flags.log_level)?;
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("failed to start the asynchronous runtime")?
+        .block_on(async {
+            let (mut signals, stop) = (Signals::listen()?, CancellationToken::new());
+            let mut served = pin!(program(stop.clone()));
+            tokio::select! {
+                ended = &mut served => ended,
+                () = signals.next() => {
+                    stop.cancel();
+                    served.await
+                }
+            }
+        })
+}
+
+/// Starts the parts that every replica runs: health checks, metrics, watches and the leader
+/// election. Then runs the controllers, with all effects only while the lease is held.
+async fn run_operator(flags: &Flags) -> anyhow::Result<ExitCode> {
+    tracing::info!(version = env!("CARGO_PKG_VERSION"), "starting");
+    raise_open_files_limit();
+    let mut signals = Signals::listen()?;
+    let (metrics, ready) = (Metrics::new()?, Readiness::default());
+    let stop_serving = CancellationToken::new();
+    let (listener, node_pages) = (http::bind_flag_address(flags.listen).await?, LaterPages::default());
+    let (shown, pages) = (metrics.clone(), node_pages.clone());
+    let served = tokio::spawn(http::serve_with(listener, shown, ready.clone(), pages, stop_serving.clone()));
+
+    let config = client::infer_config().await?;
+    let operator_namespace = config.default_namespace.clone();
+    let lease_namespace = flags.lease_namespace.clone().unwrap_or_else(|| operator_namespace.clone());
+    let clients = client::create_clients(config, flags.api_qps, Timeouts::default())?;
+    let (stores, wakes, drive) = watch::start_watches(&clients.watch, &flags.namespaces, &metrics);
+    let watching = tokio::spawn(drive);
+    let filled = stores.clone();
+    let readiness = ready.clone();
+    tokio::spawn(async move {
+        filled.filled().await;
+        readiness.set_ready();
+        tracing::info!("caches synced");
+    });
+
+    let identity = flags.identity()?;
+    let lease = Api::namespaced(clients.lease.clone(), &lease_namespace);
+    let (leadership, election) = start_election(flags, lease, &identity, &metrics);
+    let network_defaults =
+        flags.default_allowed_clients.clone().map(|clients| NetworkDefaults { clients, operator_namespace });
+    let ctx = Ctx::new(clients, (stores, wakes), metrics, leadership, identity);
+    let ctx = Arc::new(Ctx { network_defaults, ..ctx });
+    let inventory = OperatorInventory { ctx: Arc::clone(&ctx), ready };
+    node_pages.set(Arc::new(NodePages::new(inventory, flags.node_metrics.detail())));
+    let code = supervise_controllers(flags, Arc::clone(&ctx), election, watching, &mut signals).await;
+    last_pass::reset_fences(&ctx).await;
+    stop_serving.cancel();
+    // The server limits this wait itself.
+    let _ = served.await;
+    tracing::info!("stopped");
+    code
+}
+
+/// Running leader election, and the token that stops it.
+struct Candidacy {
+    task: JoinHandle<Ended>,
+    stop: CancellationToken,
+}
+
+fn start_election(
+    flags: &Flags,
+    api: Api<k8s_openapi::api::coordination::v1::Lease>,
+    identity: &str,
+    metrics: &Metrics,
+) -> (Leadership, Option<Candidacy>) {
+    if flags.no_lease {
+        tracing::warn!("running without leader election: start only one instance");
+        metrics.set_leader(true);
+        return (Leadership::always(), None);
+    }
+    let stop = CancellationToken::new();
+    let (election, leadership) =
+        Election::new(api, LeaseSettings::new(&flags.lease_name, identity), metrics.clone());
+    (leadership, Some(Candidacy { task: tokio::spawn(election.run(stop.clone())), stop }))
+}
+
+/// Runs the controllers until a signal arrives or another process holds the lease.
+async fn supervise_controllers(
+    flags: &Flags,
+    ctx: Arc<Ctx>,
+    election: Option<Candidacy>,
+    mut watching: JoinHandle<()>,
+    signals: &mut Signals,
+) -> anyhow::Result<ExitCode> {
+    let stop = CancellationToken::new();
+    let mut acting = tokio::spawn(run_controllers(Arc::clone(&ctx), flags.concurrency, stop.clone()));
+    let (mut lost, give_back) = match election {
+        Some(candidacy) => (candidacy.task, Some(candidacy.stop)),
+        None => (tokio::spawn(std::future::pending()), None),
+    };
+    tokio::select! {
+        () = signals.next() => tracing::info!("shutting down, waiting for running reconciles"),
+        ended = &mut lost => {
+            // Another process already acts: abort the running passes instead of waiting for them.
+            acting.abort();
+            stop_guards(&ctx).await;
+            if matches!(ended, Ok(Ended::Unauthorized)) {
+                tracing::error!("the API server rejected this Pod's token; delete the Pod so that its \
+                    replacement gets a valid one");
+                return Ok(ExitCode::from(TOKEN_REFUSED));
+            }
+            tracing::error!(?ended, "lost leadership");
+            return Ok(ExitCode::from(3));
+        }
+        ended = &mut acting => anyhow::bail!("the controllers stopped unexpectedly: {ended:?}"),
+        ended = &mut watching => anyhow::bail!("the watches stopped unexpectedly: {ended:?}"),
+    }
+    stop.cancel();
+    tokio::select! {
+        ended = tokio::time::timeout(DRAIN, &mut acting) => if ended.is_err() {
+            tracing::warn!(timeout = ?DRAIN, "shutdown timed out, aborting running reconciles");
+            acting.abort();
+        },
+        () = signals.next() => {
+            tracing::warn!("second signal, aborting running reconciles");
+            acting.abort();
+        }
+    }
+    stop_guards(&ctx).await;
+    if let Some(give_back) = give_back {
+        // Release the lease only now, when nothing in this process acts any more.
+        give_back.cancel();
+        let _ = lost.await;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Ends the guards of forks. Their pauses would otherwise hold writers until the next operator acts.
+async fn stop_guards(ctx: &Ctx) {
+    if tokio::time::timeout(GUARDS_END, ctx.memory.stop_guards()).await.is_err() {
+        tracing::warn!(timeout = ?GUARDS_END, "fork guards still running, leaving them to the next leader");
+    }
+}
+
+/// Runs the controllers once the caches are filled. A standby observes clusters, too; the cleanup
+/// runs only after this process has acquired the lease.
+async fn run_controllers(ctx: Arc<Ctx>, concurrency: std::num::NonZeroU16, stop: CancellationToken) {
+    tokio::select! {
+        () = ctx.stores.filled() => {}
+        () = stop.cancelled() => return,
+    }
+    let passes = controller::run(Arc::clone(&ctx), concurrency, reconcile::reconcile, stop.clone());
+    let leading = async {
+        let mut leadership = ctx.leadership.clone();
+        tokio::select! {
+            () = leadership.acquired() => {}
+            () = stop.cancelled() => return,
+        }
+        ctx.reconcile_all();
+        tokio::join!(
+            cleanup::run(Arc::clone(&ctx), stop.clone()),
+            stop.run_until_cancelled(own_pods::keep_apart(&ctx))
+        );
+    };
+    tokio::join!(passes, leading);
+}
+
+/// SIGTERM (from Kubernetes) and SIGINT (from a terminal).
+struct Signals {
+    term: Signal,
+    interrupt: Signal,
+}
+
+impl Signals {
+    fn listen() -> anyhow::Result<Self> {
+        let listen = |kind| signal(kind).context("failed to register the signal handlers");
+        Ok(Self { term: listen(SignalKind::terminate())?, interrupt: listen(SignalKind::interrupt())? })
+    }
+
+    async fn next(&mut self) {
+        tokio::select! {
+            _ = self.term.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+}
