@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::closed_shards::{admits_restore, closed_shards, wanted_load};
 use super::forks;
 use super::journal::journal_settings;
-use super::shard_memory::{backlog_would_evict, default_maxmemory, smallest_limit};
+use super::shard_memory::{backlog_would_evict, default_maxmemory, largest_backlog, smallest_limit};
 use crate::model::fence::is_setting_of_fence;
 use crate::model::memory_budget::MemoryBudget;
 use crate::model::modules::is_module_setting;
@@ -138,10 +138,7 @@ pub(crate) fn memory_settings(
         all.extend(WITHOUT_SWAP.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
     if let Some(mut budget) = forks::member_budget(member, desired) {
-        // The backlog counts towards `maxmemory`, so it must also suit the smallest member.
-        if let Some(smallest) = smallest_limit(v, member.pod.shard) {
-            budget.backlog = budget.backlog.min(MemoryBudget::new(smallest, &desired.config).backlog);
-        }
+        budget.backlog = budget.backlog.min(largest_backlog(v, member.pod.shard));
         all.extend(budget.buffer_settings(&desired.config));
         if maxmemory_follows_limit(v, member, node, budget.limit) {
             all.insert(MAXMEMORY.to_owned(), default_maxmemory(v, member, budget.limit).to_string());

@@ -10,9 +10,19 @@ use crate::model::valkey_config::{BACKLOG, MAXMEMORY};
 use crate::model::{NodeReport, Shard};
 use crate::view::{ClusterView, Member};
 
-/// Returns the lowest memory limit of the shard's staying members, in bytes.
+/// Returns the lowest memory limit of the shard's members, in bytes. One that is leaving counts for as long as it
+/// replicates.
 pub(crate) fn smallest_limit(v: &ClusterView<'_>, shard: Shard) -> Option<u64> {
-    v.staying(shard).filter(|member| !is_leaving(member)).filter_map(|member| member.pod.memory_limit).min()
+    let holds_data =
+        |member: &&Member<'_>| member.link().is_some() || (member.is_staying() && !is_leaving(member));
+    v.members(shard).iter().filter(holds_data).filter_map(|member| member.pod.memory_limit).min()
+}
+
+/// Returns the largest replication backlog for the shard, in bytes. It counts towards `maxmemory`, so it must also
+/// suit the smallest member.
+pub(crate) fn largest_backlog(v: &ClusterView<'_>, shard: Shard) -> u64 {
+    let config = &v.snapshot.desired.config;
+    smallest_limit(v, shard).map_or(u64::MAX, |limit| MemoryBudget::new(limit, config).backlog)
 }
 
 /// Returns the `maxmemory` for a member with this memory limit, in bytes. Replicas follow the same rule, because they
