@@ -123,10 +123,16 @@ pub(crate) fn will_be_fenced<'a>(
     primary: &MissingPrimary<'_, 'a>,
     successor: &NodeId,
 ) -> bool {
-    let Some(member) = primary.pod else { return false };
-    if !was_armed(v, member) || !was_linked(v, successor, primary.id) {
-        return false;
-    }
+    was_linked(v, successor, primary.id) && has_effective_fence(v, domains, primary)
+}
+
+/// Whether a lost primary's fence was armed, and allowed for every replica that may still follow it.
+fn has_effective_fence<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    primary: &MissingPrimary<'_, 'a>,
+) -> bool {
+    let Some(member) = primary.pod.filter(|member| was_armed(v, member)) else { return false };
     // The fence has allowed for the replicas in the domain of the primary, and for no others.
     let mut allowed_for = Vec::new();
     for replica in possibly_alive_replicas(v, primary) {
@@ -155,11 +161,11 @@ fn was_linked(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeId) -> bool {
 /// Whether every node of a lost majority that could serve beside a primary on this side has a fence.
 ///
 /// One takeover may restore the majority here, after which Valkey replaces the other lost primaries by
-/// itself. Fences are missing for a moment after a change of roles.
+/// itself. Fences are missing for a moment after a change of roles, and too low while a replica joins.
 pub(crate) fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
     for primary in domains.missing() {
         let has_successor = primary.replicas.iter().any(|replica| may_succeed(v, replica, primary));
-        if has_successor && !primary.pod.is_some_and(|member| was_armed(v, member)) {
+        if has_successor && !has_effective_fence(v, domains, primary) {
             return false;
         }
     }
