@@ -103,6 +103,8 @@ pub struct Absence {
     pub uncompared: Option<WriteHistory>,
     /// Whether it has returned, and its writes were compared with those of the primary.
     pub is_compared: bool,
+    /// Whether another node was last seen as the shard's primary.
+    pub was_replaced: bool,
 }
 
 impl Absence {

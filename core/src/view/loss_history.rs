@@ -2,7 +2,7 @@
 //! writes of their shard's primary.
 
 use crate::model::history::ObservationHistory;
-use crate::model::lost_writes::{Absence, Extent, LossHistory, LostWrites};
+use crate::model::lost_writes::{Absence, Extent, LossHistory, LostWrites, WriteHistory};
 use crate::model::node::one_per_peer_list;
 use crate::model::pod::RoleLabel;
 use crate::model::{NodeReport, Observed, Peer, Pod, ProbeFailure, Role, Shard, Slots, Snapshot};
@@ -45,6 +45,7 @@ fn record_absences(past: &mut ObservationHistory, s: &Snapshot, reports: &[&Node
         uncompared: None,
         changes: s.history.last_contacts.get(&pod.uid).map(|contact| contact.changes),
         is_compared: false,
+        was_replaced: false,
     };
     for pod in s.kubernetes.pods.values() {
         match s.valkey.nodes.get(&pod.uid) {
@@ -86,6 +87,7 @@ fn record_unknown_podless(losses: &mut LossHistory, s: &Snapshot) {
                     changes: None,
                     uncompared: None,
                     is_compared: false,
+                    was_replaced: false,
                 });
             }
         }
@@ -145,13 +147,20 @@ fn compare_returned(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
     }
 }
 
-/// Compares the former primaries that have come and gone while their successors did not reply.
+/// Compares the former primaries that returned while their shards had no responding primary.
 fn compare_remembered(losses: &mut LossHistory, s: &Snapshot) {
-    for absence in losses.absent.values_mut() {
-        if let Some((primary, _)) = primary_of(s, absence.shard)
+    for (id, absence) in &mut losses.absent {
+        if let Some((primary, _)) = primary_of(s, absence.shard) {
+            absence.was_replaced = primary.id != *id;
+            if let Some(own) = absence.uncompared.take() {
+                losses.found.extend(absence.compare(&own, &primary.write_history, primary.slots(), s.now));
+            }
+        } else if absence.was_replaced
+            && !s.recorded.shards_with_slots.contains(&absence.shard)
             && let Some(own) = absence.uncompared.take()
         {
-            losses.found.extend(absence.compare(&own, &primary.write_history, primary.slots(), s.now));
+            // The shard was removed meanwhile, so no node shares a replication stream with it.
+            losses.found.extend(absence.compare(&own, &WriteHistory::default(), &Slots::none(), s.now));
         }
     }
 }
