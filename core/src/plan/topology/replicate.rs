@@ -4,9 +4,10 @@
 //! last good copy and about to be elected (found by simulation). An empty node has nothing to lose and is
 //! exempt. Otherwise, a replica whose primary died during formation would follow the dead node forever.
 
-use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role, Shard, Stage, Waiting};
+use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role, Shard, Slots, Stage, Waiting};
 use crate::plan::analysis::addresses::host_names;
 use crate::plan::analysis::addresses::reach;
+use crate::plan::analysis::missing_primaries::election_quorum;
 use crate::plan::analysis::{addresses, modules, shards};
 use crate::plan::steps::fork_guard;
 use crate::view::{ClusterView, Member};
@@ -52,7 +53,7 @@ fn replicate_step(
         return None;
     }
     let free = match &node.role {
-        Role::Primary { .. } => node.keys == 0,
+        Role::Primary { .. } => node.keys == 0 && !awaits_voters(v, m, node),
         Role::Replica { of, .. } => *of != primary.id && (node.keys == 0 || owns_nothing(v, node, of)),
     };
     (free && knows() && modules::can_all_replicate(v, m.pod.shard)).then(|| m.target()).flatten().map(|on| {
@@ -60,6 +61,27 @@ fn replicate_step(
         let reason = format!("replica of shard {}", on.shard);
         Proposal::new(NodeStep::Replicate { on, primary: primary.id.clone() }, why, reason)
     })
+}
+
+/// The age of a process, in milliseconds, from which `Fast` lets a shard's only replica sync without knowing all voters.
+const LONGEST_WITHOUT_VOTERS_MS: i64 = 15_000;
+
+/// Whether a new node has yet to learn the slots of a responding primary.
+///
+/// Valkey derives the election quorum from the slot owners that the candidate knows. After a network partition, such a
+/// replica could win with half of the votes and give its side a second majority. With a quorum of two, it cannot.
+fn awaits_voters(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
+    if !v.snapshot.recorded.formation_complete || election_quorum(v) <= 2 {
+        return false;
+    }
+    // A second copy matters more if the only one is about to stop.
+    let is_stopping = v.primary(m.pod.shard).is_some_and(|(primary, _)| !primary.is_staying());
+    let is_overdue = node.uptime_ms > LONGEST_WITHOUT_VOTERS_MS && !v.snapshot.desired.failover.is_safe;
+    if (is_stopping || is_overdue) && v.synced_replicas(m.pod.shard).is_empty() {
+        return false;
+    }
+    let known = Slots::from_ranges(node.peers.values().flat_map(|peer| peer.slots.ranges()).copied());
+    v.responding_owners().any(|owner| !owner.slots().overlaps(&known))
 }
 
 /// How long a new node waits for its stable address before it replicates, in milliseconds. That
