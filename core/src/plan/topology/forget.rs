@@ -15,7 +15,8 @@ use crate::model::ids::short_id;
 use crate::model::{
     NodeId, NodeReport, NodeStep, Peer, Plan, ProbeFailure, Proposal, Reason, Role, Slots, Stage, Target,
 };
-use crate::plan::analysis::missing_primaries::evidence_about;
+use crate::plan::analysis::missing_primaries::{evidence_about, may_run_unseen};
+use crate::plan::analysis::shards::orphaned_slots;
 use crate::view::{ClusterView, Member};
 
 /// The largest number of ids that are forgotten in one pass: each needs a command on every node,
@@ -112,6 +113,9 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
     if !v.listed_slots(id).is_empty() && !has_nothing_to_lose(v) && !is_tied_with_successor(v, id) {
         return Some("it owns slots until a replica is promoted".to_owned());
     }
+    if has_unknown_owners(v) {
+        return Some("it may own slots, and no primary is responding that would know".to_owned());
+    }
     if let Some(owner) = last_copy_of(v, id) {
         return Some(format!("it may hold the last copy of the slots owned by node {}", short_id(owner)));
     }
@@ -123,6 +127,15 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
         return None;
     }
     v.replicas_of(id).first().map(|m| format!("{} still replicates from it", m.pod.name))
+}
+
+/// Whether only new nodes respond, which have not learned who owns some slots. They would pass a `CLUSTER FORGET` on to
+/// the unreachable nodes that do know.
+fn has_unknown_owners(v: &ClusterView<'_>) -> bool {
+    v.snapshot.recorded.formation_complete
+        && v.responding_owners().next().is_none()
+        && v.all_members().any(|member| may_run_unseen(v, member))
+        && !orphaned_slots(v).is_empty()
 }
 
 /// Whether others list the node with slots that a member owns at the same config epoch.
