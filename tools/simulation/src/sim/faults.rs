@@ -259,7 +259,8 @@ impl World {
             Action::Addresses(addresses) => desired.access.addresses = Some(*addresses),
             Action::Paused(yes) => desired.paused = *yes,
             Action::Memory(mib) => {
-                self.watch.purgeable |= memory_limit(desired).is_none_or(|before| before > mib << 20);
+                let can_grow = memory_limit(desired).is_some_and(|before| before <= mib << 20);
+                self.watch.purgeable |= !can_grow || self.watch.is_replacing_purged_pods;
                 let limit = Quantity(format!("{mib}Mi"));
                 desired.template.resources.limits = Some([("memory".to_owned(), limit)].into());
                 self.watch.upset_at = self.now;

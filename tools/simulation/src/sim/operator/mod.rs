@@ -88,6 +88,7 @@ impl World {
             let is_held_back = plan.blocked.iter().any(|blocked| blocked.code == BlockReason::WouldNotFit);
             let is_spec_met = plan.quiet() && fresh && !self.resource.desired.paused && !is_held_back;
             self.watch.purgeable &= !is_spec_met;
+            self.watch.is_replacing_purged_pods &= !is_spec_met;
             operator.next_pass = self.now + World::period(plan.quiet());
         }
         self.operators[number] = operator;

@@ -19,6 +19,8 @@ pub(crate) struct Watch {
     /// Whether the number of shards or the Pods in the spec have changed since the keys were last
     /// dropped.
     pub purgeable: bool,
+    /// Whether the rolling update for which the keys were dropped is still under way.
+    pub is_replacing_purged_pods: bool,
     pub strangers: BTreeSet<NodeId>,
     deleted: BTreeSet<PodUid>,
     pub overlap_since: Option<i64>,

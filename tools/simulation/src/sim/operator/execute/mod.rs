@@ -255,7 +255,8 @@ impl World {
         if self.rng.random_bool(0.1) {
             return Err(No::Failed("the status could not be written".to_owned()));
         }
-        self.resource.shape = Some(shape.clone());
+        let before = self.resource.shape.replace(shape.clone());
+        self.watch.is_replacing_purged_pods |= before.is_some_and(|before| before.revision != shape.revision);
         self.watch.purgeable = false;
         Ok(())
     }
