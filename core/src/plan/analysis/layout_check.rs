@@ -86,6 +86,13 @@ fn present_owners(v: &ClusterView<'_>) -> Layout {
 /// Returns the report of a scale-in that does not fit.
 pub(crate) fn scale_in_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked {
     let (wanted, served) = (v.snapshot.desired.shards, count_shards_with_slots(v));
+    if primary_or_designated(v, shortage.shard).is_none() {
+        let message = format!(
+            "spec.shards {wanted}: the free memory of shard {} is unknown until it has a primary again",
+            shortage.shard
+        );
+        return Blocked::new(BlockReason::WouldNotFit, None, message);
+    }
     let remedy = format!("raise the memory limits, delete keys, or set spec.shards back to {served}");
     refusal(v, &format!("spec.shards {wanted}"), shortage, &remedy)
 }
