@@ -8,10 +8,24 @@ use valkey_cluster_core::plan::plan;
 #[test]
 fn slots_are_measured_as_soon_as_they_leave_their_place() {
     let is_needed = |change| {
-        SizeSurvey::is_needed(&parse_world(&["cluster 2x0 healthy", "all nodes keys=10", change]).unwrap())
+        SizeSurvey::is_needed(
+            &parse_world(&["cluster 2x0 healthy", "all nodes keys=10 data=100000000", change]).unwrap(),
+        )
     };
     assert!(!is_needed("node 0-0 keys=20"));
     assert!(is_needed("node 0-0 job=1-0:0-99"));
+}
+
+#[test]
+fn negligible_data_is_not_measured() {
+    let is_needed = |memory| {
+        let world = ["cluster 2x0 healthy", "all nodes keys=10", memory, "node 0-0 job=1-0:0-99"];
+        SizeSurvey::is_needed(&parse_world(&world).unwrap())
+    };
+    assert!(!is_needed("all nodes data=1000000 limit=0"));
+    assert!(!is_needed("all nodes data=1000000 limit=100000000"));
+    assert!(is_needed("all nodes data=1000000 limit=10000000"), "maxmemory is tight");
+    assert!(is_needed("all nodes data=10000000 limit=0"), "the shards' data adds up");
 }
 
 #[test]

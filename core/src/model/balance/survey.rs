@@ -16,6 +16,12 @@ const REFRESH_MS: i64 = 30_000;
 /// The time between two attempts to measure slots whose size is unknown, in milliseconds.
 const RETRY_MS: i64 = 1000;
 
+/// Bytes that easily fit in a single slot migration.
+const LITTLE_DATA: u64 = 16 << 20;
+
+/// Data is negligible if the free memory is this many times larger.
+const AMPLE_ROOM: u64 = 32;
+
 /// The measurement of the sizes during one change of the layout.
 #[derive(Clone, Debug, Default)]
 pub struct SizeSurvey {
@@ -27,7 +33,7 @@ pub struct SizeSurvey {
 }
 
 impl SizeSurvey {
-    /// Whether the cluster has keys, and slots that are not where the spec or the recorded layout
+    /// Whether the cluster has data, and slots that are not where the spec or the recorded layout
     /// wants them, or are leaving that place. A primary that does not reply is no reason to measure.
     pub fn is_needed(s: &Snapshot) -> bool {
         let shards = s.desired.shards.max(1);
@@ -43,6 +49,7 @@ impl SizeSurvey {
         s.recorded.formation_complete
             && s.recorded.restore.is_none()
             && slot_owners(s).any(|(_, node)| node.keys > 0)
+            && !has_negligible_data(s)
             && ((served > 0 && served != usize::from(shards))
                 || !slot_owners(s).all(is_in_place)
                 || slot_owners(s).any(|(_, node)| node.is_exporting_slots()))
@@ -80,6 +87,20 @@ impl SizeSurvey {
         self.seen.incomplete_since = (!is_complete).then(|| self.seen.incomplete_since.unwrap_or(s.now));
         self.seen.clone()
     }
+}
+
+/// Whether all of the cluster's data would fit in one migration and on any primary. Its distribution then changes no
+/// decision, while measuring it would take up to five commands per slot.
+fn has_negligible_data(s: &Snapshot) -> bool {
+    let (mut total, mut most) = (0_u64, LITTLE_DATA);
+    for (pod, node) in slot_owners(s) {
+        let Some(memory) = node.memory else { return false };
+        total = total.saturating_add(memory.data);
+        for limit in [memory.limit, pod.memory_limit.unwrap_or(0)].into_iter().filter(|limit| *limit > 0) {
+            most = most.min(limit.saturating_sub(memory.used) / AMPLE_ROOM);
+        }
+    }
+    total <= most && s.desired.balance.is_none()
 }
 
 fn slot_owners(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
