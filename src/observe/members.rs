@@ -1,6 +1,7 @@
 //! Reads the Pods of a cluster and the workers from the caches.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use kube::ResourceExt;
 
@@ -10,6 +11,9 @@ use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::model::{ClusterKey, Desired, FailedRead, KubernetesState, Pod, PodName};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
+
+/// How long a new Pod may be missing from the cache before its creation is tried again, which is harmless but slow.
+const WATCH_LAG: Duration = Duration::from_secs(1);
 
 /// The Pods of a namespace as of one moment. With two reads, a Pod that the watch adds in between
 /// would be missing, and its name would count as used by another cluster.
@@ -50,6 +54,9 @@ pub(super) fn kubernetes_state(
     cached: CachedPods,
     memory: &mut ClusterMemory,
 ) -> KubernetesState {
+    memory
+        .expected_pods
+        .retain(|name, created| !cached.pods.contains_key(name) && created.elapsed() < WATCH_LAG);
     let mut state = KubernetesState {
         transfers: transfers::observe_transfers(ctx, &desired.key, memory),
         pods: cached.pods,

@@ -75,6 +75,8 @@ pub struct ClusterMemory {
     pub slow_starts: (Moment, BTreeMap<PodUid, PodProblem>),
     /// Pod names that turned out to be in use.
     pub taken_names: BTreeSet<PodName>,
+    /// When each Pod was created that the watch has not shown yet.
+    pub expected_pods: BTreeMap<PodName, tokio::time::Instant>,
     /// Start of the last pass, and the number of connections that had been lost by then.
     pub last_pass: Option<(Instant, u64)>,
     /// See [`Applied`].

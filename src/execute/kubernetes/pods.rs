@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::execute::Executor;
 use crate::kubernetes::watch::triggers::owning_cluster;
@@ -18,6 +19,9 @@ use crate::util::mutex::lock;
 
 impl Executor<'_> {
     pub(super) async fn create_pod(&self, plan: PodPlan) -> kube::Result<Outcome> {
+        if lock(&self.memory).expected_pods.contains_key(&plan.name) {
+            return Ok(Outcome::Stale(format!("{} already exists", plan.name)));
+        }
         let mut desired = self.snapshot.spec_of(plan.shard);
         if sidecars::wants_own_exporter(&desired)
             && let Some(image) = self.ctx.own_image().await?
@@ -26,7 +30,10 @@ impl Executor<'_> {
         }
         let pod = resources::build_pod(&desired, self.snapshot.revision_of(plan.shard), &plan);
         match self.api::<Pod>().create(&PostParams::default(), &pod).await {
-            Ok(_) => Ok(Outcome::Done),
+            Ok(_) => {
+                lock(&self.memory).expected_pods.insert(plan.name, Instant::now());
+                Ok(Outcome::Done)
+            }
             Err(kube::Error::Api(s)) if s.is_already_exists() => self.handle_existing_pod(&plan.name).await,
             Err(kube::Error::Api(s)) if is_namespace_terminating(&s) => {
                 lock(&self.memory).is_namespace_deleted = true;
