@@ -33,17 +33,22 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use rustls::ClientConfig;
 use tokio::task::AbortHandle;
+use tokio::time::timeout;
 
 use super::connection::{CommandTimeouts, ConnectOptions, Connection, Connector, words};
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
 
-/// Added to fred's own time limit: fred's is more precise, this one always takes effect.
+/// Added to fred's own time limit for connecting, which does not always take effect.
 const SLACK: Duration = Duration::from_millis(250);
 
 /// From this number of commands on, a `PING` is queued behind a burst. fred sends a packet for each
 /// command of a pipeline unless another command waits.
 const LONG_BURST: usize = 32;
+
+/// The capacity of each of fred's seven event channels. Only the first connection event is read, and the default of 32
+/// would allocate most of a connection's memory.
+const EVENT_CAPACITY: usize = 2;
 
 /// Opens connections over TCP.
 #[derive(Clone, Copy, Debug, Default)]
@@ -144,7 +149,7 @@ impl FredNode {
         let ended = running.map(why_ended).boxed().shared();
         let this = Self { client, limits: access.limits, task, ended, given_up: AtomicBool::new(false) };
         // Once for the socket, once for the greeting.
-        with_timeout(access.limits.connect * 2, async {
+        with_timeout(access.limits.connect * 2 + SLACK, async {
             tokio::select! {
                 open = open => open.map_err(|e| from_fred(&e)),
                 why = this.ended.clone() => Err(why),
@@ -172,13 +177,11 @@ impl FredNode {
         if self.is_closed() {
             return Err(ValkeyError::Reset);
         }
-        let argv = words(argv);
-        let (name, rest) = split_command(&argv)?;
-        let limit = self.limit(&argv);
-        let client = self.client.with_options(&single_attempt(limit));
-        with_timeout(limit, async { client.custom::<Value, _>(name, rest).await.map_err(|e| from_fred(&e)) })
-            .await
-            .map(from_value)
+        let (name, rest) = split_command(&words(argv))?;
+        let limit = self.limits.of(argv);
+        let client = self.client.with_options(&single_attempt());
+        let reply = timeout(limit, client.custom(name, rest)).await.map_err(|_| ValkeyError::Timeout)?;
+        reply.map(from_value).map_err(|e| from_fred(&e))
     }
 
     async fn call_all(
@@ -190,7 +193,7 @@ impl FredNode {
         }
         let limit = commands.iter().map(|argv| self.limit(argv)).max().unwrap_or(self.limits.reply);
         let pipeline = self.client.pipeline();
-        let pipeline = pipeline.with_options(&single_attempt(limit));
+        let pipeline = pipeline.with_options(&single_attempt());
         for argv in commands {
             let (name, rest) = split_command(argv)?;
             // This only adds the command to the pipeline; its reply comes from `try_all`.
@@ -278,12 +281,12 @@ fn build_client(
             c.tcp.nodelay = Some(true);
             c.tcp.user_timeout = access.ack_timeout;
         })
-        .with_performance_config(|p| p.default_command_timeout = access.limits.reply)
+        .with_performance_config(|p| p.broadcast_channel_capacity = EVENT_CAPACITY)
         .build()
 }
 
-fn single_attempt(limit: Duration) -> Options {
-    Options { timeout: Some(limit), max_attempts: Some(1), fail_fast: true, ..Default::default() }
+fn single_attempt() -> Options {
+    Options { max_attempts: Some(1), fail_fast: true, ..Default::default() }
 }
 
 fn split_command(argv: &[&[u8]]) -> Result<(CustomCommand, Vec<Value>), ValkeyError> {
@@ -304,7 +307,7 @@ async fn with_timeout<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, ValkeyError>>,
 ) -> Result<T, ValkeyError> {
-    tokio::time::timeout(limit + SLACK, work).await.unwrap_or(Err(ValkeyError::Timeout))
+    timeout(limit, work).await.unwrap_or(Err(ValkeyError::Timeout))
 }
 
 fn from_value(value: Value) -> Reply {
@@ -313,7 +316,7 @@ fn from_value(value: Value) -> Reply {
         Value::Boolean(b) => Reply::Int(i64::from(b)),
         Value::Integer(n) => Reply::Int(n),
         Value::Double(d) => Reply::Text(d.to_string()),
-        Value::String(text) => Reply::Text(text.to_string()),
+        Value::String(text) => Reply::Text(String::from(&*text)),
         Value::Bytes(bytes) => match String::from_utf8(bytes.to_vec()) {
             Ok(text) => Reply::Text(text),
             Err(other) => Reply::Bytes(other.into_bytes()),
