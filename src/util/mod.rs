@@ -3,3 +3,4 @@
 pub mod clock;
 pub mod mutex;
 pub(crate) mod parallel;
+pub(crate) mod ticks;

@@ -72,8 +72,8 @@ struct Session {
 #[derive(Default)]
 pub(super) struct FenceConnection {
     armed: Option<Session>,
-    /// The last fence with its commands. Finding the key for a replica takes a millisecond.
-    commands: Option<(Fence, Burst)>,
+    /// The last fence with its encoded commands. Finding the key for a replica takes a millisecond.
+    commands: Option<(Fence, Vec<u8>)>,
     /// The TLS configuration, and a copy that resumes the sessions of this node. A full
     /// handshake would take its main thread a millisecond or more.
     tls: Option<(Arc<ClientConfig>, Arc<ClientConfig>)>,
@@ -89,19 +89,19 @@ impl FenceConnection {
         if !(renewal.permit)() {
             return Err(Error::other("this process may no longer renew it"));
         }
-        if let Some((cached, _)) = &self.commands
-            && *cached != renewal.fence
-        {
-            self.commands = None;
-        }
-        let (_, arm) =
-            self.commands.get_or_insert_with(|| (renewal.fence, fence_commands::arm(&renewal.fence)));
+        let arm = match self.commands.take() {
+            Some((cached, arm)) if cached == renewal.fence => arm,
+            _ => encode(&fence_commands::arm(&renewal.fence))?,
+        };
         let disarm = fence_commands::disarm(self.armed.as_ref().map(|old| old.client));
         // The old fence may have closed since the pass that ordered this one. Clients must not wait for
         // the next pass, which may take seconds.
         let is_late = self.armed.as_ref().is_some_and(|old| old.opened_at.elapsed() >= LATE);
         let open = if is_late { fence_commands::open(&renewal.fence) } else { Burst::new() };
-        session.send(disarm.iter().chain(&open).chain(arm.iter())).await?;
+        let mut packet = encode(disarm.iter().chain(&open))?;
+        packet.extend(&arm);
+        self.commands = Some((renewal.fence, arm));
+        session.send(&packet).await?;
         timeout(CONFIRMATION, session.reply()).await??;
         self.armed = Some(session);
         Ok(())
@@ -148,35 +148,28 @@ impl Session {
             client: 0,
             opened_at: Instant::now(),
         };
-        let user = access.user();
-        let mut outcome = Ok(());
-        for password in access.password.iter().chain(&access.former) {
-            outcome = session.call(&["AUTH", user, password]).await.map(drop);
-            if outcome.is_ok() {
-                break;
-            }
+        let mut login = session.identify(access.user(), access.password.as_deref()).await;
+        if login.is_err() && access.former.is_some() {
+            login = session.identify(access.user(), access.former.as_deref()).await;
         }
-        outcome?;
-        session.client = session.call(&["CLIENT", "ID"]).await?.parse().map_err(Error::other)?;
+        session.client = login?;
         Ok(session)
     }
 
-    async fn call(&mut self, words: &[&str]) -> Result<String> {
-        let command = words.iter().map(|word| (*word).to_owned()).collect();
-        self.send([&command].into_iter()).await?;
-        self.reply().await
+    /// Authenticates and returns the connection's ID, in one round trip.
+    async fn identify(&mut self, user: &str, password: Option<&str>) -> Result<u64> {
+        let auth = password.map(|password| vec!["AUTH", user, password]);
+        self.send(&encode(auth.iter().chain([&vec!["CLIENT", "ID"]]))?).await?;
+        let login = if auth.is_some() { self.reply().await.map(drop) } else { Ok(()) };
+        // Read even after a wrong password, so that the next attempt gets its own replies.
+        let id = self.reply().await;
+        login?;
+        id?.parse().map_err(Error::other)
     }
 
-    /// Sends the commands in one write, which is smaller than any packet.
-    async fn send(&mut self, commands: impl Iterator<Item = &Vec<String>>) -> Result<()> {
-        let mut packet = Vec::new();
-        for words in commands {
-            write!(packet, "*{}\r\n", words.len())?;
-            for word in words {
-                write!(packet, "${}\r\n{word}\r\n", word.len())?;
-            }
-        }
-        self.stream.write_all(&packet).await?;
+    /// Sends encoded commands in one write, which is smaller than any packet.
+    async fn send(&mut self, commands: &[u8]) -> Result<()> {
+        self.stream.write_all(commands).await?;
         self.stream.flush().await
     }
 
@@ -189,4 +182,16 @@ impl Session {
             None => Err(Error::other(format!("unexpected reply {line:?}"))),
         }
     }
+}
+
+/// Encodes commands in RESP.
+fn encode<'a, W: AsRef<str> + 'a>(commands: impl IntoIterator<Item = &'a Vec<W>>) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    for words in commands {
+        write!(bytes, "*{}\r\n", words.len())?;
+        for word in words.iter().map(AsRef::as_ref) {
+            write!(bytes, "${}\r\n{word}\r\n", word.len())?;
+        }
+    }
+    Ok(bytes)
 }

@@ -6,6 +6,7 @@
 mod connection;
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -14,11 +15,16 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::model::PodUid;
 use crate::model::fence::RENEWAL_MS;
+use crate::util::ticks::last_tick;
 use connection::FenceConnection;
 pub use connection::{Permit, Renewal};
 
 /// Pause after a renewal that has failed or was not allowed.
 const RETRY: Duration = Duration::from_millis(250);
+
+/// Renewals are brought forward by up to this time, so that those of all clusters run in batches.
+const TICK: Duration = Duration::from_millis(125);
+static FIRST_TICK: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// The fences of one cluster. Dropping this disarms them, as the end of the process does.
 #[derive(Default)]
@@ -62,7 +68,7 @@ impl Fences {
 async fn renew(mut orders: watch::Receiver<Option<Renewal>>) {
     let mut connection = FenceConnection::default();
     loop {
-        let began = Instant::now();
+        let began = last_tick(*FIRST_TICK, TICK);
         let order = orders.borrow_and_update().clone();
         let next = match order {
             None => None,

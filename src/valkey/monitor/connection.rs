@@ -17,6 +17,7 @@ use super::contact::ContactLog;
 use super::info_lines::{contains, lines_after};
 use crate::model::backoff::doubled_delay;
 use crate::util::mutex::lock;
+use crate::util::ticks;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::reply::Reply;
@@ -174,7 +175,7 @@ pub(crate) struct HealthMonitor {
     pub(super) contact: Arc<Mutex<ContactLog>>,
     /// Limits the connections that all monitors open at the same time.
     pub(crate) opening: Arc<Semaphore>,
-    /// The same for all monitors: waking the process costs more than sending a command.
+    /// The same for all monitors.
     pub(crate) first_tick: Instant,
 }
 
@@ -230,10 +231,7 @@ impl HealthMonitor {
 
     /// Returns the last of the ticks that all monitors share.
     fn last_tick(&self) -> Instant {
-        let step = self.settings.heartbeat.min(self.settings.interval);
-        let now = Instant::now();
-        let offset = (now - self.first_tick).as_nanos() % step.as_nanos();
-        now - Duration::from_nanos(offset.try_into().unwrap_or_default())
+        ticks::last_tick(self.first_tick, self.settings.heartbeat.min(self.settings.interval))
     }
 
     /// Gives the host of a primary something to acknowledge between two `INFO`s.

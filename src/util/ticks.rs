@@ -1,0 +1,12 @@
+//! Aligns periodic tasks, because waking the process costs more than sending a command.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Returns the latest of the ticks that follow `first` at intervals of `step`, which must not be zero.
+pub(crate) fn last_tick(first: Instant, step: Duration) -> Instant {
+    let now = Instant::now();
+    let offset = (now - first).as_nanos() % step.as_nanos();
+    now - Duration::from_nanos(offset.try_into().unwrap_or_default())
+}
