@@ -30,9 +30,10 @@ use crate::telemetry::http::{self, LaterPages};
 use crate::telemetry::{Metrics, Readiness, logs};
 use crate::{transfer, valkey};
 
-/// Number of runtime threads. It is enough to read from a thousand nodes, which is mostly waiting;
-/// a large machine does not need one thread per core.
-const WORKER_THREADS: usize = 4;
+/// The fewest runtime threads, so that planning a large cluster does not delay the health checks.
+const MIN_THREADS: usize = 2;
+/// The most runtime threads. They are enough to read from a thousand nodes, which is mostly waiting.
+const MAX_THREADS: usize = 4;
 /// Time that running passes have to end after a signal. A pass is limited to much less; the grace
 /// period of the Pod is 30 s.
 const DRAIN: Duration = Duration::from_secs(20);
@@ -71,8 +72,9 @@ fn start_runtime(flags: &Flags) -> anyhow::Result<ExitCode> {
     let _ = rustls::crypto::ring::default_provider().install_default();
     logs::start_logging(flags.log_format, &flags.log_level)?;
     std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "panic")));
+    let cores = std::thread::available_parallelism().map_or(MIN_THREADS, usize::from);
     tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(WORKER_THREADS)
+        .worker_threads(cores.clamp(MIN_THREADS, MAX_THREADS))
         .thread_stack_size(valkey::STACK)
         .enable_all()
         .build()
