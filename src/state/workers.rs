@@ -23,14 +23,26 @@ pub struct ConvertedWorkers(Mutex<Vec<Arc<Conversion>>>);
 struct Conversion {
     scheduling: Scheduling,
     resources: ResourceRequirements,
-    /// By the address of the cached object, which a watch replaces at each change. The weak
-    /// reference keeps the address from being used again.
-    workers: BTreeMap<usize, Arc<(Weak<Node>, Worker)>>,
+    /// By the address of the cached object, which a watch replaces at each change.
+    workers: BTreeMap<usize, Arc<Worker>>,
+    by_name: Arc<BTreeMap<WorkerName, Worker>>,
+    /// The objects that were converted, in the order of the cache. A weak reference keeps an address from being reused.
+    nodes: Vec<Weak<Node>>,
+}
+
+impl Conversion {
+    fn is_of(&self, nodes: &[Arc<Node>]) -> bool {
+        self.nodes.iter().map(Weak::as_ptr).eq(nodes.iter().map(Arc::as_ptr))
+    }
 }
 
 impl ConvertedWorkers {
     /// Returns those of `nodes` that run Linux, as Pods of this template may use them.
-    pub fn for_template(&self, nodes: &[Arc<Node>], template: &Template) -> BTreeMap<WorkerName, Worker> {
+    pub fn for_template(
+        &self,
+        nodes: &[Arc<Node>],
+        template: &Template,
+    ) -> Arc<BTreeMap<WorkerName, Worker>> {
         self.convert_changed(nodes, template, worker_from_node)
     }
 
@@ -39,25 +51,37 @@ impl ConvertedWorkers {
         nodes: &[Arc<Node>],
         template: &Template,
         mut convert: impl FnMut(&Node, &Template) -> Worker,
-    ) -> BTreeMap<WorkerName, Worker> {
+    ) -> Arc<BTreeMap<WorkerName, Worker>> {
         let fits =
             |c: &Arc<Conversion>| c.scheduling == template.scheduling && c.resources == template.resources;
         // The lock is not held during the work, so that no pass waits for another one.
         let known = lock(&self.0).iter().find(|c| fits(c)).cloned();
+        if let Some(known) = known.as_ref().filter(|known| known.is_of(nodes)) {
+            lock(&self.0).sort_by_key(|c| Arc::ptr_eq(c, known));
+            return Arc::clone(&known.by_name);
+        }
         let current = nodes.iter().filter(|node| runs_linux(node)).map(|node| {
             let address = Arc::as_ptr(node).addr();
             let kept = known.as_ref().and_then(|known| known.workers.get(&address)).cloned();
-            (address, kept.unwrap_or_else(|| Arc::new((Arc::downgrade(node), convert(node, template)))))
+            (address, kept.unwrap_or_else(|| Arc::new(convert(node, template))))
         });
         let workers: BTreeMap<_, _> = current.collect();
-        let by_name = workers.values().map(|kept| (kept.1.name.clone(), kept.1.clone())).collect();
+        let by_name =
+            Arc::new(workers.values().map(|kept| (kept.name.clone(), Worker::clone(kept))).collect());
+        let nodes = nodes.iter().map(Arc::downgrade).collect();
         let (scheduling, resources) = (template.scheduling.clone(), template.resources.clone());
         let mut all = lock(&self.0);
         all.retain(|c| !fits(c));
         if all.len() >= KEPT {
             all.remove(0);
         }
-        all.push(Arc::new(Conversion { scheduling, resources, workers }));
+        all.push(Arc::new(Conversion {
+            scheduling,
+            resources,
+            workers,
+            by_name: Arc::clone(&by_name),
+            nodes,
+        }));
         by_name
     }
 }
@@ -82,7 +106,7 @@ mod tests {
                 names.extend(node.metadata.name.clone());
                 worker_from_node(node, template)
             });
-            assert!(workers.into_values().eq(nodes.iter().map(|node| worker_from_node(node, template))));
+            assert!(workers.values().cloned().eq(nodes.iter().map(|node| worker_from_node(node, template))));
             names
         };
         let (any, mut selective) = (Template::default(), Template::default());

@@ -2,6 +2,7 @@
 //! neither an error nor zero.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::acl::{AppliedValues, Digest, SystemUserHashes};
 use super::addresses::external::{PresentService, ServiceState, ServiceTarget};
@@ -72,7 +73,7 @@ pub struct KubernetesState {
     /// Names that other Pods already use, so that no Pod can be created with them.
     pub unavailable_pod_names: BTreeSet<PodName>,
     /// The workers of the Kubernetes cluster.
-    pub workers: BTreeMap<WorkerName, Worker>,
+    pub workers: Arc<BTreeMap<WorkerName, Worker>>,
     /// The Services of single nodes and for the first contact from outside. Of one that is not
     /// listed, it is not known whether its name is free.
     pub services: BTreeMap<ServiceTarget, ServiceState>,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 use testkit::defaults::{self, START};
 use valkey_cluster_core::api::ValkeyClusterStatus;
@@ -45,7 +46,7 @@ pub(crate) fn empty(replicas: u16) -> Snapshot {
         revision: Revision::new("r1"),
         low_timeout_budget: 40,
         kubernetes: KubernetesState {
-            workers: workers.map(|w| (w.name.clone(), w)).collect(),
+            workers: Arc::new(workers.map(|w| (w.name.clone(), w)).collect()),
             ..KubernetesState::default()
         },
         secrets: SecretState { credentials_known: true, ..SecretState::default() },

@@ -1,6 +1,8 @@
 //! Tests what passes remember and report about copies: failed and slow syncs, deposed primaries,
 //! stale copies, budgets that do not fit, and nodes of a lost worker.
 
+use std::sync::Arc;
+
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     Memory, NodeStep, Observed, ProbeFailure, ReplicationLink, Role, Slots, Snapshot, Step, WorkerName,
@@ -142,11 +144,10 @@ fn a_forgotten_node_is_looked_for_when_its_worker_returns() {
     pass(&mut s, 1000);
     let worker: WorkerName = s.kubernetes.pods[&pod_name(0, 1)].worker.clone().unwrap();
     let lost = Some(s.now);
-    s.kubernetes
-        .workers
+    Arc::make_mut(&mut s.kubernetes.workers)
         .entry(worker.clone())
         .or_insert_with(|| testkit::defaults::worker(worker.as_str(), None));
-    s.kubernetes.workers.get_mut(&worker).unwrap().unreachable_since = lost;
+    Arc::make_mut(&mut s.kubernetes.workers).get_mut(&worker).unwrap().unreachable_since = lost;
     s.kubernetes.pods.remove(&pod_name(0, 1));
     s.valkey.nodes.remove(&pod_uid(0, 1));
     pass(&mut s, 1000);
@@ -159,7 +160,7 @@ fn a_forgotten_node_is_looked_for_when_its_worker_returns() {
     let looked_for =
         |s: &Snapshot| returned_nodes(&ClusterView::new(s)).map(|(_, ip)| ip).collect::<Vec<_>>();
     assert!(looked_for(&s).is_empty(), "its worker is still away");
-    s.kubernetes.workers.get_mut(&worker).unwrap().unreachable_since = None;
+    Arc::make_mut(&mut s.kubernetes.workers).get_mut(&worker).unwrap().unreachable_since = None;
     assert_eq!(looked_for(&s), [ip(0, 1)]);
     s.valkey.podless_nodes.insert(id(0, 1), Observed::Unreachable(ProbeFailure::Refused));
     pass(&mut s, 1000);

@@ -2,6 +2,7 @@
 //! preferences of a Pod (`Relax` in kubernetes-sigs/karpenter, `scheduling/preferences.go`).
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 use testkit::defaults;
@@ -18,7 +19,7 @@ fn affinity_beside(desired: &Desired, labels: &Value) -> Value {
         let node = json!({ "metadata": { "name": name, "labels": labels } });
         (name.into(), worker_from_node(&serde_json::from_value(node).unwrap(), &desired.template))
     });
-    let state = KubernetesState { workers: workers.into(), ..KubernetesState::default() };
+    let state = KubernetesState { workers: Arc::new(workers.into()), ..KubernetesState::default() };
     let plan = PodPlan {
         name: "valkey-c-0-1".into(),
         shard: Shard(0),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 use testkit::large_cluster;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
@@ -238,7 +239,10 @@ impl Large {
     pub(crate) fn loses(&mut self, zone: &str) {
         let zone = Zone::new(zone);
         let now = self.s.now;
-        for worker in self.s.kubernetes.workers.values_mut().filter(|w| w.zone.as_ref() == Some(&zone)) {
+        for worker in Arc::make_mut(&mut self.s.kubernetes.workers)
+            .values_mut()
+            .filter(|w| w.zone.as_ref() == Some(&zone))
+        {
             (worker.unreachable_since, worker.schedulable) = (Some(now), false);
         }
         let workers = &self.s.kubernetes.workers;

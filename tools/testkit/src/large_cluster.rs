@@ -147,7 +147,7 @@ fn empty(shards: u16, replicas: u16) -> Snapshot {
         revision: Revision::new("now"),
         low_timeout_budget: 40,
         kubernetes: KubernetesState {
-            workers: (0..WORKERS).map(worker).collect(),
+            workers: Arc::new((0..WORKERS).map(worker).collect()),
             ..KubernetesState::default()
         },
         secrets: SecretState { credentials_known: true, ..SecretState::default() },

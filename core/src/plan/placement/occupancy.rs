@@ -52,8 +52,9 @@ struct NameIndex<T> {
 }
 
 impl<T: Ord + Clone> NameIndex<T> {
-    fn new() -> Self {
-        Self { numbers: BTreeMap::new(), names: Vec::new() }
+    /// Numbers these distinct names.
+    fn new(names: Vec<T>) -> Self {
+        Self { numbers: names.iter().cloned().zip(0..).collect(), names }
     }
 
     /// Returns the number of this name, and gives it one if it has none.
@@ -122,15 +123,14 @@ impl<'a> Occupancy<'a> {
     /// replaced.
     pub(crate) fn new(v: &ClusterView<'a>) -> Self {
         let suspects: Vec<&WorkerName> = members::workers_with_missing_members(v).collect();
-        let open =
-            v.snapshot.kubernetes.workers.values().filter(|w| w.schedulable && !suspects.contains(&&w.name));
-        let open: Vec<&Worker> = open.collect();
-        let (mut workers, mut zones, mut worker_zones) = (NameIndex::new(), NameIndex::new(), Vec::new());
-        for worker in open.iter().copied().chain(v.snapshot.kubernetes.workers.values()) {
-            if workers.number_for(&worker.name) == worker_zones.len() {
-                worker_zones.push(worker.zone.as_ref().map(|zone| zones.number_for(zone)));
-            }
-        }
+        let listed = v.snapshot.kubernetes.workers.values();
+        let (open, closed): (Vec<_>, Vec<_>) =
+            listed.partition(|w| w.schedulable && !suspects.contains(&&w.name));
+        let all = || open.iter().chain(&closed);
+        let workers = NameIndex::new(all().map(|worker| worker.name.clone()).collect());
+        let mut zones = NameIndex::new(Vec::new());
+        let worker_zones: Vec<_> =
+            all().map(|worker| Some(zones.number_for(worker.zone.as_ref()?))).collect();
         let mut occupancy = Self {
             open_zones: worker_zones.iter().take(open.len()).flatten().copied().collect(),
             first: start_of_ring(&v.snapshot.desired, open.len()),

@@ -89,7 +89,7 @@ impl World {
     pub(crate) fn look_without_api(&self, operator: &mut Operator) -> Option<Snapshot> {
         let away = self.without_api()?;
         let mut seen = self.snapshot_with(away.pods.clone(), &operator.applied, &mut operator.history);
-        seen.kubernetes.workers.clone_from(&away.workers);
+        seen.kubernetes.workers = away.workers.clone().into();
         Some(seen)
     }
 

@@ -1,6 +1,8 @@
 //! Parses the lines that change the initial cluster. Unknown words are errors, so that no case
 //! tests less than it states.
 
+use std::sync::Arc;
+
 use valkey_cluster_core::model::addresses::endpoint::Endpoint;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::rollout::{Resize, Resources};
@@ -175,7 +177,9 @@ fn status(s: &mut Snapshot, word: &str) -> Done {
 
 fn machine(s: &mut Snapshot, name: &str, word: &str) -> Done {
     let (key, value) = pair(word);
-    let entry = s.kubernetes.workers.entry(WorkerName::new(name)).or_insert_with(|| worker(name).1);
+    let entry = Arc::make_mut(&mut s.kubernetes.workers)
+        .entry(WorkerName::new(name))
+        .or_insert_with(|| worker(name).1);
     match key {
         "open" => entry.schedulable = true,
         "closed" => entry.schedulable = false,
@@ -193,7 +197,7 @@ fn machine(s: &mut Snapshot, name: &str, word: &str) -> Done {
             entry.schedulable = false;
             entry.excluded_by = Some(format!("spec.scheduling.nodeSelector requires {value}"));
         }
-        "removed" => drop(s.kubernetes.workers.remove(&WorkerName::new(name))),
+        "removed" => drop(Arc::make_mut(&mut s.kubernetes.workers).remove(&WorkerName::new(name))),
         _ => return Err(format!("unknown word {key:?}")),
     }
     Ok(())

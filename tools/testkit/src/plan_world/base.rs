@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 use valkey_cluster_core::model::acl::{AclList, SystemUserHashes, expected_line};
 use valkey_cluster_core::model::addresses::external::ServiceTarget;
@@ -75,7 +76,7 @@ fn empty(shards: u16, replicas: u16) -> Snapshot {
         revision: Revision::new("now"),
         low_timeout_budget: 40,
         kubernetes: KubernetesState {
-            workers: (1..=3).map(|i| worker(&format!("w{i}"))).collect(),
+            workers: Arc::new((1..=3).map(|i| worker(&format!("w{i}"))).collect()),
             ..KubernetesState::default()
         },
         secrets: SecretState {

@@ -64,7 +64,7 @@ impl World {
             kubernetes: KubernetesState {
                 outdated_objects: self.kube.drifted.clone(),
                 pods,
-                workers: self.kube.workers.iter().map(|(n, w)| (n.clone(), w.seen())).collect(),
+                workers: Arc::new(self.kube.workers.iter().map(|(n, w)| (n.clone(), w.seen())).collect()),
                 transfers: self.transfers.pods.clone(),
                 ..KubernetesState::default()
             },
