@@ -32,16 +32,16 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Shards at the beginning and at the end.
 const LEAST: u16 = 3;
-/// Shards under load: three shards at one and a half times their target, rounded up. With replicas
-/// among the counted Pods, the autoscaler would ask for nine.
+/// Shards under load: three shards at 1.6 times their target, rounded up. With replicas
+/// among the counted Pods, the autoscaler would ask for ten.
 const LOADED: u16 = 5;
 /// Requested CPU time, in millicores.
 const REQUEST: u32 = 200;
 /// Wanted use of the request, in percent.
 const TARGET: u32 = 60;
-/// The whole load in millicores, including the other work of the servers: one and a
-/// half times the target.
-const WORK: u32 = LEAST as u32 * REQUEST * TARGET * 150 / 10_000;
+/// The whole load in millicores, including the other work of the servers: 1.6 times the target.
+/// If the autoscaler stops at four shards first, they are 20% above it, well beyond its tolerance of 10%.
+const WORK: u32 = LEAST as u32 * REQUEST * TARGET * 160 / 10_000;
 /// Limit for the first figures of the metrics server, which needs two queries of the kubelets.
 const FIGURES: Duration = Duration::from_mins(3);
 /// Limit for a decision of the autoscaler. It runs every 5 s (a setting of the sandbox), on figures
