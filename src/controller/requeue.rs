@@ -24,6 +24,9 @@ pub(super) const DELAY_AFTER_INVALID_SPEC: Duration = Duration::from_mins(1);
 /// Delay after a step was done: the next pass observes its result.
 const AFTER_STEP: Duration = Duration::from_millis(20);
 
+/// Delay before the first check of a wait that often ends within milliseconds.
+const FIRST_POLL: Duration = Duration::from_millis(40);
+
 /// Delay after steps that were not done, or that lead to no further step.
 const AFTER_ATTEMPT: Duration = Duration::from_millis(500);
 
@@ -122,6 +125,8 @@ fn delay_for_plan(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], repe
     let soonest_poll = plan.waiting.iter().map(|wait| poll_interval(wait.stage, only_kubelets)).min();
     if plan.balance_record.is_some() || results.iter().any(may_enable_next_step) {
         AFTER_STEP
+    } else if repeats == 0 && plan.waiting.iter().any(|wait| may_end_quickly(wait.stage)) {
+        soonest_poll.map_or(FIRST_POLL, |interval| interval.min(FIRST_POLL))
     } else if let Some(interval) = soonest_poll {
         doubled_delay(interval, repeats / DOUBLING_PASSES, SLOWEST)
     } else if !results.is_empty() {
@@ -143,6 +148,11 @@ fn may_enable_next_step(result: &StepResult) -> bool {
             result.proposal.step.kind(),
             SetGate | SetRole | SetAntiAffinityLabel | SetMetadata | GuardFork | HoldWrites | MigrateSlots
         )
+}
+
+/// Whether the stage is often over at once, as with a handshake or the partial sync after a failover.
+fn may_end_quickly(stage: Stage) -> bool {
+    matches!(stage, Stage::JoiningNodes | Stage::Syncing)
 }
 
 /// Whether the refusal may end without a new spec. A new spec triggers a pass itself.
@@ -221,12 +231,13 @@ mod tests {
 
     #[test]
     fn a_wait_that_lasts_is_polled_less_and_less_often() {
-        let after = |repeats| {
+        let after = |stage, repeats| {
             let mut memory = ClusterMemory::default();
             memory.published.repeats = repeats;
-            delay_ms(&Snapshot::default(), &waiting_for(Stage::Electing), &[], &memory)
+            delay_ms(&Snapshot::default(), &waiting_for(stage), &[], &memory)
         };
-        assert_eq!([0, 49, 50, 100, u32::MAX].map(after), [30, 30, 60, 120, 2000]);
+        assert_eq!([0, 49, 50, 100, u32::MAX].map(|n| after(Stage::Electing, n)), [30, 30, 60, 120, 2000]);
+        assert_eq!([0, 1, 50].map(|n| after(Stage::Syncing, n)), [40, 200, 400]);
     }
 
     #[test]
