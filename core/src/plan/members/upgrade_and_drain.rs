@@ -99,13 +99,15 @@ struct QueuePosition {
     shard: Shard,
 }
 
-/// Whether only the primary is left to replace, and clients cannot reach a successor yet. Its replacement would
-/// hold the disruption budget for that long, so a later shard's prestarted Pod joins first.
+/// Whether only the primary is left to replace, and that has to wait: its replacement is still starting, or clients
+/// cannot reach a successor yet. The shard is whole meanwhile, so a later shard's prestarted Pod joins first.
 fn yields_turn(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let Some(next) = prestarted::prestarted_in(v, shard).first().copied() else { return false };
     let replicas = v.synced_replicas(shard);
-    !prestarted::prestarted_in(v, shard).is_empty()
-        && !replicas.is_empty()
-        && replicas.iter().all(|m| v.replacement_reason(m).is_none() && !reach::can_take_clients(v, m))
+    if replicas.is_empty() || replicas.iter().any(|m| v.replacement_reason(m).is_some()) {
+        return false;
+    }
+    next.node().is_none() || !replicas.iter().any(|m| reach::can_take_clients(v, m))
 }
 
 /// A draining worker cannot wait. An outdated member can, and a better placement can wait even longer.
