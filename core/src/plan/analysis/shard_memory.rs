@@ -18,6 +18,13 @@ pub(crate) fn smallest_limit(v: &ClusterView<'_>, shard: Shard) -> Option<u64> {
     v.members(shard).iter().filter(holds_data).filter_map(|member| member.pod.memory_limit).min()
 }
 
+/// Whether this terminating member still replicates, and has a lower memory limit than its primary.
+pub(crate) fn holds_maxmemory_down(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let Some((primary, _)) = v.primary(member.pod.shard) else { return false };
+    let limits = member.pod.memory_limit.zip(primary.pod.memory_limit);
+    member.link().is_some() && limits.is_some_and(|(own, of_primary)| own < of_primary)
+}
+
 /// Returns the largest replication backlog for the shard, in bytes. It counts towards `maxmemory`, so it must also
 /// suit the smallest member.
 pub(crate) fn largest_backlog(v: &ClusterView<'_>, shard: Shard) -> u64 {

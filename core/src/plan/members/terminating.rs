@@ -13,6 +13,7 @@ use crate::model::{
 use crate::plan::analysis::addresses::connections::{has_arrivals, is_still_redirecting, is_still_routed_to};
 use crate::plan::analysis::failover_candidates::last_resort_candidates;
 use crate::plan::analysis::members::holds_obsolete_data;
+use crate::plan::analysis::shard_memory::holds_maxmemory_down;
 use crate::plan::analysis::shards::has_slots;
 use crate::plan::placement::successor::successor;
 use crate::plan::steps::hand_over::hand_over_step;
@@ -28,6 +29,11 @@ pub(crate) fn release_terminating_members(v: &ClusterView<'_>) -> Plan {
         let Some(node) = member.node() else { continue };
         if !node.is_released(&member.pod.uid) {
             release_when_safe(v, member, node, &mut plan);
+        }
+        if holds_maxmemory_down(v, member) {
+            let message =
+                format!("Waiting for {} to exit before using the higher memory limit", member.pod.name);
+            plan.wait(Some(member.pod.shard), Stage::RemovingPods, message);
         }
     }
     plan
