@@ -67,10 +67,14 @@ impl World {
     }
 
     /// Whether `Fast` has mistaken a blocked client for a fence that ended with its operator process, or relies on a
-    /// fence that expires because it was armed before a failover gave its side the majority.
+    /// fence that expires because it was armed before a failover gave its side the majority. A primary that was given
+    /// up can also complete an isolated majority across two domains, whose fences the standby resets.
     fn has_failed_open(&self, primary: &NodeId) -> bool {
         if self.resource.desired.failover.is_safe {
             return false;
+        }
+        if self.has_given_up_voter() {
+            return true;
         }
         let Some(armed) = self.processes.iter().find_map(|process| process.fences.get(primary)) else {
             return self.valkey.has_blocked_clients;
