@@ -73,12 +73,8 @@ fn is_long_transfer_running(s: &Snapshot, record: &RewindRecord) -> bool {
         && pod.task.as_ref().is_some_and(|task| s.now.since(task.order.at.max(record.since)) > RENEWAL_MS)
 }
 
-/// A request waits for a running load, because it cannot be checked until the journal records again. It also waits
-/// while a pause keeps shards closed, so that the status goes on saying why they are.
+/// A request waits for a running load, because it cannot be checked until the journal records again.
 fn can_replace(s: &Snapshot, last: Option<&RewindRecord>, request: &RewindRequest) -> bool {
-    if s.desired.paused && last.is_some_and(|last| matches!(last.phase, RewindPhase::Closing(_))) {
-        return false;
-    }
     let Some(loading) = last.filter(|last| last.phase == RewindPhase::Loading) else { return true };
     let has_failed = s.recorded.restore.as_ref().is_some_and(|restore| restore.error.is_some());
     has_failed && Some(request.to) <= loading.undo_to

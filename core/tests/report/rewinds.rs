@@ -135,14 +135,6 @@ fn stays_closing_while_paused() {
 }
 
 #[test]
-fn new_request_waits_while_paused_and_closing() {
-    let mut c = checked(Ok(()));
-    c.after(&["spec paused=true"]);
-    request(&mut c, 3, TIME);
-    assert_eq!(phase(&c), RewindState::Closing);
-}
-
-#[test]
 fn reopens_a_user_whose_secret_was_deleted() {
     let mut c = loading();
     c.snapshot.secrets.user_passwords.clear();
