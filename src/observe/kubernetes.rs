@@ -18,6 +18,7 @@ use crate::model::{
 };
 use crate::resources::labels;
 use crate::resources::pod::CERTIFICATES;
+use crate::resources::pod::requested_image;
 use crate::resources::pod::scheduling::ZONE;
 use crate::resources::pod::sidecars::EXPORTER;
 use crate::resources::worker::ready_condition;
@@ -68,7 +69,7 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
         },
         applied_metadata: annotation(labels::ADDED_METADATA).unwrap_or_default().to_owned(),
         in_ambient_mesh: ambient_mesh::is_in_mesh(p.labels(), p.annotations()),
-        image: pod_identity::requested_image(p).unwrap_or_default().to_owned(),
+        image: requested_image(p).unwrap_or_default().to_owned(),
         module_paths: annotation(labels::MODULES).unwrap_or_default().lines().map(str::to_owned).collect(),
         memory_limit: spec.and_then(|s| pod_resources::memory_limit(s, &status)),
         resources: pod_resources::pod_resources(p),

@@ -7,16 +7,9 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
 use crate::kubernetes::watch::triggers::owning_cluster;
-use crate::resources::labels::{ADDED_METADATA, IMAGE, VERSION, member_labels, shard_and_index};
+use crate::resources::labels::{ADDED_METADATA, VERSION, member_labels, shard_and_index};
 use crate::resources::metadata::decode_added;
-use crate::resources::pod::plan::SERVER;
-
-/// Returns the image that the spec named for the server. Pods of earlier releases have it only in
-/// their container.
-pub(super) fn requested_image(pod: &Pod) -> Option<&str> {
-    let server = pod.spec.iter().flat_map(|s| &s.containers).find(|c| c.name == SERVER);
-    pod.annotations().get(IMAGE).or(server?.image.as_ref()).map(String::as_str)
-}
+use crate::resources::pod::requested_image;
 
 /// Returns the labels that are missing or differ from what the Pod should have. Empty for a Pod
 /// that is not a member.

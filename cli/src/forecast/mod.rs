@@ -120,11 +120,11 @@ pub fn forecast_change(
         (Ok(before), Ok(after)) => (before, after),
         (_, Err(why)) | (Err(why), _) => return Forecast { refused: vec![why], ..Forecast::default() },
     };
-    let pods = pod_changes(old, &before, &after, running);
+    let pods = pod_changes(old, &before, &after, measured, running);
     let outdated = pods.replaced > 0;
     let (live, replacing) = changed_fields(old, new, |desired| {
         // A new image and a higher canary limit may only replace Pods together.
-        let alone = pod_changes(old, &before, desired, running);
+        let alone = pod_changes(old, &before, desired, measured, running);
         outdated && (alone.replaced + alone.resized > 0 || desired.template.image != before.template.image)
     });
     let common = |a: usize, b: usize| a.min(b);

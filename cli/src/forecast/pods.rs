@@ -7,6 +7,8 @@ use valkey_cluster_core::resources::pod_revision;
 use valkey_cluster_core::resources::rollout::amounts::resize_obstacle;
 use valkey_cluster_core::resources::rollout::canary::{ShardImages, held_images};
 
+use super::slots::Measured;
+
 /// The effect of a change on the Pods that exist both before and after it.
 #[derive(Default)]
 pub(super) struct PodChanges {
@@ -20,10 +22,13 @@ pub(super) fn pod_changes(
     old: &ValkeyCluster,
     before: &Desired,
     after: &Desired,
+    measured: &Measured,
     running: Option<Version>,
 ) -> PodChanges {
     let stable = old.status.as_ref().and_then(|status| status.image.as_deref());
-    let was_held = held_images(before, &ShardImages::new(), stable);
+    // The spec does not show which shards were updated before the limit was lowered.
+    let observed = measured.images.iter().map(|(shard, image)| (*shard, image.as_str())).collect();
+    let was_held = held_images(before, &observed, stable);
     let stable = if was_held.is_empty() { Some(before.template.image.as_str()) } else { stable };
     let image_of = |shard| was_held.get(&shard).copied().unwrap_or(&before.template.image);
     let images: ShardImages<'_> = before.shards().map(|shard| (shard, image_of(shard))).collect();

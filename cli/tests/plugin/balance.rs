@@ -144,7 +144,7 @@ fn a_forecast_has_the_layout_of_the_operator() {
         ("switched on", &healthy(), &["shards=4", "balance.by=CPU"], None),
     ];
     let forecasts = cases.into_iter().flat_map(|(title, cluster, change, load)| {
-        titled(title, planned(cluster, change, &Measured { sizes: sizes(), load }))
+        titled(title, planned(cluster, change, &Measured { sizes: sizes(), load, ..Measured::default() }))
     });
     expect("plan-balance", &forecasts.collect::<Vec<_>>());
 }

@@ -173,7 +173,7 @@ fn changes_have_a_cost() {
         &["config.maxclients=5"],
         &["image=valkey/valkey:7.2"],
     ] {
-        lines.extend(planned(&old, change, &Measured { sizes: sizes(), load: None }));
+        lines.extend(planned(&old, change, &Measured { sizes: sizes(), ..Measured::default() }));
     }
     expect("plan", &lines);
 }
@@ -183,8 +183,20 @@ fn the_fix_for_an_invalid_spec_is_compared_with_the_last_working_one() {
     let (fixed, mut invalid) = (healthy(), healthy());
     invalid.spec.shards = 0;
     invalid.status.as_mut().unwrap().last_working_spec = serde_json::to_string(&fixed.spec).ok();
-    let cost = forecast_change(&invalid, &fixed, &Measured { sizes: sizes(), load: None }, None);
+    let cost = forecast_change(&invalid, &fixed, &Measured { sizes: sizes(), ..Measured::default() }, None);
     assert_eq!((cost.refused, cost.kept, cost.added), (vec![], 6, 0));
+}
+
+#[test]
+fn lowered_canary_counts_updated_shards() {
+    let (stable, mut held) = (healthy(), healthy());
+    held.status.as_mut().unwrap().image = Some(stable.spec.image.clone());
+    (held.spec.image, held.spec.canary_shards) = ("valkey:next".to_owned(), Some(0));
+    let measured = Measured { images: [(Shard(0), held.spec.image.clone())].into(), ..Measured::default() };
+    let mut continued = held.clone();
+    continued.spec.canary_shards = None;
+    assert_eq!(forecast_change(&held, &continued, &measured, None).replaced, 4);
+    assert_eq!(forecast_change(&held, &stable, &measured, None).replaced, 2);
 }
 
 #[test]

@@ -336,7 +336,7 @@ fn forecast(object: Value, spec: &Value) -> Forecast {
     let old = merged(object, &json!({ "spec": { "shards": 1 }, "status": { "topology": topology } }));
     let new = merged(old.clone(), &json!({ "spec": spec }));
     let memory = Memory { used: 1 << 20, data: 1 << 20, limit: 1 << 30, ..Memory::default() };
-    let measured = Measured { sizes: [(Shard(0), memory)].into(), load: None };
+    let measured = Measured { sizes: [(Shard(0), memory)].into(), ..Measured::default() };
     forecast_change(&parsed(old), &parsed(new), &measured, None)
 }
 

@@ -11,8 +11,9 @@ use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec};
-use valkey_cluster_core::model::{Version, known_faults};
+use valkey_cluster_core::model::{Shard, Version, known_faults};
 use valkey_cluster_core::resources::labels::shard_and_index;
+use valkey_cluster_core::resources::pod::requested_image;
 
 use super::status::print_document;
 use crate::args::{Output, PlanArguments};
@@ -137,6 +138,7 @@ async fn forecast_patch(
             let measured = Measured {
                 sizes: read_shard_sizes(&nodes, old, &new).await,
                 load: if needs_load(old, &new) { Some(read_load(connection, old).await) } else { None },
+                images: read_canary_images(connection, old).await,
             };
             let mut cost = forecast_change(old, &new, &measured, running_version(&nodes, old).await);
             try_settings(&nodes, old, &new, &mut cost).await;
@@ -206,6 +208,22 @@ fn first_primary(cluster: &ValkeyCluster) -> Option<&str> {
 async fn running_version(nodes: &Nodes, cluster: &ValkeyCluster) -> Option<Version> {
     let reported = async { nodes.info(first_primary(cluster)?).await.ok()?.version().ok() };
     reported.await.or_else(|| known_faults::version_of_image(&cluster.spec.image))
+}
+
+/// Returns the image of each shard's primary. It is empty without a canary, or if the Pods cannot be listed.
+async fn read_canary_images(connection: &Connection, cluster: &ValkeyCluster) -> BTreeMap<Shard, String> {
+    let mut images = BTreeMap::new();
+    let (Some(_), Some(status)) = (cluster.spec.canary_shards, &cluster.status) else { return images };
+    let pods = connection.members(&cluster.name_any()).await.unwrap_or_default();
+    for primary in status.topology.iter().filter_map(|shard| shard.primary.as_ref()) {
+        if let Some((shard, _)) = shard_and_index(&primary.pod)
+            && let Some(image) =
+                pods.iter().find(|pod| pod.name_any() == primary.pod).and_then(requested_image)
+        {
+            images.insert(shard, image.to_owned());
+        }
+    }
+    images
 }
 
 /// Asks a node whether it knows the new settings.

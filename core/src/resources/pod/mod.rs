@@ -245,3 +245,11 @@ fn container_security() -> SecurityContext {
         ..Default::default()
     }
 }
+
+/// Returns the image that the spec named for the server. Pods of earlier releases have it only in
+/// their container.
+pub fn requested_image(pod: &Pod) -> Option<&str> {
+    let annotated = pod.metadata.annotations.as_ref().and_then(|annotations| annotations.get(IMAGE));
+    let server = pod.spec.iter().flat_map(|s| &s.containers).find(|c| c.name == SERVER);
+    annotated.or(server?.image.as_ref()).map(String::as_str)
+}

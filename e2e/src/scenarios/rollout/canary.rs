@@ -38,6 +38,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let load = Load::start(context, &cluster).await?;
     update(&plugin, &cluster, NEW, Some(0), [OLD, OLD, OLD]).await?;
     update(&plugin, &cluster, NEW, Some(1), [NEW, OLD, OLD]).await?;
+    update(&plugin, &cluster, NEW, Some(0), [NEW, OLD, OLD]).await?;
     update(&plugin, &cluster, OLD, Some(0), [OLD, OLD, OLD]).await?;
     update(&plugin, &cluster, NEW, Some(1), [NEW, OLD, OLD]).await?;
     for command in ["status", "check"] {
