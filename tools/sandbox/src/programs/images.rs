@@ -86,13 +86,20 @@ pub fn metrics_server_image(cache: &Cache, progress: &Progress) -> Result<Archiv
 pub fn build_own_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archive>> {
     let step = progress.step("build operator and write checker");
     let messages = cargo_build(&[], &step)?;
-    let operator = executable_path(&messages, "valkey-cluster-operator")?;
+    let operator = if std::env::var_os(RELEASE_BUILD).is_some() {
+        build_operator(Profile::Release, progress)?
+    } else {
+        executable_path(&messages, "valkey-cluster-operator")?
+    };
     let ledger = executable_path(&messages, "ledger")?;
     let operator = operator_image(&operator, cache)?;
     let ledger = static_image("ledger", &ledger, LEDGER, NONROOT, cache)?;
     step.done("");
     Ok(vec![operator, ledger])
 }
+
+/// Environment variable that makes the sandbox run the release build of the operator, for measurements.
+const RELEASE_BUILD: &str = "VALKEY_SANDBOX_RELEASE";
 
 /// A profile of cargo.
 #[derive(Clone, Copy, Debug)]
