@@ -46,8 +46,8 @@ const SLACK: Duration = Duration::from_millis(250);
 /// command of a pipeline unless another command waits.
 const LONG_BURST: usize = 32;
 
-/// The capacity of each of fred's seven event channels. Only the first connection event is read, and the default of 32
-/// would allocate most of a connection's memory.
+/// The capacity of each of fred's seven event channels. They are allocated for every connection, and only
+/// the first connection event is read.
 const EVENT_CAPACITY: usize = 2;
 
 /// Opens connections over TCP.

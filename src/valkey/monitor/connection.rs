@@ -175,7 +175,7 @@ pub(crate) struct HealthMonitor {
     pub(super) contact: Arc<Mutex<ContactLog>>,
     /// Limits the connections that all monitors open at the same time.
     pub(crate) opening: Arc<Semaphore>,
-    /// The same for all monitors.
+    /// The same for all monitors of a batch.
     pub(crate) first_tick: Instant,
 }
 
@@ -229,7 +229,7 @@ impl HealthMonitor {
         }
     }
 
-    /// Returns the last of the ticks that all monitors share.
+    /// Returns the last of the ticks that this monitor shares with its batch.
     fn last_tick(&self) -> Instant {
         ticks::last_tick(self.first_tick, self.settings.heartbeat.min(self.settings.interval))
     }

@@ -8,6 +8,7 @@ mod info_lines;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
@@ -18,12 +19,16 @@ use super::protocol::error::ValkeyError;
 use super::reserve::Reserve;
 use crate::model::fence::LastContact;
 use crate::util::mutex::lock;
+use crate::util::ticks::last_tick;
 use connection::{Change, Event, HealthMonitor, Link, LinkSettings};
 use contact::ContactLog;
 
 /// Connections that are opened at the same time: enough for a thousand nodes per second, few enough
 /// at start.
 const OPENING: usize = 64;
+
+/// Monitors that start within this time poll together. A single batch of a thousand would delay failovers.
+const BATCH: Duration = Duration::from_millis(25);
 
 /// Whether something has happened that is more urgent than the current work.
 pub type Interrupt = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -224,7 +229,7 @@ where
             settings: self.settings,
             connector: Arc::clone(&self.connector),
             opening: Arc::clone(&self.opening),
-            first_tick: self.started,
+            first_tick: last_tick(self.started, BATCH),
         };
         let state = Arc::new(Mutex::new(State::default()));
         let (cluster, member, events) = (cluster.clone(), member.clone(), self.events.clone());
