@@ -19,6 +19,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -36,6 +37,7 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 use super::connection::{CommandTimeouts, ConnectOptions, Connection, Connector, words};
+use super::login::{self, Login};
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
 
@@ -61,53 +63,9 @@ impl Connector for FredConnector {
         access: &'a ConnectOptions,
     ) -> BoxFuture<'a, Result<Box<dyn Connection>, ValkeyError>> {
         Box::pin(async move {
-            let (access, at) = access.towards(addr);
-            let mut said = ValkeyError::Refused;
-            for at in at {
-                match open(at, &access).await {
-                    Ok(node) => return Ok(Box::new(node) as Box<dyn Connection>),
-                    // Only the error at the common port counts.
-                    Err(why) if at == addr => said = why,
-                    Err(_) => {}
-                }
-            }
-            Err(said)
+            let node = login::try_all::<FredNode>(addr, access).await?;
+            Ok(Box::new(node) as Box<dyn Connection>)
         })
-    }
-}
-
-/// Connects with the first client certificate that the node accepts. With TLS 1.3, a rejection arrives after the
-/// handshake, and may look like a closed connection.
-async fn open(addr: SocketAddr, access: &ConnectOptions) -> Result<FredNode, ValkeyError> {
-    let Some(tls) = &access.tls else { return log_in(addr, access, None).await };
-    let mut failure = ValkeyError::Reset;
-    for config in tls.attempts() {
-        match log_in(addr, access, Some(config)).await {
-            Ok(node) => {
-                tls.record_accepted(config);
-                return Ok(node);
-            }
-            Err(ValkeyError::Reset) => {}
-            Err(why @ ValkeyError::Auth(_)) => failure = why,
-            Err(why) => return Err(why),
-        }
-    }
-    Err(failure)
-}
-
-/// Connects with the current or the previous password: during a rotation it is unknown which one
-/// this node accepts.
-async fn log_in(
-    addr: SocketAddr,
-    access: &ConnectOptions,
-    tls: Option<&ClientConfig>,
-) -> Result<FredNode, ValkeyError> {
-    match (FredNode::connect(addr, access, tls).await, &access.former) {
-        (Err(ValkeyError::Auth(_)), Some(former)) => {
-            let access = ConnectOptions { password: Some(former.clone()), ..access.clone() };
-            FredNode::connect(addr, &access, tls).await
-        }
-        (node, _) => node,
     }
 }
 
@@ -128,13 +86,13 @@ impl Drop for FredNode {
     }
 }
 
-impl FredNode {
-    async fn connect(
+impl Login for FredNode {
+    async fn log_in(
         addr: SocketAddr,
         access: &ConnectOptions,
-        tls: Option<&ClientConfig>,
+        tls: Option<&Arc<ClientConfig>>,
     ) -> Result<Self, ValkeyError> {
-        let client = build_client(addr, access, tls).map_err(|e| from_fred(&e))?;
+        let client = build_client(addr, access, tls.map(Arc::as_ref)).map_err(|e| from_fred(&e))?;
         let waits = client.clone();
         let mut open = Box::pin(async move { waits.wait_for_connect().await });
         // The first poll starts to listen; there is no event yet.
@@ -158,7 +116,9 @@ impl FredNode {
         .await?;
         Ok(this)
     }
+}
 
+impl FredNode {
     fn is_closed(&self) -> bool {
         self.given_up.load(Ordering::Relaxed) || self.task.is_finished()
     }

@@ -13,6 +13,7 @@ pub mod fred;
 pub mod functions;
 pub mod held_burst;
 pub mod load;
+mod login;
 pub mod monitor;
 pub mod pause;
 pub mod pool;
