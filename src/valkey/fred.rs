@@ -277,10 +277,7 @@ fn from_value(value: Value) -> Reply {
         Value::Integer(n) => Reply::Int(n),
         Value::Double(d) => Reply::Text(d.to_string()),
         Value::String(text) => Reply::Text(String::from(&*text)),
-        Value::Bytes(bytes) => match String::from_utf8(bytes.to_vec()) {
-            Ok(text) => Reply::Text(text),
-            Err(other) => Reply::Bytes(other.into_bytes()),
-        },
+        Value::Bytes(bytes) => Reply::from(bytes.to_vec()),
         Value::Queued => Reply::Text("QUEUED".to_owned()),
         Value::Array(items) => Reply::List(items.into_iter().map(from_value).collect()),
         Value::Map(map) => Reply::Map(

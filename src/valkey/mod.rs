@@ -19,6 +19,7 @@ pub mod pause;
 pub mod pool;
 pub mod release;
 pub mod reserve;
+mod socket;
 pub mod tls;
 
 pub use self::fred::FredConnector;

@@ -22,6 +22,15 @@ pub enum Reply {
     Map(BTreeMap<String, Reply>),
 }
 
+impl From<Vec<u8>> for Reply {
+    fn from(bytes: Vec<u8>) -> Self {
+        match String::from_utf8(bytes) {
+            Ok(text) => Self::Text(text),
+            Err(binary) => Self::Bytes(binary.into_bytes()),
+        }
+    }
+}
+
 impl Reply {
     /// Returns the text.
     pub fn text(&self) -> Result<&str, ValkeyError> {
