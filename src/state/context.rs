@@ -92,7 +92,7 @@ impl Ctx {
         let recorder = Recorder::new(clients.api.clone(), instance.clone());
         let connector: Arc<dyn Connector> = Arc::new(FredConnector);
         let (changes, events) = mpsc::unbounded_channel();
-        let monitors = HealthMonitors::new(Arc::clone(&connector), LinkSettings::default(), changes);
+        let monitors = HealthMonitors::new(LinkSettings::default(), changes);
         let urgency = Arc::<Urgency>::default();
         tokio::spawn(trigger_by_monitors(events, triggers.clone(), Arc::clone(&urgency), metrics.clone()));
         Self {

@@ -42,7 +42,7 @@ pub trait Connection: Send + Sync {
     ) -> BoxFuture<'a, Vec<Result<Reply, ValkeyError>>>;
 
     /// Completes when the connection is closed, within milliseconds after the end of the other
-    /// process. The reason is `Unreachable` after [`ConnectOptions::ack_timeout`], else `Reset`.
+    /// process.
     fn closed(&self) -> BoxFuture<'_, ValkeyError>;
 }
 
@@ -78,7 +78,8 @@ pub struct ConnectOptions {
     /// The time limits.
     pub limits: CommandTimeouts,
     /// How long the kernel retransmits what the other host does not acknowledge, before it closes
-    /// the connection (`TCP_USER_TIMEOUT`). `None` is the kernel's default of about 15 minutes.
+    /// the connection (`TCP_USER_TIMEOUT`). `None` is the kernel's default of about 15 minutes. Only
+    /// monitors apply it.
     pub ack_timeout: Option<Duration>,
 }
 
@@ -177,6 +178,16 @@ impl CommandTimeouts {
             ("CONFIG", "SET" | "REWRITE") | ("WAIT" | "MIGRATE", _) => self.long_reply,
             _ => self.reply,
         }
+    }
+
+    /// Returns the longest time limit of these commands.
+    pub(super) fn of_burst(&self, commands: &[Vec<&[u8]>]) -> Duration {
+        let limits = commands.iter().map(|argv| {
+            let name: Vec<&str> =
+                argv.iter().take(2).map(|word| str::from_utf8(word).unwrap_or_default()).collect();
+            self.of(&name)
+        });
+        limits.max().unwrap_or(self.reply)
     }
 }
 

@@ -140,7 +140,7 @@ impl FredNode {
         let (name, rest) = split_command(&words(argv))?;
         let limit = self.limits.of(argv);
         let client = self.client.with_options(&single_attempt());
-        let reply = timeout(limit, client.custom(name, rest)).await.map_err(|_| ValkeyError::Timeout)?;
+        let reply = with_timeout(limit, client.custom(name, rest).map(Ok)).await?;
         reply.map(from_value).map_err(|e| from_fred(&e))
     }
 
@@ -151,7 +151,7 @@ impl FredNode {
         if self.is_closed() {
             return Err(ValkeyError::Reset);
         }
-        let limit = commands.iter().map(|argv| self.limit(argv)).max().unwrap_or(self.limits.reply);
+        let limit = self.limits.of_burst(commands);
         let pipeline = self.client.pipeline();
         let pipeline = pipeline.with_options(&single_attempt());
         for argv in commands {
@@ -167,12 +167,6 @@ impl FredNode {
         let sent = futures::future::join(pipeline.try_all::<Value>(), trailer);
         let (answers, ()) = with_timeout(limit, Box::pin(sent).map(Ok)).await?;
         Ok(answers.into_iter().map(|a| a.map(from_value).map_err(|e| from_fred(&e))).collect())
-    }
-
-    fn limit(&self, argv: &[&[u8]]) -> Duration {
-        let words: Vec<&str> =
-            argv.iter().take(2).map(|w| std::str::from_utf8(w).unwrap_or_default()).collect();
-        self.limits.of(&words)
     }
 }
 
@@ -199,10 +193,7 @@ impl Connection for FredNode {
     }
 
     fn closed(&self) -> BoxFuture<'_, ValkeyError> {
-        Box::pin(self.ended.clone().map(|why| match why {
-            ValkeyError::Unreachable => why,
-            _ => ValkeyError::Reset,
-        }))
+        Box::pin(self.ended.clone().map(|_| ValkeyError::Reset))
     }
 }
 
@@ -239,7 +230,6 @@ fn build_client(
             // Disabled: it would close the connection during a long command.
             c.unresponsive = UnresponsiveConfig::default();
             c.tcp.nodelay = Some(true);
-            c.tcp.user_timeout = access.ack_timeout;
         })
         .with_performance_config(|p| p.broadcast_channel_capacity = EVENT_CAPACITY)
         .build()

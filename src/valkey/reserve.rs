@@ -5,23 +5,21 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use super::{ConnectOptions, Connection, Connector, Reply, ValkeyError};
+use super::monitor::session::SharedConnection;
+use super::{ConnectOptions, Connection, Connector, ValkeyError};
 
 /// Opens connections, or shares an open one. It must not be used for blocking commands.
 pub struct ReserveConnector {
     /// Opens new connections.
     pub connector: Arc<dyn Connector>,
     /// The monitors' connections to the nodes of one cluster.
-    pub reserve: Reserve,
+    pub reserve: BTreeMap<SocketAddr, SharedConnection>,
 }
-
-/// Open connections that may be shared, by address.
-pub type Reserve = BTreeMap<SocketAddr, Weak<dyn Connection>>;
 
 impl Connector for ReserveConnector {
     fn connect<'a>(
@@ -34,29 +32,10 @@ impl Connector for ReserveConnector {
                 Err(why) if why.has_reached_server() => why,
                 other => return other,
             };
-            match self.reserve.get(&addr).and_then(Weak::upgrade) {
-                Some(open) if open.closed().now_or_never().is_none() => Ok(Box::new(Shared(open))),
+            match self.reserve.get(&addr) {
+                Some(open) if open.closed().now_or_never().is_none() => Ok(Box::new(open.clone())),
                 _ => Err(refusal),
             }
         })
-    }
-}
-
-struct Shared(Arc<dyn Connection>);
-
-impl Connection for Shared {
-    fn call<'a>(&'a self, argv: &'a [&'a str]) -> BoxFuture<'a, Result<Reply, ValkeyError>> {
-        self.0.call(argv)
-    }
-
-    fn call_many_bytes<'a>(
-        &'a self,
-        commands: &'a [Vec<&'a [u8]>],
-    ) -> BoxFuture<'a, Vec<Result<Reply, ValkeyError>>> {
-        self.0.call_many_bytes(commands)
-    }
-
-    fn closed(&self) -> BoxFuture<'_, ValkeyError> {
-        self.0.closed()
     }
 }

@@ -96,6 +96,7 @@ pub(crate) const SILENCE: &str = "silence";
 
 fn greeting(argv: &[String]) -> Option<String> {
     match argv[0].to_ascii_uppercase().as_str() {
+        "HELLO" if argv[1] == "2" => Some("*2\r\n$5\r\nproto\r\n:2\r\n".to_owned()),
         "HELLO" => Some("%2\r\n$6\r\nserver\r\n$6\r\nvalkey\r\n$5\r\nproto\r\n:3\r\n".to_owned()),
         "CLIENT" => Some(":7\r\n".to_owned()),
         "INFO" => Some(bulk("# Server\r\nredis_version:7.2.4\r\n")),

@@ -3,7 +3,6 @@
 
 use std::net::SocketAddr;
 use std::process::Stdio;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -11,13 +10,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
-use valkey_cluster_operator::valkey::{ConnectOptions, FredConnector, HealthMonitors, LinkSettings};
+use valkey_cluster_operator::valkey::{ConnectOptions, HealthMonitors, LinkSettings};
 
 const CLUSTERS: usize = 200;
 const NODES: usize = 6;
 /// For this long the CPU time is measured.
 const WATCHED: Duration = Duration::from_secs(10);
-/// Maximum bytes of memory per connection; fred keeps buffers and a task for each.
+/// Maximum bytes of memory per connection.
 const MEMORY: u64 = 256 * 1024;
 /// Maximum share of one core for all connections, in a build without optimisation.
 const CPU: f64 = 0.5;
@@ -61,7 +60,7 @@ async fn measure() {
         }
     };
     let (events, mut receiver) = mpsc::unbounded_channel();
-    let links = HealthMonitors::new(Arc::new(FredConnector), LinkSettings::default(), events);
+    let links = HealthMonitors::new(LinkSettings::default(), events);
     let before = memory();
     let wanted: Vec<(usize, SocketAddr)> = (0..NODES).map(|n| (n, addr)).collect();
     for cluster in 0..CLUSTERS {
@@ -124,7 +123,7 @@ async fn answer(stream: TcpStream) {
             }
         }
         let reply = match words.first().map(|w| w.to_ascii_uppercase()).as_deref() {
-            Some("HELLO") => "%2\r\n$6\r\nserver\r\n$6\r\nvalkey\r\n$5\r\nproto\r\n:3\r\n",
+            Some("HELLO") => "*2\r\n$5\r\nproto\r\n:2\r\n",
             Some("CLIENT") => ":7\r\n",
             Some("INFO") => "$32\r\n# Server\r\nvalkey_version:9.1.2\r\n\r\n",
             _ => "+PONG\r\n",

@@ -7,20 +7,26 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::contact::ContactLog;
-use super::info_lines::{contains, lines_after};
+use super::health_info::{self, HealthInfo};
+use super::session::{Session, SharedConnection};
 use crate::model::backoff::doubled_delay;
 use crate::util::mutex::lock;
 use crate::util::ticks;
-use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
+use crate::valkey::connection::{CommandTimeouts, ConnectOptions};
+use crate::valkey::login;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::reply::Reply;
+use crate::valkey::socket::encode;
+
+static PING: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["PING"]]));
+static INFO: LazyLock<Vec<u8>> = LazyLock::new(|| encode([health_info::COMMAND]));
 
 /// Intervals and time limits of a monitor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -92,41 +98,8 @@ pub enum Change {
     Lost(ValkeyError),
     /// Whether the node has become slow, or is no longer so.
     Slow(bool),
-    /// The node shows one of the [`UNSETTLED`] signs and did not before, a [`WATCHED`] value has
-    /// changed, or a full sync is still waiting for its fork.
+    /// The node has begun to fork, has lost its primary or was changed, or a full sync is waiting for its fork.
     Unsettled,
-}
-
-/// Parts of `INFO` that need a pass: a full sync waits for the operator, a replica has lost its
-/// primary, or a client has made the node write a file.
-pub const UNSETTLED: [&str; 5] = [
-    "state=wait_bgsave",
-    "master_link_status:down",
-    "rdb_bgsave_in_progress:1",
-    "aof_rewrite_in_progress:1",
-    "aof_enabled:1",
-];
-
-/// Beginnings of the lines of `INFO` whose change needs a pass: they show whether the node accepts
-/// writes and clients, and count the commands with which an administrator changes it.
-pub const WATCHED: [&str; 13] = [
-    "paused_actions:",
-    "min_slaves_good_slaves:",
-    "aof_last_write_status:",
-    "rejected_connections:",
-    "cmdstat_config|set:",
-    "cmdstat_acl|setuser:",
-    "cmdstat_acl|deluser:",
-    "cmdstat_cluster|delslots",
-    "cmdstat_cluster|flushslots:",
-    "cmdstat_cluster|reset:",
-    "cmdstat_cluster|forget:",
-    "cmdstat_cluster|setslot:",
-    "cmdstat_cluster|replicate:",
-];
-
-fn watched_lines(info: &str) -> String {
-    WATCHED.iter().flat_map(|start| lines_after(info, start).chain(["\n"])).collect()
 }
 
 /// Which of the last replies of a node were slow.
@@ -162,7 +135,7 @@ pub(super) struct Link {
     /// The options for its next connection.
     pub(super) access: ConnectOptions,
     /// Its last connection.
-    pub(super) connection: Option<Weak<dyn Connection>>,
+    pub(super) connection: Option<SharedConnection>,
 }
 
 /// Monitors one node until it is dropped.
@@ -170,7 +143,6 @@ pub(crate) struct HealthMonitor {
     pub(crate) addr: SocketAddr,
     pub(super) link: Arc<Mutex<Link>>,
     pub(crate) settings: LinkSettings,
-    pub(crate) connector: Arc<dyn Connector>,
     /// Gets each reply to `INFO`.
     pub(super) contact: Arc<Mutex<ContactLog>>,
     /// Limits the connections that all monitors open at the same time.
@@ -183,10 +155,11 @@ impl HealthMonitor {
     /// Connects, monitors the node, reports changes, and connects again after a loss.
     pub(crate) async fn run(self, mut report: impl FnMut(Change)) {
         loop {
-            let node: Arc<dyn Connection> = self.open().await.into();
-            lock(&self.link).connection = Some(Arc::downgrade(&node));
+            // Boxed, so that the task does not keep the memory of a login.
+            let mut node = Box::pin(self.open()).await;
+            lock(&self.link).connection = Some(node.shared.clone());
             report(Change::Up);
-            let why = self.watch(node.as_ref(), &mut report).await;
+            let Err(why) = self.poll(&mut node, &mut report).await;
             drop(node);
             report(Change::Lost(why));
         }
@@ -199,14 +172,14 @@ impl HealthMonitor {
         ConnectOptions { limits, ack_timeout: Some(self.settings.ack_timeout), ..access }
     }
 
-    async fn open(&self) -> Box<dyn Connection> {
+    async fn open(&self) -> Session {
         let begun = Instant::now();
         let mut attempt = 0;
         loop {
             // The semaphore is never closed. If it were, connecting without a permit would be
             // correct.
             let turn = self.opening.acquire().await;
-            let outcome = self.connector.connect(self.addr, &self.access()).await;
+            let outcome = login::try_all(self.addr, &self.access()).await;
             drop(turn);
             match outcome {
                 Ok(node) => return node,
@@ -216,79 +189,59 @@ impl HealthMonitor {
         }
     }
 
-    /// Returns the reason when the node does not reply any more. `LOADING` and `BUSY` are replies.
-    async fn watch(&self, node: &dyn Connection, report: &mut impl FnMut(Change)) -> ValkeyError {
-        let why = tokio::select! {
-            why = node.closed() => return why,
-            Err(why) = self.poll(node, report) => why,
-        };
-        // A command learns only that its connection is closed, and not why.
-        match why {
-            ValkeyError::Reset => timeout(self.settings.heartbeat, node.closed()).await.unwrap_or(why),
-            _ => why,
-        }
-    }
-
     /// Returns the last of the ticks that this monitor shares with its batch.
     fn last_tick(&self) -> Instant {
         ticks::last_tick(self.first_tick, self.settings.heartbeat.min(self.settings.interval))
     }
 
     /// Gives the host of a primary something to acknowledge between two `INFO`s.
-    async fn send_heartbeats(&self, node: &dyn Connection, until: Instant) -> Result<(), ValkeyError> {
+    async fn send_heartbeats(&self, node: &mut Session, until: Instant) -> Result<(), ValkeyError> {
         loop {
             let next = self.last_tick() + self.settings.heartbeat;
             if next >= until {
                 return Ok(());
             }
-            sleep_until(next).await;
-            reply_text(node, &["PING"]).await?;
+            node.idle_until(next).await?;
+            check(node, &PING).await?;
         }
     }
 
     /// Reports the changes that `INFO` shows, until the connection fails.
     async fn poll(
         &self,
-        node: &dyn Connection,
+        node: &mut Session,
         report: &mut impl FnMut(Change),
     ) -> Result<Infallible, ValkeyError> {
         let mut pace = LatencyWindow::default();
-        let mut signs = UNSETTLED.map(|_| false);
-        let mut watched: Option<String> = None;
+        let mut previous = None;
         let mut due = Instant::now();
         loop {
             let next = self.last_tick() + self.settings.interval;
-            let info =
-                reply_text(node, &["INFO", "clients", "persistence", "stats", "replication", "commandstats"])
-                    .await?;
+            let reply = check(node, &INFO).await?;
+            let info = HealthInfo::parse(&reply.lossy_text().unwrap_or_default());
+            drop(reply);
             lock(&self.contact).read(&info, Instant::now());
-            let before = std::mem::replace(&mut signs, UNSETTLED.map(|sign| contains(&info, sign)));
-            let has_changed = watched.replace(watched_lines(&info)).is_some_and(|last| Some(last) != watched);
-            // The next sync may already be waiting when the last one ends, or a backoff may end.
-            let awaits_fork =
-                contains(&info, "state=wait_bgsave") && contains(&info, "rdb_bgsave_in_progress:0");
-            if has_changed || awaits_fork || signs.iter().zip(before).any(|(now, before)| *now && !before) {
+            if info.needs_pass(previous.as_ref()) {
                 report(Change::Unsettled);
             }
             if let Some(slow) = pace.see(due.elapsed() >= self.settings.slow) {
                 report(Change::Slow(slow));
             }
             due = next.max(Instant::now());
-            if contains(&info, "slave0:") {
+            if info.has_replica {
                 self.send_heartbeats(node, due).await?;
             }
-            sleep_until(due).await;
+            previous = Some(info);
+            node.idle_until(due).await?;
         }
     }
 }
 
-/// Returns the reply to a command, which is empty if the node rejects it.
-async fn reply_text(node: &dyn Connection, command: &[&str]) -> Result<String, ValkeyError> {
-    match node.call(command).await {
-        Ok(Reply::Text(text)) => Ok(text),
-        Ok(Reply::Bytes(bytes)) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
-        Err(why) if why.is_connection() => Err(why),
-        Ok(_) | Err(_) => Ok(String::new()),
+/// Returns the reply to a health check, or `Nil` if the node rejects it. `LOADING` and `BUSY` show that it is alive.
+async fn check(node: &mut Session, command: &[u8]) -> Result<Reply, ValkeyError> {
+    match node.call(command).await? {
+        Err(why) if !why.is_connection() => Ok(Reply::Nil),
+        response => response,
     }
 }
 

@@ -4,30 +4,27 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::info_lines::lines_after;
+use super::health_info::HealthInfo;
 use crate::model::fence::{CLOSES_AFTER_MS, LastContact};
 
 /// What the replies to `INFO` of one node have shown.
 #[derive(Default)]
 pub(super) struct ContactLog {
-    /// The statistics of `CLIENT KILL`, which change with each renewal of a fence.
+    /// The last [`HealthInfo::renewals`].
     renewals: Option<String>,
     renewed_at: Option<Instant>,
     pub(super) last: Option<LastContact>,
 }
 
 impl ContactLog {
-    /// Reads a reply to `INFO` with the sections `clients`, `persistence` and `commandstats`.
-    pub(super) fn read(&mut self, info: &str, now: Instant) {
-        let field = |name| lines_after(info, name).find_map(|rest| rest.strip_prefix(':'));
-        let Some(changes) = field("rdb_changes_since_last_save").and_then(|n| n.parse().ok()) else { return };
-        let renewals = field("cmdstat_client|kill").unwrap_or_default();
-        if self.renewals.replace(renewals.to_owned()).is_some_and(|before| before != renewals) {
+    /// Records a reply.
+    pub(super) fn read(&mut self, info: &HealthInfo, now: Instant) {
+        let Some(changes) = info.changes else { return };
+        if self.renewals.replace(info.renewals.clone()).is_some_and(|before| before != info.renewals) {
             self.renewed_at = Some(now);
         }
         let is_renewed = self.renewed_at.is_some_and(|at| now - at < Duration::from_millis(CLOSES_AFTER_MS));
-        let is_waiting = field("blocked_clients").is_some_and(|count| count != "0");
-        self.last = Some(LastContact { was_armed: is_renewed && is_waiting, changes });
+        self.last = Some(LastContact { was_armed: is_renewed && info.has_blocked_clients, changes });
     }
 }
 
@@ -42,7 +39,7 @@ mod tests {
             let info = format!(
                 "blocked_clients:{blocked}\r\nrdb_changes_since_last_save:7\r\ncmdstat_client|kill:calls={kills}\r\n"
             );
-            log.read(&info, start + Duration::from_secs(second));
+            log.read(&HealthInfo::parse(&info), start + Duration::from_secs(second));
             log.last.unwrap().was_armed
         };
         assert!(!is_armed(0, 5, 1), "a blocked client alone proves nothing");

@@ -3,7 +3,8 @@
 
 pub mod connection;
 mod contact;
-mod info_lines;
+mod health_info;
+pub mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -14,14 +15,14 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use super::connection::{ConnectOptions, Connector};
+use super::connection::ConnectOptions;
 use super::protocol::error::ValkeyError;
-use super::reserve::Reserve;
 use crate::model::fence::LastContact;
 use crate::util::mutex::lock;
 use crate::util::ticks::last_tick;
 use connection::{Change, Event, HealthMonitor, Link, LinkSettings};
 use contact::ContactLog;
+use session::SharedConnection;
 
 /// Connections that are opened at the same time: enough for a thousand nodes per second, few enough
 /// at start.
@@ -36,7 +37,6 @@ pub type Interrupt = Arc<dyn Fn() -> bool + Send + Sync>;
 /// Keeps one monitor for every wanted member of every cluster `C`; `M` identifies a member within
 /// its cluster.
 pub struct HealthMonitors<C, M> {
-    connector: Arc<dyn Connector>,
     settings: LinkSettings,
     opening: Arc<Semaphore>,
     started: Instant,
@@ -105,14 +105,10 @@ where
 {
     /// Returns an instance without monitors. Every change is sent to `events`; a closed receiver is
     /// ignored.
-    pub fn new(
-        connector: Arc<dyn Connector>,
-        settings: LinkSettings,
-        events: mpsc::UnboundedSender<Event<C, M>>,
-    ) -> Self {
+    pub fn new(settings: LinkSettings, events: mpsc::UnboundedSender<Event<C, M>>) -> Self {
         let opening = Arc::new(Semaphore::new(OPENING));
         let (kept, counts, losses) = (Mutex::default(), Arc::default(), Arc::default());
-        Self { connector, settings, opening, started: Instant::now(), events, kept, counts, losses }
+        Self { settings, opening, started: Instant::now(), events, kept, counts, losses }
     }
 
     /// Makes the monitors of `cluster` equal to `wanted`: starts those that are missing, drops
@@ -136,7 +132,7 @@ where
     }
 
     /// Returns the connections to the members of this cluster.
-    pub fn reserve(&self, cluster: &C) -> Reserve {
+    pub fn reserve(&self, cluster: &C) -> BTreeMap<SocketAddr, SharedConnection> {
         let all = lock(&self.kept);
         let monitors = all.get(cluster).into_iter().flat_map(BTreeMap::values);
         monitors.filter_map(|kept| Some((kept.addr, lock(&kept.link).connection.clone()?))).collect()
@@ -227,7 +223,6 @@ where
             addr,
             link: Arc::clone(&link),
             settings: self.settings,
-            connector: Arc::clone(&self.connector),
             opening: Arc::clone(&self.opening),
             first_tick: last_tick(self.started, BATCH),
         };

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::*;
-use crate::valkey::testing::{SILENCE, TinyServer, access, bulk};
-use crate::valkey::{FredConnector, ValkeyError};
+use crate::valkey::testing::{SILENCE, TinyServer, access, answers, bulk};
+use crate::valkey::{Connection, Reply, ValkeyError};
 
 type Events = mpsc::UnboundedReceiver<Event<&'static str, u8>>;
 
@@ -16,7 +16,7 @@ fn links() -> (HealthMonitors<&'static str, u8>, Events) {
         timeout: Duration::from_millis(200),
         ..LinkSettings::default()
     };
-    (HealthMonitors::new(Arc::new(FredConnector), settings, sender), events)
+    (HealthMonitors::new(settings, sender), events)
 }
 
 fn is_poll(argv: &[String]) -> bool {
@@ -32,7 +32,7 @@ async fn the_end_of_a_process_is_known_without_a_ping_and_its_return_too() {
     let (sender, mut events) = mpsc::unbounded_channel();
     let never = Duration::from_hours(1);
     let settings = LinkSettings { interval: never, heartbeat: never, ..LinkSettings::default() };
-    let links = HealthMonitors::new(Arc::new(FredConnector), settings, sender);
+    let links = HealthMonitors::new(settings, sender);
     let server = TinyServer::start(|_| None).await;
     let addr = server.addr;
     links.keep(&"a", &[(1, addr)], &access());
@@ -82,7 +82,7 @@ async fn a_primary_with_a_replica_gets_heartbeats() {
     let (sender, _events) = mpsc::unbounded_channel();
     let (interval, heartbeat) = (Duration::from_millis(500), Duration::from_millis(1));
     let settings = LinkSettings { interval, heartbeat, ..LinkSettings::default() };
-    let links = HealthMonitors::new(Arc::new(FredConnector), settings, sender);
+    let links = HealthMonitors::new(settings, sender);
     let (commands, mut received) = mpsc::unbounded_channel();
     let primary = move |argv: &[String]| {
         let _ = commands.send(argv[0].clone());
@@ -152,7 +152,7 @@ async fn one_slow_node_is_reported_and_none_where_half_are_slow() {
     let (sender, mut events) = mpsc::unbounded_channel();
     let (interval, slow) = (Duration::from_millis(20), Duration::from_millis(100));
     let settings = LinkSettings { interval, slow, ..LinkSettings::default() };
-    let links = HealthMonitors::new(Arc::new(FredConnector), settings, sender);
+    let links = HealthMonitors::new(settings, sender);
     let late = |argv: &[String]| {
         if is_poll(argv) {
             std::thread::sleep(Duration::from_millis(150));
@@ -207,4 +207,31 @@ async fn a_command_by_hand_is_reported() {
     links.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     assert_eq!(next(&mut events).await.change, Change::Unsettled);
+}
+
+#[tokio::test]
+async fn shared_connection_keeps_replies_in_order() {
+    let (links, mut events) = links();
+    let server =
+        TinyServer::start(answers(&[("A", ":1\r\n"), ("B", "-BUSY script\r\n"), ("STOP", SILENCE)])).await;
+    links.keep(&"a", &[(1, server.addr)], &access());
+    assert_eq!(next(&mut events).await.change, Change::Up);
+    let shared = links.reserve(&"a").remove(&server.addr).unwrap();
+    // A command that is cancelled while it is queued must not be sent.
+    assert!(futures::poll!(shared.call(&["STOP"])).is_pending());
+    assert_eq!(shared.call_many(&[vec!["B"], vec!["A"]]).await, [Err(ValkeyError::Busy), Ok(Reply::Int(1))]);
+
+    assert_eq!(shared.call(&["STOP"]).await, Err(ValkeyError::Timeout));
+    assert_eq!(next(&mut events).await.change, Change::Lost(ValkeyError::Timeout));
+    assert_eq!(shared.call(&["A"]).await, Err(ValkeyError::Reset));
+}
+
+#[tokio::test]
+async fn logs_in_with_previous_password() {
+    let (links, mut events) = links();
+    let server =
+        TinyServer::start(|argv| argv.contains(&"new".into()).then(|| "-WRONGPASS no\r\n".into())).await;
+    let rotating = ConnectOptions { password: Some("new".into()), former: Some("old".into()), ..access() };
+    links.keep(&"a", &[(1, server.addr)], &rotating);
+    assert_eq!(next(&mut events).await.change, Change::Up);
 }

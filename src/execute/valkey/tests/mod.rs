@@ -306,7 +306,7 @@ async fn loses_a_replica(w: &mut World) {
     let (events, mut changes) = tokio::sync::mpsc::unbounded_channel();
     let never = Duration::from_hours(1);
     let without_pings = LinkSettings { interval: never, heartbeat: never, ..LinkSettings::default() };
-    let links = HealthMonitors::new(Arc::clone(&w.executor.connector), without_pings, events);
+    let links = HealthMonitors::new(without_pings, events);
     links.keep(&(), &[(0, w.servers[0].addr())], &w.executor.access);
     assert_eq!(changes.recv().await.unwrap().change, Change::Up);
     w.servers[0].kill();

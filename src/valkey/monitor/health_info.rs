@@ -1,0 +1,127 @@
+//! The parts of `INFO` that a monitor needs. Every node is polled once a second, so the reply is scanned once and
+//! not copied into a map.
+
+use memchr::{memchr, memchr_iter};
+
+/// The command whose reply [`HealthInfo`] describes.
+pub(super) const COMMAND: [&str; 6] =
+    ["INFO", "clients", "persistence", "stats", "replication", "commandstats"];
+
+/// A state whose onset triggers a pass.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Alarm {
+    SyncWaiting,
+    PrimaryLinkDown,
+    Saving,
+    RewritingAof,
+    AofEnabled,
+}
+
+/// One reply to [`COMMAND`].
+#[derive(Default, Debug)]
+pub(super) struct HealthInfo {
+    alarms: Vec<Alarm>,
+    /// The lines that show whether the node accepts writes and clients, or count an administrator's commands.
+    watched: String,
+    has_no_fork: bool,
+    pub(super) has_replica: bool,
+    pub(super) has_blocked_clients: bool,
+    /// `rdb_changes_since_last_save`, which counts writes.
+    pub(super) changes: Option<u64>,
+    /// The statistics of `CLIENT KILL`, which change with each renewal of a fence.
+    pub(super) renewals: String,
+}
+
+impl HealthInfo {
+    pub(super) fn parse(text: &str) -> Self {
+        let (mut info, mut start) = (Self::default(), 0);
+        for end in memchr_iter(b'\n', text.as_bytes()) {
+            if let Some(line) = text.get(start..end)
+                && let Some(colon) = memchr(b':', line.as_bytes())
+                && let (Some(name), Some(value)) = (line.get(..colon), line.get(colon + 1..))
+            {
+                info.add_field(name, value.trim_ascii_end());
+            }
+            start = end + 1;
+        }
+        info
+    }
+
+    fn add_field(&mut self, name: &str, value: &str) {
+        match name {
+            "master_link_status" if value == "down" => self.alarms.push(Alarm::PrimaryLinkDown),
+            "rdb_bgsave_in_progress" if value == "1" => self.alarms.push(Alarm::Saving),
+            "rdb_bgsave_in_progress" => self.has_no_fork = true,
+            "aof_rewrite_in_progress" if value == "1" => self.alarms.push(Alarm::RewritingAof),
+            "aof_enabled" if value == "1" => self.alarms.push(Alarm::AofEnabled),
+            "blocked_clients" => self.has_blocked_clients = value != "0",
+            "rdb_changes_since_last_save" => self.changes = value.parse().ok(),
+            "cmdstat_client|kill" => value.clone_into(&mut self.renewals),
+            "paused_actions"
+            | "min_slaves_good_slaves"
+            | "aof_last_write_status"
+            | "rejected_connections"
+            | "cmdstat_config|set"
+            | "cmdstat_acl|setuser"
+            | "cmdstat_acl|deluser"
+            | "cmdstat_cluster|delslots"
+            | "cmdstat_cluster|delslotsrange"
+            | "cmdstat_cluster|flushslots"
+            | "cmdstat_cluster|reset"
+            | "cmdstat_cluster|forget"
+            | "cmdstat_cluster|setslot"
+            | "cmdstat_cluster|replicate" => self.watched.extend([name, value]),
+            _ if name.starts_with("slave") => {
+                self.has_replica |= name == "slave0";
+                if value.contains("state=wait_bgsave") {
+                    self.alarms.push(Alarm::SyncWaiting);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether the node needs a pass, given its previous reply on this connection.
+    pub(super) fn needs_pass(&self, previous: Option<&Self>) -> bool {
+        let Some(previous) = previous else { return !self.alarms.is_empty() };
+        // The next sync may already be waiting when the last one ends, or a backoff may end.
+        let awaits_fork = self.has_no_fork && self.alarms.contains(&Alarm::SyncWaiting);
+        let has_new_alarm = self.alarms.iter().any(|alarm| !previous.alarms.contains(alarm));
+        awaits_fork || has_new_alarm || self.watched != previous.watched
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn needs_pass(previous: &str, current: &str) -> bool {
+        let [previous, current] = [previous, current].map(|lines| HealthInfo::parse(&format!("{lines}\r\n")));
+        current.needs_pass(Some(&previous))
+    }
+
+    #[test]
+    fn alarms_trigger_once() {
+        for line in [
+            "slave1:ip=::1,state=wait_bgsave",
+            "master_link_status:down",
+            "rdb_bgsave_in_progress:1",
+            "aof_rewrite_in_progress:1",
+            "aof_enabled:1",
+        ] {
+            assert!(needs_pass("", line) && !needs_pass(line, line) && !needs_pass(line, ""), "{line}");
+        }
+    }
+
+    #[test]
+    fn sync_triggers_until_it_forks() {
+        let waiting = "rdb_bgsave_in_progress:0\r\nslave0:state=wait_bgsave";
+        assert!(needs_pass(waiting, waiting));
+    }
+
+    #[test]
+    fn only_administrative_commands_trigger() {
+        assert!(needs_pass("", "cmdstat_cluster|delslotsrange:calls=1"));
+        assert!(!needs_pass("cmdstat_set:calls=1", "cmdstat_set:calls=2"));
+    }
+}

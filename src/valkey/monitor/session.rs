@@ -1,0 +1,147 @@
+//! A monitor's connection. Between health checks, it runs the commands of passes that cannot open their own.
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use rustls::ClientConfig;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, words};
+use crate::valkey::login::Login;
+use crate::valkey::protocol::error::ValkeyError;
+use crate::valkey::socket::{Response, Socket, encode};
+
+/// An authenticated connection. It must be dropped after any error, since a reply may still be outstanding.
+pub(super) struct Session {
+    socket: Socket,
+    requests: mpsc::UnboundedReceiver<Request>,
+    pub(super) shared: SharedConnection,
+}
+
+/// A handle through which a pass uses a monitor's connection. It does not keep the connection open.
+#[derive(Clone)]
+pub struct SharedConnection {
+    requests: mpsc::UnboundedSender<Request>,
+    limits: CommandTimeouts,
+}
+
+/// A pipeline of commands from a pass.
+struct Request {
+    encoded: Vec<u8>,
+    count: usize,
+    limit: Duration,
+    responses: oneshot::Sender<Result<Vec<Response>, ValkeyError>>,
+}
+
+impl Login for Session {
+    async fn log_in(
+        addr: SocketAddr,
+        access: &ConnectOptions,
+        tls: Option<&Arc<ClientConfig>>,
+    ) -> Result<Self, ValkeyError> {
+        let socket = within(access.limits.connect, Socket::connect(addr, tls, access.ack_timeout)).await?;
+        let (sender, requests) = mpsc::unbounded_channel();
+        let mut session =
+            Self { socket, requests, shared: SharedConnection { requests: sender, limits: access.limits } };
+        let mut hello = vec!["HELLO", "2"];
+        if let Some(password) = &access.password {
+            hello.extend(["AUTH", access.user(), password]);
+        }
+        session.call(&encode([hello])).await??;
+        Ok(session)
+    }
+}
+
+impl Session {
+    /// Sends one encoded command and returns the node's response.
+    ///
+    /// # Errors
+    /// If the connection fails or times out.
+    pub(super) async fn call(&mut self, command: &[u8]) -> Result<Response, ValkeyError> {
+        within(self.shared.limits.reply, async {
+            self.socket.send(command).await?;
+            self.socket.receive().await
+        })
+        .await
+    }
+
+    /// Waits until `deadline`, and meanwhile runs the commands of passes.
+    ///
+    /// # Errors
+    /// As soon as the connection closes, or the node sends an unrequested reply.
+    pub(super) async fn idle_until(&mut self, deadline: Instant) -> Result<(), ValkeyError> {
+        loop {
+            tokio::select! {
+                () = sleep_until(deadline) => return Ok(()),
+                Some(request) = self.requests.recv() => self.serve(request).await?,
+                received = self.socket.receive() => {
+                    return Err(received.err().as_ref().map_or(ValkeyError::Reset, from_io));
+                }
+            }
+        }
+    }
+
+    async fn serve(&mut self, request: Request) -> Result<(), ValkeyError> {
+        // The pass has given up, so its commands may be outdated.
+        if request.responses.is_closed() {
+            return Ok(());
+        }
+        let responses = within(request.limit, async {
+            self.socket.send(&request.encoded).await?;
+            let mut responses = Vec::new();
+            for _ in 0..request.count {
+                responses.push(self.socket.receive().await?);
+            }
+            Ok(responses)
+        })
+        .await;
+        let outcome = responses.as_ref().map(drop).map_err(ValkeyError::clone);
+        let _ = request.responses.send(responses);
+        outcome
+    }
+}
+
+impl SharedConnection {
+    async fn submit(&self, commands: &[Vec<&[u8]>]) -> Result<Vec<Response>, ValkeyError> {
+        let (responses, receiver) = oneshot::channel();
+        let limit = self.limits.of_burst(commands);
+        let request = Request { encoded: encode(commands), count: commands.len(), limit, responses };
+        self.requests.send(request).map_err(|_| ValkeyError::Reset)?;
+        within(limit, receiver.map(|received| received.map_err(io::Error::other))).await?
+    }
+}
+
+impl Connection for SharedConnection {
+    fn call<'a>(&'a self, argv: &'a [&'a str]) -> BoxFuture<'a, Response> {
+        Box::pin(async move { self.submit(&[words(argv)]).await?.pop().ok_or(ValkeyError::Reset)? })
+    }
+
+    fn call_many_bytes<'a>(&'a self, commands: &'a [Vec<&'a [u8]>]) -> BoxFuture<'a, Vec<Response>> {
+        Box::pin(
+            async move { self.submit(commands).await.unwrap_or_else(|why| vec![Err(why); commands.len()]) },
+        )
+    }
+
+    fn closed(&self) -> BoxFuture<'_, ValkeyError> {
+        Box::pin(self.requests.closed().map(|()| ValkeyError::Reset))
+    }
+}
+
+async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> Result<T, ValkeyError> {
+    timeout(limit, work).await.map_err(|_| ValkeyError::Timeout)?.map_err(|error| from_io(&error))
+}
+
+fn from_io(error: &io::Error) -> ValkeyError {
+    match error.kind() {
+        // `TimedOut` comes from the kernel: the other host has acknowledged nothing.
+        ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => {
+            ValkeyError::Unreachable
+        }
+        _ => ValkeyError::Reset,
+    }
+}
