@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Parser;
 use kube::Api;
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -25,12 +26,12 @@ use crate::model::NetworkDefaults;
 use crate::node_metrics::exporter;
 use crate::node_metrics::inventory::OperatorInventory;
 use crate::node_metrics::pages::NodePages;
-use crate::state::context::Ctx;
+use crate::state::context::{Ctx, Runtimes};
 use crate::telemetry::http::{self, LaterPages};
 use crate::telemetry::{Metrics, Readiness, logs};
 use crate::{transfer, valkey};
 
-/// The fewest runtime threads, so that planning a large cluster does not delay the health checks.
+/// The fewest runtime threads, so that planning a large cluster does not delay other passes or the Lease.
 const MIN_THREADS: usize = 2;
 /// The most runtime threads. They are enough to read from a thousand nodes, which is mostly waiting.
 const MAX_THREADS: usize = 4;
@@ -73,13 +74,20 @@ fn start_runtime(flags: &Flags) -> anyhow::Result<ExitCode> {
     logs::start_logging(flags.log_format, &flags.log_level)?;
     std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "panic")));
     let cores = std::thread::available_parallelism().map_or(MIN_THREADS, usize::from);
+    let threads = cores.clamp(MIN_THREADS, MAX_THREADS);
+    let (monitors, fences) = (build_runtime("monitors", threads / 2)?, build_runtime("fences", threads / 2)?);
+    let runtimes = Runtimes { monitors: monitors.handle().clone(), fences: fences.handle().clone() };
+    build_runtime("passes", threads)?.block_on(run_operator(flags, runtimes))
+}
+
+fn build_runtime(name: &str, threads: usize) -> anyhow::Result<Runtime> {
     tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(cores.clamp(MIN_THREADS, MAX_THREADS))
+        .thread_name(name)
+        .worker_threads(threads)
         .thread_stack_size(valkey::STACK)
         .enable_all()
         .build()
-        .context("failed to start the asynchronous runtime")?
-        .block_on(run_operator(flags))
+        .context("failed to start the asynchronous runtime")
 }
 
 /// Raises the soft limit of open files to the hard one. Each node takes up to two connections, and
@@ -116,7 +124,7 @@ fn run_until_signal<T>(
 
 /// Starts the parts that every replica runs: health checks, metrics, watches and the leader
 /// election. Then runs the controllers, with all effects only while the lease is held.
-async fn run_operator(flags: &Flags) -> anyhow::Result<ExitCode> {
+async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitCode> {
     tracing::info!(version = env!("CARGO_PKG_VERSION"), "starting");
     raise_open_files_limit();
     let mut signals = Signals::listen()?;
@@ -146,7 +154,7 @@ async fn run_operator(flags: &Flags) -> anyhow::Result<ExitCode> {
     let network_defaults =
         flags.default_allowed_clients.clone().map(|clients| NetworkDefaults { clients, operator_namespace });
     let ctx = Ctx::new(clients, (stores, wakes), metrics, leadership, identity);
-    let ctx = Arc::new(Ctx { network_defaults, ..ctx });
+    let ctx = Arc::new(Ctx { runtimes, network_defaults, ..ctx });
     let inventory = OperatorInventory { ctx: Arc::clone(&ctx), ready };
     node_pages.set(Arc::new(NodePages::new(inventory, flags.node_metrics.detail())));
     let code = supervise_controllers(flags, Arc::clone(&ctx), election, watching, &mut signals).await;

@@ -30,6 +30,7 @@ pub(super) fn keep_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &
         };
         orders.insert(pod.uid.clone(), renewal);
     }
+    let _runtime = ctx.runtimes.fences.enter();
     memory.connections.fences.keep(orders);
 }
 

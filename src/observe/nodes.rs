@@ -116,5 +116,6 @@ pub(super) fn keep_connections(ctx: &Ctx, s: &Snapshot, memory: &ClusterMemory) 
     let running = s.kubernetes.pods.values().filter(|p| p.phase == Phase::Running);
     let wanted: Vec<_> =
         running.filter_map(|p| Some((p.uid.clone(), SocketAddr::new(p.ip?, ctx.ports.client)))).collect();
+    let _runtime = ctx.runtimes.monitors.enter();
     ctx.monitors.keep(&s.desired.key, &wanted, &access);
 }

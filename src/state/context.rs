@@ -10,6 +10,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
 
@@ -62,6 +63,8 @@ pub struct Ctx {
     /// One open connection to every running node. Its loss triggers a pass over the cluster at
     /// once.
     pub monitors: HealthMonitors<ClusterKey, PodUid>,
+    /// Where the monitors and fence renewals run.
+    pub runtimes: Runtimes,
     /// Memory of each cluster.
     pub memory: OperatorMemory,
     /// Ports of the Valkey nodes.
@@ -78,6 +81,15 @@ pub struct Ctx {
     pub instance: String,
     /// Whether this process runs in a Pod, and so uses cluster DNS.
     pub is_in_pod: bool,
+}
+
+/// The runtimes of tasks that must not queue behind passes. Otherwise, a busy operator sees slow nodes and lets fences
+/// trip, both of which trigger yet more passes.
+pub struct Runtimes {
+    /// Runs the health monitors.
+    pub monitors: Handle,
+    /// Runs only the fence renewals, because a late one makes a healthy primary reject writes.
+    pub fences: Handle,
 }
 
 impl Ctx {
@@ -108,6 +120,7 @@ impl Ctx {
             backoff: Backoff::default(),
             connector,
             monitors,
+            runtimes: Runtimes { monitors: Handle::current(), fences: Handle::current() },
             memory: OperatorMemory::default(),
             ports: Ports::default(),
             network_defaults: None,

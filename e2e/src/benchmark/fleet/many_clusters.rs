@@ -91,6 +91,7 @@ async fn add_usage(
     let millicores = (operator.cpu_seconds()? - before) / AT_REST.as_secs_f64() * 1000.0;
     let ready = api.all::<ValkeyCluster>().iter().filter(|cluster| is_ready(cluster)).count();
     ensure!(ready == clusters, "only {ready} clusters are Ready:\n{}", operator.log_tail());
+    ensure!(!operator.has_tripped_fence_outside(VICTIM), "the fence of a healthy cluster has tripped");
     let of = format!("operator with {clusters} clusters of 3×1 and {WORKERS} workers");
     table.add(
         Row::new(format!("{of}: peak memory"), Figure::new(operator.peak_mebibytes()?, "MiB"))
