@@ -28,8 +28,8 @@ use session::SharedConnection;
 /// at start.
 const OPENING: usize = 64;
 
-/// Monitors that start within this time poll together. A single batch of a thousand would delay failovers.
-const BATCH: Duration = Duration::from_millis(25);
+/// Clusters that are first seen within this time are polled together. A batch of a thousand nodes would delay failovers.
+const BATCH: Duration = Duration::from_millis(50);
 
 /// Whether something has happened that is more urgent than the current work.
 pub type Interrupt = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -47,6 +47,7 @@ pub struct HealthMonitors<C, M> {
 }
 
 struct Kept {
+    first_tick: Instant,
     addr: SocketAddr,
     link: Arc<Mutex<Link>>,
     task: AbortHandle,
@@ -118,12 +119,15 @@ where
         let mut all = lock(&self.kept);
         let links = all.entry(cluster.clone()).or_default();
         links.retain(|member, kept| wanted.iter().any(|(m, addr)| m == member && *addr == kept.addr));
+        // A cluster's monitors stay in one batch, so that they notice a lost worker at the same time.
+        let first_tick =
+            links.values().next().map_or_else(|| last_tick(self.started, BATCH), |kept| kept.first_tick);
         for (member, addr) in wanted {
             let access = options_for_member(access, *addr);
             if let Some(kept) = links.get(member) {
                 lock(&kept.link).access = access;
             } else {
-                links.insert(member.clone(), self.start(cluster, member, *addr, access));
+                links.insert(member.clone(), self.start(cluster, member, *addr, access, first_tick));
             }
         }
         if links.is_empty() {
@@ -215,7 +219,14 @@ where
         }
     }
 
-    fn start(&self, cluster: &C, member: &M, addr: SocketAddr, access: ConnectOptions) -> Kept {
+    fn start(
+        &self,
+        cluster: &C,
+        member: &M,
+        addr: SocketAddr,
+        access: ConnectOptions,
+        first_tick: Instant,
+    ) -> Kept {
         let contact = Arc::<Mutex<ContactLog>>::default();
         let link = Arc::new(Mutex::new(Link { access, connection: None }));
         let monitor = HealthMonitor {
@@ -224,7 +235,7 @@ where
             link: Arc::clone(&link),
             settings: self.settings,
             opening: Arc::clone(&self.opening),
-            first_tick: last_tick(self.started, BATCH),
+            first_tick,
         };
         let state = Arc::new(Mutex::new(State::default()));
         let (cluster, member, events) = (cluster.clone(), member.clone(), self.events.clone());
@@ -243,7 +254,7 @@ where
             let _ = events.send(event);
         };
         let task = tokio::spawn(monitor.run(report)).abort_handle();
-        Kept { addr, link, task, state, contact }
+        Kept { first_tick, addr, link, task, state, contact }
     }
 }
 
