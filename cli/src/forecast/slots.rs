@@ -27,7 +27,7 @@ pub struct Measured {
     pub sizes: Sizes,
     /// The load, or why it is not known; `None` if nobody was asked for it.
     pub load: Option<Result<LoadFacts, String>>,
-    /// The image of each shard's primary, which is only read while a canary is set.
+    /// The image of each shard, which is only read while a canary is set.
     pub images: BTreeMap<Shard, String>,
 }
 

@@ -12,7 +12,7 @@ use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec};
 use valkey_cluster_core::model::{Shard, Version, known_faults};
-use valkey_cluster_core::resources::labels::shard_and_index;
+use valkey_cluster_core::resources::labels::{READINESS_GATE, shard_and_index};
 use valkey_cluster_core::resources::pod::requested_image;
 
 use super::status::print_document;
@@ -135,12 +135,15 @@ async fn forecast_patch(
     let mut cost = match old {
         Some(old) => {
             let nodes = Nodes::of(connection, old).await;
+            let images = read_canary_images(connection, old).await;
             let measured = Measured {
                 sizes: read_shard_sizes(&nodes, old, &new).await,
                 load: if needs_load(old, &new) { Some(read_load(connection, old).await) } else { None },
-                images: read_canary_images(connection, old).await,
+                images: images.as_ref().cloned().unwrap_or_default(),
             };
             let mut cost = forecast_change(old, &new, &measured, running_version(&nodes, old).await);
+            cost.unchecked
+                .extend(images.err().map(|why| format!("which shards the canary has updated: {why}")));
             try_settings(&nodes, old, &new, &mut cost).await;
             cost
         }
@@ -210,20 +213,25 @@ async fn running_version(nodes: &Nodes, cluster: &ValkeyCluster) -> Option<Versi
     reported.await.or_else(|| known_faults::version_of_image(&cluster.spec.image))
 }
 
-/// Returns the image of each shard's primary. It is empty without a canary, or if the Pods cannot be listed.
-async fn read_canary_images(connection: &Connection, cluster: &ValkeyCluster) -> BTreeMap<Shard, String> {
-    let mut images = BTreeMap::new();
-    let (Some(_), Some(status)) = (cluster.spec.canary_shards, &cluster.status) else { return images };
-    let pods = connection.members(&cluster.name_any()).await.unwrap_or_default();
-    for primary in status.topology.iter().filter_map(|shard| shard.primary.as_ref()) {
-        if let Some((shard, _)) = shard_and_index(&primary.pod)
-            && let Some(image) =
-                pods.iter().find(|pod| pod.name_any() == primary.pod).and_then(requested_image)
-        {
-            images.insert(shard, image.to_owned());
-        }
+/// Returns each shard's image as the operator sees it: that of its newest Pod that has been in service. Without a
+/// canary, the spec already tells, and nothing is read.
+async fn read_canary_images(
+    connection: &Connection,
+    cluster: &ValkeyCluster,
+) -> Result<BTreeMap<Shard, String>> {
+    if cluster.spec.canary_shards.is_none() {
+        return Ok(BTreeMap::new());
     }
-    images
+    let mut pods = connection.members(&cluster.name_any()).await?;
+    pods.retain(|pod| {
+        let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+        conditions.any(|condition| condition.type_ == READINESS_GATE)
+    });
+    pods.sort_by_key(|pod| (pod.creation_timestamp(), requested_image(pod) == Some(&cluster.spec.image)));
+    let images = pods
+        .iter()
+        .filter_map(|pod| Some((shard_and_index(&pod.name_any())?.0, requested_image(pod)?.to_owned())));
+    Ok(images.collect())
 }
 
 /// Asks a node whether it knows the new settings.
