@@ -43,7 +43,7 @@ pub trait Connection: Send + Sync {
 
     /// Completes when the connection is closed, within milliseconds after the end of the other
     /// process.
-    fn closed(&self) -> BoxFuture<'_, ValkeyError>;
+    fn closed(&self) -> BoxFuture<'_, ()>;
 }
 
 /// Returns a command in the form that [`Connection::call_many_bytes`] takes.

@@ -192,8 +192,8 @@ impl Connection for FredNode {
         })
     }
 
-    fn closed(&self) -> BoxFuture<'_, ValkeyError> {
-        Box::pin(self.ended.clone().map(|_| ValkeyError::Reset))
+    fn closed(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.ended.clone().map(drop))
     }
 }
 

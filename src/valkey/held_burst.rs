@@ -159,7 +159,7 @@ mod tests {
             })
         }
 
-        fn closed(&self) -> BoxFuture<'_, ValkeyError> {
+        fn closed(&self) -> BoxFuture<'_, ()> {
             Box::pin(pending())
         }
     }

@@ -159,10 +159,10 @@ impl Connection for PooledConnection {
         })
     }
 
-    fn closed(&self) -> BoxFuture<'_, ValkeyError> {
+    fn closed(&self) -> BoxFuture<'_, ()> {
         match self.node() {
             Ok(node) => node.closed(),
-            Err(why) => Box::pin(std::future::ready(why)),
+            Err(_) => Box::pin(std::future::ready(())),
         }
     }
 }

@@ -22,9 +22,6 @@ use super::protocol::reply::Reply;
 /// The buffer capacity that is kept after a reply, in bytes. It holds a monitor's `INFO`.
 const KEPT_CAPACITY: usize = 16 << 10;
 
-/// The largest reply that is read, in bytes.
-const LARGEST_REPLY: usize = 64 << 20;
-
 /// A node's reply to one command, or the error that it returned.
 pub(super) type Response = Result<Reply, ValkeyError>;
 
@@ -36,6 +33,8 @@ pub(super) struct Socket {
     stream: Box<dyn Transport>,
     /// Bytes that have been received but not yet parsed.
     buffer: Vec<u8>,
+    /// Reading fails once an incomplete reply has this many bytes.
+    largest_reply: usize,
 }
 
 impl Socket {
@@ -45,13 +44,14 @@ impl Socket {
         addr: SocketAddr,
         tls: Option<&Arc<ClientConfig>>,
         ack_timeout: Option<Duration>,
+        largest_reply: usize,
     ) -> io::Result<Self> {
         let tcp = TcpStream::connect(addr).await?;
         tcp.set_nodelay(true)?;
         // A reset leaves no TIME_WAIT entry on the hosts or in conntrack tables.
         tcp.set_zero_linger()?;
-        #[cfg(target_os = "linux")]
         if ack_timeout.is_some() {
+            #[cfg(target_os = "linux")]
             socket2::SockRef::from(&tcp).set_tcp_user_timeout(ack_timeout)?;
         }
         let stream: Box<dyn Transport> = match tls {
@@ -61,7 +61,7 @@ impl Socket {
                 Box::new(Box::pin(connector.connect(ServerName::from(addr.ip()), tcp)).await?)
             }
         };
-        Ok(Self { stream, buffer: Vec::new() })
+        Ok(Self { stream, buffer: Vec::new(), largest_reply })
     }
 
     /// Sends [encoded](encode) commands in one write.
@@ -81,7 +81,7 @@ impl Socket {
                 self.buffer.shrink_to(KEPT_CAPACITY);
                 return Ok(from_frame(frame));
             }
-            if self.buffer.len() >= LARGEST_REPLY {
+            if self.buffer.len() >= self.largest_reply {
                 return Err(io::Error::other("the reply is too large"));
             }
             if self.stream.read_buf(&mut self.buffer).await? == 0 {
@@ -126,8 +126,8 @@ mod tests {
     use super::*;
 
     fn pair() -> (Socket, DuplexStream) {
-        let (client, server) = duplex(1 << 20);
-        (Socket { stream: Box::new(client), buffer: Vec::new() }, server)
+        let (client, server) = duplex(1024);
+        (Socket { stream: Box::new(client), buffer: Vec::new(), largest_reply: 100 }, server)
     }
 
     #[tokio::test]
@@ -153,11 +153,22 @@ mod tests {
         }
     }
 
+    #[test]
+    fn deep_nesting_fits_the_stack() {
+        let parse = || {
+            let (mut socket, _server) = pair();
+            socket.buffer = ("*1\r\n".repeat(100_000) + ":1\r\n").into_bytes();
+            socket.receive().now_or_never().unwrap().is_ok()
+        };
+        let thread = std::thread::Builder::new().stack_size(crate::valkey::STACK).spawn(parse).unwrap();
+        assert!(thread.join().unwrap());
+    }
+
     #[tokio::test]
     async fn oversized_reply_fails() {
         let (mut socket, mut server) = pair();
         server.write_all(b"$9000000000\r\n").await.unwrap();
-        tokio::spawn(async move { server.write_all(&vec![0; LARGEST_REPLY]).await });
+        server.write_all(&[0; 100]).await.unwrap();
         assert_eq!(socket.receive().await.unwrap_err().to_string(), "the reply is too large");
     }
 }

@@ -46,6 +46,9 @@ const CONFIRMATION: Duration = Duration::from_millis(2 * CLOSES_AFTER_MS);
 /// Age from which a fence may close before a renewal arrives.
 const LATE: Duration = Duration::from_millis(CLOSES_AFTER_MS - 500);
 
+/// The longest reply that is read, in bytes. All expected ones are short lines.
+const LONGEST_REPLY: usize = 512;
+
 /// Sessions that are kept for one node. It sends two tickets for each connection.
 const SESSIONS: usize = 32;
 
@@ -101,7 +104,7 @@ impl FenceConnection {
         let tls = access.tls.as_ref().map(|tls| self.resuming_config(tls));
         let mut failure = Error::from(ErrorKind::NotFound);
         for addr in addresses {
-            match Socket::connect(addr, tls, None).await {
+            match Socket::connect(addr, tls, None, LONGEST_REPLY).await {
                 Ok(socket) => return Session::log_in(socket, &access).await,
                 Err(error) => failure = error,
             }

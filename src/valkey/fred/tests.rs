@@ -122,8 +122,8 @@ async fn an_idle_connection_notices_the_end_of_the_server() {
     let server = TinyServer::start(|_| None).await;
     let node = connect(server.addr).await.unwrap();
     drop(server);
-    let why = tokio::time::timeout(Duration::from_secs(1), node.closed()).await.unwrap();
-    assert_eq!(why, ValkeyError::Reset);
+    tokio::time::timeout(Duration::from_secs(1), node.closed()).await.unwrap();
+    assert_eq!(code(node.call(&["PING"]).await), "Reset");
 }
 
 #[tokio::test]

@@ -16,6 +16,9 @@ use crate::valkey::login::Login;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::socket::{Response, Socket, encode};
 
+/// The largest reply that is read, in bytes. A pass may need `CLIENT LIST` from a node at `maxclients`.
+const LARGEST_REPLY: usize = 64 << 20;
+
 /// An authenticated connection. It must be dropped after any error, since a reply may still be outstanding.
 pub(super) struct Session {
     socket: Socket,
@@ -23,7 +26,8 @@ pub(super) struct Session {
     pub(super) shared: SharedConnection,
 }
 
-/// A handle through which a pass uses a monitor's connection. It does not keep the connection open.
+/// A handle through which a pass uses a monitor's connection. It does not keep the connection open. After a
+/// timeout, the monitor reads and discards a late reply, or closes the connection.
 #[derive(Clone)]
 pub struct SharedConnection {
     requests: mpsc::UnboundedSender<Request>,
@@ -44,7 +48,9 @@ impl Login for Session {
         access: &ConnectOptions,
         tls: Option<&Arc<ClientConfig>>,
     ) -> Result<Self, ValkeyError> {
-        let socket = within(access.limits.connect, Socket::connect(addr, tls, access.ack_timeout)).await?;
+        let socket =
+            within(access.limits.connect, Socket::connect(addr, tls, access.ack_timeout, LARGEST_REPLY))
+                .await?;
         let (sender, requests) = mpsc::unbounded_channel();
         let mut session =
             Self { socket, requests, shared: SharedConnection { requests: sender, limits: access.limits } };
@@ -127,8 +133,8 @@ impl Connection for SharedConnection {
         )
     }
 
-    fn closed(&self) -> BoxFuture<'_, ValkeyError> {
-        Box::pin(self.requests.closed().map(|()| ValkeyError::Reset))
+    fn closed(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.requests.closed())
     }
 }
 
@@ -138,6 +144,7 @@ async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -
 
 fn from_io(error: &io::Error) -> ValkeyError {
     match error.kind() {
+        ErrorKind::ConnectionRefused => ValkeyError::Refused,
         // `TimedOut` comes from the kernel: the other host has acknowledged nothing.
         ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => {
             ValkeyError::Unreachable

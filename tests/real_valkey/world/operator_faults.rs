@@ -285,7 +285,7 @@ impl Connection for FaultyConnection {
         })
     }
 
-    fn closed(&self) -> BoxFuture<'_, ValkeyError> {
+    fn closed(&self) -> BoxFuture<'_, ()> {
         self.node.closed()
     }
 }
