@@ -3,7 +3,7 @@
 //! Every replica watches, leader or not, so that a standby takes over with full caches.
 
 pub mod cache;
-mod cluster_index;
+mod object_index;
 pub mod triggers;
 pub mod unreadable_items;
 mod worker_changes;
@@ -36,7 +36,7 @@ use crate::telemetry::Metrics;
 use unreadable_items::{Item, Reader};
 
 pub use cache::{Cache, ObjectChange, Scope, Watch};
-pub use cluster_index::ClusterIndex;
+pub use object_index::{ClusterIndex, WorkerIndex};
 pub use triggers::ReconcileTriggers;
 
 /// Secret without its contents.
@@ -57,6 +57,8 @@ pub struct Stores {
     pub clusters: Store<ValkeyCluster>,
     /// Every Pod that this operator created, without managed fields.
     pub pods: Store<Pod>,
+    /// The same Pods by worker.
+    pub worker_pods: WorkerIndex,
     /// Every worker: metadata, spec, conditions and allocatable resources.
     pub workers: Store<Node>,
     /// Every Service that this operator created.
@@ -131,6 +133,7 @@ pub fn start_watches(
     let stores = Stores {
         clusters: clusters.reader(),
         pods: pods.reader(),
+        worker_pods: WorkerIndex::default(),
         workers: workers.reader(),
         services: services.reader(),
         cluster_services: ClusterIndex::default(),
@@ -153,12 +156,11 @@ pub fn start_watches(
             s.wait(),
             clusters.follow(from.watches(&scopes, &watcher_config(), keep_whole), |c| w
                 .on_cluster(&c, &s.secrets)),
-            pods.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_pod(
-                &c,
-                &s.clusters,
-                &s.secrets
-            )),
-            workers.follow(nodes, |c| w.on_worker(&c, &s.clusters, &s.pods)),
+            pods.follow(from.watches(&scopes, &managed, keep_whole), |c| {
+                s.worker_pods.update(&c);
+                w.on_pod(&c, &s.clusters, &s.secrets);
+            }),
+            workers.follow(nodes, |c| w.on_worker(&c, &s.clusters, &s.pods, &s.worker_pods)),
             services.follow(from.watches(&scopes, &managed, keep_whole), |c| {
                 s.cluster_services.update(&c);
                 w.on_owned(&c);

@@ -11,6 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt};
 
+use super::object_index::WorkerIndex;
 use super::worker_changes::{Concerned, concerned_clusters, matters_to};
 use super::{NamespaceMeta, ObjectChange, SecretMeta};
 use crate::api::ValkeyCluster;
@@ -124,8 +125,14 @@ impl ReconcileTriggers {
 
     /// Handles a change of a worker. Heartbeats trigger nothing, and other changes trigger the
     /// clusters that they concern. For all others the change can wait until their next pass.
-    pub fn on_worker(&self, change: &ObjectChange<Node>, clusters: &Store<ValkeyCluster>, pods: &Store<Pod>) {
-        match concerned_clusters(change, pods) {
+    pub fn on_worker(
+        &self,
+        change: &ObjectChange<Node>,
+        clusters: &Store<ValkeyCluster>,
+        pods: &Store<Pod>,
+        by_worker: &WorkerIndex,
+    ) {
+        match concerned_clusters(change, pods, by_worker) {
             Concerned::All => {
                 for cluster in clusters.state() {
                     self.cluster(ObjectRef::from_obj(&*cluster));

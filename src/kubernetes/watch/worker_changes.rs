@@ -8,6 +8,7 @@ use kube::ResourceExt;
 use kube::runtime::reflector::Store;
 
 use super::ObjectChange;
+use super::object_index::WorkerIndex;
 use crate::api::{self, ValkeyCluster};
 use crate::model::{Desired, Template};
 use crate::resources::labels;
@@ -26,7 +27,11 @@ pub(super) enum Concerned {
 ///
 /// The return or removal of a lost worker concerns all clusters: nodes whose Pods were deleted may
 /// still run there.
-pub(super) fn concerned_clusters(change: &ObjectChange<Node>, pods: &Store<Pod>) -> Concerned {
+pub(super) fn concerned_clusters(
+    change: &ObjectChange<Node>,
+    pods: &Store<Pod>,
+    by_worker: &WorkerIndex,
+) -> Concerned {
     let is_lost = |node: &Node| worker_from_node(node, &Template::default()).is_given_up();
     let (worker, may_have_opened) = match change {
         ObjectChange::Gone(last) if is_lost(last) => return Concerned::All,
@@ -38,14 +43,17 @@ pub(super) fn concerned_clusters(change: &ObjectChange<Node>, pods: &Store<Pod>)
         ObjectChange::Set { old: Some(old), new } if is_lost(old) && !is_lost(new) => return Concerned::All,
         ObjectChange::Set { old: Some(old), new } => (new, !same_state(old, new)),
     };
-    let (all, mut taken) = (pods.state(), BTreeSet::new());
-    let concerned = all.iter().filter(|&pod| match pod.spec.as_ref().and_then(|s| s.node_name.as_ref()) {
-        Some(at) if worker.metadata.name.as_ref() != Some(at) => {
-            may_have_opened && !taken.insert((pod.labels().get(labels::CLUSTER_UID), at))
+    let mut concerned = [by_worker.group(&worker.metadata.name), by_worker.group(&None)].concat();
+    if may_have_opened {
+        let (all, mut taken) = (pods.state(), BTreeSet::new());
+        for pod in &all {
+            let place = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
+            if !taken.insert((pod.labels().get(labels::CLUSTER_UID), place)) {
+                concerned.push(Arc::clone(pod));
+            }
         }
-        _ => true,
-    });
-    Concerned::OwnersOf(concerned.cloned().collect())
+    }
+    Concerned::OwnersOf(concerned)
 }
 
 /// Whether this cluster can tell the difference. Most labels mean nothing to it.

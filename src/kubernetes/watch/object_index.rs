@@ -1,8 +1,10 @@
-//! Finds a cluster's objects without scanning those of all clusters, which would make the idle cost quadratic.
+//! Finds the objects of a cluster or worker without scanning all of them, which would make the cost quadratic.
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
 use std::sync::{Arc, Mutex};
 
+use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
 
 use super::ObjectChange;
@@ -12,17 +14,45 @@ use crate::util::mutex::lock;
 
 /// A namespace and the value of the `valkey.io/cluster-uid` label.
 type Owner = (String, String);
-type ByName<K> = BTreeMap<String, Arc<K>>;
+/// Objects by namespace and name.
+type ByName<K> = BTreeMap<(Option<String>, String), Arc<K>>;
 
-/// The cached objects of one kind, by cluster. Clones share their contents.
-#[derive(Clone, Default)]
-pub struct ClusterIndex<K>(Arc<Mutex<HashMap<Owner, ByName<K>>>>);
+/// The cached objects of kind `K`, grouped by `G`. Clones share their contents.
+#[derive(Clone)]
+pub struct ObjectIndex<G, K> {
+    groups: Arc<Mutex<HashMap<G, ByName<K>>>>,
+    group_of: fn(&K) -> Option<G>,
+}
+
+/// The cached objects of one kind, by cluster.
+pub type ClusterIndex<K> = ObjectIndex<Owner, K>;
+
+/// The cached Pods by worker. Unscheduled Pods are in the group `None`.
+pub type WorkerIndex = ObjectIndex<Option<String>, Pod>;
+
+impl<K: Resource> Default for ClusterIndex<K> {
+    fn default() -> Self {
+        Self { groups: Arc::default(), group_of: owner_of }
+    }
+}
+
+impl Default for WorkerIndex {
+    fn default() -> Self {
+        let group_of = |pod: &Pod| Some(pod.spec.as_ref().and_then(|spec| spec.node_name.clone()));
+        Self { groups: Arc::default(), group_of }
+    }
+}
 
 impl<K: Resource> ClusterIndex<K> {
     /// Returns the objects that are labelled as this cluster's.
     pub fn of(&self, cluster: &ClusterKey) -> Vec<Arc<K>> {
-        let owner = (cluster.namespace.clone(), cluster.uid.clone());
-        lock(&self.0).get(&owner).map(|objects| objects.values().cloned().collect()).unwrap_or_default()
+        self.group(&(cluster.namespace.clone(), cluster.uid.clone()))
+    }
+}
+
+impl<G: Eq + Hash, K: Resource> ObjectIndex<G, K> {
+    pub(super) fn group(&self, group: &G) -> Vec<Arc<K>> {
+        lock(&self.groups).get(group).map(|objects| objects.values().cloned().collect()).unwrap_or_default()
     }
 
     pub(super) fn update(&self, change: &ObjectChange<K>) {
@@ -30,20 +60,20 @@ impl<K: Resource> ClusterIndex<K> {
             ObjectChange::Set { old, new } => (old.as_ref(), Some(new)),
             ObjectChange::Gone(last) => (Some(last), None),
         };
-        let mut index = lock(&self.0);
+        let mut index = lock(&self.groups);
         if let Some(old) = old
-            && let Some(owner) = owner_of(&**old)
-            && let Some(objects) = index.get_mut(&owner)
+            && let Some(group) = (self.group_of)(old)
+            && let Some(objects) = index.get_mut(&group)
         {
-            objects.remove(&old.name_any());
+            objects.remove(&(old.namespace(), old.name_any()));
             if objects.is_empty() {
-                index.remove(&owner);
+                index.remove(&group);
             }
         }
         if let Some(new) = new
-            && let Some(owner) = owner_of(&**new)
+            && let Some(group) = (self.group_of)(new)
         {
-            index.entry(owner).or_default().insert(new.name_any(), Arc::clone(new));
+            index.entry(group).or_default().insert((new.namespace(), new.name_any()), Arc::clone(new));
         }
     }
 }
@@ -74,6 +104,6 @@ mod tests {
         index.update(&ObjectChange::Set { old: Some(service("a")), new: service("b") });
         assert_eq!(["a", "b"].map(count), [0, 1]);
         index.update(&ObjectChange::Gone(service("b")));
-        assert!(lock(&index.0).is_empty());
+        assert!(lock(&index.groups).is_empty());
     }
 }
