@@ -1,6 +1,7 @@
 //! Parses `INFO`: `name:value` lines in sections.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::ops::Range;
 use std::str::FromStr;
 
 use super::error::ValkeyError;
@@ -10,37 +11,69 @@ use crate::model::{Memory, Version, WriteState};
 /// Far more lines than `INFO` and `CLUSTER INFO` have (Valkey 9.1.2: about 250 with `everything`).
 const MAX_LINES: usize = 20_000;
 
-/// Prefix of the names under which [`Info`] has the lines about modules.
-pub(super) const MODULE: &str = "module:";
-
-/// The values of a reply by name.
+/// The fields of a reply. A pass reads few of them, so they are neither copied one by one nor sorted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Info(BTreeMap<String, String>);
+pub struct Info {
+    text: String,
+    fields: Vec<Field>,
+}
+
+/// The byte offsets of one field in the reply.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Field {
+    name: Range<usize>,
+    value: Range<usize>,
+}
 
 impl Info {
     /// Parses the reply to `INFO`, with any sections, or to `CLUSTER INFO`.
+    ///
+    /// # Errors
+    /// If it has more than 20,000 lines.
     pub fn parse(text: &str) -> Result<Self, ValkeyError> {
-        if text.lines().nth(MAX_LINES).is_some() {
-            return Err(ValkeyError::Protocol(format!("INFO has more than {MAX_LINES} lines")));
+        let (mut fields, mut start) = (Vec::new(), 0);
+        for (number, line) in text.split_inclusive('\n').enumerate() {
+            if number >= MAX_LINES {
+                return Err(ValkeyError::Protocol(format!("INFO has more than {MAX_LINES} lines")));
+            }
+            if !line.starts_with('#')
+                && let Some(colon) = line.bytes().position(|byte| byte == b':')
+            {
+                let end = start + line.trim_ascii_end().len();
+                fields.push(Field { name: start..start + colon, value: start + colon + 1..end });
+            }
+            start += line.len();
         }
-        let lines = text.lines().filter(|l| !l.starts_with('#'));
-        let pairs = lines.filter_map(|l| l.trim_end().split_once(':'));
-        // The lines about modules all have the same name.
-        let unique_name = |name: &str, value: &str| match name {
-            "module" => format!("{MODULE}{}", value.split(',').next().unwrap_or_default()),
-            _ => name.to_owned(),
-        };
-        Ok(Self(pairs.map(|(name, value)| (unique_name(name, value), value.to_owned())).collect()))
+        Ok(Self { text: text.to_owned(), fields })
     }
 
-    /// Returns a value if the node reports it.
+    /// Returns a value if the node reports it. If the name is repeated, this is its last value.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
+        self.values(name).next_back()
     }
 
-    /// Returns all names and values, sorted by name.
-    pub(super) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    /// Returns every value of a name. `module` has one for each module.
+    pub(super) fn values(&self, name: &str) -> impl DoubleEndedIterator<Item = &str> {
+        self.fields
+            .iter()
+            .filter(move |field| field.name.len() == name.len() && self.slice(&field.name) == name)
+            .map(|field| self.slice(&field.value))
+    }
+
+    /// Returns the names that start with `prefix`, sorted and without repeats, and their values.
+    pub(super) fn with_prefix(&self, prefix: &str) -> btree_map::IntoIter<&str, &str> {
+        let mut found = BTreeMap::new();
+        for field in &self.fields {
+            let name = self.slice(&field.name);
+            if name.starts_with(prefix) {
+                found.insert(name, self.slice(&field.value));
+            }
+        }
+        found.into_iter()
+    }
+
+    fn slice(&self, range: &Range<usize>) -> &str {
+        self.text.get(range.clone()).unwrap_or_default()
     }
 
     /// Returns a value that every node reports.
@@ -133,7 +166,7 @@ impl Info {
     /// Returns number, name and line of the databases that hold keys (section `keyspace`).
     fn databases(&self) -> impl Iterator<Item = (u32, &str, &str)> {
         let number = |name: &str| name.strip_prefix("db")?.parse::<u32>().ok();
-        self.0.iter().filter_map(move |(name, line)| Some((number(name)?, name.as_str(), line.as_str())))
+        self.with_prefix("db").filter_map(move |(name, line)| Some((number(name)?, name, line)))
     }
 
     /// Returns the number of keys in all databases (section `keyspace`).
@@ -164,8 +197,7 @@ impl Info {
     /// Returns the time of the commands (section `commandstats`).
     pub fn command_time(&self) -> CommandTime {
         let time_of = |prefixes: &[&str]| {
-            let lines =
-                self.fields().filter(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+            let lines = prefixes.iter().flat_map(|prefix| self.with_prefix(prefix));
             lines.filter_map(|(name, line)| parse_field(name, line, "usec").ok()).fold(0, u64::saturating_add)
         };
         CommandTime {
@@ -208,6 +240,14 @@ mod tests {
 
     fn read(version: &str, what: &str) -> Info {
         Info::parse(&recorded(version, what)).unwrap()
+    }
+
+    #[test]
+    fn repeated_names_and_odd_lines() {
+        let info = Info::parse("# a:0\r\nab:1\r\n\r\né:ü:x \r\nno colon\naa:\r\nab:2").unwrap();
+        assert_eq!(["# a", "a", "ab", "é"].map(|name| info.get(name)), [None, None, Some("2"), Some("ü:x")]);
+        assert_eq!(info.values("ab").collect::<Vec<_>>(), ["1", "2"]);
+        assert_eq!(info.with_prefix("a").collect::<Vec<_>>(), [("aa", ""), ("ab", "2")]);
     }
 
     #[test]

@@ -98,7 +98,7 @@ impl Info {
     }
 
     fn replica_lines(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.fields().filter(|(name, _)| {
+        self.with_prefix("slave").filter(|(name, _)| {
             name.strip_prefix("slave").is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
         })
     }

@@ -1,6 +1,6 @@
 //! Reads the modules of a node from `INFO modules`.
 
-use super::info::{Info, MODULE, parse_field};
+use super::info::{Info, parse_field};
 use crate::model::modules::{LoadedModules, ModuleOptions, SEARCH};
 
 /// The engine for Lua, which Valkey 9.1 lists as a module on every node.
@@ -9,13 +9,12 @@ const BUILT_IN: &str = "lua";
 impl Info {
     /// Returns the modules (section `modules`, which includes the sections of the modules).
     pub fn modules(&self) -> LoadedModules {
-        let lines = || self.fields().filter(|(name, _)| name.starts_with(MODULE)).map(|(_, line)| line);
-        let modules = lines().filter_map(parse_module);
+        let modules = self.values("module").filter_map(parse_module);
         LoadedModules {
             options: modules.filter(|(name, _)| name != BUILT_IN).collect(),
             search_indexes: self.count("search_number_of_indexes"),
             is_indexing: self.get("search_background_indexing_status") == Some("IN_PROGRESS"),
-            search_version: lines().find_map(search_version).unwrap_or(0),
+            search_version: self.values("module").find_map(search_version).unwrap_or(0),
         }
     }
 }

@@ -103,7 +103,9 @@ fn part_number(line: &str, key: &str) -> Option<f64> {
 
 /// Returns the fields with this prefix, without it.
 fn with_prefix<'a>(info: &'a Info, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
-    info.fields().filter_map(move |(name, line)| Some((name.strip_prefix(prefix)?, line))).take(MOST)
+    info.with_prefix(prefix)
+        .filter_map(move |(name, line)| Some((name.strip_prefix(prefix)?, line)))
+        .take(MOST)
 }
 
 fn is_number(text: &str) -> bool {
