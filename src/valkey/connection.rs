@@ -60,6 +60,16 @@ pub trait Connector: Send + Sync {
         addr: SocketAddr,
         access: &'a ConnectOptions,
     ) -> BoxFuture<'a, Result<Box<dyn Connection>, ValkeyError>>;
+
+    /// Connects, sends one command that does not block, and releases the connection.
+    fn call_once<'a>(
+        &'a self,
+        addr: SocketAddr,
+        access: &'a ConnectOptions,
+        argv: &'a [&'a str],
+    ) -> BoxFuture<'a, Result<Reply, ValkeyError>> {
+        Box::pin(async move { self.connect(addr, access).await?.call(argv).await })
+    }
 }
 
 /// The credentials, the encryption and the time limits of a connection.

@@ -40,6 +40,8 @@ use super::connection::{CommandTimeouts, ConnectOptions, Connection, Connector, 
 use super::login::{self, Login};
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
+use super::session::Session;
+use super::socket::encode;
 
 /// Added to fred's own time limit for connecting, which does not always take effect.
 const SLACK: Duration = Duration::from_millis(250);
@@ -66,6 +68,16 @@ impl Connector for FredConnector {
             let node = login::try_all::<FredNode>(addr, access).await?;
             Ok(Box::new(node) as Box<dyn Connection>)
         })
+    }
+
+    /// Uses a plain socket, because setting up a fred client costs far more than the command.
+    fn call_once<'a>(
+        &'a self,
+        addr: SocketAddr,
+        access: &'a ConnectOptions,
+        argv: &'a [&'a str],
+    ) -> BoxFuture<'a, Result<Reply, ValkeyError>> {
+        Box::pin(async move { login::try_all::<Session>(addr, access).await?.call(&encode([argv])).await? })
     }
 }
 

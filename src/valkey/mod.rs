@@ -19,6 +19,7 @@ pub mod pause;
 pub mod pool;
 pub mod release;
 pub mod reserve;
+pub mod session;
 mod socket;
 pub mod tls;
 

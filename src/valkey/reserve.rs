@@ -10,7 +10,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use super::monitor::session::SharedConnection;
+use super::session::SharedConnection;
 use super::{ConnectOptions, Connection, Connector, ValkeyError};
 
 /// Opens connections, or shares an open one. It must not be used for blocking commands.

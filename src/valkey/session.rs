@@ -1,4 +1,5 @@
-//! A monitor's connection. Between health checks, it runs the commands of passes that cannot open their own.
+//! An authenticated socket with timeouts. Between health checks, a monitor's session also runs the commands of passes
+//! that cannot open their own connection.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! A plain RESP2 connection, for the fences and monitors that run continuously for every node.
+//! A plain RESP2 connection, for the fences, monitors and address probes that run continuously for every node.
 //!
 //! fred sends one packet per command, whereas a fence needs its commands in a single packet. It also passes each command
 //! through a task and two channels, which costs too much CPU at thousands of health checks per second.

@@ -100,8 +100,9 @@ impl Prober<'_> {
     async fn node_at(&self, ip: IpAddr, pod: SocketAddr) -> Option<NodeId> {
         let (access, ports) = self.access.towards(pod);
         for port in ports.iter().map(SocketAddr::port) {
-            if let Ok(node) = self.ctx.connector.connect(SocketAddr::new(ip, port), &access).await {
-                return commands::my_id(node.as_ref()).await.ok();
+            let addr = SocketAddr::new(ip, port);
+            if let Ok(id) = self.ctx.connector.call_once(addr, &access, &["CLUSTER", "MYID"]).await {
+                return id.text().ok().map(NodeId::new);
             }
         }
         None

@@ -15,7 +15,6 @@ use tokio::time::{Instant, sleep};
 
 use super::contact::ContactLog;
 use super::health_info::{self, HealthInfo};
-use super::session::{Session, SharedConnection};
 use crate::model::backoff::doubled_delay;
 use crate::util::mutex::lock;
 use crate::util::ticks;
@@ -23,6 +22,7 @@ use crate::valkey::connection::{CommandTimeouts, ConnectOptions};
 use crate::valkey::login;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::reply::Reply;
+use crate::valkey::session::{Session, SharedConnection};
 use crate::valkey::socket::encode;
 
 static PING: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["PING"]]));

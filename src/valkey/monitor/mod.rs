@@ -4,7 +4,6 @@
 pub mod connection;
 mod contact;
 mod health_info;
-pub mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,12 +16,12 @@ use tokio::time::Instant;
 
 use super::connection::ConnectOptions;
 use super::protocol::error::ValkeyError;
+use super::session::SharedConnection;
 use crate::model::fence::LastContact;
 use crate::util::mutex::lock;
 use crate::util::ticks::last_tick;
 use connection::{Change, Event, HealthMonitor, Link, LinkSettings};
 use contact::ContactLog;
-use session::SharedConnection;
 
 /// Connections that are opened at the same time: enough for a thousand nodes per second, few enough
 /// at start.
