@@ -86,7 +86,7 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     api_wait.run(Box::pin(publish(ctx, cluster, &plan, &results, report, memory))).await.transpose()?;
 
     // Requeue: soon while something is under way, rarely once the cluster has settled.
-    Ok(Action::requeue(requeue_delay(&snapshot, &plan, &results, memory)))
+    Ok(Action::requeue(requeue_delay(&snapshot, &plan, &results, memory, ctx.stores.clusters.len())))
 }
 
 /// Returns the spec for a pass: the current one, or else the last one that worked.

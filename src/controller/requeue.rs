@@ -2,6 +2,7 @@
 //! once; the delay covers what they do not show.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::standby::STANDBY_INTERVAL;
@@ -49,20 +50,25 @@ const SLOWEST: Duration = Duration::from_secs(2);
 /// Number of passes in a row with the same waits after which the delay doubles.
 const DOUBLING_PASSES: u32 = 50;
 
-/// Shortest delay for a settled cluster, in milliseconds. The longest is twice as long.
-const SETTLED_MS: u64 = 20_000;
+/// The range of the shortest delay for a settled cluster, in milliseconds. The longest delay is twice the shortest.
+const SETTLED_MS: RangeInclusive<u64> = 20_000..=40_000;
 
-/// Returns the delay after a pass with this plan and these results.
+/// Within [`SETTLED_MS`], the delay is this many milliseconds for each cluster that the operator manages. Periodic
+/// passes then take no more CPU for 200 clusters than for 100.
+const SETTLED_MS_PER_CLUSTER: u64 = 200;
+
+/// Returns the delay after a pass with this plan and these results, for an operator that manages this many clusters.
 pub(super) fn requeue_delay(
     snapshot: &Snapshot,
     plan: &Plan,
     results: &[StepResult],
     memory: &ClusterMemory,
+    clusters: usize,
 ) -> Duration {
     if plan.is_left_to_leader {
         return DURING_HEAD_START;
     }
-    let mut delay = delay_for_plan(snapshot, plan, results, memory.published.repeats);
+    let mut delay = delay_for_plan(snapshot, plan, results, memory.published.repeats, clusters);
     if memory.history.observations.losses.found != snapshot.history.losses.found {
         // The next pass reports the loss that this one has found.
         delay = AFTER_STEP;
@@ -120,7 +126,13 @@ pub(super) fn requeue_delay(
 }
 
 /// Returns the delay that a plan needs which `repeats` passes in a row have repeated.
-fn delay_for_plan(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], repeats: u32) -> Duration {
+fn delay_for_plan(
+    snapshot: &Snapshot,
+    plan: &Plan,
+    results: &[StepResult],
+    repeats: u32,
+    clusters: usize,
+) -> Duration {
     let only_kubelets = results.is_empty() && is_new_and_replies(snapshot);
     let soonest_poll = plan.waiting.iter().map(|wait| poll_interval(wait.stage, only_kubelets)).min();
     if plan.balance_record.is_some() || results.iter().any(may_enable_next_step) {
@@ -134,7 +146,7 @@ fn delay_for_plan(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], repe
     } else if plan.blocked.iter().any(may_end_by_itself) {
         SLOWEST
     } else {
-        settled_delay(snapshot)
+        settled_delay(snapshot, clusters)
     }
 }
 
@@ -191,10 +203,11 @@ fn is_new_and_replies(snapshot: &Snapshot) -> bool {
 
 /// Returns the delay for a settled cluster, as a safety net. It differs from cluster to cluster and
 /// from pass to pass, so that many clusters are not observed at the same moment.
-fn settled_delay(snapshot: &Snapshot) -> Duration {
+fn settled_delay(snapshot: &Snapshot, clusters: usize) -> Duration {
+    let shortest = (clusters as u64 * SETTLED_MS_PER_CLUSTER).clamp(*SETTLED_MS.start(), *SETTLED_MS.end());
     let mut hasher = DefaultHasher::new();
     (&snapshot.desired.key.uid, snapshot.now.0).hash(&mut hasher);
-    Duration::from_millis(SETTLED_MS + hasher.finish() % SETTLED_MS)
+    Duration::from_millis(shortest + hasher.finish() % shortest)
 }
 
 #[cfg(test)]
@@ -206,7 +219,7 @@ mod tests {
     use crate::model::{ApiStep, Proposal, Reason};
 
     fn delay_ms(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], memory: &ClusterMemory) -> u128 {
-        requeue_delay(snapshot, plan, results, memory).as_millis()
+        requeue_delay(snapshot, plan, results, memory, 1).as_millis()
     }
 
     fn waiting_for(stage: Stage) -> Plan {
@@ -241,14 +254,20 @@ mod tests {
     }
 
     #[test]
-    fn settled_clusters_are_observed_at_different_moments() {
-        let of_cluster = |uid: u32| {
-            let mut snapshot = Snapshot::default();
-            snapshot.desired.key.uid = uid.to_string();
-            delay_ms(&snapshot, &Plan::default(), &[], &ClusterMemory::default())
-        };
-        let delays: BTreeSet<u128> = (0..100).map(of_cluster).collect();
-        assert!(delays.len() > 90 && delays.iter().all(|ms| (20_000..40_000).contains(ms)), "{delays:?}");
+    fn settled_delay_is_jittered_and_grows_with_many_clusters() {
+        for (clusters, shortest) in
+            [(0, 20_000), (100, 20_000), (150, 30_000), (200, 40_000), (5_000, 40_000)]
+        {
+            let of_cluster = |uid: u32| {
+                let mut snapshot = Snapshot::default();
+                snapshot.desired.key.uid = uid.to_string();
+                requeue_delay(&snapshot, &Plan::default(), &[], &ClusterMemory::default(), clusters)
+                    .as_millis()
+            };
+            let delays: BTreeSet<u128> = (0..100).map(of_cluster).collect();
+            assert!(delays.len() > 90, "{delays:?}");
+            assert!(delays.iter().all(|ms| (shortest..2 * shortest).contains(ms)), "{clusters}: {delays:?}");
+        }
     }
 
     #[test]
