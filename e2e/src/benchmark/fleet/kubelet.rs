@@ -60,7 +60,9 @@ impl Kubelet {
                 && let Some(files) = volume_files(&self.api, &pod)
             {
                 let ip = self.subnet.next_ip();
-                let server = PodServer::start(self.valkey.command("valkey-server")?, &pod, &files, ip);
+                let mut command = self.valkey.command("valkey-server")?;
+                command.env("TZ", "UTC");
+                let server = PodServer::start(command, &pod, &files, ip);
                 self.servers.insert(name.clone(), server);
                 let binding = json!({ "spec": { "nodeName": pod.annotations().get(labels::WORKER) } });
                 self.pods.patch(&name, &PatchParams::default(), &Patch::Merge(binding)).await?;
@@ -73,9 +75,14 @@ impl Kubelet {
         Ok(())
     }
 
-    /// Returns the address of the server of a Pod.
-    pub(super) fn address_of(&self, pod: &str) -> Result<SocketAddr> {
-        Ok(self.servers.get(pod).with_context(|| format!("{pod} has no server"))?.process.addr())
+    /// Returns the last lines that the server of a Pod has logged. Their times are in UTC.
+    pub(super) fn log_tail(&self, pod: &str) -> Result<String> {
+        Ok(self.servers.get(pod).with_context(|| format!("{pod} has no server"))?.process.log_tail())
+    }
+
+    /// Returns the addresses of all running servers.
+    pub(super) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.servers.values().map(|server| server.process.addr())
     }
 
     /// Kills the server of a Pod. The Pod does not show it yet.

@@ -1,11 +1,14 @@
-//! Measures a forced failover among many clusters while all workers are relabelled, and what the
-//! operator uses for these clusters. An unoptimised operator needs more than two cores for them.
+//! Measures the operator's resource usage with many clusters, and how quickly it starts a failover among them, both
+//! when idle and while all workers are relabelled. An unoptimised operator needs more than two cores for this.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt as _;
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
 use kube::ResourceExt as _;
 use sandbox::build_cache::Cache;
 use sandbox::progress::Progress;
@@ -34,14 +37,17 @@ const WORKERS: usize = 1000;
 /// The numbers of clusters that are compared. Each cluster has three shards with one replica.
 const FEW: usize = 20;
 const MANY: usize = 200;
-const MEMBERS: usize = 6;
+const SHARDS: usize = 3;
+const MEMBERS: usize = 2 * SHARDS;
 /// The namespace of the cluster whose primaries die, and the name of every cluster.
 const VICTIM: &str = "victim";
 const NAME: &str = "c";
 /// Deaths of which the median counts.
 const DEATHS: usize = 7;
-/// How long the CPU time is measured: the mean time between two passes of a settled cluster.
-const AT_REST: Duration = Duration::from_secs(30);
+/// The time from startup to the first periodic passes. Measuring earlier would understate the idle CPU.
+const WARM_UP: Duration = Duration::from_secs(40);
+/// How long the CPU time is measured. It covers at least one periodic pass of every cluster.
+const IDLE: Duration = Duration::from_mins(1);
 /// Limit for each wait.
 const LIMIT: Duration = Duration::from_mins(1);
 
@@ -60,48 +66,70 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
     create_cluster(&api, VICTIM, &mut victim).await.with_context(|| operator.log_tail())?;
     drop(operator);
 
-    let operator = start_with_more_clusters(program, &api, FEW).await?;
-    let among_few = median_failover(&api, &mut victim).await.with_context(|| operator.log_tail())?;
-    let few_millicores = add_usage(&api, &operator, FEW, table).await?;
-    drop(operator);
-
-    let operator = start_with_more_clusters(program, &api, MANY).await?;
-    let among_many = median_failover(&api, &mut victim).await.with_context(|| operator.log_tail())?;
-    let row = Row::new(
-        format!("dead primary to failover command, {MANY} clusters, {WORKERS} workers being relabelled"),
-        among_many,
-    );
-    table.add(row.against(format!("{FEW} clusters"), among_few).with_goal(Goal::AtMost(50.0)));
-    let many_millicores = add_usage(&api, &operator, MANY, table).await?;
-    let row = Row::new(format!("idle CPU per cluster, {MANY} clusters"), many_millicores);
-    table.add(row.against(format!("{FEW} clusters"), few_millicores).with_goal(Goal::RatioAtMost(1.0)));
+    let few = measure(program, &api, FEW, &prototype, &mut victim).await?;
+    let many = measure(program, &api, MANY, &prototype, &mut victim).await?;
+    let row = |what: &str, figure: fn(&Results) -> Figure| {
+        Row::new(format!("{MANY} clusters of 3×1, {WORKERS} workers: {what}"), figure(&many))
+            .against(format!("{FEW} clusters"), figure(&few))
+    };
+    table.add(row("peak memory", |r| r.peak_memory).with_goal(Goal::AtMost(256.0)));
+    table.add(row("idle CPU", |r| r.idle_cpu).with_goal(Goal::AtMost(300.0)));
+    table.add(row("idle CPU per cluster", |r| r.idle_cpu_per_cluster).with_goal(Goal::RatioAtMost(1.0)));
+    table.add(row("dead primary to failover command", |r| r.failover).with_goal(Goal::AtMost(50.0)));
+    table
+        .add(row("the same while workers are relabelled", |r| r.busy_failover).with_goal(Goal::AtMost(50.0)));
     Ok(())
 }
 
-/// Adds the peak of the operator's memory so far, and its CPU time while nothing changes. Returns the CPU
-/// time per cluster.
-async fn add_usage(
+/// The results for one number of clusters.
+struct Results {
+    peak_memory: Figure,
+    idle_cpu: Figure,
+    idle_cpu_per_cluster: Figure,
+    failover: Figure,
+    busy_failover: Figure,
+}
+
+/// Starts a new operator with this many clusters, lets it idle, and then kills primaries.
+async fn measure(
+    program: &Path,
     api: &ApiServer,
-    operator: &OperatorProcess,
     clusters: usize,
-    table: &Table,
-) -> Result<Figure> {
+    prototype: &Kubelet,
+    victim: &mut Kubelet,
+) -> Result<Results> {
+    let config_changes = count_config_changes(prototype).await?;
+    let operator = start_with_more_clusters(program, api, clusters).await?;
+    sleep(WARM_UP).await;
     let before = operator.cpu_seconds()?;
-    sleep(AT_REST).await;
-    let millicores = (operator.cpu_seconds()? - before) / AT_REST.as_secs_f64() * 1000.0;
+    sleep(IDLE).await;
+    let millicores = (operator.cpu_seconds()? - before) / IDLE.as_secs_f64() * 1000.0;
+    let failover = median_failover(api, victim, 0).await.with_context(|| operator.log_tail())?;
+    let busy_failover = median_failover(api, victim, WORKERS).await.with_context(|| operator.log_tail())?;
+
     let ready = api.all::<ValkeyCluster>().iter().filter(|cluster| is_ready(cluster)).count();
     ensure!(ready == clusters, "only {ready} clusters are Ready:\n{}", operator.log_tail());
-    ensure!(!operator.has_tripped_fence_outside(VICTIM), "the fence of a healthy cluster has tripped");
-    let of = format!("operator with {clusters} clusters of 3×1 and {WORKERS} workers");
-    table.add(
-        Row::new(format!("{of}: peak memory"), Figure::new(operator.peak_mebibytes()?, "MiB"))
-            .with_goal(Goal::AtMost(256.0)),
+    ensure!(
+        count_config_changes(prototype).await? == config_changes,
+        "a healthy cluster has run CONFIG SET, as it does when a fence trips or is renewed late"
     );
-    table.add(
-        Row::new(format!("{of}: idle CPU"), Figure::new(millicores, "millicores"))
-            .with_goal(Goal::AtMost(300.0)),
-    );
-    Ok(Figure::new(millicores / f64::from(u32::try_from(clusters)?), "millicores"))
+    Ok(Results {
+        peak_memory: Figure::new(operator.peak_mebibytes()?, "MiB"),
+        idle_cpu: Figure::new(millicores, "millicores"),
+        idle_cpu_per_cluster: Figure::new(millicores / f64::from(u32::try_from(clusters)?), "millicores"),
+        failover,
+        busy_failover,
+    })
+}
+
+/// Returns how often the servers of a cluster have run `CONFIG SET`.
+async fn count_config_changes(kubelet: &Kubelet) -> Result<u64> {
+    let mut count = 0;
+    for address in kubelet.addresses() {
+        let node = FredConnector.connect(address, &ConnectOptions::default()).await?;
+        count += commands::info(node.as_ref(), &["commandstats"]).await?.calls("config|set");
+    }
+    Ok(count)
 }
 
 fn worker_name(number: usize) -> String {
@@ -116,23 +144,27 @@ async fn create_cluster(api: &ApiServer, namespace: &str, kubelet: &mut Kubelet)
     let mut new = cluster(namespace, NAME);
     (new.metadata.uid, new.spec.replicas) = (Some(namespace.to_owned()), 1);
     api.put(&new);
-    ready_pair(api, namespace, kubelet, None).await.map(drop)
+    ready_pair(api, namespace, kubelet, 0, None).await.map(drop)
 }
 
-/// Runs the Pods until the cluster is Ready with another primary of shard 0 than `dead`. Returns
-/// the Pods of the primary and the replica of that shard.
+/// Runs the Pods until the cluster is Ready and `dead` is no longer a primary. Returns the Pods of the
+/// primary and the replica of this shard.
 async fn ready_pair(
     api: &ApiServer,
     namespace: &str,
     kubelet: &mut Kubelet,
+    shard: usize,
     dead: Option<&str>,
 ) -> Result<(String, String)> {
     eventually("a cluster that is Ready", LIMIT, async || {
         kubelet.sync().await?;
         let ready = api.find(namespace, NAME).filter(is_ready).context("it is not Ready")?;
-        let shard = ready.status.and_then(|status| status.topology.into_iter().next());
+        let topology = ready.status.context("it has no status")?.topology;
+        let mut primaries = topology.iter().filter_map(|shard| shard.primary.as_ref());
+        ensure!(primaries.all(|primary| Some(primary.pod.as_str()) != dead), "the status is outdated");
+        let shard = topology.into_iter().nth(shard);
         let pair = shard.and_then(|shard| Some((shard.primary?.pod, shard.replicas.into_iter().next()?.pod)));
-        pair.filter(|(primary, _)| Some(primary.as_str()) != dead).context("shard 0 is not whole again")
+        pair.context("the shard is incomplete")
     })
     .await
 }
@@ -152,32 +184,38 @@ async fn start_with_more_clusters(program: &Path, api: &ApiServer, total: usize)
     Ok(operator)
 }
 
-/// Kills one primary after another, each when half of the workers have got a new label. Returns the
+/// Kills one primary after another, each halfway through relabelling this many workers. Returns the
 /// median time until its replica has received `CLUSTER FAILOVER`.
-async fn median_failover(api: &ApiServer, kubelet: &mut Kubelet) -> Result<Figure> {
+async fn median_failover(api: &ApiServer, kubelet: &mut Kubelet, relabelled: usize) -> Result<Figure> {
     let (mut times, mut dead) = (Vec::new(), None::<String>);
-    for _ in 0..DEATHS {
-        let (primary, replica) = ready_pair(api, VICTIM, kubelet, dead.as_deref()).await?;
-        let node = FredConnector.connect(kubelet.address_of(&replica)?, &ConnectOptions::default()).await?;
-        let commanded = async || {
-            anyhow::Ok(commands::info(node.as_ref(), &["commandstats"]).await?.calls("cluster|failover"))
-        };
-        let before = commanded().await?;
-        relabel(api, 0..WORKERS / 2).await?;
-        let rest = relabel(api, WORKERS / 2..WORKERS);
-        let killed = Instant::now();
+    // The shards take turns, because repeated crashes in one shard delay its next Pod.
+    for shard in (0..SHARDS).cycle().take(DEATHS) {
+        let (primary, replica) = ready_pair(api, VICTIM, kubelet, shard, dead.as_deref()).await?;
+        relabel(api, 0..relabelled / 2).await?;
+        let rest = relabel(api, relabelled / 2..relabelled);
+        let killed = Timestamp::now();
         kubelet.kill(&primary);
-        while commanded().await? == before {
-            ensure!(killed.elapsed() < LIMIT, "{replica} got no command to fail over");
-            sleep(Duration::from_millis(1)).await;
-        }
-        times.push(killed.elapsed());
+        // The time comes from the log, because frequent polling would compete with the operator for CPU.
+        let commanded = eventually("the failover command", LIMIT, async || {
+            forced_failover_time(&kubelet.log_tail(&replica)?)
+        })
+        .await?;
+        times.push(Duration::try_from(commanded.duration_since(killed))?);
         rest.await?;
         kubelet.report_kill(&primary).await?;
         dead = Some(primary);
     }
-    ready_pair(api, VICTIM, kubelet, dead.as_deref()).await?;
+    ready_pair(api, VICTIM, kubelet, 0, dead.as_deref()).await?;
     Ok(Figure::new(median(times).as_secs_f64() * 1000.0, "ms"))
+}
+
+/// Returns when a server accepted `CLUSTER FAILOVER FORCE`, to the millisecond.
+fn forced_failover_time(log: &str) -> Result<Timestamp> {
+    let prefix =
+        log.lines().rev().find_map(|line| line.split_once(" * Forced failover user request accepted"));
+    let (prefix, _) = prefix.context("the replica has not logged it")?;
+    let (_pid_and_role, time) = prefix.split_once(' ').context("the log line has no time")?;
+    Ok(TimeZone::UTC.to_timestamp(DateTime::strptime("%d %b %Y %H:%M:%S%.f", time)?)?)
 }
 
 /// Starts to give these workers a new label, one in each millisecond at most.

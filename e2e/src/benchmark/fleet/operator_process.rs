@@ -72,11 +72,6 @@ impl OperatorProcess {
             .collect()
     }
 
-    /// Whether the log reports a tripped fence in any namespace but this one.
-    pub(super) fn has_tripped_fence_outside(&self, namespace: &str) -> bool {
-        self.log().lines().any(|line| line.contains("its fence has tripped") && !line.contains(namespace))
-    }
-
     /// Returns the last lines of its log.
     pub(super) fn log_tail(&self) -> String {
         let log = self.log();
