@@ -1,6 +1,6 @@
-//! Other names that `cargo sandbox test` accepts for scenarios. Scripts rely on them.
+//! Scenario aliases that `cargo sandbox test` accepts. Scripts rely on them.
 
-/// Each alias, and the scenario that it stands for.
+/// Pairs of alias and scenario name.
 const ALIASES: &[(&str, &str)] = &[
     ("alone", "operator_absent"),
     ("at_once", "many_at_once"),
@@ -51,7 +51,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("worker_upgrade", "worker_replacement"),
 ];
 
-/// Returns the name that an alias stands for, and any other name as it is.
+/// Resolves an alias to its scenario name. Other names are returned unchanged.
 pub(super) fn resolve_alias(name: &str) -> &str {
     ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, scenario)| scenario)
 }

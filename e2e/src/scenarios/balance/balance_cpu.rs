@@ -1,5 +1,5 @@
-//! Balances by CPU while the members are at their CPU limit, and prints the throughput before and
-//! after the round.
+//! Balances by CPU while the members are at their CPU limit, and prints the throughput before and after
+//! rebalancing.
 
 use anyhow::Result;
 use futures::FutureExt;

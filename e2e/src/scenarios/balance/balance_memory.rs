@@ -1,5 +1,5 @@
-//! Balances by memory: a few hash tags nearly fill one shard. The second time, a client overwrites
-//! their keys as fast as it can while they move.
+//! Balances by memory when a few hash tags nearly fill one shard. In a second run, a client overwrites
+//! the tagged keys at full speed while they migrate.
 
 use anyhow::{Result, ensure};
 use futures::FutureExt;
@@ -20,7 +20,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The bytes in the hash tags, and as many in all slots: 90 % of `maxmemory` in the full shard.
+/// The size of each half of the data: one half has hash tags, and the other is spread over all slots.
+/// This fills the tagged shard to 90 % of `maxmemory`.
 const HALF: Level = Level::Bytes(108_000_000);
 /// The number of hash tags.
 const TAGS: usize = 16;
@@ -32,7 +33,7 @@ async fn run(context: &TestContext) -> Result<()> {
     under_the_fastest_writer(context).await
 }
 
-/// Returns a cluster with a nearly full shard, and the keys of its hash tags.
+/// Creates a cluster with a nearly full shard, and returns it with the tagged keys.
 async fn nearly_full(context: &TestContext) -> Result<(Balanced<'_>, BulkData)> {
     let balanced = Balanced::new(context, Measure::Memory, json!({ "memory": "256Mi" })).await?;
     let cluster = &balanced.cluster;
@@ -42,7 +43,8 @@ async fn nearly_full(context: &TestContext) -> Result<(Balanced<'_>, BulkData)> 
     Ok((balanced, tagged))
 }
 
-/// The guard of each fork pauses such writers. As in the scaling of full nodes, the gap is printed.
+/// Rebalances while a client overwrites keys at full speed. The fork guard pauses such writers, so the
+/// write gap is only printed, as it is when full nodes are scaled.
 async fn under_the_fastest_writer(context: &TestContext) -> Result<()> {
     let (balanced, tagged) = nearly_full(context).await?;
     let cluster = &balanced.cluster;

@@ -21,7 +21,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The number of hash tags. Each is larger than one migration should be.
+/// The number of hash tags. Each holds more data than a single migration should move.
 const TENANTS: usize = 6;
 
 async fn run(context: &TestContext) -> Result<()> {

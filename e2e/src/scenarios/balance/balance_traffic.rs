@@ -1,5 +1,5 @@
-//! Balances by traffic: what causes no round, what users see of a proposed one, the round, scaling
-//! with its weights, and the way back to even numbers of slots.
+//! Balances by traffic. Covers load that must not trigger rebalancing, how a proposed round is
+//! reported, the round itself, scaling with the resulting weights, and returning to even slot counts.
 
 use anyhow::{Result, ensure};
 use futures::FutureExt;
@@ -60,7 +60,7 @@ async fn hot_key_is_named(balanced: &Balanced<'_>, plugin: &Plugin) -> Result<()
     let own = format!(r#"valkey_cluster="demo",valkey_namespace="{namespace}""#);
     let labels = format!(r#"{{cluster="demo",namespace="{namespace}",{own}}}"#);
     let series = format!("valkey_operator_hottest_slot{labels} {HOT_SLOT}");
-    // A pass publishes the status after the metrics, but a look may have failed since.
+    // Metrics are published before the status, but a later observation may have failed, so retry.
     eventually("the hottest slot in the metrics", LIMIT, async || {
         let pages = pages_by_pod(balanced.context, "/metrics").await?;
         let showing = pages.values().filter(|page| page.lines().any(|line| line == series)).count();
@@ -73,7 +73,7 @@ async fn hot_key_is_named(balanced: &Balanced<'_>, plugin: &Plugin) -> Result<()
     Ok(())
 }
 
-/// The hot tags come for a third of each window.
+/// Checks that bursts on the hot tags, lasting a third of each window, do not trigger rebalancing.
 async fn bursts_cause_no_round(balanced: &Balanced<'_>, client: &SkewedLoad) -> Result<()> {
     client.set(EVEN);
     balanced.cluster.says("an even load", LIMIT, |cr| condition(cr, "Unbalanced").is_none()).await?;

@@ -1,4 +1,4 @@
-//! Balancing by load, by each of its measures.
+//! Scenarios for load-based balancing by CPU, memory and traffic.
 
 pub(crate) mod balance_cpu;
 pub(crate) mod balance_memory;

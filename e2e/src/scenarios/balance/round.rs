@@ -1,4 +1,5 @@
-//! One round, from its proposal to a settled cluster, judged by the counters of the nodes.
+//! Runs one rebalancing round, from proposal to settled cluster, and verifies it with the nodes'
+//! counters.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -23,16 +24,16 @@ use crate::harness::valkey_cluster::Cluster;
 pub(super) const LIMIT: Duration = Duration::from_mins(3);
 /// The shortest window that the spec allows.
 pub(super) const WINDOW: Duration = Duration::from_secs(10);
-/// Six slots in shard 0 of three get half of the requests, as those of six hash tags would.
+/// Simulates six hot hash tags: six slots in the first of three shards get half of the requests.
 pub(super) const HOT_TAGS: Skew = Skew { slots: &[101, 902, 1703, 2504, 3305, 4106], percent: 50 };
-/// The longest time without an acknowledged write to a key, as in scaling.
+/// The maximum time between acknowledged writes to a key. The scaling scenarios use the same limit.
 const GAP: Duration = Duration::from_millis(500);
-/// The most load of the busiest shard after a round, in percent of the mean.
+/// The maximum load on the busiest shard after a round, as a percentage of the mean.
 const BALANCED_PERCENT: u64 = 115;
-/// The reasons of `Ready` while a primary or a replica does not respond to the operator.
+/// The `Ready` reasons that indicate an unresponsive primary or replica.
 const SILENT_NODE: [&str; 2] = ["PrimaryBusy", "MissingReplicas"];
 
-/// A cluster of three shards with a replica each, and what it is balanced by.
+/// A cluster of three shards with one replica each, and its balancing measure.
 pub(super) struct Balanced<'c> {
     pub(super) context: &'c TestContext,
     pub(super) cluster: Cluster,
@@ -41,7 +42,7 @@ pub(super) struct Balanced<'c> {
 }
 
 impl<'c> Balanced<'c> {
-    /// Creates the cluster in the mode `Report`, with these limits of its resources.
+    /// Creates the cluster in `Report` mode with the given resource limits.
     pub(super) async fn new(context: &'c TestContext, by: Measure, limits: Value) -> Result<Self> {
         let cluster = context.cluster(spec(3, &limits, Some((by, "Report")))).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
@@ -54,8 +55,8 @@ impl<'c> Balanced<'c> {
         self.cluster.ready(Instant::now(), LIMIT).await.map(drop)
     }
 
-    /// Waits for the condition `Unbalanced` with this reason, while no slot has moved. Returns its
-    /// message.
+    /// Waits for the `Unbalanced` condition to have `reason`, and checks that no slot has moved.
+    /// Returns the condition's message.
     pub(super) async fn unbalanced(&self, reason: &str) -> Result<String> {
         let has_reason = |cr: &ValkeyCluster| condition(cr, "Unbalanced").is_some_and(|c| c.reason == reason);
         self.cluster.says(reason, LIMIT, has_reason).await?;
@@ -65,15 +66,15 @@ impl<'c> Balanced<'c> {
         Ok(condition(&cr, "Unbalanced").context("the condition has gone again")?.message.clone())
     }
 
-    /// Like [`Balanced::measure_round`], and the gap is no longer than in scaling.
+    /// Like [`Balanced::measure_round`], but also checks that the write gap stays below [`GAP`].
     pub(super) async fn run_round(&self) -> Result<()> {
         let gap = self.measure_round().await?;
         ensure!(gap < self.context.bound(GAP), "the longest gap is {gap:?}");
         Ok(())
     }
 
-    /// Approves the proposed round under a write load. The cluster stays Ready, loses no write, and
-    /// ends balanced. Returns the longest gap.
+    /// Approves the proposed round under write load, and checks that the cluster stays Ready, loses no
+    /// writes and ends up balanced. Returns the longest write gap.
     pub(super) async fn measure_round(&self) -> Result<Duration> {
         self.unbalanced("ReportOnly").await?;
         self.cluster.ready(Instant::now(), LIMIT).await?;
@@ -87,7 +88,7 @@ impl<'c> Balanced<'c> {
         self.check_balanced("after the round").await.map(|()| gap)
     }
 
-    /// Returns how long the round took, and the longest gap.
+    /// Approves the round, and returns its duration and the longest write gap.
     async fn approve_round(&self) -> Result<(Duration, Duration)> {
         let load = Load::start(self.context, &self.cluster).await?;
         self.set(3, Some("Automatic")).await?;
@@ -103,8 +104,9 @@ impl<'c> Balanced<'c> {
 
     /// Watches the cluster, and returns the reason and the message once it is not Ready.
     ///
-    /// Other scenarios on the machine can make a node miss an observation, whatever the round does.
-    /// The write load judges such a time instead, by its gaps and by the copies in sync.
+    /// Concurrent scenarios can make a node briefly unresponsive, regardless of the round. Such periods
+    /// are ignored here; the write checker still verifies the write gaps and the number of in-sync
+    /// copies.
     async fn until_not_ready(&self) -> String {
         let mut changes = pin!(self.changes());
         let mut has_missed_a_node = false;
@@ -127,10 +129,10 @@ impl<'c> Balanced<'c> {
         Ok(())
     }
 
-    /// Checks that the operator sees no imbalance any more, and so writes nothing. The full suite
-    /// waits until a second round could start.
+    /// Checks that the operator no longer sees an imbalance and stops updating the status. The full
+    /// suite waits long enough for a second round to start.
     pub(super) async fn check_settled(&self) -> Result<()> {
-        // The guard of the last fork outlasts it.
+        // The fork guard stays active for a while after the last fork ends.
         self.cluster.says("writers to be free", LIMIT, |cr| condition(cr, "WritesSlowed").is_none()).await?;
         let before = self.cluster.get().await?;
         ensure!(condition(&before, "Unbalanced").is_none(), "the cluster is still unbalanced");
@@ -141,8 +143,8 @@ impl<'c> Balanced<'c> {
         }
     }
 
-    /// Watches the cluster, and returns it once it was written. After a missed observation, as in
-    /// [`Balanced::until_not_ready`], only what concerns the balance counts.
+    /// Watches the cluster, and returns it on its next update. Once a node has been unresponsive (see
+    /// [`Balanced::until_not_ready`]), only balance-related changes count.
     async fn until_status_changes(&self, before: &ValkeyCluster) -> ValkeyCluster {
         let record = |cr: &ValkeyCluster| cr.status.as_ref().and_then(|status| status.balance.clone());
         let mut changes = pin!(self.changes());
@@ -161,17 +163,17 @@ impl<'c> Balanced<'c> {
         }
     }
 
-    /// Returns the cluster now and after each change. After an error it continues where it was.
+    /// Streams the current cluster object and each update. The watch resumes after errors.
     fn changes(&self) -> impl Stream<Item = watcher::Result<ValkeyCluster>> + use<> {
         watcher(self.cluster.api(), watcher::Config::default()).default_backoff().applied_objects()
     }
 
-    /// Whether the condition `Ready` reports a node that other scenarios may have delayed.
+    /// Whether `Ready` reports an unresponsive node that concurrent scenarios may have slowed down.
     fn is_missed_node(&self, ready: &Condition) -> bool {
         self.context.shares_machine && SILENT_NODE.contains(&ready.reason.as_str())
     }
 
-    /// Returns the load of the busiest primary in percent of the mean, over half a window.
+    /// Returns the busiest primary's load over half a window, as a percentage of the mean.
     async fn busiest_percent(&self) -> Result<u64> {
         let mut loads = self.counters().await?;
         if self.by != Measure::Memory {

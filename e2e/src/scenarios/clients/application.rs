@@ -1,5 +1,5 @@
-//! Drives a program of `e2e/clients/defaults/`, whose README has the protocol, and measures what
-//! its three clients notice.
+//! Drives a program from `e2e/clients/defaults/` and measures how changes affect its three clients. The
+//! README in that directory describes the protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -27,32 +27,33 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use crate::harness::wait::eventually;
 
-/// The number of keys, which are spread evenly over the slots.
+/// The number of concurrent write loops (lanes). Each has its own slot, spread evenly over the slot
+/// range.
 const LANES: u16 = 8;
 /// The time between two writes to a key.
 const PACE: Duration = Duration::from_millis(200);
-/// Limit for a program to start on a busy machine.
+/// Timeout for a program to start on a busy machine.
 const START: Duration = Duration::from_mins(3);
-/// Limit for a publisher to reach a node.
+/// Timeout for a publisher to reach a node.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The value of the keys that are only read.
+/// The value of the read-only keys.
 const CONSTANT: &str = "constant";
 
-/// A value, or the text of an error.
+/// A value or an error message.
 type Reply = Result<String, String>;
 
-/// What an application has noticed of a change.
+/// The impact of a change on an application.
 #[derive(Default)]
 pub(super) struct Noticed {
-    /// The longest time in which the keys of one slot were not both written and read.
+    /// The busy client's longest gap between successful write-and-read cycles on one slot.
     pub(super) busy: Duration,
-    /// How long the client that had sent nothing took to write to every key afterwards.
+    /// How long the idle client took to write to every key after the change.
     pub(super) idle: Duration,
     /// The longest time between two messages.
     pub(super) subscriber: Duration,
     /// How often the library returned each error.
     pub(super) errors: BTreeMap<String, u64>,
-    /// Replies other than the value of a key that never changes.
+    /// Incorrect values returned for the read-only keys.
     pub(super) wrong: BTreeSet<String>,
     /// The clients that have not recovered.
     pub(super) stuck: Vec<&'static str>,
@@ -86,17 +87,17 @@ struct State {
     noticed: Noticed,
 }
 
-/// The input and the output of a program.
+/// A program's stdin, and the state collected from its stdout.
 struct Pipes {
     input: tokio::sync::Mutex<ChildStdin>,
     state: Mutex<State>,
 }
 
-/// A running program. It ends on drop.
+/// A running program, killed on drop.
 pub(super) struct Application {
-    /// Whether it has the settings of the manual instead of the default ones.
+    /// Whether it uses the settings that the manual recommends instead of the defaults.
     pub(super) is_tuned: bool,
-    /// The channel of its subscriber, which no other one has.
+    /// The unique channel that its subscriber listens on.
     channel: String,
     pipes: Arc<Pipes>,
     _tasks: JoinSet<()>,
@@ -104,8 +105,8 @@ pub(super) struct Application {
 }
 
 impl Application {
-    /// Starts the program in this directory with the name of the Service and a login, and waits until
-    /// its three clients work.
+    /// Starts the program with only the Service name and credentials, and waits until its three clients
+    /// work.
     pub(super) async fn start(
         sandbox: &Sandbox,
         (library, program): (&Library, &Path),
@@ -150,8 +151,8 @@ impl Application {
         Ok(false)
     }
 
-    /// Wakes the idle client, waits this long at most until all clients work, and returns what they
-    /// have noticed since the last call.
+    /// Wakes the idle client, waits up to `limit` for all clients to work, and returns the impact since
+    /// the last call.
     pub(super) async fn noticed(&self, limit: Duration) -> Noticed {
         let (pipes, began) = (&self.pipes, Instant::now());
         let wake = async {
@@ -180,7 +181,8 @@ pub(super) async fn write_constants(cluster: &Cluster) -> Result<()> {
     pipelines.wait_for_replicas(1).await.context("write the constant keys")
 }
 
-/// Publishes through one address. With all addresses doing so, a gap is that of the subscriber.
+/// Keeps publishing through one address. Every address has a publisher, so any gap between messages is
+/// caused by the subscriber.
 async fn publish(access: Access, address: SocketAddr, channel: String) {
     loop {
         let connection = Connection::open(&access, address, PATIENCE).await;
@@ -216,7 +218,7 @@ impl Pipes {
         }
     }
 
-    /// Sends a command to a client, and returns its value. An error is counted.
+    /// Sends a command to a client and returns the reply. On an error, counts it and returns `None`.
     async fn call(&self, command: String) -> Option<String> {
         let (sender, reply) = oneshot::channel();
         let id = {
@@ -256,7 +258,7 @@ impl Pipes {
     }
 }
 
-/// Returns the id and the reply in a line; `None` for a line that a library has logged.
+/// Parses a line into a request ID and a reply. Returns `None` for a library's log output.
 fn parse_reply(line: &str) -> Option<(u64, Reply)> {
     let mut words = line.splitn(3, ' ');
     let (id, outcome, rest) = (words.next()?.parse().ok()?, words.next()?, words.next().unwrap_or_default());

@@ -1,4 +1,4 @@
-//! The changes and faults that applications must live through.
+//! The changes and faults that applications must survive.
 
 use std::time::{Duration, Instant};
 
@@ -13,9 +13,9 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::failures::workers::{primary_on, workers_without_leader};
 
-/// Limit for each change.
+/// Timeout for each change.
 pub(super) const LIMIT: Duration = Duration::from_mins(4);
-/// The worker in whose network the applications run. It is never lost.
+/// The worker whose network namespace the applications run in. It is never powered off.
 pub(super) const CLIENT_WORKER: &str = "w1";
 
 const ROUTE_DELAY: Duration = Duration::from_secs(3);
@@ -23,7 +23,7 @@ const ROUTE_DELAY: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
     Failover,
-    /// A planned failover whose route reaches the applications [`ROUTE_DELAY`] late.
+    /// A planned failover in which kube-proxy updates the applications' route [`ROUTE_DELAY`] late.
     LateRoute,
     Restart,
     Drain,
@@ -35,7 +35,7 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    /// The changes for cluster clients.
+    /// The changes that cluster-mode clients are tested with.
     pub(super) const ALL: [Self; 7] = [
         Self::Restart,
         Self::Drain,
@@ -64,8 +64,8 @@ impl Change {
         !matches!(self, Self::Crash | Self::LostWorker)
     }
 
-    /// Makes the change, and waits until the cluster has done all that it can. A worker stays
-    /// cordoned or switched off for as long as the result is kept.
+    /// Makes the change and waits for the cluster to recover as far as it can. An affected worker stays
+    /// cordoned or powered off until the returned guard is dropped.
     pub(crate) async fn make(self, context: &TestContext, cluster: &Cluster) -> Result<Option<FaultGuard>> {
         let shards = cluster.get().await?.spec.shards;
         let mut fault = None;
@@ -96,7 +96,7 @@ pub(crate) async fn patch(cluster: &Cluster, spec: Value) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the status and the nodes are as the spec asks, and all former Pods are gone.
+/// Waits until the status and the nodes match the spec and all old Pods are gone.
 pub(crate) async fn settled(cluster: &Cluster) -> Result<()> {
     let spec = cluster.get().await?.spec;
     let (shards, replicas) = (spec.shards.try_into()?, spec.replicas.try_into()?);
@@ -122,7 +122,7 @@ async fn delete_primary(cluster: &Cluster) -> Result<()> {
     .await
 }
 
-/// Kills the primary of shard 0, and waits for its successor.
+/// Kills the primary of shard 0 and waits for the failover.
 pub(crate) async fn crash_primary(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let primary = cluster.primary_of(0).await?;
     let replica = cluster.replica_of(0, &primary).await?;
@@ -159,14 +159,14 @@ async fn drain(context: &TestContext, cluster: &Cluster) -> Result<FaultGuard> {
     Ok(cordon)
 }
 
-/// Returns the worker of [`Change::LostWorker`], which has neither the applications nor the leading
-/// operator.
+/// Picks the worker for [`Change::LostWorker`]. It hosts neither the applications nor the operator
+/// leader.
 pub(super) async fn worker_to_lose(context: &TestContext) -> Result<String> {
     let others = workers_without_leader(context).await?;
     others.into_iter().find(|worker| worker != CLIENT_WORKER).context("there is no third worker")
 }
 
-/// Switches a worker with a primary off, and waits for its successor.
+/// Powers off a worker that hosts a primary, and waits for the failover.
 async fn lose_worker(context: &TestContext, cluster: &Cluster) -> Result<FaultGuard> {
     let worker = worker_to_lose(context).await?;
     let primary_there = async || primary_on(cluster, |other| other == worker).await;

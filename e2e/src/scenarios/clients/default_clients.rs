@@ -1,6 +1,6 @@
-//! Applications that know only the name of the Service and a login live through changes and faults.
-//! Each runs a busy client, an idle one and a subscriber. All recover by themselves, and none
-//! reads a wrong value.
+//! Applications configured with only the Service name and credentials survive changes and faults. Each
+//! runs a busy client, an idle client and a subscriber. All must recover unaided and never read a wrong
+//! value.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -31,30 +31,30 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The goal for the gap in a planned change. A miss is marked, because the programs share the CPU
-/// with the cluster.
+/// The target gap for a planned change. Exceeding it is only reported, because the programs compete
+/// with the cluster for CPU.
 const GOAL: Duration = Duration::from_secs(2);
-/// A longer gap in a planned change is no accident: the library has waited for a timeout.
+/// The maximum gap for a planned change. Anything longer means that the library waited for a timeout.
 const LONGEST_GAP: Duration = Duration::from_secs(20);
-/// Limit for a client to work again after a change. Lettuce gives a command up after a minute.
+/// Timeout for a client to recover from a change. Lettuce's command timeout is one minute.
 const RECOVERY: Duration = Duration::from_secs(90);
-/// How often a program is started until its subscriber picks a node on a given worker. One in three
-/// does.
+/// The maximum number of starts to get a subscriber onto a given worker. Each has a one-in-three
+/// chance.
 const MOST_STARTS: usize = 40;
-/// More connections than the programs together have to one node.
+/// Idle connections to open per node. This exceeds what all the programs together open to one node.
 const CROWD: usize = 150;
 
 /// A library with its built program.
 struct Participant {
     library: &'static Library,
-    /// The changes in which it has the settings of the manual.
+    /// The changes for which it uses the settings that the manual recommends.
     tuned_in: &'static [Change],
     program: PathBuf,
     application: Option<Application>,
 }
 
 impl Participant {
-    /// Starts the program, unless it runs with the settings for this change.
+    /// Starts the program, unless it is already running with the right settings for `change`.
     async fn prepare(&mut self, sandbox: &Sandbox, cluster: &Cluster, change: Change) -> Result<()> {
         let is_tuned = self.tuned_in.contains(&change);
         self.application.take_if(|running| running.is_tuned != is_tuned);
@@ -65,7 +65,7 @@ impl Participant {
         Ok(())
     }
 
-    /// Starts the program again until its subscriber is connected to a node on this worker.
+    /// Restarts the program until its subscriber connects to a node on `worker`.
     async fn subscribe_on(&mut self, sandbox: &Sandbox, cluster: &Cluster, worker: &str) -> Result<()> {
         for _ in 0..MOST_STARTS {
             self.prepare(sandbox, cluster, Change::LostWorker).await?;
@@ -103,7 +103,7 @@ async fn run(context: &TestContext) -> Result<()> {
             let placed = participants.iter_mut().map(|p| p.subscribe_on(sandbox, &cluster, &worker));
             try_join_all(placed).await?;
         }
-        // What they have noticed so far belongs to their start.
+        // Discard the gaps and errors from startup.
         join_all(participants.iter().flat_map(|p| &p.application).map(|a| a.noticed(RECOVERY))).await;
         let hosts = announced_hosts(&cluster).await?;
         let fault = change.make(context, &cluster).await?;
@@ -123,7 +123,8 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Pods return to an uncordoned worker after a minute, which must not happen during a later change.
+/// Waits for Pods to move back to the uncordoned worker. That starts after a minute and must not
+/// overlap with a later change.
 async fn wait_for_even_spread(cluster: &Cluster) -> Result<()> {
     eventually("Pods to return to the drained worker", LIMIT, async || {
         let workers = cluster.workers().await?;
@@ -134,7 +135,8 @@ async fn wait_for_even_spread(cluster: &Cluster) -> Result<()> {
     .await
 }
 
-/// Creates a cluster that admits only the user `app`. It has no TLS, which would be a setting.
+/// Creates a cluster that accepts only the user `app`. TLS is off, since it needs non-default client
+/// settings.
 async fn create_cluster(context: &TestContext) -> Result<Cluster> {
     let (namespace, password) = (context.namespace().await?, format!("{:032x}", rand::random::<u128>()));
     write_secret(context, &namespace, "users", json!({ "app": password })).await?;
@@ -162,8 +164,8 @@ async fn crowd_other_workers(cluster: &Cluster, worker: &str) -> Result<Vec<Serv
     Ok(connections)
 }
 
-/// Prints what each application has noticed, and returns what it should not have. One that has not
-/// recovered is stopped, so that the next change is judged by itself.
+/// Prints the impact on each application and returns the violations. An application that has not
+/// recovered is stopped, so that it does not affect the result of the next change.
 async fn judge(context: &TestContext, change: Change, participants: &mut [Participant]) -> Vec<String> {
     let judge_one = async |participant: &mut Participant| {
         let application = participant.application.as_ref()?;

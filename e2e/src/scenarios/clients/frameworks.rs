@@ -1,4 +1,5 @@
-//! Runs the programs of `e2e/clients/frameworks/`, whose README has the protocol, and tracks their jobs.
+//! Runs the programs in `e2e/clients/frameworks/` and tracks their jobs. The README in that directory
+//! describes the protocol.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -19,7 +20,7 @@ use crate::harness::wait::eventually;
 const PYTHON_FILES: &[(&str, &str)] =
     files!("frameworks/python": "cache.py" "load.py" "tasks.py" "requirements.txt");
 
-/// CI runs the first one.
+/// The frameworks under test. CI runs only the first.
 pub(crate) const FRAMEWORKS: [Library; 3] = [
     Library {
         name: "celery",
@@ -98,7 +99,8 @@ impl Framework {
         Ok(framework)
     }
 
-    /// Waits for the next job. Returns the longest time between two jobs, and the errors, since the last call.
+    /// Waits for the next job to finish. Returns the longest gap between jobs and the errors since the
+    /// last call.
     pub(crate) async fn recovered(&mut self) -> Result<(Duration, Vec<String>)> {
         let (began, name) = (Instant::now(), self.name);
         let exit = eventually(&format!("{name} to run a job"), LIMIT, async || {

@@ -1,4 +1,5 @@
-//! Job queues and a cache without cluster mode go through planned changes with `clientMode: Standalone`.
+//! Job queues and a cache that lack cluster support survive planned changes with
+//! `clientMode: Standalone`.
 
 use std::time::Duration;
 

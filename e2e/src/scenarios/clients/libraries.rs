@@ -6,8 +6,9 @@ use crate::harness::load::client_library::{
     GO, GO_BUILD, JAVA, Library, NODE, NPM_INSTALL, PIP_INSTALL, PYTHON, files, java, maven,
 };
 
-/// The libraries, each with the changes in which no server can help it. In those it runs with the
-/// settings of the manual. The first two libraries are those of the CI suite.
+/// The libraries, each with the changes that it cannot survive on default settings, whatever the server
+/// does. For those changes it uses the settings that the manual recommends. CI runs the first two
+/// libraries.
 pub(super) const LIBRARIES: [(&Library, &[Change]); 9] = [
     (&SPRING_BOOT_3, &[Change::LostWorker, Change::ScaleOut]),
     (&REDIS_PY, &[]),
@@ -32,7 +33,7 @@ const SPRING_BOOT_3: Library = Library {
 const SPRING_BOOT_4: Library = Library {
     name: "spring-boot-4",
     language: JAVA,
-    // Spring Boot 4 has renamed a package.
+    // A package was renamed in Spring Boot 4.
     build: concat!(
         "sed -i s/autoconfigure.data.redis/data.redis.autoconfigure/ *.java && ",
         maven!("spring-boot-4")

@@ -1,4 +1,4 @@
-//! What applications with default settings notice of changes.
+//! Scenarios for how changes affect applications with default client settings.
 
 mod application;
 pub(crate) mod changes;

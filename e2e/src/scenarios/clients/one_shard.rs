@@ -1,5 +1,5 @@
-//! A client without cluster mode uses a cluster of one shard through the Service of the primary.
-//! A former primary closes the connections that would otherwise get `MOVED` or go silent.
+//! A non-cluster client uses a single-shard cluster through the primary Service. A demoted primary
+//! closes connections that would otherwise get `MOVED` or stop receiving messages.
 
 use std::net::SocketAddr;
 
@@ -44,7 +44,8 @@ async fn run(context: &TestContext) -> Result<()> {
     count(&cluster, service, 3).await.map(drop)
 }
 
-/// Connects until the Service leads to the primary, and increments a counter to this value.
+/// Reconnects until the Service routes to the primary, then increments a counter and checks that it
+/// equals `expected`.
 async fn count(cluster: &Cluster, service: SocketAddr, expected: u64) -> Result<Server> {
     let (server, value) = eventually("the Service to lead to the primary", LIMIT, async || {
         let mut server = Server::at(cluster, service).await?;

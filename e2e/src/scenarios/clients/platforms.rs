@@ -1,5 +1,5 @@
-//! A cluster with default settings is created, restarted and crashed on the networks of other platforms. CI runs the
-//! slow kube-proxy.
+//! Creates, restarts and crashes a default cluster while simulating the networking of other platforms.
+//! CI runs only the slow kube-proxy case.
 
 use std::time::Instant;
 
@@ -73,7 +73,8 @@ async fn restart_and_crash(context: &TestContext, platform: &str) -> Result<()> 
     Ok(())
 }
 
-/// The stable hostnames do not resolve here. The status says so, and clients get names that do.
+/// Checks that when stable hostnames do not resolve, the status reports it and clients get Pod
+/// hostnames instead.
 async fn fall_back_to_pod_hostnames(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let networking = json!({ "discovery": { "preferredEndpointType": "Hostname" } });
     let cluster = context.cluster(json!({ "shards": 1, "replicas": 1, "networking": networking })).await?;

@@ -1,5 +1,5 @@
-//! A cluster announces the same addresses before and after each change, and each of them keeps
-//! leading to a node. Without an operator, the address of a crashed Pod leads nowhere.
+//! A cluster announces the same addresses before and after each change, and every address still routes
+//! to a node. Traffic stops going to a crashed Pod even while the operator is down.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let load = Load::start(context, &cluster).await?;
     delete_primary(context, &cluster).await?;
     ensure_announces(&cluster, &hosts, "after a deleted primary").await?;
-    // `default_clients` needs the same of these changes, and CI runs it with a restart.
+    // Skipped in CI, where `default_clients` makes the same check for a restart.
     for change in [Change::Restart, Change::Drain].into_iter().filter(|_| context.suite == Suite::Full) {
         load.mark(change.name());
         drop(change.make(context, &cluster).await?);
@@ -48,7 +48,8 @@ async fn run(context: &TestContext) -> Result<()> {
     ensure_all_serve(&cluster, &hosts).await
 }
 
-/// Deletes a primary, which costs one hand-over and no other Pod.
+/// Deletes a primary, and checks that this causes exactly one planned failover and replaces no other
+/// Pod.
 async fn delete_primary(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let (pods, before) = (cluster.uids().await?, hand_overs(context, cluster).await?);
     Change::DeletedPrimary.make(context, cluster).await?;
@@ -71,7 +72,7 @@ async fn hand_overs(context: &TestContext, cluster: &Cluster) -> Result<usize> {
         .count())
 }
 
-/// Deletes the Services, while the API server is slow to release the address of the first one.
+/// Deletes the node Services while the API server is slow to release the first Service's cluster IP.
 async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTreeSet<String>) -> Result<()> {
     let name = |index| format!("valkey-{}-0-{index}", cluster.name);
     let late = service_address(context, cluster, &name(0)).await?.ip().to_string();
@@ -83,7 +84,7 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
     let deleted = async {
         let of_nodes = "--selector=app.kubernetes.io/component=node-service";
         context.kubectl(&["delete", "services", "-n", &cluster.namespace, of_nodes, "--wait=false"]).await?;
-        // The operator creates them in order, so it has tried the first one by then.
+        // The operator creates Services in order, so once the second exists it has tried the first.
         let second = async || service_address(context, cluster, &name(1)).await;
         eventually("the second Service to be back", LIMIT, second).await
     }
@@ -100,7 +101,8 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
     is_back().await
 }
 
-/// Crashes a primary. Valkey elects another one, and Kubernetes stops routing to the IP address of the Pod.
+/// Crashes a primary while the operator is down. Valkey elects a new primary, and Kubernetes stops
+/// routing to the crashed Pod's IP.
 async fn lose_primary_without_operator(
     context: &TestContext,
     cluster: &Cluster,

@@ -1,5 +1,5 @@
-//! Switches a running cluster between Pod addresses and stable ones under a write load, with
-//! addresses and with host names, and with a quota that admits no Service.
+//! Switches a running cluster between Pod addresses and stable addresses under write load. Covers IP
+//! addresses, hostnames, and a quota that allows no Services.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -57,7 +57,8 @@ async fn with_addresses(context: &TestContext) -> Result<()> {
     load.judged(context, "there and back", 2, GAP).await
 }
 
-/// The Pods have their own names at first, and none after the restart.
+/// Switches with hostnames. The Pods start with their own hostnames and lose them in the restart after
+/// the switch.
 async fn with_host_names(context: &TestContext) -> Result<()> {
     let mut cluster =
         context.apply_tls(&context.namespace().await?, "demo", json!({ "shards": 2, "replicas": 1 })).await?;

@@ -1,4 +1,4 @@
-//! What a cluster tells its clients, and where that leads.
+//! Checks which addresses a cluster announces to clients and whether they are reachable.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use crate::harness::wait::eventually;
 
-/// Returns the hosts in `CLUSTER SLOTS`, once every node lists the same one for each member.
+/// Returns the hosts in `CLUSTER SLOTS` once all nodes agree and list every member.
 pub(super) async fn announced_hosts(cluster: &Cluster) -> Result<BTreeSet<String>> {
     eventually("all nodes to list every member", LIMIT, async || {
         let (pods, mut lists) = (cluster.addresses().await?, BTreeSet::new());
@@ -30,14 +30,14 @@ pub(super) async fn announced_hosts(cluster: &Cluster) -> Result<BTreeSet<String
     .await
 }
 
-/// Waits until the cluster announces exactly these hosts.
+/// Waits for the nodes to agree, and checks that they announce exactly `hosts`.
 pub(super) async fn ensure_announces(cluster: &Cluster, hosts: &BTreeSet<String>, when: &str) -> Result<()> {
     let announced = announced_hosts(cluster).await?;
     ensure!(announced == *hosts, "{when}, the cluster announces {announced:?} instead of {hosts:?}");
     Ok(())
 }
 
-/// Waits until each of these addresses leads to a node of a working cluster.
+/// Waits until each address routes to a node in a healthy cluster.
 pub(super) async fn ensure_all_serve(cluster: &Cluster, hosts: &BTreeSet<String>) -> Result<()> {
     for host in hosts {
         let address = SocketAddr::new(host.parse()?, CLIENT_PORT);
