@@ -6,7 +6,7 @@ use futures::FutureExt;
 use serde_json::json;
 use valkey_cluster_operator::model::balance::Measure;
 
-use super::round::{Balanced, HOT_TAGS, WINDOW};
+use super::round::{BalancedCluster, HOT_TAGS, WINDOW};
 use crate::harness::context::TestContext;
 use crate::harness::load::skewed_load::{Requests, SkewedLoad};
 use crate::scenarios::scenario::Scenario;
@@ -18,9 +18,10 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run(context: &TestContext) -> Result<()> {
-    let balanced = Balanced::new(context, Measure::Cpu, json!({ "cpu": "250m", "memory": "256Mi" })).await?;
+    let balanced =
+        BalancedCluster::new(context, Measure::Cpu, json!({ "cpu": "250m", "memory": "256Mi" })).await?;
     let client = SkewedLoad::start(&balanced.cluster, Requests::Scripts, HOT_TAGS);
-    balanced.unbalanced("ReportOnly").await?;
+    balanced.wait_for_unbalanced("ReportOnly").await?;
     let before = client.rate(WINDOW).await?;
     balanced.run_round().await?;
     let after = client.rate(WINDOW).await?;

@@ -6,7 +6,7 @@ use futures::FutureExt;
 use serde_json::json;
 use valkey_cluster_operator::model::balance::Measure;
 
-use super::round::Balanced;
+use super::round::BalancedCluster;
 use crate::harness::context::TestContext;
 use crate::harness::load::bulk_data::{BulkData, Level, Values};
 use crate::harness::load::overwrites::Overwrites;
@@ -22,31 +22,31 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The size of each half of the data: one half has hash tags, and the other is spread over all slots.
 /// This fills the tagged shard to 90 % of `maxmemory`.
-const HALF: Level = Level::Bytes(108_000_000);
+const HALF_OF_DATA: Level = Level::Bytes(108_000_000);
 /// The number of hash tags.
 const TAGS: usize = 16;
 
 async fn run(context: &TestContext) -> Result<()> {
-    let (balanced, _) = nearly_full(context).await?;
+    let (balanced, _) = create_nearly_full(context).await?;
     balanced.run_round().await?;
     balanced.check_settled().await?;
-    under_the_fastest_writer(context).await
+    balance_under_heavy_writes(context).await
 }
 
 /// Creates a cluster with a nearly full shard, and returns it with the tagged keys.
-async fn nearly_full(context: &TestContext) -> Result<(Balanced<'_>, BulkData)> {
-    let balanced = Balanced::new(context, Measure::Memory, json!({ "memory": "256Mi" })).await?;
+async fn create_nearly_full(context: &TestContext) -> Result<(BalancedCluster<'_>, BulkData)> {
+    let balanced = BalancedCluster::new(context, Measure::Memory, json!({ "memory": "256Mi" })).await?;
     let cluster = &balanced.cluster;
-    BulkData::of(Values::Strings(1000)).fill(cluster, HALF).await?;
+    BulkData::of(Values::Strings(1000)).fill(cluster, HALF_OF_DATA).await?;
     let tagged = BulkData::of(Values::Strings(4000)).in_shard(cluster, 0).await?.in_tags(TAGS);
-    let tagged = tagged.fill(cluster, HALF).await?;
+    let tagged = tagged.fill(cluster, HALF_OF_DATA).await?;
     Ok((balanced, tagged))
 }
 
 /// Rebalances while a client overwrites keys at full speed. The fork guard pauses such writers, so the
 /// write gap is only printed, as it is when full nodes are scaled.
-async fn under_the_fastest_writer(context: &TestContext) -> Result<()> {
-    let (balanced, tagged) = nearly_full(context).await?;
+async fn balance_under_heavy_writes(context: &TestContext) -> Result<()> {
+    let (balanced, tagged) = create_nearly_full(context).await?;
     let cluster = &balanced.cluster;
     let written = count_keys(cluster).await?;
     let writer = Overwrites::start(cluster, &tagged).await?;

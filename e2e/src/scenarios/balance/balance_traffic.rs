@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::time::sleep;
 use valkey_cluster_operator::model::balance::Measure;
 
-use super::round::{Balanced, HOT_TAGS, LIMIT, WINDOW, condition};
+use super::round::{BalancedCluster, HOT_TAGS, LIMIT, WINDOW, condition};
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::skewed_load::{Requests, Skew, SkewedLoad};
 use crate::harness::operator::operator_metrics::pages_by_pod;
@@ -29,17 +29,17 @@ const EVEN: Skew = Skew { slots: &[], percent: 0 };
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("reads the metrics of the operator's Pods")?;
-    let balanced = Balanced::new(context, Measure::Traffic, json!({ "memory": "256Mi" })).await?;
+    let balanced = BalancedCluster::new(context, Measure::Traffic, json!({ "memory": "256Mi" })).await?;
     let plugin = Plugin::new(context, sandbox, &balanced.cluster.namespace).await?;
     let client = SkewedLoad::start(&balanced.cluster, Requests::Values, HOT_KEY);
     balanced.set(3, Some("Automatic")).await?;
-    hot_key_is_named(&balanced, &plugin).await?;
+    check_hot_key_reported(&balanced, &plugin).await?;
     if context.suite == Suite::Full {
-        bursts_cause_no_round(&balanced, &client).await?;
+        check_bursts_ignored(&balanced, &client).await?;
     }
     balanced.set(3, Some("Report")).await?;
     client.set(HOT_TAGS);
-    balanced.unbalanced("ReportOnly").await?;
+    balanced.wait_for_unbalanced("ReportOnly").await?;
     context.say(plugin.run(&["top", "demo", "--slots"])?);
     balanced.run_round().await?;
     balanced.check_settled().await?;
@@ -53,8 +53,8 @@ async fn run(context: &TestContext) -> Result<()> {
     removal_undoes_everything(&balanced).await
 }
 
-async fn hot_key_is_named(balanced: &Balanced<'_>, plugin: &Plugin) -> Result<()> {
-    let message = balanced.unbalanced("HotSlot").await?;
+async fn check_hot_key_reported(balanced: &BalancedCluster<'_>, plugin: &Plugin) -> Result<()> {
+    let message = balanced.wait_for_unbalanced("HotSlot").await?;
     ensure!(message.contains(&format!("slot {HOT_SLOT} ")), "{message}");
     let namespace = &balanced.cluster.namespace;
     let own = format!(r#"valkey_cluster="demo",valkey_namespace="{namespace}""#);
@@ -74,7 +74,7 @@ async fn hot_key_is_named(balanced: &Balanced<'_>, plugin: &Plugin) -> Result<()
 }
 
 /// Checks that bursts on the hot tags, lasting a third of each window, do not trigger rebalancing.
-async fn bursts_cause_no_round(balanced: &Balanced<'_>, client: &SkewedLoad) -> Result<()> {
+async fn check_bursts_ignored(balanced: &BalancedCluster<'_>, client: &SkewedLoad) -> Result<()> {
     client.set(EVEN);
     balanced.cluster.says("an even load", LIMIT, |cr| condition(cr, "Unbalanced").is_none()).await?;
     let before = balanced.cluster.get().await?.status;
@@ -93,7 +93,7 @@ async fn bursts_cause_no_round(balanced: &Balanced<'_>, client: &SkewedLoad) -> 
     Ok(())
 }
 
-async fn removal_undoes_everything(balanced: &Balanced<'_>) -> Result<()> {
+async fn removal_undoes_everything(balanced: &BalancedCluster<'_>) -> Result<()> {
     let cluster = &balanced.cluster;
     balanced.set(3, None).await?;
     check_even_slots(cluster, 3).await?;

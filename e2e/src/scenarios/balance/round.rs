@@ -29,19 +29,19 @@ pub(super) const HOT_TAGS: Skew = Skew { slots: &[101, 902, 1703, 2504, 3305, 41
 /// The maximum time between acknowledged writes to a key. The scaling scenarios use the same limit.
 const GAP: Duration = Duration::from_millis(500);
 /// The maximum load on the busiest shard after a round, as a percentage of the mean.
-const BALANCED_PERCENT: u64 = 115;
+const MAX_LOAD_PERCENT: u64 = 115;
 /// The `Ready` reasons that indicate an unresponsive primary or replica.
-const SILENT_NODE: [&str; 2] = ["PrimaryBusy", "MissingReplicas"];
+const UNRESPONSIVE_REASONS: [&str; 2] = ["PrimaryBusy", "MissingReplicas"];
 
 /// A cluster of three shards with one replica each, and its balancing measure.
-pub(super) struct Balanced<'c> {
+pub(super) struct BalancedCluster<'c> {
     pub(super) context: &'c TestContext,
     pub(super) cluster: Cluster,
     by: Measure,
     limits: Value,
 }
 
-impl<'c> Balanced<'c> {
+impl<'c> BalancedCluster<'c> {
     /// Creates the cluster in `Report` mode with the given resource limits.
     pub(super) async fn new(context: &'c TestContext, by: Measure, limits: Value) -> Result<Self> {
         let cluster = context.cluster(spec(3, &limits, Some((by, "Report")))).await?;
@@ -57,7 +57,7 @@ impl<'c> Balanced<'c> {
 
     /// Waits for the `Unbalanced` condition to have `reason`, and checks that no slot has moved.
     /// Returns the condition's message.
-    pub(super) async fn unbalanced(&self, reason: &str) -> Result<String> {
+    pub(super) async fn wait_for_unbalanced(&self, reason: &str) -> Result<String> {
         let has_reason = |cr: &ValkeyCluster| condition(cr, "Unbalanced").is_some_and(|c| c.reason == reason);
         self.cluster.says(reason, LIMIT, has_reason).await?;
         let cr = self.cluster.get().await?;
@@ -66,7 +66,7 @@ impl<'c> Balanced<'c> {
         Ok(condition(&cr, "Unbalanced").context("the condition has gone again")?.message.clone())
     }
 
-    /// Like [`Balanced::measure_round`], but also checks that the write gap stays below [`GAP`].
+    /// Like [`BalancedCluster::measure_round`], but also checks that the write gap stays below [`GAP`].
     pub(super) async fn run_round(&self) -> Result<()> {
         let gap = self.measure_round().await?;
         ensure!(gap < self.context.bound(GAP), "the longest gap is {gap:?}");
@@ -76,7 +76,7 @@ impl<'c> Balanced<'c> {
     /// Approves the proposed round under write load, and checks that the cluster stays Ready, loses no
     /// writes and ends up balanced. Returns the longest write gap.
     pub(super) async fn measure_round(&self) -> Result<Duration> {
-        self.unbalanced("ReportOnly").await?;
+        self.wait_for_unbalanced("ReportOnly").await?;
         self.cluster.ready(Instant::now(), LIMIT).await?;
         let before = self.busiest_percent().await?;
         let (took, gap) = tokio::select! {
@@ -109,13 +109,13 @@ impl<'c> Balanced<'c> {
     /// copies.
     async fn until_not_ready(&self) -> String {
         let mut changes = pin!(self.changes());
-        let mut has_missed_a_node = false;
+        let mut saw_slow_node = false;
         loop {
             let Some(Ok(cr)) = changes.next().await else { continue };
             match condition(&cr, "Ready").filter(|ready| ready.status != "True") {
-                None => has_missed_a_node = false,
-                Some(ready) if self.is_missed_node(ready) => has_missed_a_node = true,
-                Some(_) if has_missed_a_node => {}
+                None => saw_slow_node = false,
+                Some(ready) if self.reports_slow_node(ready) => saw_slow_node = true,
+                Some(_) if saw_slow_node => {}
                 Some(ready) => return format!("{}: {}", ready.reason, ready.message),
             }
         }
@@ -125,7 +125,7 @@ impl<'c> Balanced<'c> {
     pub(super) async fn check_balanced(&self, when: &str) -> Result<()> {
         let percent = self.busiest_percent().await?;
         self.context.say(format_args!("{when}: the busiest shard has {percent} % of the mean {}", self.by));
-        ensure!(percent < BALANCED_PERCENT, "{when} the busiest shard has {percent} % of the mean");
+        ensure!(percent < MAX_LOAD_PERCENT, "{when} the busiest shard has {percent} % of the mean");
         Ok(())
     }
 
@@ -144,15 +144,15 @@ impl<'c> Balanced<'c> {
     }
 
     /// Watches the cluster, and returns it on its next update. Once a node has been unresponsive (see
-    /// [`Balanced::until_not_ready`]), only balance-related changes count.
+    /// [`BalancedCluster::until_not_ready`]), only balance-related changes count.
     async fn until_status_changes(&self, before: &ValkeyCluster) -> ValkeyCluster {
         let record = |cr: &ValkeyCluster| cr.status.as_ref().and_then(|status| status.balance.clone());
         let mut changes = pin!(self.changes());
-        let mut has_missed_a_node = false;
+        let mut saw_slow_node = false;
         loop {
             let Some(Ok(cr)) = changes.next().await else { continue };
-            has_missed_a_node |= condition(&cr, "Ready").is_some_and(|ready| self.is_missed_node(ready));
-            let has_changed = if has_missed_a_node {
+            saw_slow_node |= condition(&cr, "Ready").is_some_and(|ready| self.reports_slow_node(ready));
+            let has_changed = if saw_slow_node {
                 record(&cr) != record(before) || condition(&cr, "Unbalanced").is_some()
             } else {
                 cr.resource_version() != before.resource_version()
@@ -169,8 +169,8 @@ impl<'c> Balanced<'c> {
     }
 
     /// Whether `Ready` reports an unresponsive node that concurrent scenarios may have slowed down.
-    fn is_missed_node(&self, ready: &Condition) -> bool {
-        self.context.shares_machine && SILENT_NODE.contains(&ready.reason.as_str())
+    fn reports_slow_node(&self, ready: &Condition) -> bool {
+        self.context.shares_machine && UNRESPONSIVE_REASONS.contains(&ready.reason.as_str())
     }
 
     /// Returns the busiest primary's load over half a window, as a percentage of the mean.

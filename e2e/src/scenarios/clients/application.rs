@@ -31,11 +31,11 @@ use crate::harness::wait::eventually;
 /// range.
 const LANES: u16 = 8;
 /// The time between two writes to a key.
-const PACE: Duration = Duration::from_millis(200);
+const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for a program to start on a busy machine.
-const START: Duration = Duration::from_mins(3);
+const START_TIMEOUT: Duration = Duration::from_mins(3);
 /// Timeout for a publisher to reach a node.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The value of the read-only keys.
 const CONSTANT: &str = "constant";
 
@@ -44,7 +44,7 @@ type Reply = Result<String, String>;
 
 /// The impact of a change on an application.
 #[derive(Default)]
-pub(super) struct Noticed {
+pub(super) struct Impact {
     /// The busy client's longest gap between successful write-and-read cycles on one slot.
     pub(super) busy: Duration,
     /// How long the idle client took to write to every key after the change.
@@ -59,13 +59,13 @@ pub(super) struct Noticed {
     pub(super) stuck: Vec<&'static str>,
 }
 
-impl Noticed {
+impl Impact {
     pub(super) fn longest_gap(&self) -> Duration {
         self.busy.max(self.idle).max(self.subscriber)
     }
 }
 
-impl fmt::Display for Noticed {
+impl fmt::Display for Impact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [busy, idle, subscriber] = [self.busy, self.idle, self.subscriber].map(|gap| gap.as_secs_f64());
         let errors: u64 = self.errors.values().sum();
@@ -83,8 +83,8 @@ struct State {
     waiting: BTreeMap<u64, oneshot::Sender<Reply>>,
     /// When each lane of the busy client last wrote and read.
     served: BTreeMap<u16, Instant>,
-    heard: Option<Instant>,
-    noticed: Noticed,
+    last_message: Option<Instant>,
+    impact: Impact,
 }
 
 /// A program's stdin, and the state collected from its stdout.
@@ -131,10 +131,10 @@ impl Application {
         for host in announced_hosts(cluster).await? {
             let address = SocketAddr::new(host.parse()?, CLIENT_PORT);
             tasks.spawn(publish(cluster.open_access(), address, channel.clone()));
-            tokio::time::sleep(PACE / 2).await;
+            tokio::time::sleep(WRITE_INTERVAL / 2).await;
         }
         let application = Self { is_tuned, channel, pipes, _tasks: tasks, _process: child };
-        let first = application.noticed(START).await;
+        let first = application.take_impact(START_TIMEOUT).await;
         ensure!(first.stuck.is_empty(), "{} does not start: {first}; see {}", library.name, log.display());
         Ok(application)
     }
@@ -153,7 +153,7 @@ impl Application {
 
     /// Wakes the idle client, waits up to `limit` for all clients to work, and returns the impact since
     /// the last call.
-    pub(super) async fn noticed(&self, limit: Duration) -> Noticed {
+    pub(super) async fn take_impact(&self, limit: Duration) -> Impact {
         let (pipes, began) = (&self.pipes, Instant::now());
         let wake = async {
             let writes = join_all((0..LANES).map(|lane| pipes.write_until_acknowledged("idle", lane)));
@@ -161,12 +161,12 @@ impl Application {
         };
         let since = |at: &Instant| *at > began;
         let busy = pipes
-            .comes_true(limit, |s| s.served.values().filter(|at| since(at)).count() == usize::from(LANES));
-        let subscriber = pipes.comes_true(limit, |state| state.heard.as_ref().is_some_and(since));
+            .wait_until(limit, |s| s.served.values().filter(|at| since(at)).count() == usize::from(LANES));
+        let subscriber = pipes.wait_until(limit, |state| state.last_message.as_ref().is_some_and(since));
         let ((is_awake, idle), busy, subscriber) = tokio::join!(wake, busy, subscriber);
         let clients = [("busy", busy), ("idle", is_awake), ("subscriber", subscriber)];
         let stuck = clients.into_iter().filter(|(_, works)| !works).map(|(client, _)| client).collect();
-        Noticed { idle, stuck, ..std::mem::take(&mut lock(&pipes.state).noticed) }
+        Impact { idle, stuck, ..std::mem::take(&mut lock(&pipes.state).impact) }
     }
 }
 
@@ -175,7 +175,7 @@ pub(super) async fn write_constants(cluster: &Cluster) -> Result<()> {
     let keys: Vec<(u16, String)> = (0..LANES).map(|lane| (slot(lane), key(CONSTANT, lane))).collect();
     let commands: Vec<Command<'_>> =
         keys.iter().map(|(slot, key)| Command { slot: *slot, words: vec!["SET", key, CONSTANT] }).collect();
-    let mut pipelines = Pipelines::new(cluster, START).await?;
+    let mut pipelines = Pipelines::new(cluster, START_TIMEOUT).await?;
     let replies = pipelines.send(&commands).await?;
     ensure!(replies.iter().all(|reply| reply.error().is_none()), "the replies are {replies:?}");
     pipelines.wait_for_replicas(1).await.context("write the constant keys")
@@ -185,11 +185,11 @@ pub(super) async fn write_constants(cluster: &Cluster) -> Result<()> {
 /// caused by the subscriber.
 async fn publish(access: Access, address: SocketAddr, channel: String) {
     loop {
-        let connection = Connection::open(&access, address, PATIENCE).await;
-        tokio::time::sleep(PACE).await;
+        let connection = Connection::open(&access, address, PUBLISH_TIMEOUT).await;
+        tokio::time::sleep(WRITE_INTERVAL).await;
         let Ok(mut node) = connection else { continue };
-        while node.call(&["PUBLISH", &channel, "hello"], PATIENCE).await.is_ok() {
-            tokio::time::sleep(PACE * 3).await;
+        while node.call(&["PUBLISH", &channel, "hello"], PUBLISH_TIMEOUT).await.is_ok() {
+            tokio::time::sleep(WRITE_INTERVAL * 3).await;
         }
     }
 }
@@ -207,8 +207,9 @@ impl Pipes {
         while let Ok(Some(line)) = output.next_line().await {
             let mut state = lock(&self.state);
             if line == "message" {
-                let gap = state.heard.replace(Instant::now()).map(|at| at.elapsed()).unwrap_or_default();
-                state.noticed.subscriber = state.noticed.subscriber.max(gap);
+                let gap =
+                    state.last_message.replace(Instant::now()).map(|at| at.elapsed()).unwrap_or_default();
+                state.impact.subscriber = state.impact.subscriber.max(gap);
             } else if let Some((id, reply)) = parse_reply(&line)
                 && let Some(caller) = state.waiting.remove(&id)
             {
@@ -228,13 +229,13 @@ impl Pipes {
             state.requests
         };
         self.input.lock().await.write_all(format!("{id} {command}\n").as_bytes()).await.ok()?;
-        let count = |error| *lock(&self.state).noticed.errors.entry(error).or_default() += 1;
+        let count = |error| *lock(&self.state).impact.errors.entry(error).or_default() += 1;
         reply.await.ok()?.map_err(count).ok()
     }
 
     async fn write_until_acknowledged(&self, client: &str, lane: u16) {
         while self.call(format!("{client} set {} 1", key(client, lane))).await.is_none() {
-            tokio::time::sleep(PACE).await;
+            tokio::time::sleep(WRITE_INTERVAL).await;
         }
     }
 
@@ -245,14 +246,14 @@ impl Pipes {
                 let mut state = lock(&self.state);
                 let gap =
                     state.served.insert(lane, Instant::now()).map(|at| at.elapsed()).unwrap_or_default();
-                state.noticed.busy = state.noticed.busy.max(gap);
-                state.noticed.wrong.extend((value != CONSTANT).then_some(value));
+                state.impact.busy = state.impact.busy.max(gap);
+                state.impact.wrong.extend((value != CONSTANT).then_some(value));
             }
-            tokio::time::sleep(PACE).await;
+            tokio::time::sleep(WRITE_INTERVAL).await;
         }
     }
 
-    async fn comes_true(&self, limit: Duration, condition: impl Fn(&State) -> bool) -> bool {
+    async fn wait_until(&self, limit: Duration, condition: impl Fn(&State) -> bool) -> bool {
         let holds = async || condition(&lock(&self.state)).then_some(()).context("it does not");
         eventually("a client to work", limit, holds).await.is_ok()
     }

@@ -33,16 +33,16 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The target gap for a planned change. Exceeding it is only reported, because the programs compete
 /// with the cluster for CPU.
-const GOAL: Duration = Duration::from_secs(2);
+const TARGET_GAP: Duration = Duration::from_secs(2);
 /// The maximum gap for a planned change. Anything longer means that the library waited for a timeout.
-const LONGEST_GAP: Duration = Duration::from_secs(20);
+const MAX_GAP: Duration = Duration::from_secs(20);
 /// Timeout for a client to recover from a change. Lettuce's command timeout is one minute.
-const RECOVERY: Duration = Duration::from_secs(90);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 /// The maximum number of starts to get a subscriber onto a given worker. Each has a one-in-three
 /// chance.
-const MOST_STARTS: usize = 40;
+const MAX_STARTS: usize = 40;
 /// Idle connections to open per node. This exceeds what all the programs together open to one node.
-const CROWD: usize = 150;
+const IDLE_CONNECTIONS: usize = 150;
 
 /// A library with its built program.
 struct Participant {
@@ -67,7 +67,7 @@ impl Participant {
 
     /// Restarts the program until its subscriber connects to a node on `worker`.
     async fn subscribe_on(&mut self, sandbox: &Sandbox, cluster: &Cluster, worker: &str) -> Result<()> {
-        for _ in 0..MOST_STARTS {
+        for _ in 0..MAX_STARTS {
             self.prepare(sandbox, cluster, Change::LostWorker).await?;
             if let Some(application) = &self.application
                 && application.is_subscribed_on(cluster, worker).await?
@@ -104,10 +104,11 @@ async fn run(context: &TestContext) -> Result<()> {
             try_join_all(placed).await?;
         }
         // Discard the gaps and errors from startup.
-        join_all(participants.iter().flat_map(|p| &p.application).map(|a| a.noticed(RECOVERY))).await;
+        join_all(participants.iter().flat_map(|p| &p.application).map(|a| a.take_impact(RECOVERY_TIMEOUT)))
+            .await;
         let hosts = announced_hosts(&cluster).await?;
         let fault = change.make(context, &cluster).await?;
-        faults.extend(judge(context, change, &mut participants).await);
+        faults.extend(find_violations(context, change, &mut participants).await);
         if let Some(fault) = fault {
             fault.repair()?;
             if change == Change::Drain {
@@ -158,7 +159,8 @@ async fn crowd_other_workers(cluster: &Cluster, worker: &str) -> Result<Vec<Serv
     let (workers, mut connections) = (cluster.workers().await?, Vec::new());
     for (pod, address) in cluster.addresses().await? {
         if workers.get(&pod).is_some_and(|other| other != worker) {
-            connections.extend(try_join_all((0..CROWD).map(|_| Server::at(cluster, address))).await?);
+            connections
+                .extend(try_join_all((0..IDLE_CONNECTIONS).map(|_| Server::at(cluster, address))).await?);
         }
     }
     Ok(connections)
@@ -166,22 +168,26 @@ async fn crowd_other_workers(cluster: &Cluster, worker: &str) -> Result<Vec<Serv
 
 /// Prints the impact on each application and returns the violations. An application that has not
 /// recovered is stopped, so that it does not affect the result of the next change.
-async fn judge(context: &TestContext, change: Change, participants: &mut [Participant]) -> Vec<String> {
-    let judge_one = async |participant: &mut Participant| {
+async fn find_violations(
+    context: &TestContext,
+    change: Change,
+    participants: &mut [Participant],
+) -> Vec<String> {
+    let check_participant = async |participant: &mut Participant| {
         let application = participant.application.as_ref()?;
-        let noticed = application.noticed(RECOVERY).await;
+        let impact = application.take_impact(RECOVERY_TIMEOUT).await;
         let settings = if application.is_tuned { " (tuned)" } else { "" };
-        let line = format!("{}, {}{settings}: {noticed}", change.name(), participant.library.name);
-        let exceeds = |limit| change.is_planned() && noticed.longest_gap() > limit;
-        context.say(format_args!("{line}{}", if exceeds(GOAL) { " (goal missed)" } else { "" }));
-        if !noticed.stuck.is_empty() {
+        let line = format!("{}, {}{settings}: {impact}", change.name(), participant.library.name);
+        let exceeds = |limit| change.is_planned() && impact.longest_gap() > limit;
+        context.say(format_args!("{line}{}", if exceeds(TARGET_GAP) { " (goal missed)" } else { "" }));
+        if !impact.stuck.is_empty() {
             participant.application = None;
-            return Some(format!("{line}; not recovered: {}", noticed.stuck.join(", ")));
+            return Some(format!("{line}; not recovered: {}", impact.stuck.join(", ")));
         }
-        if !noticed.wrong.is_empty() {
-            return Some(format!("{line}; wrong values: {:?}", noticed.wrong));
+        if !impact.wrong.is_empty() {
+            return Some(format!("{line}; wrong values: {:?}", impact.wrong));
         }
-        exceeds(LONGEST_GAP).then_some(line)
+        exceeds(MAX_GAP).then_some(line)
     };
-    join_all(participants.iter_mut().map(judge_one)).await.into_iter().flatten().collect()
+    join_all(participants.iter_mut().map(check_participant)).await.into_iter().flatten().collect()
 }

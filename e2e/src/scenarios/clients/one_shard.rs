@@ -28,25 +28,25 @@ async fn run(context: &TestContext) -> Result<()> {
     settled(&cluster).await?;
     let service = service_address(context, &cluster, "valkey-demo-primary").await?;
 
-    let mut writer = count(&cluster, service, 1).await?;
+    let mut writer = increment_counter(&cluster, service, 1).await?;
     let mut subscriber = Server::primary(&cluster, 0).await?;
     subscriber.call(&["SSUBSCRIBE", "news"]).await?;
     handed_over(context, &cluster).await?;
     ensure_closed(&mut writer, "a client of the Service").await?;
     ensure_closed(&mut subscriber, "a sharded subscriber").await?;
-    count(&cluster, service, 2).await?;
+    increment_counter(&cluster, service, 2).await?;
 
     patch(&cluster, json!({ "replicas": 0 })).await?;
     settled(&cluster).await?;
     let hosts = announced_hosts(&cluster).await?;
     Change::Restart.make(context, &cluster).await?;
     ensure_announces(&cluster, &hosts, "after a restart without replicas").await?;
-    count(&cluster, service, 3).await.map(drop)
+    increment_counter(&cluster, service, 3).await.map(drop)
 }
 
 /// Reconnects until the Service routes to the primary, then increments a counter and checks that it
 /// equals `expected`.
-async fn count(cluster: &Cluster, service: SocketAddr, expected: u64) -> Result<Server> {
+async fn increment_counter(cluster: &Cluster, service: SocketAddr, expected: u64) -> Result<Server> {
     let (server, value) = eventually("the Service to lead to the primary", LIMIT, async || {
         let mut server = Server::at(cluster, service).await?;
         let value = server.number(&["INCR", "counter"]).await?;
@@ -57,8 +57,8 @@ async fn count(cluster: &Cluster, service: SocketAddr, expected: u64) -> Result<
     Ok(server)
 }
 
-async fn ensure_closed(connection: &mut Server, whose: &str) -> Result<()> {
-    eventually(&format!("the connection of {whose} to be closed"), LIMIT, async || {
+async fn ensure_closed(connection: &mut Server, client: &str) -> Result<()> {
+    eventually(&format!("the connection of {client} to be closed"), LIMIT, async || {
         let reply = connection.attempt(&["PING"]).await;
         ensure!(reply.is_err(), "it replies {reply:?}");
         Ok(())

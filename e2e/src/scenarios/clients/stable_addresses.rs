@@ -51,9 +51,9 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Deletes a primary, and checks that this causes exactly one planned failover and replaces no other
 /// Pod.
 async fn delete_primary(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    let (pods, before) = (cluster.uids().await?, hand_overs(context, cluster).await?);
+    let (pods, before) = (cluster.uids().await?, count_planned_failovers(context, cluster).await?);
     Change::DeletedPrimary.make(context, cluster).await?;
-    let count = hand_overs(context, cluster).await? - before;
+    let count = count_planned_failovers(context, cluster).await? - before;
     ensure!(count == 1, "a deleted Pod has caused {count} hand-overs");
     let replaced = pods.difference(&cluster.uids().await?).count();
     ensure!(replaced == 1, "{replaced} Pods were replaced");
@@ -63,7 +63,7 @@ async fn delete_primary(context: &TestContext, cluster: &Cluster) -> Result<()> 
     Ok(())
 }
 
-async fn hand_overs(context: &TestContext, cluster: &Cluster) -> Result<usize> {
+async fn count_planned_failovers(context: &TestContext, cluster: &Cluster) -> Result<usize> {
     let started = "--field-selector=reason=HandOverStarted,involvedObject.kind=ValkeyCluster";
     Ok(context
         .kubectl(&["get", "events", "-n", &cluster.namespace, started, "-oname"])
@@ -82,8 +82,8 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
         context.leave_out("an address that is released late (needs Kubernetes 1.33)", why);
     }
     let deleted = async {
-        let of_nodes = "--selector=app.kubernetes.io/component=node-service";
-        context.kubectl(&["delete", "services", "-n", &cluster.namespace, of_nodes, "--wait=false"]).await?;
+        let selector = "--selector=app.kubernetes.io/component=node-service";
+        context.kubectl(&["delete", "services", "-n", &cluster.namespace, selector, "--wait=false"]).await?;
         // The operator creates Services in order, so once the second exists it has tried the first.
         let second = async || service_address(context, cluster, &name(1)).await;
         eventually("the second Service to be back", LIMIT, second).await
@@ -110,14 +110,14 @@ async fn lose_primary_without_operator(
 ) -> Result<()> {
     let (primary, load) = (cluster.primary_of(0).await?, Load::confirmed(context, cluster).await?);
     scale_operator(&context.client, 0).await?;
-    let alone = async {
+    let result = async {
         kill_server(context, cluster, &primary).await?;
         eventually("Valkey to elect a primary", LIMIT, async || cluster.primary_of(0).await).await?;
         eventually("the crashed Pod to leave its Services", LIMIT, async || {
             let ready = "-o=jsonpath={.items[*].endpoints[?(@.conditions.ready==true)].targetRef.name}";
-            let of_nodes = "--selector=app.kubernetes.io/component=node-service";
+            let selector = "--selector=app.kubernetes.io/component=node-service";
             let pods = context
-                .kubectl(&["get", "endpointslices", "-n", &cluster.namespace, of_nodes, ready])
+                .kubectl(&["get", "endpointslices", "-n", &cluster.namespace, selector, ready])
                 .await?;
             ensure!(pods.contains("valkey-") && !pods.contains(&primary), "the endpoints are {pods}");
             Ok(())
@@ -126,7 +126,7 @@ async fn lose_primary_without_operator(
     }
     .await;
     scale_operator(&context.client, 2).await?;
-    alone?;
+    result?;
     settled(cluster).await?;
     let (report, _) = load.end(context, "without an operator").await?;
     ensure!(report.lost() == 0, "confirmed writes are lost: {}", report.summary());

@@ -41,10 +41,10 @@ async fn with_addresses(context: &TestContext) -> Result<()> {
 
     quota::limit_services(context, &cluster.namespace, 0).await?;
     patch(&cluster, json!({ "networking": { "addresses": "Service" } })).await?;
-    let names_the_field = |cr: &ValkeyCluster| {
+    let mentions_field = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|status| status.message.contains("spec.networking.addresses"))
     };
-    cluster.says("the status to name the way out", LIMIT, names_the_field).await?;
+    cluster.says("the status to name the way out", LIMIT, mentions_field).await?;
     ensure_announces(&cluster, &pods, "without Services").await?;
 
     quota::remove_limit(context, &cluster.namespace).await?;
