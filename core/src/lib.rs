@@ -1,10 +1,11 @@
-//! The pure part of the operator for Valkey Cluster: what it wants, decides, writes and reports.
+//! The pure core of the Valkey Cluster operator: desired state, planning, generated resources and
+//! status reporting.
 //!
-//! No I/O, no clock, no randomness, no unordered maps: the same [`model::Snapshot`] always gives
-//! the same [`model::Plan`]. The crate `valkey-cluster-operator` reads the snapshot and carries out
-//! the plan; its first page is the map of all modules.
+//! This crate uses no I/O, clock, randomness or unordered maps, so the same [`model::Snapshot`] always
+//! produces the same [`model::Plan`]. The `valkey-cluster-operator` crate collects the snapshot and
+//! executes the plan. See its top-level documentation for an overview of all modules.
 //!
-//! Only the module [`api`] is a public interface that stays compatible.
+//! Only the [`api`] module is a stable public interface.
 
 pub mod api;
 pub mod installation;

@@ -3,11 +3,11 @@
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use serde_json::Value;
 
-/// Parses a JSON list of the peers of a `NetworkPolicy`.
+/// Parses a JSON list of `NetworkPolicy` peers.
 ///
 /// # Errors
-/// A sentence, if it is no such list. A misspelt field is an error too, because a selector without
-/// it would admit more Pods.
+/// Fails if the text is not a list of peers. A misspelled field is an error too, because ignoring it
+/// would make a selector admit more Pods.
 pub fn parse_default_clients(text: &str) -> Result<Vec<NetworkPolicyPeer>, String> {
     let advice =
         || r#"specify a JSON list of NetworkPolicy peers, such as [{"podSelector": {}}], or []"#.to_owned();

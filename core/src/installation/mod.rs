@@ -1,5 +1,5 @@
-//! What the operator and the plugin know about the installation of the operator: its names, its
-//! port and its permissions. The crate `xtask` generates the manifests from them.
+//! The names, port and permissions of an operator installation, shared by the operator and the plugin.
+//! The `xtask` crate generates the manifests from them.
 
 mod clients;
 mod namespaces;
@@ -11,9 +11,9 @@ pub use namespaces::parse_namespaces;
 
 /// Namespace of the operator.
 pub const NAMESPACE: &str = "valkey-operator-system";
-/// Name of the container in the Pods of the operator.
+/// Container name in the operator Pods.
 pub const CONTAINER: &str = "operator";
 /// Port of `/metrics`, `/livez` and `/readyz`.
 pub const HTTP_PORT: i32 = 8080;
-/// Exit code of the operator if the API server refuses the token of its Pod.
+/// The operator's exit code when the API server rejects its service account token.
 pub const TOKEN_REFUSED: u8 = 4;

@@ -1,9 +1,9 @@
 //! Reads lists of namespaces.
 
-/// Parses names of namespaces, separated by commas. Returns each name once, sorted.
+/// Parses a comma-separated list of namespaces. The result is sorted and deduplicated.
 ///
 /// # Errors
-/// A message about the first name that is not valid.
+/// Reports the first invalid name.
 pub fn parse_namespaces(text: &str) -> Result<Vec<String>, String> {
     let mut names: Vec<String> =
         text.split(',').map(str::trim).filter(|n| !n.is_empty()).map(str::to_owned).collect();
@@ -18,7 +18,7 @@ pub fn parse_namespaces(text: &str) -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-/// Whether this is a DNS label (RFC 1123), as names of namespaces have to be.
+/// Whether `name` is an RFC 1123 DNS label, as required for namespaces.
 fn is_dns_label(name: &str) -> bool {
     let alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     (1..=63).contains(&name.len())

@@ -1,25 +1,25 @@
 //! Permissions of the operator, listed without wildcards, each with its purpose.
 //!
-//! For all namespaces they form a `ClusterRole`. For selected namespaces there is a Role in each of
-//! them, and the `ClusterRole` only allows listing and watching workers.
+//! An operator that watches all namespaces gets them through a `ClusterRole`. Otherwise it gets a Role
+//! in each watched namespace, and the `ClusterRole` only allows listing and watching workers.
 
 use crate::api;
 
-/// One rule of a role: each of the verbs is allowed on each of the resources.
+/// An RBAC rule, which allows each of the verbs on each of the resources.
 #[derive(Clone, Copy, Debug)]
 pub struct Permission {
     /// The API group; empty for the core group.
     pub group: &'static str,
     /// Resources, or subresources such as `pods/status`.
     pub resources: &'static [&'static str],
-    /// What is allowed on them.
+    /// The allowed verbs.
     pub verbs: &'static [&'static str],
-    /// Why it is needed.
+    /// Why the permission is needed.
     pub purpose: &'static str,
 }
 
 impl Permission {
-    /// Returns the rule with these fields.
+    /// Creates a rule.
     pub const fn new(
         group: &'static str,
         resources: &'static [&'static str],
@@ -30,7 +30,7 @@ impl Permission {
     }
 }
 
-/// Permissions for objects in namespaces.
+/// Permissions for namespaced objects.
 pub const NAMESPACED: &[Permission] = &[
     Permission::new(api::GROUP, &["valkeyclusters"], &["get", "list", "watch"], "Read cluster specs."),
     Permission::new(api::GROUP, &["valkeyclusters/status"], &["patch"], "Update cluster status."),
@@ -87,7 +87,7 @@ pub const NAMESPACED: &[Permission] = &[
     Permission::new("events.k8s.io", &["events"], &["create", "patch"], "Emit events."),
 ];
 
-/// Additional permissions of an operator for all namespaces.
+/// Additional permissions for an operator that watches all namespaces.
 pub const EVERYWHERE: &[Permission] = &[Permission::new(
     "",
     &["namespaces"],
@@ -95,7 +95,7 @@ pub const EVERYWHERE: &[Permission] = &[Permission::new(
     "Detect terminating namespaces, and read the IDs that OpenShift assigns to a namespace's Pods.",
 )];
 
-/// Permissions for objects outside of namespaces.
+/// Permissions for cluster-scoped objects.
 pub const GLOBAL: &[Permission] =
     &[Permission::new("", &["nodes"], &["list", "watch"], "Decide where to place Valkey Pods.")];
 

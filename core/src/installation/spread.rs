@@ -1,6 +1,7 @@
-//! Decides when an operator Pod must leave the leader's worker. Pure.
+//! Decides when an operator Pod must move off the leader's worker.
 //!
-//! The scheduler separates the Pods if it can, but never revisits Pods that it had to put together during a drain.
+//! The scheduler spreads the Pods if it can, but never revisits Pods that it had to co-locate during a
+//! drain.
 
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt;
@@ -8,7 +9,8 @@ use kube::ResourceExt;
 use crate::model::{Scheduling, Template};
 use crate::resources::worker::worker_from_node;
 
-/// Returns a standby to delete, if all operator Pods run on the leader's worker although another one could take it.
+/// Returns a standby to delete if all operator Pods run on the leader's worker and another worker is
+/// available.
 pub fn standby_to_move<'p, 'w>(
     leader: &str,
     pods: &'p [Pod],
@@ -16,7 +18,8 @@ pub fn standby_to_move<'p, 'w>(
 ) -> Option<&'p Pod> {
     let own = pods.iter().find(|pod| pod.name_any() == leader)?;
     let spec = own.spec.as_ref()?;
-    // Pods of another ReplicaSet, or terminating ones, mean that a rolling update or a drain is under way.
+    // A Pod that is terminating or belongs to another ReplicaSet means that a drain or rolling update
+    // is in progress.
     let is_beside_leader = |pod: &Pod| {
         pod.owner_references() == own.owner_references()
             && pod.metadata.deletion_timestamp.is_none()

@@ -1,17 +1,17 @@
-//! Users of Valkey: the rules for `ACL SETUSER`, and the line that `ACL LIST` shows for a user.
+//! Valkey users: their `ACL SETUSER` rules and their `ACL LIST` lines.
 //!
-//! A node shows the rules of a user in a normalized order (measured on Valkey 8.0.1, 8.1.1 and
-//! 9.1.2). For simple rules the expected line is therefore computed. For other rules the line that
-//! the node showed right after they were set is stored and compared.
+//! A node lists a user's rules in a normalized order (measured on Valkey 8.0.1, 8.1.1 and 9.1.2). For
+//! simple rules, the operator computes the expected line. For other rules, it reads the line back right
+//! after setting them and stores it for later comparison.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ids::{Moment, NodeId};
 
-/// SHA-256 of a password in hexadecimal digits, as Valkey stores it.
+/// A hex-encoded SHA-256 password hash, as Valkey stores it.
 pub type Digest = String;
 
-/// A user of `spec.users`.
+/// An entry in `spec.users`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct User {
     /// Whether the user may log in.
@@ -33,13 +33,13 @@ impl User {
         }
     }
 
-    /// Whether any password is accepted, by its field or by one of the rules.
+    /// Whether the user can log in with any password, through either `passwords` or a `nopass` rule.
     pub fn is_open(&self) -> bool {
         self.passwords == Passwords::Any || needs_no_password(self.rules.iter().map(String::as_str))
     }
 }
 
-/// Whether one of these rules makes any password valid.
+/// Whether the rules include `nopass`.
 fn needs_no_password<'a>(mut rules: impl Iterator<Item = &'a str>) -> bool {
     rules.any(|rule| rule.eq_ignore_ascii_case("nopass"))
 }
@@ -51,21 +51,21 @@ pub enum Passwords {
     None,
     /// Any password is accepted (`nopass`).
     Any,
-    /// Each of the passwords under these keys of a Secret.
+    /// The passwords stored under these keys in a Secret.
     In {
-        /// Name of the Secret, in the namespace of the cluster.
+        /// Name of the Secret, in the cluster's namespace.
         secret: String,
         /// Keys of the Secret.
         keys: Vec<String>,
     },
     /// The passwords that the operator generates.
     Generated {
-        /// Name of the Secret that it stores them in.
+        /// Name of the Secret that stores the passwords.
         secret: String,
     },
 }
 
-/// Hashes of the passwords of the system users that nodes may have at present.
+/// Password hashes of the system users that nodes may currently have.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SystemUserHashes {
     /// Password of the operator's user.
@@ -76,30 +76,29 @@ pub struct SystemUserHashes {
     pub replication: Digest,
     /// Password of the exporter's user.
     pub exporter: Digest,
-    /// Password of the users of backups and restores.
+    /// Password of the backup and restore users.
     pub transfer: Digest,
-    /// When the exporter's password was last changed. Exporters in Pods created before use an
-    /// earlier password.
+    /// When the exporter's password was last changed. Exporters in older Pods still use a previous
+    /// password.
     pub exporter_since: Moment,
-    /// Why the Secret has to be written again: new passwords were requested, a password is missing,
-    /// or a file in it is outdated.
+    /// Why the Secret must be rewritten: a rotation was requested, a password is missing, or one of its
+    /// files is outdated.
     pub renew: Option<String>,
 }
 
 /// Users of one node: name → the rest of the user's line in `ACL LIST`.
 pub type AclList = BTreeMap<String, String>;
 
-/// Prefix of a stored reply that is an error of `ACL SETUSER` or `CONFIG SET`, not the value shown.
+/// Marks a stored reply as an `ACL SETUSER` or `CONFIG SET` error rather than a value that was read
+/// back.
 const REFUSED: &str = "refused: ";
 
-/// Returns the key under which the rules of this user are stored in [`AppliedValues`], next to the
-/// settings.
+/// Returns the key for this user's rules in [`AppliedValues`], which also holds settings.
 pub fn applied_key(user: &str) -> String {
     format!("user {user}")
 }
 
-/// The rules of a user in the syntax of `ACL SETUSER`, and the line that a node then shows, if it
-/// can be computed.
+/// A user's rules in `ACL SETUSER` syntax, with the expected `ACL LIST` line if it can be computed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AclRules {
     /// The rules, one per element.
@@ -114,20 +113,20 @@ impl AclRules {
     }
 }
 
-/// Returns the rules as one text, as stored in [`AppliedValues`].
+/// Joins the rules into a single string, as stored in [`AppliedValues`].
 pub fn rules_text(rules: &[String]) -> String {
     rules.join(" ")
 }
 
-/// Returns what is stored for rules or a setting that a node refused.
+/// Encodes the error for rejected rules or a rejected setting, for storage in [`AppliedValues`].
 pub fn encode_refusal(why: &str) -> String {
     format!("{REFUSED}{why}")
 }
 
-/// Settings and users that were set and read back: `(node, key) → (text set, text then shown)`.
+/// Settings and users that were set and read back: `(node, key) → (value set, value read back)`.
 pub type AppliedValues = BTreeMap<(NodeId, String), (String, String)>;
 
-/// Returns the node's error message if it refused exactly these rules.
+/// Returns the node's error message if it rejected exactly these rules.
 pub fn stored_refusal<'a>(
     node: &NodeId,
     user: &str,
@@ -138,12 +137,12 @@ pub fn stored_refusal<'a>(
     if *set == rules_text(&rules.words) { refusal_in(answer) } else { None }
 }
 
-/// Returns the node's error message if the stored reply is a refusal.
+/// Returns the node's error message if the stored reply is an error.
 pub fn refusal_in(answer: &str) -> Option<&str> {
     answer.strip_prefix(REFUSED)
 }
 
-/// Whether the node shows the user as these rules define it.
+/// Whether the user's `ACL LIST` line on this node matches the rules.
 pub fn is_in_effect(
     node: &NodeId,
     user: &str,
@@ -174,7 +173,7 @@ pub fn is_open(shown: &str) -> bool {
     is_on(shown) && needs_no_password(shown.split_whitespace())
 }
 
-/// Returns the rules that give a user the same line on another node.
+/// Returns the rules that reproduce this `ACL LIST` line on another node.
 pub fn rules_of(shown: &str) -> AclRules {
     let line: Vec<&str> = comparable_words(shown).collect();
     let words = ["reset"].iter().chain(&line).map(|word| (*word).to_owned()).collect();
@@ -193,8 +192,8 @@ pub fn parse_user_lines<'a>(lines: impl IntoIterator<Item = &'a str>) -> AclList
     lines.into_iter().filter_map(read).map(|(name, rest)| (name.to_owned(), rest.to_owned())).collect()
 }
 
-/// Returns the line that a node shows for a user with these rules. `None` if it cannot be computed:
-/// for selectors, and for a rule that revokes an earlier one.
+/// Returns the expected `ACL LIST` line for these rules. Returns `None` if it cannot be computed,
+/// because the rules contain a selector or override each other.
 pub fn expected_line(rules: &[String]) -> Option<String> {
     let mut user = ParsedUser::default();
     rules.iter().try_for_each(|rule| user.apply_rule(rule))?;
@@ -214,7 +213,7 @@ struct ParsedUser {
     commands: Vec<String>,
 }
 
-/// Patterns of keys or channels.
+/// Key or channel patterns.
 #[derive(Default)]
 struct Patterns {
     all: bool,
@@ -226,8 +225,8 @@ impl Patterns {
         Self { all: true, list: Vec::new() }
     }
 
-    /// Adds a pattern. Returns `None` for a pattern next to `*`, which Valkey refuses, and for a
-    /// repeated one, which Valkey merges by rules of its own.
+    /// Adds a pattern. Returns `None` if it follows `*`, which Valkey rejects, or is a duplicate, which
+    /// Valkey merges in ways that are not modeled here.
     fn add(&mut self, prefix: &str, pattern: &str) -> Option<()> {
         let is_repeated = |known: &String| known.ends_with(pattern);
         if self.all || self.list.iter().any(is_repeated) {
@@ -298,8 +297,8 @@ impl ParsedUser {
     }
 }
 
-/// Whether an earlier rule, such as `+config|get`, concerns what this command or subcommand names.
-/// Two different subcommands of one command are independent.
+/// Whether an earlier rule, such as `+config|get`, overlaps with the command or subcommand `name`.
+/// Different subcommands of the same command are independent.
 fn concerns_same_command(rule: &str, name: &str) -> bool {
     let Some(known) = rule.get(1..) else { return false };
     let are_other_subcommands = known.contains('|') && name.contains('|') && known != name;
@@ -314,8 +313,8 @@ mod tests {
         text.split_whitespace().map(str::to_owned).collect()
     }
 
-    /// Rules with the line that Valkey 8.0.1 showed for them. 8.1.1 shows the same, 9.1.2 omits
-    /// `sanitize-payload`.
+    /// The expected lines were captured from Valkey 8.0.1. They are identical on 8.1.1, while 9.1.2
+    /// omits `sanitize-payload`.
     #[test]
     fn the_line_of_plain_rules_is_known() {
         let (a, b) = ("a".repeat(64), "b".repeat(64));
@@ -340,7 +339,7 @@ mod tests {
         }
     }
 
-    /// The lines are those of Valkey 9.1.2.
+    /// The expected lines were captured from Valkey 9.1.2.
     #[test]
     fn the_line_shows_the_last_rule_for_databases() {
         for (given, shown) in [

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Separates the problems in the message of a condition.
+/// Separates multiple problems in a condition message.
 pub const PROBLEM_SEPARATOR: &str = "; also: ";
 
 /// A problem, and what to do about it.

@@ -1,11 +1,11 @@
-//! The delay between attempts that fail again and again.
+//! Exponential backoff.
 
 use std::ops::Add;
 
-/// Returns `first` doubled so many times, and at most `longest`. The delay can be a `Duration` or a
-/// number of any unit.
+/// Returns `first * 2^doublings`, capped at `longest`. The delay can be a `Duration` or a number in any
+/// unit.
 pub fn doubled_delay<D: Copy + Ord + Add<Output = D>>(first: D, doublings: u32, longest: D) -> D {
-    // After 64 doublings, every delay but zero is the longest one.
+    // After 64 doublings, any non-zero delay has reached the cap.
     (0..doublings.min(64)).fold(first.min(longest), |delay, _| (delay + delay).min(longest))
 }
 

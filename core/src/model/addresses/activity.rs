@@ -1,32 +1,33 @@
-//! What applications do on a node that they should have left.
+//! Tracks client activity on nodes that applications should no longer be using.
 
 use std::net::IpAddr;
 
 use crate::model::ids::Moment;
 
-/// A node's counters of its application clients.
+/// A sample of a node's application client counters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ClientSample {
     /// The number of `MOVED` replies and authentication errors.
     pub rejections: u64,
-    /// The number of `READONLY` commands, which reveals readers whose connections are too short to be listed.
+    /// The number of `READONLY` commands. This reveals readers whose connections are too short-lived to
+    /// appear in the client list.
     pub readers: u64,
     /// The number of `CLIENT KILL` commands. Each renewal of a replica's fence sends one, along with a `READONLY`.
     pub kills: u64,
-    /// The ID and source address of the newest open connection, if they were listed.
+    /// The ID and source address of the newest open connection, if connections were listed.
     pub newest: Option<(u64, IpAddr)>,
-    /// Whether they were listed, which is only worth its cost on a departing node.
+    /// Whether connections were listed, which is only worth the cost on a departing node.
     pub is_listed: bool,
 }
 
-/// How those counters have changed.
+/// When a node's client counters last changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Activity {
     /// When the operator began to watch the node.
     pub since: Moment,
     /// The node's last rejection of a client came after this time.
     pub rejected_after: Option<Moment>,
-    /// Its last rejection or new connection came after this time.
+    /// The node's last rejection or new connection came after this time.
     pub used_after: Option<Moment>,
     last: Option<(Moment, ClientSample)>,
 }

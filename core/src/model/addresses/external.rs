@@ -1,4 +1,4 @@
-//! Access from outside Kubernetes: what the spec asks for, and the Services of single nodes.
+//! Access from outside Kubernetes: the desired configuration and the per-node Services.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,15 +8,15 @@ use super::{Addresses, Route};
 use crate::model::ids::{Shard, Version};
 use crate::model::tls_mode::CLIENT_PORT;
 
-/// The first version whose nodes can tell clients another port than they tell each other.
+/// The first Valkey version that can announce different ports to clients and to peers.
 pub const CLIENT_PORTS_SINCE: Version = Version::new(9, 0, 0);
 
-/// How clients reach single nodes, besides the addresses of the Pods.
+/// How clients reach individual nodes, other than by Pod IP.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Access {
-    /// `spec.networking.addresses`. `resources::addresses` decides it for a spec without the field.
+    /// `spec.networking.addresses`. If it is unset, `resources::addresses` chooses the value.
     pub addresses: Option<Addresses>,
-    /// Whether a Service is to follow the primary.
+    /// Whether the cluster should have a Service that follows the primary.
     pub has_primary_service: bool,
     /// Whether `spec.networking.clientMode` is `Standalone`.
     pub has_standalone_clients: bool,
@@ -26,56 +26,59 @@ pub struct Access {
     pub external: Option<External>,
     /// Whether the spec has `networking.perNodeServices`.
     pub has_node_services: bool,
-    /// DNS domain of the Kubernetes cluster. Nodes return to it from their external names.
+    /// DNS domain of the Kubernetes cluster. Nodes switch back to it when they stop announcing external
+    /// hostnames.
     pub cluster_domain: String,
-    /// Why users without a password are not set now, as determined by `resources::exposure`.
+    /// Why passwordless users are currently withheld from the nodes, as determined by
+    /// `resources::exposure`.
     pub hold: Option<Hold>,
 }
 
 impl Access {
-    /// Whether the nodes are to announce the addresses of Services.
+    /// Whether the nodes should announce Service addresses.
     pub fn has_stable_addresses(&self) -> bool {
         self.addresses == Some(Addresses::Service)
     }
 }
 
-/// Why an exposed cluster does not get the users that need no password.
+/// Why passwordless users are not applied to an exposed cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Hold {
-    /// The spec would open the cluster to everybody.
+    /// The spec would allow unauthenticated access.
     SpecIsOpen,
-    /// The spec requires client certificates instead, but some node does not yet.
+    /// The spec requires client certificates instead of passwords, but not every node enforces them
+    /// yet.
     CertificatesPending,
 }
 
 /// Access from outside Kubernetes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct External {
-    /// The way of clients to a node.
+    /// How clients reach a node.
     pub mode: ExternalMode,
     /// Each node announces the name of its Service in this domain.
     pub domain: String,
     /// Annotations of the Services.
     pub service_annotations: BTreeMap<String, String>,
-    /// The networks that load balancers admit. Empty: all.
+    /// The CIDR ranges that the load balancers allow. An empty list allows all sources.
     pub source_ranges: Vec<String>,
-    /// The implementation of the load balancers; `None` for the default of the Kubernetes cluster.
+    /// The load balancer implementation; `None` uses the Kubernetes cluster's default.
     pub load_balancer_class: Option<String>,
 }
 
-/// The way of external clients to a node.
+/// How external clients reach a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExternalMode {
-    /// Through a gateway of the user at this port, which routes by the TLS server name.
+    /// Through a user-managed gateway on this port, which routes by TLS server name.
     Sni(u16),
-    /// Through a port of the workers for each node.
+    /// Through a `NodePort` Service for each node.
     NodePort,
     /// Through a load balancer for each node.
     LoadBalancer,
 }
 
 impl ExternalMode {
-    /// Returns the type of the Services that expose the nodes; `None` if the user does that.
+    /// Returns the Service type that exposes the nodes, or `None` if the user exposes them.
     pub fn service_kind(self) -> Option<ServiceKind> {
         match self {
             Self::Sni(_) => None,
@@ -84,7 +87,7 @@ impl ExternalMode {
         }
     }
 
-    /// Whether clients connect to another port than that of the Pods.
+    /// Whether clients connect to a different port than the Pods listen on.
     pub fn has_own_ports(self) -> bool {
         !matches!(self, Self::Sni(CLIENT_PORT) | Self::LoadBalancer)
     }
@@ -93,11 +96,11 @@ impl ExternalMode {
 /// The type of a Service.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ServiceKind {
-    /// It has an address within Kubernetes.
+    /// Reachable at a cluster IP.
     ClusterIp,
-    /// It also has a port on each worker.
+    /// Also reachable at a port on each worker.
     NodePort,
-    /// It also has a load balancer.
+    /// Also reachable through a load balancer.
     LoadBalancer,
 }
 
@@ -119,14 +122,14 @@ impl fmt::Display for ServiceKind {
     }
 }
 
-/// Where a Service leads.
+/// What a Service routes to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ServiceTarget {
-    /// To any member that is ready, for the first contact of a client from outside.
+    /// Any ready member. External clients use this for their initial connection.
     AnyMember,
-    /// To the primary of a cluster with one shard.
+    /// The primary of a single-shard cluster.
     Primary,
-    /// To a member of this shard: the Pod with this index, unless the Service has a [`Route`].
+    /// A member of this shard: the Pod with this index, unless a [`Route`] overrides it.
     Member(Shard, u16),
 }
 
@@ -142,14 +145,14 @@ impl ServiceTarget {
     }
 }
 
-/// What is known of the Service with the name of a [`ServiceTarget`].
+/// The observed state of the Service for a [`ServiceTarget`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ServiceState {
-    /// The name is free for this cluster.
+    /// The Service does not exist, so its name is available.
     Absent,
-    /// It belongs to somebody else, as the sentence says.
+    /// The Service has another owner, as the message explains.
     Foreign(String),
-    /// It belongs to this cluster.
+    /// The Service belongs to this cluster.
     Present(PresentService),
 }
 
@@ -160,44 +163,46 @@ impl ServiceState {
     }
 }
 
-/// A Service of this cluster.
+/// An existing Service that this cluster owns.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PresentService {
-    /// Its type.
+    /// The Service type.
     pub kind: ServiceKind,
-    /// The port at which its clients reach it; `None` while it has no address, or is terminating.
+    /// The port that clients connect to; `None` while the Service has no address or is terminating.
     pub port: Option<u16>,
-    /// Whether it is as the spec asks for a Service of its type.
+    /// Whether the Service matches the desired configuration for its type.
     pub is_current: bool,
-    /// Whether its `publishNotReadyAddresses` suits the Pod that it selects.
+    /// Whether `publishNotReadyAddresses` is set correctly for the selected Pod.
     pub follows_readiness: bool,
-    /// Whether it is being deleted. A load balancer is removed first, which can take minutes.
+    /// Whether the Service is being deleted. Its load balancer is removed first, which can take
+    /// minutes.
     pub terminating: bool,
-    /// Its cluster IP.
+    /// The cluster IP.
     pub ip: Option<IpAddr>,
-    /// Where it leads, if the operator decides that.
+    /// The current route, if the operator manages this Service's routing.
     pub route: Option<Route>,
-    /// Its `resourceVersion`. A write that is planned from an outdated cache must fail.
+    /// The `resourceVersion`, which makes a write fail if it was planned from a stale cache.
     pub version: Option<String>,
-    /// Its `uid`. Without it, an apply creates a Service that was deleted meanwhile, whatever
-    /// version it names, and that one gets another address.
+    /// The `uid`. Without it, an apply would recreate a concurrently deleted Service regardless of
+    /// `resourceVersion`, and the new Service would get a different address.
     pub uid: Option<String>,
 }
 
-/// What clients know of a Service that was deleted. The new one gets it again, unless it is taken.
+/// The address that clients know for a deleted Service. The recreated Service reuses it if it is still
+/// available.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct KnownAddress {
-    /// Its cluster IP.
+    /// The cluster IP.
     pub ip: Option<IpAddr>,
-    /// Its node port.
+    /// The node port.
     pub node_port: Option<u16>,
-    /// Whether the Service waits for them if they are taken. The API server releases them only
-    /// after the deletion is visible (`afterDelete` in its storage of Services).
+    /// Whether to wait for the IP and port if they are still allocated. The API server releases them
+    /// only after the deletion is visible (`afterDelete` in its Service storage).
     pub is_awaited: bool,
 }
 
 impl KnownAddress {
-    /// Whether clients know nothing of the Service.
+    /// Whether there is no address to reuse.
     pub fn is_empty(self) -> bool {
         self.ip.is_none() && self.node_port.is_none()
     }

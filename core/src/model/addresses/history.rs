@@ -1,4 +1,4 @@
-//! What earlier passes have seen of the ways of clients to the nodes.
+//! Observations from earlier reconciliations about how clients reach the nodes.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,59 +10,61 @@ use super::probes::Probes;
 use super::{PodAddresses, Route};
 use crate::model::ids::{Moment, NodeId};
 
-/// The longest that the operator waits for a Service, in milliseconds. A member then serves at its Pod address, or
-/// exits, because a broken route must not block rolling updates and drains.
+/// How long the operator waits for a Service, in milliseconds. After that, the member falls back to its
+/// Pod IP or exits, because a broken route must not block rolling updates and drains.
 pub const PATIENCE_MS: i64 = 20_000;
 
-/// How long a node's clients are watched closely after a Service has left it, in milliseconds.
+/// How long a node's clients are monitored closely after a Service stops selecting it, in milliseconds.
 pub const WATCH_MS: i64 = 60_000;
 
-/// Earlier observations of addresses and of the connections of clients.
+/// Earlier observations of addresses and client connections.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClientHistory {
-    /// Where the nodes run that have held a stable address. It outlasts a deleted Service.
+    /// The Pod IPs of nodes that have held a stable address. They are kept even if the Service is
+    /// deleted.
     pub pod_addresses: PodAddresses,
-    /// The address and the route that each Service last had. A deleted one gets them again.
+    /// Each Service's last address and route, used to recreate it if it is deleted.
     pub services: BTreeMap<ServiceTarget, (IpAddr, Route)>,
-    /// Since when each wanted Service has been missing.
+    /// When each desired Service went missing.
     pub missing_since: BTreeMap<ServiceTarget, Moment>,
     /// What each node announces, and since when.
     pub announced: BTreeMap<NodeId, Announced>,
-    /// Node → since when it lacks a stable address, or is on its way to another one.
+    /// When each node was first seen without a stable address or switching to a different one.
     pub unsettled_since: BTreeMap<NodeId, Moment>,
     /// When a node last began to announce a stable address.
     pub progress_at: Option<Moment>,
     /// The results of probes, including those of this pass.
     pub probes: Probes,
-    /// What applications do on the nodes that they should have left, up to and including this pass.
+    /// Client activity on nodes that applications should no longer be using, up to and including this
+    /// pass.
     pub activity: BTreeMap<NodeId, Activity>,
-    /// When stable addresses were last wanted or given to clients.
+    /// When stable addresses were last enabled or announced to clients.
     pub last_used: Option<Moment>,
-    /// The nodes that own slots or have owned some.
+    /// Current and former slot owners.
     pub primaries: BTreeMap<NodeId, PrimaryRecord>,
-    /// The Services that have led to each node. Connections outlast a change of the route.
+    /// The Services that have routed to each node. Established connections survive a route change.
     pub visits: BTreeMap<NodeId, BTreeMap<ServiceTarget, Visit>>,
-    /// Node → when it last closed the connections of its clients.
+    /// When each node last closed its client connections.
     pub closed_at: BTreeMap<NodeId, Moment>,
 }
 
-/// Whether a Service still leads to a node.
+/// Whether a Service may still route to a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Visit {
-    /// It last selected the node at this time, and no other route has been seen to work since.
+    /// The Service last selected the node at this time, and no new route has been verified since.
     Open(Moment),
-    /// Its next route has worked for the operator since this time.
+    /// The operator verified the Service's new route at this time.
     Ended(Moment),
 }
 
 /// What a node announces to clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Announced {
-    /// Its stable address.
+    /// The stable address.
     pub ip: Option<IpAddr>,
-    /// Its host name and port.
+    /// The hostname and port.
     pub endpoint: Option<Endpoint>,
-    /// Since when; `None` if no client has known it by anything else.
+    /// When the announcement last changed; `None` if clients have never seen a different one.
     pub since: Option<Moment>,
 }
 
@@ -73,6 +75,6 @@ pub struct PrimaryRecord {
     pub until: Moment,
     /// How many `MOVED` replies it had sent at the last observation.
     pub redirects: u64,
-    /// When that number last changed, and at least `until`.
+    /// When `redirects` last changed. Never earlier than `until`.
     pub redirected_at: Moment,
 }

@@ -20,9 +20,9 @@ use super::peers::Peers;
 /// Which addresses the nodes announce to clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Addresses {
-    /// Those of Services.
+    /// Service cluster IPs.
     Service,
-    /// Those of their Pods.
+    /// Pod IPs.
     Pod,
 }
 
@@ -42,22 +42,22 @@ impl fmt::Display for Route {
     }
 }
 
-/// A node, with the address of its Pod.
+/// A node and its Pod IP.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Holder {
-    /// Its id.
+    /// The node ID.
     pub node: NodeId,
     /// The address at which other nodes and the operator reach it.
     pub pod_ip: IpAddr,
 }
 
-/// The Pod addresses of nodes that announce another one. `CLUSTER NODES` shows only the announced
-/// address (`clusterNodeIp` of Valkey 8.0 to 9.1). A process never changes its own.
+/// The Pod IPs of nodes that announce a different address. `CLUSTER NODES` shows only the announced
+/// address (`clusterNodeIp` in Valkey 8.0 to 9.1). A node's Pod IP never changes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PodAddresses(pub BTreeMap<NodeId, IpAddr>);
 
 impl PodAddresses {
-    /// Returns these addresses together with those of the holders of these routes.
+    /// Returns a copy that also includes the holders of `routes`.
     #[must_use]
     pub fn with_holders<'r>(&self, routes: impl Iterator<Item = &'r Route>) -> Self {
         let holders = routes.filter_map(|route| route.holder.as_ref());
@@ -70,12 +70,12 @@ impl PodAddresses {
         )
     }
 
-    /// Returns the address at which the node runs that is listed with this one.
+    /// Returns the node's Pod IP, falling back to the `listed` address.
     pub fn locate(&self, id: &NodeId, listed: IpAddr) -> IpAddr {
         self.0.get(id).copied().unwrap_or(listed)
     }
 
-    /// Replaces the announced addresses in a list by those of the Pods, and keeps them in
+    /// Replaces the announced addresses in a peer list with Pod IPs, moving the originals to
     /// [`Peer::announced`](super::Peer::announced).
     pub fn locate_peers(&self, peers: &mut Peers) {
         if self.0.is_empty() {
@@ -88,7 +88,7 @@ impl PodAddresses {
         }
     }
 
-    /// Does the same for the lists of these reports.
+    /// Applies [`Self::locate_peers`] to each report's peer list.
     pub fn locate_in_reports<K>(&self, reports: &mut BTreeMap<K, Observed<NodeReport>>) {
         if self.0.is_empty() {
             return;

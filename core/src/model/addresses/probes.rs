@@ -1,4 +1,4 @@
-//! What the operator has found by trying the addresses and hostnames that clients are given.
+//! Results of probing the addresses and hostnames that are announced to clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -8,20 +8,21 @@ use crate::model::ids::{Moment, NodeId, Shard};
 /// How long a probe must keep failing before it is reported, in milliseconds. GKE's kube-proxy can take 10 s.
 const BROKEN_AFTER_MS: i64 = 15_000;
 
-/// Milliseconds between two probes of something that works.
+/// The probe interval for a working target, in milliseconds.
 const RECHECK_MS: i64 = 30_000;
 
-/// Milliseconds between two probes of something that is broken. A timeout delays the whole pass.
+/// The probe interval for a broken target, in milliseconds. Each timeout delays the whole
+/// reconciliation.
 const RETRY_BROKEN_MS: i64 = 5_000;
 
-/// Milliseconds between two probes that no client is waiting for. A new hostname also waits this long, because DNS
-/// would cache the answer to an early query.
+/// The retry interval when no client is waiting for the result, in milliseconds. It also delays the
+/// first probe of a new hostname, because DNS would cache a negative answer.
 const RETRY_MS: i64 = 1_000;
 
-/// The most probes in one pass.
+/// The maximum number of probes per reconciliation.
 const MOST_PROBES: usize = 16;
 
-/// A claim that the operator can test.
+/// A condition that the operator checks over the network.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Probe {
     /// A new connection to this cluster IP reaches this node.
@@ -32,18 +33,18 @@ pub enum Probe {
     Domain(String),
 }
 
-/// What is known about a claim.
+/// The overall result of a probe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// It holds.
+    /// The probe succeeds.
     Works,
-    /// It has not been tested yet, or has only recently begun to fail.
+    /// The probe has not run yet, or has only just started failing.
     Pending,
-    /// It keeps failing.
+    /// The probe keeps failing.
     Broken,
 }
 
-/// The results for the claims that currently matter.
+/// The results of the currently tracked probes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Probes(BTreeMap<Probe, Record>);
 
@@ -51,7 +52,7 @@ pub struct Probes(BTreeMap<Probe, Record>);
 struct Record {
     /// The last conclusive result.
     result: Option<bool>,
-    /// Since when the result has been the same.
+    /// When the result last changed.
     since: Moment,
     tried_at: Moment,
     has_worked: bool,
@@ -79,7 +80,7 @@ impl Record {
 }
 
 impl Probes {
-    /// Starts tracking the new claims, forgets those that are no longer wanted, and returns the ones to test now.
+    /// Starts tracking new probes, drops obsolete ones, and returns the probes that are due.
     pub fn select(&mut self, wanted: BTreeSet<Probe>, now: Moment) -> Vec<Probe> {
         self.0.retain(|probe, _| wanted.contains(probe));
         for probe in wanted {
@@ -94,7 +95,7 @@ impl Probes {
         due.into_iter().take(MOST_PROBES).map(|(probe, _)| probe.clone()).collect()
     }
 
-    /// Records a result. `None` means that the operator could not tell.
+    /// Records a result. `None` means that the probe was inconclusive.
     pub fn record(&mut self, probe: Probe, result: Option<bool>, now: Moment) {
         let record = self.0.entry(probe).or_insert(Record::new(now));
         record.tried_at = now;
@@ -104,8 +105,8 @@ impl Probes {
         }
     }
 
-    /// Returns the verdict on a claim. One that is not tracked counts as working. So does a name if the operator
-    /// has no access to DNS, which a `NetworkPolicy` may deny.
+    /// Returns a probe's verdict. An untracked probe counts as working. So does a DNS probe if the
+    /// operator cannot reach DNS, which a `NetworkPolicy` may block.
     pub fn verdict(&self, probe: &Probe) -> Verdict {
         let Some(record) = self.0.get(probe) else { return Verdict::Works };
         match (record.result, probe) {
@@ -116,7 +117,7 @@ impl Probes {
         }
     }
 
-    /// Whether the claim has held before and has failed since.
+    /// Whether the probe used to succeed and is now failing.
     pub fn has_regressed(&self, probe: &Probe) -> bool {
         self.0.get(probe).is_some_and(|record| record.has_worked && record.result == Some(false))
     }

@@ -1,7 +1,9 @@
-//! A node refuses applications by disabling their users, so that they cannot get a redirect from it.
+//! Locks applications out of a node by disabling their users, so that the node cannot send them
+//! redirects.
 //!
-//! For each of them it gets a marker: another user, without a password or permissions. Any operator process can
-//! therefore undo the refusal, even if the spec is invalid or a password Secret is missing.
+//! Each disabled user is recorded on the node as a marker: an extra user with no password or
+//! permissions. Any operator process can therefore re-enable the users, even if the spec is invalid or
+//! a password Secret is missing.
 
 use crate::model::NodeReport;
 use crate::model::acl::AclList;

@@ -1,5 +1,5 @@
-//! All that a layout is made from. The operator also serves it as JSON, so that `kubectl valkey`
-//! arrives at the same layout.
+//! The inputs for computing a slot layout. The operator also serves them as JSON, so that
+//! `kubectl valkey` computes the same layout.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::record::Layout;
 use super::settings::BalanceSettings;
 use crate::model::ids::Shard;
 
-/// The load of a cluster with the limits for moving it.
+/// A cluster's load and the constraints on rebalancing it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LoadFacts {
@@ -18,18 +18,18 @@ pub struct LoadFacts {
     pub settings: BalanceSettings,
     /// The measured load.
     pub load: Load,
-    /// The owners when all running migrations have ended.
+    /// The slot owners once all running migrations have finished.
     pub owners: Layout,
-    /// The bytes that may move to each of these owners.
+    /// How many more bytes each shard can receive.
     pub room: BTreeMap<Shard, u64>,
-    /// The bytes that may move to a new shard.
+    /// How many bytes a new shard can receive.
     pub room_of_new_shard: u64,
-    /// The load of a shard below which no slot moves because of it, in the unit of the weights.
+    /// The minimum shard load that can trigger rebalancing, in the same unit as the weights.
     pub floor: u64,
 }
 
 impl LoadFacts {
-    /// Whether the looks are of the present owners.
+    /// Whether the load was sampled under the current slot layout.
     pub fn is_current(&self) -> bool {
         !self.load.looks.is_empty() && self.load.owners == self.owners
     }

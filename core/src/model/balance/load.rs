@@ -11,18 +11,18 @@ use super::settings::Measure;
 use crate::model::ids::{Moment, Shard};
 use crate::model::slots::{SLOTS, SlotRange, Slots};
 
-/// One number for each slot; 0 where none was given.
+/// A value for each slot, defaulting to 0.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PerSlot(Vec<u64>);
 
 impl PerSlot {
-    /// Returns the number of a slot.
+    /// Returns the value for a slot.
     pub fn of(&self, slot: u16) -> u64 {
         self.0.get(usize::from(slot)).copied().unwrap_or(0)
     }
 
-    /// Returns the sum of the numbers of these slots.
+    /// Sums the values for these slots.
     pub fn sum(&self, slots: &Slots) -> u64 {
         let numbers =
             |range: &SlotRange| self.0.iter().take(usize::from(range.last) + 1).skip(range.first.into());
@@ -34,7 +34,7 @@ impl PerSlot {
         layout.iter().map(|(shard, slots)| (*shard, self.sum(slots))).collect()
     }
 
-    /// Returns these slots with their numbers, the highest first.
+    /// Returns these slots and their values, highest value first.
     pub fn ranked(&self, slots: &Slots) -> Vec<(u16, u64)> {
         let mut all: Vec<_> = slots.iter().map(|slot| (slot, self.of(slot))).collect();
         all.sort_by_key(|(_, number)| std::cmp::Reverse(*number));
@@ -43,7 +43,7 @@ impl PerSlot {
 }
 
 impl Extend<(u16, u64)> for PerSlot {
-    /// Replaces the numbers of these slots.
+    /// Overwrites the values for the given slots.
     fn extend<I: IntoIterator<Item = (u16, u64)>>(&mut self, numbers: I) {
         self.0.resize(usize::from(SLOTS), 0);
         for (slot, number) in numbers {
@@ -74,26 +74,26 @@ pub fn part_of(amount: u64, part: u64, whole: u64) -> u64 {
     u64::try_from(exact).unwrap_or(u64::MAX)
 }
 
-/// The load in the last window. Weights belong to slots, and stay valid when these move.
+/// The load over the last window. Weights are per slot, so they stay valid when slots migrate.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Load {
     /// What was measured, which is also the unit of the weights.
     pub by: Measure,
     /// The mean load of each slot.
     pub weights: PerSlot,
-    /// The estimated bytes of each slot.
+    /// The estimated size of each slot, in bytes.
     pub bytes: PerSlot,
-    /// The keys of each slot.
+    /// The number of keys in each slot.
     pub keys: PerSlot,
-    /// The owners during the looks.
+    /// The slot layout while the samples were taken.
     pub owners: Layout,
-    /// The load of each shard in the last looks, the oldest first and at most [`super::LOOKS`].
-    /// Empty after a failed look, a failover or a move.
+    /// Per-shard load in up to [`super::LOOKS`] recent samples, oldest first. Cleared by a failed
+    /// sample, a failover or a slot migration.
     pub looks: Vec<BTreeMap<Shard, u64>>,
 }
 
 impl Load {
-    /// Returns the load of each of so many shards if it were even.
+    /// Returns the load per shard if it were spread evenly over `shards` shards.
     pub fn mean(&self, shards: usize) -> u64 {
         self.weights.sum(&Slots::all()) / u64::try_from(shards.max(1)).unwrap_or(u64::MAX)
     }
@@ -103,7 +103,7 @@ impl Load {
         self.weights.by_shard(layout).into_iter().rev().max_by_key(|(_, load)| *load)
     }
 
-    /// Returns in how many looks the shard was more than so many percent above the mean.
+    /// Counts the samples in which the shard exceeded the mean by more than `tolerance_percent`.
     pub fn looks_above(&self, shard: Shard, tolerance_percent: u16) -> usize {
         let is_above = |look: &&BTreeMap<Shard, u64>| {
             let total = look.values().copied().fold(0, u64::saturating_add);
@@ -115,11 +115,11 @@ impl Load {
     }
 }
 
-/// What a pass knows of the load.
+/// The load measurements available to a reconciliation.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LoadObservation {
-    /// When this process began to measure it.
+    /// When this operator process started measuring.
     pub since: Moment,
-    /// The load; `None` until two looks in a row have succeeded.
+    /// The load; `None` until two consecutive samples have succeeded.
     pub latest: Option<Arc<Load>>,
 }

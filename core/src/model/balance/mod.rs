@@ -1,7 +1,8 @@
-//! Balancing by load: its settings, the measured load, and the layout that the status records.
+//! Load-based rebalancing: the settings, the measured load, and the target layout recorded in the
+//! status.
 //!
-//! Measurements move nothing. They only lead to a recorded layout, which the planner follows, so
-//! that a round survives a restart of the operator and a failover.
+//! Measurements never move slots directly. They produce a recorded layout that the planner then
+//! follows, so a rebalancing round survives operator restarts and failovers.
 
 mod facts;
 mod load;

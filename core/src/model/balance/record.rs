@@ -1,4 +1,4 @@
-//! The wanted owners of the slots, as `status.balance` records them.
+//! The desired slot layout, as recorded in `status.balance`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,47 +6,47 @@ use std::fmt;
 use crate::model::ids::{Moment, Shard};
 use crate::model::slots::{SLOTS, Slots};
 
-/// The slots of each shard that has some.
+/// Each shard's slots. Shards without slots are omitted.
 pub type Layout = BTreeMap<Shard, Slots>;
 
-/// Whether each slot has exactly one owner, and each listed shard a slot.
+/// Whether every slot has exactly one owner and every listed shard has at least one slot.
 pub fn covers_all_slots_once(layout: &Layout) -> bool {
     let claims: u32 = layout.values().map(|slots| u32::from(slots.len())).sum();
     let all = Slots::from_ranges(layout.values().flat_map(Slots::ranges).copied());
     claims == u32::from(SLOTS) && all.is_all() && !layout.values().any(Slots::is_empty)
 }
 
-/// Why a layout was made.
+/// Why a layout was computed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LayoutPurpose {
-    /// A round, which evens out the load.
+    /// A rebalancing round, to even out the load.
     Load,
-    /// Another number of shards.
+    /// A change in the number of shards.
     Scaling,
 }
 
 /// `status.balance`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BalanceRecord {
-    /// The wanted slots of the shards 0, 1 and so on. It covers all slots once.
+    /// The desired slots for each shard, numbered from 0. Every slot appears exactly once.
     pub layout: Layout,
-    /// Why it was made.
+    /// Why the layout was computed.
     pub purpose: LayoutPurpose,
-    /// When it was made.
+    /// When the layout was computed.
     pub planned_at: Moment,
-    /// When its last slot had moved; `None` before.
+    /// When the last slot finished moving; `None` until then.
     pub reached_at: Option<Moment>,
 }
 
 impl BalanceRecord {
-    /// Whether it is that of a round which has not ended.
+    /// Whether a load rebalancing round is in progress.
     pub fn is_running_round(&self) -> bool {
         self.purpose == LayoutPurpose::Load && self.reached_at.is_none()
     }
 }
 
 impl fmt::Display for BalanceRecord {
-    /// Writes the text that logs and test cases show. Many ranges are shown as a number.
+    /// Formats the record for logs and test cases. Long range lists are abbreviated to a slot count.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN_RANGES: usize = 8;
         let state = if self.reached_at.is_some() { "reached" } else { "new" };

@@ -4,32 +4,32 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Number of looks at the load in one window.
+/// The number of load samples per window.
 pub const LOOKS: usize = 5;
 
-/// Windows from the end of one round to the start of the next.
+/// The pause between rebalancing rounds, in windows.
 const PAUSE_WINDOWS: i64 = 12;
 
 /// What counts as the load of a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Measure {
-    /// Time of the main thread of its primary, in nanoseconds per second.
+    /// The primary's main thread time, in nanoseconds per second.
     Cpu,
-    /// Bytes per second from and to the clients of its primary.
+    /// The primary's client traffic in both directions, in bytes per second.
     Traffic,
-    /// Bytes of its keys and values.
+    /// The size of the shard's keys and values, in bytes.
     Memory,
 }
 
 impl Measure {
-    /// Whether nodes count it only with `cluster-slot-stats-enabled`.
+    /// Whether this measure requires `cluster-slot-stats-enabled`.
     pub fn needs_statistics(self) -> bool {
         self != Self::Memory
     }
 }
 
 impl Measure {
-    /// Returns what a slot is that alone has more of this than a shard should.
+    /// Returns the phrase for a single slot whose load exceeds a whole shard's share.
     pub fn excess_of_slot(self) -> &'static str {
         match self {
             Self::Cpu | Self::Traffic => "too hot",
@@ -39,7 +39,7 @@ impl Measure {
 }
 
 impl fmt::Display for Measure {
-    /// Writes the noun for a sentence.
+    /// Writes the measure's name for use in messages.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Cpu => "CPU time",
@@ -54,7 +54,7 @@ impl fmt::Display for Measure {
 pub struct BalanceSettings {
     /// What is balanced.
     pub by: Measure,
-    /// Whether rounds start. Otherwise they are only shown.
+    /// Whether rebalancing rounds start automatically. Otherwise they are only reported.
     pub is_automatic: bool,
     /// How far a shard may be above the mean, in percent, from 15 to 100.
     pub tolerance_percent: u16,
@@ -63,12 +63,12 @@ pub struct BalanceSettings {
 }
 
 impl BalanceSettings {
-    /// Returns the time between two looks, in milliseconds.
+    /// Returns the sampling interval, in milliseconds.
     pub fn look_interval_ms(&self) -> i64 {
         self.window_ms / i64::try_from(LOOKS).unwrap_or(1)
     }
 
-    /// Returns the time from the end of one round to the start of the next, in milliseconds.
+    /// Returns the pause between rebalancing rounds, in milliseconds.
     pub fn pause_ms(&self) -> i64 {
         self.window_ms * PAUSE_WINDOWS
     }

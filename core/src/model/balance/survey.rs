@@ -1,5 +1,5 @@
-//! When the sizes of the slots are measured: whenever slots may have to move, with or without
-//! `spec.balance`. A cluster at rest is not asked.
+//! Schedules slot size measurements. They run whenever slots may have to move, with or without
+//! `spec.balance`. A cluster in steady state is not queried.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,32 +9,31 @@ use super::sizes::SizeObservation;
 use super::window::Reading;
 use crate::model::{Moment, NodeReport, Pod, SLOTS, Snapshot};
 
-/// The age in milliseconds from which sizes are measured again. That takes five commands for each
-/// slot.
+/// How often sizes are refreshed, in milliseconds. A refresh costs five commands per slot.
 const REFRESH_MS: i64 = 30_000;
 
-/// The time between two attempts to measure slots whose size is unknown, in milliseconds.
+/// The retry interval for unmeasured slots, in milliseconds.
 const RETRY_MS: i64 = 1000;
 
-/// Bytes that easily fit in a single slot migration.
+/// An amount of data that easily fits in a single slot migration, in bytes.
 const LITTLE_DATA: u64 = 16 << 20;
 
 /// Data is negligible if the free memory is this many times larger.
 const AMPLE_ROOM: u64 = 32;
 
-/// The measurement of the sizes during one change of the layout.
+/// Tracks slot size measurements during a layout change.
 #[derive(Clone, Debug, Default)]
 pub struct SizeSurvey {
     seen: SizeObservation,
-    /// When any primary was last asked.
+    /// When any primary was last queried.
     asked_at: Option<Moment>,
-    /// When all primaries were last asked.
+    /// When all primaries were last queried.
     refreshed_at: Option<Moment>,
 }
 
 impl SizeSurvey {
-    /// Whether the cluster has data, and slots that are not where the spec or the recorded layout
-    /// wants them, or are leaving that place. A primary that does not reply is no reason to measure.
+    /// Whether sizes must be measured: the cluster has data, and some slots are migrating or do not
+    /// match the spec or the recorded layout. An unresponsive primary does not trigger a measurement.
     pub fn is_needed(s: &Snapshot) -> bool {
         let shards = s.desired.shards.max(1);
         let layout = s.desired.balance.and(s.recorded.balance.as_ref()).map(|record| &record.layout);
@@ -55,7 +54,7 @@ impl SizeSurvey {
                 || slot_owners(s).any(|(_, node)| node.is_exporting_slots()))
     }
 
-    /// Returns the primaries that are to be measured now, and notes that they are.
+    /// Returns the primaries that are due for measurement, and records the attempt.
     pub fn take_due(&mut self, s: &Snapshot) -> Vec<IpAddr> {
         let has_passed = |at: Option<Moment>, ms| at.is_none_or(|at| s.now.since(at) >= ms);
         if !has_passed(self.asked_at, RETRY_MS) {
@@ -73,7 +72,8 @@ impl SizeSurvey {
         due
     }
 
-    /// Records the slots of one primary. `key_sizes` has the mean bytes of a few keys of each.
+    /// Records one primary's slot sizes. `key_sizes` holds the mean size of each slot's sampled keys,
+    /// in bytes.
     pub fn record(&mut self, reading: &Reading, key_sizes: &PerSlot) {
         let sizes = Arc::make_mut(&mut self.seen.latest);
         sizes.measured = sizes.measured.or(&reading.slots.iter().map(|stats| stats.slot).collect());
@@ -81,7 +81,7 @@ impl SizeSurvey {
         sizes.keys.extend(reading.slots.iter().map(|stats| (stats.slot, stats.keys)));
     }
 
-    /// Returns what is known for the pass with this snapshot.
+    /// Returns the sizes known for this snapshot.
     pub fn observe(&mut self, s: &Snapshot) -> SizeObservation {
         let is_complete = slot_owners(s).all(|(_, node)| self.seen.latest.covers(node));
         self.seen.incomplete_since = (!is_complete).then(|| self.seen.incomplete_since.unwrap_or(s.now));
@@ -89,8 +89,8 @@ impl SizeSurvey {
     }
 }
 
-/// Whether all of the cluster's data would fit in one migration and on any primary. Its distribution then changes no
-/// decision, while measuring it would take up to five commands per slot.
+/// Whether all of the cluster's data would fit in one migration and on any primary. If so, its
+/// distribution cannot affect any decision and is not worth up to five commands per slot to measure.
 fn has_negligible_data(s: &Snapshot) -> bool {
     let (mut total, mut most) = (0_u64, LITTLE_DATA);
     for (pod, node) in slot_owners(s) {

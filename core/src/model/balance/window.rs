@@ -1,7 +1,7 @@
-//! Turns the counters of the primaries into the load of each slot over the last window.
+//! Computes per-slot load over the last window from the primaries' counters.
 //!
-//! The counters of a slot restart at 0 when it moves, after a failover and on `CONFIG RESETSTAT`
-//! (measured on Valkey 8.0.1, 8.1.1 and 9.1.2). The window then begins again.
+//! A slot's counters reset when it migrates, after a failover and on `CONFIG RESETSTAT` (measured on
+//! Valkey 8.0.1, 8.1.1 and 9.1.2). This restarts the window.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,51 +12,52 @@ use super::settings::{BalanceSettings, LOOKS, Measure};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::slots::{SLOTS, Slots};
 
-/// The longest time between two looks while there are no weights, in milliseconds. Scaling waits
-/// for them.
+/// The maximum sampling interval until the first weights are available, in milliseconds. It is short
+/// because scaling waits for the weights.
 const FIRST_INTERVAL_MS: i64 = 10_000;
 
-/// The line of a slot in `CLUSTER SLOT-STATS`.
+/// A slot's entry in `CLUSTER SLOT-STATS`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SlotStats {
     /// The slot.
     pub slot: u16,
-    /// Its keys.
+    /// The number of keys.
     pub keys: u64,
-    /// The microseconds of its commands, without input and output; `None` without statistics.
+    /// Command execution time in microseconds, excluding I/O; `None` if slot statistics are disabled.
     pub cpu_us: Option<u64>,
-    /// The bytes of its commands and replies; `None` without statistics.
+    /// Total size of commands and replies; `None` if slot statistics are disabled.
     pub network_bytes: Option<u64>,
 }
 
-/// The microseconds that a node has spent in commands, by `INFO commandstats`.
+/// A node's command execution time in microseconds, from `INFO commandstats`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CommandTime {
-    /// In all commands.
+    /// Time spent in all commands.
     pub all_us: u64,
-    /// In scripts and functions.
+    /// Time spent in scripts and functions.
     pub scripts_us: u64,
 }
 
 /// The counters of one primary.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reading {
-    /// Its id.
+    /// The node ID.
     pub node: NodeId,
-    /// The time of its clock, in microseconds.
+    /// The node's clock, in microseconds.
     pub at_us: u64,
-    /// The microseconds that its main thread has worked; `None` if it does not tell.
+    /// The main thread's busy time in microseconds; `None` if the node does not report it.
     pub busy_us: Option<u64>,
-    /// The time of its commands.
+    /// Command execution time.
     pub commands: CommandTime,
-    /// The bytes of its keys and values.
+    /// The size of all keys and values, in bytes.
     pub data: u64,
-    /// Its slots, in ascending order.
+    /// Per-slot statistics, in ascending slot order.
     pub slots: Vec<SlotStats>,
 }
 
 impl Reading {
-    /// Divides its data among its slots, by their keys and the mean bytes of these.
+    /// Estimates slot sizes by splitting the node's data size in proportion to each slot's key count
+    /// times its mean key size.
     pub(super) fn slot_bytes(&self, key_sizes: &PerSlot) -> Vec<(u16, u64)> {
         let keys = self.slots.iter().map(|s| s.keys).fold(0, u64::saturating_add);
         let usual = part_of(self.data, 1, keys);
@@ -65,40 +66,40 @@ impl Reading {
     }
 }
 
-/// The readings of all primaries at one time.
+/// A load sample: one reading from each primary.
 pub type Look = BTreeMap<Shard, Reading>;
 
-/// The last looks at one cluster.
+/// A sliding window of a cluster's load samples.
 #[derive(Clone, Debug)]
 pub struct LoadWindow {
     by: Measure,
     last: Option<Look>,
-    /// The weights between each two of the last looks, the oldest first.
+    /// The weights for each interval between consecutive samples, oldest first.
     intervals: VecDeque<PerSlot>,
-    /// When keys were sampled, and their mean bytes in each slot.
+    /// When keys were last sampled, and each slot's mean key size in bytes.
     key_sizes: Option<(Moment, PerSlot)>,
     load: Option<Arc<Load>>,
 }
 
 impl LoadWindow {
-    /// Creates one without looks.
+    /// Creates an empty window.
     pub fn new(by: Measure) -> Self {
         Self { by, last: None, intervals: VecDeque::new(), key_sizes: None, load: None }
     }
 
-    /// Returns the load; `None` until two looks in a row have succeeded.
+    /// Returns the load, or `None` until two consecutive samples have succeeded.
     pub fn load(&self) -> Option<Arc<Load>> {
         self.load.clone()
     }
 
-    /// Returns the time until the next look, in milliseconds.
+    /// Returns the time until the next sample, in milliseconds.
     pub fn interval_ms(&self, settings: &BalanceSettings) -> i64 {
         let longest = if self.load.is_some() { i64::MAX } else { FIRST_INTERVAL_MS };
         settings.look_interval_ms().min(longest)
     }
 
-    /// Whether keys are to be sampled with this look. That takes five commands for each slot, so
-    /// that it is done in each window only while the sizes matter.
+    /// Whether this sample should also measure key sizes. That costs five commands per slot, so it
+    /// happens every window only when balancing by memory or when the load is uneven.
     pub fn needs_key_sizes(&self, settings: &BalanceSettings, now: Moment) -> bool {
         let is_uneven = |load: &Arc<Load>| {
             load.owners.keys().any(|shard| load.looks_above(*shard, settings.tolerance_percent) > 0)
@@ -109,12 +110,12 @@ impl LoadWindow {
         self.key_sizes.as_ref().is_none_or(|(at, _)| now.since(*at) >= oldest)
     }
 
-    /// Records the mean bytes of a few keys of each slot, for this look and later ones.
+    /// Records each slot's mean key size in bytes, for use in this and later samples.
     pub fn record_key_sizes(&mut self, sizes: PerSlot, now: Moment) {
         self.key_sizes = Some((now, sizes));
     }
 
-    /// Records a look; `None` if a primary did not reply.
+    /// Records a sample. Pass `None` if any primary did not respond.
     pub fn record(&mut self, look: Option<Look>) {
         let look = look.filter(|look| covers_all_slots_once(&owners_in(look)));
         let before = std::mem::replace(&mut self.last, look);
@@ -147,7 +148,7 @@ impl LoadWindow {
         (0..SLOTS).map(|slot| (slot, part_of(sum(slot), 1, count))).collect()
     }
 
-    /// Returns the weights between two looks; `None` if these cannot be compared.
+    /// Returns the weights between two samples, or `None` if the samples are not comparable.
     fn weights_between(&self, before: &Look, now: &Look, bytes: &PerSlot) -> Option<PerSlot> {
         if owners_in(before) != owners_in(now) {
             return None;
@@ -161,8 +162,8 @@ impl LoadWindow {
                     let per_second = |(slot, bytes)| (slot, part_of(bytes, 1_000_000, elapsed_us));
                     Some(increases(before, now, |s| s.network_bytes)?.into_iter().map(per_second).collect())
                 }
-                // The counters omit input and output, which is up to 95 % of the time. They cannot
-                // compare shards, only the slots of one.
+                // The slot counters exclude I/O, which accounts for up to 95% of the time. They are
+                // therefore only comparable within a shard.
                 Measure::Cpu => {
                     let busy = part_of(now.busy_us?.checked_sub(before.busy_us?)?, 1_000_000_000, elapsed_us);
                     Some(divide(busy, command_times(before, now)?))
@@ -180,10 +181,11 @@ fn owners_in(look: &Look) -> Layout {
         .collect()
 }
 
-/// Returns the microseconds of the commands of each slot between two readings.
+/// Returns each slot's command time between two readings, in microseconds.
 ///
-/// A script without a first line `#!lua` counts for no slot, but its reply does (measured on Valkey
-/// 8.1.1 and 9.1.2). Most libraries send such scripts, so their time is divided by the traffic.
+/// If a script does not start with `#!lua`, its CPU time is not attributed to any slot, but its reply
+/// traffic is (measured on Valkey 8.1.1 and 9.1.2). Most client libraries send such scripts, so their
+/// time is distributed in proportion to traffic.
 fn command_times(before: &Reading, now: &Reading) -> Option<Vec<(u16, u64)>> {
     let counted = increases(before, now, |s| s.cpu_us)?;
     let all = now.commands.all_us.checked_sub(before.commands.all_us)?;
@@ -199,7 +201,7 @@ fn command_times(before: &Reading, now: &Reading) -> Option<Vec<(u16, u64)>> {
     )
 }
 
-/// Returns by how much a counter of each slot has grown; `None` if one is missing or has fallen.
+/// Returns the increase of a counter for each slot, or `None` if any value is missing or has decreased.
 fn increases(
     before: &Reading,
     now: &Reading,
