@@ -1,9 +1,9 @@
-//! Benchmarks of one planning pass: `just bench`. Dependencies are built as for the tests, so that
-//! they are compiled once.
+//! Benchmarks a single planning pass (`just bench`). Dependencies use the same build settings as the
+//! tests, so they are only compiled once.
 //!
-//! Targets with three copies of each shard: 3 ms for 100 shards, 20 ms for 500, and growth no worse
-//! than n log n. Where 125 members join at once, the plan itself contains a name for each pair of
-//! nodes. A plan that judges the load of 500 shards may take 50 ms.
+//! Targets, with three copies of each shard: 3 ms for 100 shards, 20 ms for 500, and growth no worse
+//! than n log n. When 125 members join concurrently, the plan itself contains an entry for each pair of
+//! nodes. A pass that evaluates the load balance of 500 shards may take 50 ms.
 #![allow(missing_docs, reason = "a benchmark")]
 
 use testkit::large_cluster;
@@ -42,8 +42,8 @@ fn joining(bencher: divan::Bencher<'_, '_>, shards: u16) {
     run(bencher, &large_cluster::joining(shards, REPLICAS));
 }
 
-/// Returns a settled cluster with `spec.balance` and these weights. The slots of the first tenth of
-/// the shards are three times as busy as the others.
+/// Returns a settled cluster with `spec.balance` set and the changes in `lines` applied. The first
+/// tenth of the slots is three times as busy as the rest.
 fn unbalanced(shards: u16, lines: &[&str]) -> Snapshot {
     let weight =
         |slot: u16| (500 + u64::from(slot) * 7919 % 1000) * if slot < SLOTS / 10 { 3000 } else { 1000 };
@@ -62,7 +62,8 @@ fn balancing(bencher: divan::Bencher<'_, '_>, shards: u16) {
     run(bencher, &snapshot);
 }
 
-/// Every busy shard tries every other one in vain, and then once more as if there were room.
+/// No shard has free memory, so each busy shard tries every other shard as a target without success,
+/// then repeats the search ignoring memory.
 #[divan::bench(args = SHARDS)]
 fn balancing_without_room(bencher: divan::Bencher<'_, '_>, shards: u16) {
     run(bencher, &unbalanced(shards, &["all nodes used=32000 limit=32000"]));

@@ -1,5 +1,5 @@
-//! Measures what stable addresses cost, against Pod addresses: in the gaps of hand-overs and
-//! crashes, and in throughput.
+//! Compares stable addresses with Pod addresses: throughput, and the write gap during planned failovers
+//! and crashes.
 
 use std::time::{Duration, Instant};
 
@@ -23,9 +23,10 @@ pub(super) const MEASUREMENT: Measurement = Measurement {
     run: Run::OnSandbox(|context, table| run(context, table).boxed_local()),
 };
 
-/// How often each figure is measured for its median. The two clusters take turns.
+/// Number of samples per median. Measurements alternate between the two clusters.
 const ROUNDS: usize = 5;
-/// Round trips for the throughput. Each has one command, so that the network counts most.
+/// Number of round trips in the throughput test. Each carries a single command, so network latency
+/// dominates.
 const WRITES: u32 = 20_000;
 
 #[derive(Clone, Copy)]

@@ -1,5 +1,5 @@
-//! Measures how long everyday changes take under writes, against release 0.2.0, which had no stable addresses and
-//! did not wait for clients. Both operators are development builds.
+//! Measures how long routine changes take under write load. The baseline is release 0.2.0, which had no
+//! stable addresses and did not wait for clients. Both operators are development builds.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -28,13 +28,13 @@ pub(super) const MEASUREMENT: Measurement = Measurement {
     run: Run::WithDevBuilds(|context, table| run(context, table).boxed_local()),
 };
 
-/// Clusters for each median.
+/// Number of samples per median. Each sample uses a new cluster.
 const ROUNDS: usize = 3;
 const KEYS: usize = 20_000;
 const VALUE_BYTES: usize = 200;
 /// Writes per second on each connection of the write checker.
 const RATE: f64 = 50.0;
-/// Two names for one image, so that all Pods are replaced and the version stays.
+/// Two tags of the same image, so that switching replaces all Pods without changing the version.
 const IMAGES: [&str; 2] = ["docker.io/valkey/valkey:9.1.2", "docker.io/valkey/valkey:9.1"];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

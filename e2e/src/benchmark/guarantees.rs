@@ -1,5 +1,6 @@
-//! Measures what the guarantees cost: crashes with `Fast` and the latency of `WAITAOF` against the
-//! latest release, and the stalls of `Safe`. Both operators are development builds.
+//! Measures the cost of the durability guarantees. Compares crashes in `Fast` mode and `WAITAOF`
+//! latency with the latest release, and measures write stalls in `Safe` mode. Both operators are
+//! development builds.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -30,14 +31,15 @@ pub(super) const MEASUREMENT: Measurement = Measurement {
     run: Run::WithDevBuilds(|context, table| run(context, table).boxed_local()),
 };
 
-/// Crashes for each median with `Fast`. The clusters take turns.
+/// Number of crashes per median in `Fast` mode. Crashes alternate between the clusters.
 const FAST_ROUNDS: usize = 5;
-/// The same with `Safe`, whose goal is less sensitive to noise than a ratio.
+/// Number of crashes per median in `Safe` mode. Its absolute goal is less sensitive to noise than a
+/// ratio.
 const SAFE_ROUNDS: usize = 3;
-/// Confirmed writes in each round, so that their median covers the whole run.
+/// Number of confirmed writes per round. Sampling every round makes the median cover the whole run.
 const WRITES: usize = 30;
 
-/// The medians of one build with `Fast`.
+/// One build's median results in `Fast` mode.
 struct Medians {
     one_shard_gap: Duration,
     three_shard_gap: Duration,
@@ -122,7 +124,8 @@ async fn measure_safe(context: &TestContext, table: &Table) -> Result<()> {
     Ok(())
 }
 
-/// Kills a server and waits for its replacement, since writes may also stall when that one joins.
+/// Kills a server and waits for its replacement, since writes may also stall when the replacement
+/// joins.
 async fn crash_and_recover(context: &TestContext, cluster: &Cluster, pod: &str) -> Result<()> {
     let before = cluster.uids().await?;
     kill_server(context, cluster, pod).await?;

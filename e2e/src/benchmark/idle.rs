@@ -1,4 +1,4 @@
-//! Measures the memory and the CPU time of the active operator while nothing happens.
+//! Measures the active operator's memory and CPU usage while idle.
 
 use std::time::{Duration, Instant};
 
@@ -16,16 +16,16 @@ use crate::harness::operator::operator_usage::{cpu_seconds, resident_mebibytes};
 pub(super) const MEASUREMENT: Measurement =
     Measurement { name: "idle", run: Run::OnSandbox(|context, table| run(context, table).boxed_local()) };
 
-/// The numbers of clusters, each of three shards with one replica.
+/// The cluster counts to measure. Each cluster has three shards with one replica each.
 const CLUSTERS: [usize; 2] = [1, 5];
-/// The last events and the last status may still be written for this long after Ready.
+/// Delay after Ready, during which the final events and status may still be written.
 const QUIET: Duration = Duration::from_secs(3);
-/// How long the operator is observed, which includes a pass for each settled cluster.
+/// The measurement window, which covers one periodic reconciliation of each cluster.
 const WATCHED: Duration = Duration::from_secs(30);
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let sandbox = context.sandbox("reads the kernel's account of the operator")?;
-    // A process keeps memory that earlier measurements have made it allocate.
+    // Restart the operator, because it retains memory allocated during earlier measurements.
     operator_install::restart_operator(sandbox, &context.client).await?;
     let namespace = context.namespace().await?;
     let mut existing = 0;

@@ -1,4 +1,5 @@
-//! Measures how long frameworks without cluster mode stand still in planned changes, against a crash.
+//! Measures how long frameworks without cluster support stall during planned changes, compared with a
+//! crash.
 
 use anyhow::Result;
 use futures::FutureExt;

@@ -1,4 +1,4 @@
-//! What every measurement of the benchmark declares.
+//! The definition of a benchmark measurement.
 
 use std::path::Path;
 
@@ -8,22 +8,22 @@ use futures::future::LocalBoxFuture;
 use crate::benchmark::table::Table;
 use crate::harness::context::TestContext;
 
-/// Some rows of the table that are measured together.
+/// A group of result rows that are measured together.
 pub(crate) struct Measurement {
-    /// Its name on the command line.
+    /// The name used on the command line.
     pub(crate) name: &'static str,
-    /// How it runs.
+    /// The entry point.
     pub(crate) run: Run,
 }
 
-/// The function of a measurement, by what it needs. It fails if a write is lost, and never because
-/// of a time.
+/// A measurement's entry point, tagged with the environment it needs. Measurements fail on lost writes,
+/// but never on slow timings.
 #[derive(Clone, Copy)]
 pub(crate) enum Run {
     /// Needs the sandbox with the operator. Its namespaces are removed afterwards.
     OnSandbox(for<'a> fn(&'a TestContext, &'a Table) -> LocalBoxFuture<'a, Result<()>>),
     /// Like [`Run::OnSandbox`], but loads development builds of the operator itself.
     WithDevBuilds(for<'a> fn(&'a TestContext, &'a Table) -> LocalBoxFuture<'a, Result<()>>),
-    /// Needs only the program of the operator, and starts it itself.
+    /// Needs only the operator binary, which the measurement starts itself.
     WithProgram(for<'a> fn(&'a Path, &'a Table) -> LocalBoxFuture<'a, Result<()>>),
 }

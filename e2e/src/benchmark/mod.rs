@@ -1,5 +1,5 @@
-//! `cargo sandbox bench`: measures what failures and changes cost, each against a baseline of the
-//! same run. A goal that is missed shows in the table, and does not fail the command.
+//! `cargo sandbox bench`: measures the cost of failures and changes, each against a baseline from the
+//! same run. Missed goals are shown in the table but do not fail the command.
 
 mod addresses;
 mod changes;
@@ -57,7 +57,7 @@ const MEASUREMENTS: &[Measurement] = &[
     idle::MEASUREMENT,
 ];
 
-/// The longest that one measurement may take: a bound, not an expectation.
+/// A generous timeout for one measurement.
 const LIMIT: Duration = Duration::from_mins(30);
 
 /// The command line of the benchmark.
@@ -95,8 +95,8 @@ impl BenchmarkOptions {
     }
 }
 
-/// Runs the measurements, and adds their rows to the table. One that fails does not stop the
-/// others. The sandbox of this name is started if one of them needs it, and keeps running.
+/// Runs the measurements and adds their rows to the table, continuing after failures. Starts the
+/// sandbox `name` if a measurement needs it, and leaves it running.
 ///
 /// # Errors
 /// If a name is unknown, or if the operator or the sandbox cannot be prepared.
@@ -144,7 +144,7 @@ async fn within_limit(measurement: impl Future<Output = Result<()>>) -> Result<(
     ended.with_context(|| format!("it did not end within {} s", LIMIT.as_secs()))?
 }
 
-/// Prepares the sandbox, and runs this program in the Pods of the operator.
+/// Prepares the sandbox and deploys the given operator binary.
 async fn sandbox_with_operator(name: &str, program: &Path, progress: &Progress) -> Result<TestContext> {
     let context = prepare_sandbox(name, progress).await?;
     switch_operator(&context, program).await?;

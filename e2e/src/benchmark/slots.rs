@@ -1,7 +1,7 @@
-//! Measures how fast slots move: empty ones and full ones key by key, and whole ones with much
-//! data.
+//! Measures slot migration speed: key by key for empty and populated slots, and whole-slot migration
+//! for large data sets.
 //!
-//! Each time runs from the first command of a migration until a node lists all new owners.
+//! Each migration is timed from its first command until a node reports all the new owners.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -42,17 +42,17 @@ pub(super) const WHOLE: Measurement = Measurement {
     run: Run::OnSandbox(|context, table| whole_slots(context, table).boxed_local()),
 };
 
-/// The slots that move between three shards and four.
+/// Number of slots that move when scaling between three and four shards.
 const QUARTER: u16 = SLOTS / 4;
-/// The slots that `valkey-cli` moves: enough for a rate.
+/// Number of slots that `valkey-cli` moves, which is enough to measure its rate.
 const RESHARDED: u16 = 384;
-/// The keys that move key by key, and the bytes of each.
+/// Key count and value size in bytes for key-by-key migration.
 const SMALL_KEYS: (u32, u32) = (2_000_000, 100);
-/// The keys that move in whole slots, and the bytes of each.
+/// Key count and value size in bytes for whole-slot migration.
 const LARGE_KEYS: (u32, u32) = (500_000, 4000);
-/// Time between two questions to a node.
+/// Interval at which nodes are polled.
 const POLL: Duration = Duration::from_millis(10);
-/// Limit for one command to a node that moves slots.
+/// Command timeout for a node that is migrating slots.
 const ANSWER: Duration = Duration::from_secs(10);
 
 async fn empty_slots(context: &TestContext, table: &Table) -> Result<()> {
@@ -114,12 +114,12 @@ async fn whole_slots(context: &TestContext, table: &Table) -> Result<()> {
     Ok(())
 }
 
-/// Returns the share of all slots that moves in a second.
+/// Returns the fraction of all slots migrated per second.
 fn share_a_second(slots: u16, took: Duration) -> f64 {
     f64::from(slots) / f64::from(SLOTS) / took.as_secs_f64()
 }
 
-/// Creates three shards with a replica each, and writes so many keys of so many bytes.
+/// Creates three shards with one replica each, and writes `keys` values of `bytes` bytes each.
 async fn three_shards(context: &TestContext, mut spec: Value, (keys, bytes): (u32, u32)) -> Result<Cluster> {
     let fields = spec.as_object_mut().context("a spec is an object")?;
     fields.extend([("shards".to_owned(), json!(3)), ("replicas".to_owned(), json!(1))]);
@@ -129,8 +129,7 @@ async fn three_shards(context: &TestContext, mut spec: Value, (keys, bytes): (u3
     Ok(cluster)
 }
 
-/// Lets the operator change the number of shards under a write load. Returns how long the slots
-/// took, and the longest gap.
+/// Scales the cluster under write load. Returns the migration time and the longest write gap.
 async fn scale(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<(Duration, Duration)> {
     let keys = count_keys(cluster).await?;
     let mut watch = SlotWatch::open(cluster).await?;
@@ -144,8 +143,8 @@ async fn scale(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<
             let load = Load::start(context, cluster).await?;
             return kubectl_scale(context, cluster, shards).await.map(|()| load);
         }
-        // The gaps that starting Pods cause on a small machine are not those of the migration. A
-        // new primary gets its first slot 2 s after its start.
+        // Start the load only after the new Pods are up, because on a small machine Pod startup causes
+        // gaps unrelated to the migration. A new primary gets its first slot 2 s after it starts.
         kubectl_scale(context, cluster, shards).await?;
         eventually("the new servers to answer", LIMIT, async || {
             let answered = cluster.check().await?.answered().count();
@@ -163,13 +162,14 @@ async fn scale(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<
     Ok((took, gap))
 }
 
-/// Lets `valkey-cli` move slots of all other shards to one, with its default options.
+/// Uses `valkey-cli` with default options to move slots to one shard from all the others.
 async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(Duration, Duration)> {
     let mut watch = SlotWatch::open(cluster).await?;
     let target = watch.nodes().await?.into_iter().find(|node| !node.slots.is_empty()).context("no owner")?;
     let password = Credentials::from_secret(&cluster.secret().await?).map_err(anyhow::Error::msg)?.operator;
     let pod = cluster.primary_of(0).await?;
-    // It passes this address on to the sources, which would connect to themselves at `localhost`.
+    // `valkey-cli` passes this address to the source nodes, so `localhost` would make them connect to
+    // themselves.
     let address = cluster.address(&pod).await?;
     let command = format!(
         "exec -n {} {pod} -c server -- valkey-cli --user {OPERATOR_USER} --pass {password} --no-auth-warning \
@@ -177,7 +177,7 @@ async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(D
         cluster.namespace, target.id
     );
     let words: Vec<&str> = command.split_whitespace().collect();
-    // It rounds the share of each source.
+    // Allow for `valkey-cli` rounding each source's share.
     let wanted = target.slots.len() + RESHARDED - 2;
     let has_all = |nodes: &[NodeLine]| nodes.iter().any(|node| node.slots.len() >= wanted);
     let load = Load::start(context, cluster).await?;
@@ -215,17 +215,17 @@ async fn migrate_there_and_back(context: &TestContext, cluster: &Cluster) -> Res
     Ok((took / 2, longest_gap(context, load, "plain migrations").await?))
 }
 
-/// Ends the load, and fails if a write is lost.
+/// Stops the load and returns its longest gap. Fails if a write was lost.
 async fn longest_gap(context: &TestContext, load: Load, what: &str) -> Result<Duration> {
     let (report, _) = load.end(context, what).await?;
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
     Ok(report.longest_gap())
 }
 
-/// Connections to the primaries of the first three shards, which show when slots move.
+/// Connections to the first three shards' primaries, used to detect slot migrations.
 struct SlotWatch {
     primaries: Vec<Connection>,
-    /// Their counters of the commands of migrations, when they were opened.
+    /// The primaries' migration command counters at the time of connecting.
     calls: String,
 }
 
@@ -240,7 +240,7 @@ impl SlotWatch {
         Ok(watch)
     }
 
-    /// Returns the time from the first command of a migration until the nodes are as wanted.
+    /// Returns the time from the first migration command until the node list satisfies the predicate.
     async fn time_until(&mut self, is_wanted: impl Fn(&[NodeLine]) -> bool) -> Result<Duration> {
         let asked = Instant::now();
         while self.migration_calls().await? == self.calls {
@@ -280,16 +280,16 @@ async fn connect(cluster: &Cluster, addr: SocketAddr) -> Result<Connection> {
     Connection::open(&cluster.access().await?, addr, ANSWER).await.map_err(anyhow::Error::msg)
 }
 
-/// Sends a command whose reply is a text.
+/// Sends a command that returns a string.
 async fn ask(node: &mut Connection, command: &[&str]) -> Result<String> {
     let reply = node.call(command, ANSWER).await.map_err(anyhow::Error::msg)?;
     ensure!(reply.error().is_none(), "{command:?} is refused: {reply:?}");
     Ok(reply.text().unwrap_or_default().to_owned())
 }
 
-/// Pauses the operator, which would move the slots back.
+/// Pauses reconciliation so that the operator does not move the slots back.
 async fn pause(cluster: &Cluster, shards: usize) -> Result<()> {
-    // A paused operator would not forget the nodes that have left.
+    // Wait until removed nodes are forgotten, which would not happen while paused.
     cluster.whole(shards, 1, LIMIT).await?;
     let paused = Patch::Merge(json!({ "spec": { "paused": true } }));
     cluster.api().patch(&cluster.name, &PatchParams::default(), &paused).await?;

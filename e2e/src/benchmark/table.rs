@@ -1,4 +1,4 @@
-//! The result of the benchmark: figures with their baselines and goals, as a Markdown table.
+//! Renders benchmark results, baselines and goals as a Markdown table.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -12,7 +12,7 @@ pub(crate) struct Figure {
 }
 
 impl Figure {
-    /// Returns a quantity with a unit, such as `MB/s`, or with the name of what was counted.
+    /// Creates a quantity. The unit may be physical, such as `MB/s`, or a count, such as `writes`.
     pub(crate) fn new(value: f64, unit: &'static str) -> Self {
         Self { value, unit }
     }
@@ -36,16 +36,16 @@ impl fmt::Display for Figure {
     }
 }
 
-/// What a row should reach.
+/// The target for a row.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Goal {
     /// The figure is at most this many times its baseline.
     RatioAtMost(f64),
     /// The figure is at least this many times its baseline.
     RatioAtLeast(f64),
-    /// The figure is at most this, in its own unit.
+    /// An absolute upper bound, in the figure's unit.
     AtMost(f64),
-    /// The figure is at least this, in its own unit.
+    /// An absolute lower bound, in the figure's unit.
     AtLeast(f64),
 }
 
@@ -54,18 +54,18 @@ pub(crate) enum Goal {
 pub(crate) struct Row {
     work: String,
     figure: Figure,
-    /// What the figure is compared with, and its value in the same run and the same unit.
+    /// The baseline's description and value, measured in the same run and unit.
     baseline: Option<(String, Figure)>,
     goal: Option<Goal>,
 }
 
 impl Row {
-    /// Returns a row without a baseline and without a goal.
+    /// Creates a row with no baseline or goal.
     pub(crate) fn new(work: impl Into<String>, figure: impl Into<Figure>) -> Self {
         Self { work: work.into(), figure: figure.into(), baseline: None, goal: None }
     }
 
-    /// Adds the baseline, which has the unit of the figure.
+    /// Adds the baseline, which must use the same unit as the figure.
     pub(crate) fn against(self, what: impl Into<String>, baseline: impl Into<Figure>) -> Self {
         Self { baseline: Some((what.into(), baseline.into())), ..self }
     }
@@ -112,8 +112,8 @@ impl fmt::Display for Row {
     }
 }
 
-/// The rows so far. A measurement adds each one as soon as it has it, so that a later failure does
-/// not cost it.
+/// The results collected so far. Measurements add each row immediately, so that it survives a later
+/// failure.
 #[derive(Default)]
 pub struct Table {
     rows: RefCell<Vec<Row>>,

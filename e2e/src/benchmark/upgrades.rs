@@ -1,5 +1,5 @@
-//! Measures upgrades: an empty cluster against its creation, and one with data against what its
-//! Pods and full syncs take without an operator.
+//! Measures upgrade times. An empty cluster is compared with its creation time, and a populated cluster
+//! with the time that Pod startup and full syncs take without an operator.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -28,17 +28,17 @@ pub(super) const WITH_DATA: Measurement = Measurement {
     run: Run::OnSandbox(|context, table| upgrade_with_data(context, table).boxed_local()),
 };
 
-/// Two names of one image, so that all Pods are replaced and the version stays.
+/// Two tags of the same image, so that switching replaces all Pods without changing the version.
 const FROM: &str = "docker.io/valkey/valkey:9.1.2";
 const TO: &str = "docker.io/valkey/valkey:9.1";
-/// How many empty clusters are created and upgraded for a median.
+/// Number of samples per median. Each creates and upgrades an empty cluster.
 const ROUNDS: usize = 3;
-/// Bytes of all values, and of each one.
+/// Total size of all values, in bytes.
 const DATA_BYTES: usize = 1_000_000_000;
 const VALUE_BYTES: usize = 10_000;
-/// Keys that one command writes to a bare server.
+/// Number of keys per `MSET` when filling an unmanaged server.
 const KEYS_AT_ONCE: usize = 50;
-/// The settings of a full sync that members have, too.
+/// Starts an unmanaged server with the same full sync settings as cluster members.
 const BARE_SERVER: &str = "exec valkey-server --protected-mode no --save '' --rdbcompression no \
                            --repl-diskless-sync-delay 0 --repl-diskless-load swapdb";
 
@@ -90,8 +90,8 @@ async fn upgrade(cluster: &Cluster, mut spec: Value) -> Result<Duration> {
     Ok(time)
 }
 
-/// Starts a server that no operator manages, beside the cluster. Returns its address, and the time
-/// until Kubernetes has reported that address and the server replies.
+/// Starts an unmanaged server in the cluster's namespace. Returns its address and the time until
+/// Kubernetes reported that address and the server replied.
 async fn start_bare_server(cluster: &Cluster, name: &str) -> Result<(SocketAddr, Duration)> {
     let pod = json!({ "metadata": { "name": name }, "spec": {
         "terminationGracePeriodSeconds": 1,
@@ -120,7 +120,7 @@ async fn fill_bare_server(cluster: &Cluster, address: SocketAddr, keys: usize) -
     Ok(())
 }
 
-/// Returns the time from `REPLICAOF` until the target has all keys of the source.
+/// Returns the time from `REPLICAOF` until the target has all of the source's keys.
 async fn bare_sync(cluster: &Cluster, source: SocketAddr, target: SocketAddr) -> Result<Duration> {
     let keys = Server::at(cluster, source).await?.number(&["DBSIZE"]).await?;
     let (mut replica, began) = (Server::at(cluster, target).await?, Instant::now());

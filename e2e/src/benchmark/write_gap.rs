@@ -9,7 +9,7 @@ use crate::harness::load::write_load::light_options;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::clients::changes::settled;
 
-/// Writes a second of each connection, which measures gaps to 5 ms.
+/// Writes per second on each connection, which gives a resolution of 5 ms.
 const RATE: f64 = 200.0;
 
 /// Returns the longest gap during a change, once the cluster has settled again.

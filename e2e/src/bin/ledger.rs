@@ -1,4 +1,4 @@
-//! Runs the write checker as a program of its own.
+//! The standalone write checker binary.
 
 use std::process::ExitCode;
 

@@ -1,19 +1,19 @@
-//! Explains to the user why an image cannot be pulled and how to load it. Pure.
+//! Explains why an image cannot be pulled and how to load it. Performs no I/O.
 
 use k8s_openapi::api::core::v1::Pod;
 
-/// An image that a Pod waits for and that cannot be pulled.
+/// A failed image pull that keeps a Pod from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pull {
     image: String,
-    /// The reason that the kubelet gives: `ErrImagePull`, …
+    /// The kubelet's reason, such as `ErrImagePull`.
     reason: String,
-    /// The message of the kubelet.
+    /// The kubelet's message.
     message: String,
 }
 
 impl Pull {
-    /// Returns the first container image of the Pod that cannot be pulled.
+    /// Returns the Pod's first failed image pull, if any.
     pub fn of(pod: &Pod) -> Option<Self> {
         let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
         containers.iter().find_map(|container| {
@@ -26,8 +26,8 @@ impl Pull {
         })
     }
 
-    /// Returns what is wrong and what to do, for the kind of cluster that `context` names. `option`
-    /// is the command-line option that selects another image.
+    /// Describes the problem and its fix, tailored to kind or k3d if the `context` name indicates
+    /// either. `option` is the command-line option that selects another image.
     pub fn sentence(&self, context: &str, option: &str) -> String {
         let Self { image, reason, message } = self;
         let local = image.starts_with("localhost/");

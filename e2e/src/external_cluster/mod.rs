@@ -1,8 +1,8 @@
 //! Connects to an existing Kubernetes cluster (kind, k3d or any other) through a kubeconfig only.
 //!
-//! * this file: the selection of the cluster, its client and its kubectl
-//! * `write_checker_pod`: the write checker as a Pod, so that the detour through the API server
-//!   does not distort its figures
+//! * this file: cluster selection, the API client and kubectl
+//! * `write_checker_pod`: runs the write checker in a Pod, so that port forwarding does not distort its
+//!   measurements
 //! * `image_pull`: advice for an image that no worker can pull
 
 mod image_pull;
@@ -27,14 +27,14 @@ use sandbox::command::succeeds_within;
 use sandbox::images;
 use sandbox::progress::Progress;
 
-/// Limit for a connection to the API server, which may be on another continent.
+/// Timeout for connecting to the API server, which may be on another continent.
 const CONNECT: Duration = Duration::from_secs(15);
-/// Latency that the route through the API server may add to a reply: a TLS handshake, two protocol
-/// upgrades, and one more hop.
+/// Extra latency allowed for port forwarding through the API server: a TLS handshake, two protocol
+/// upgrades, and an extra hop.
 const SLACK: Duration = Duration::from_secs(3);
-/// The oldest minor version of Kubernetes 1 that the operator supports.
+/// The oldest Kubernetes 1.x minor version that the operator supports.
 const MINOR: u32 = 29;
-/// Limit for a program that only prints its version.
+/// Timeout for `kubectl version --client`.
 const SHORT: Duration = Duration::from_secs(20);
 
 /// Selects a cluster, and the images that run there.
@@ -86,7 +86,7 @@ impl ExternalCluster {
     /// Opens the selected cluster, and checks that its API server replies and is recent enough.
     ///
     /// # Errors
-    /// If the kubeconfig is wrong, with the part that is, or if the API server is unreachable or
+    /// If the kubeconfig is invalid (the error says which part), or the API server is unreachable or
     /// too old.
     pub async fn open(options: Options, progress: &Progress) -> Result<Self> {
         let kubeconfig = match &options.kubeconfig {
@@ -118,7 +118,7 @@ impl ExternalCluster {
         Ok(Self { options, context, client, kubectl })
     }
 
-    /// Returns a client with the identity of the kubeconfig.
+    /// Returns a client that uses the kubeconfig's credentials.
     pub fn client(&self) -> Client {
         self.client.clone()
     }
@@ -133,7 +133,7 @@ impl ExternalCluster {
         &self.options
     }
 
-    /// Returns the image of the write checker.
+    /// Returns the write checker image.
     pub fn ledger_image(&self) -> &str {
         self.options.ledger_image.as_deref().unwrap_or(images::LEDGER)
     }
@@ -156,7 +156,7 @@ impl ExternalCluster {
         format!("kubectl{} --context {}", path.unwrap_or_default(), self.context)
     }
 
-    /// Returns how nodes in this namespace are reached from here.
+    /// Returns the connection settings for reaching the namespace's nodes by port forwarding.
     pub fn access(&self, namespace: &str) -> Access {
         Access::through_api_server(port_forward::pod_connector(self.client.clone(), namespace), SLACK)
     }
@@ -176,7 +176,7 @@ fn selected_context(kubeconfig: &Kubeconfig, asked: Option<&str>) -> Result<Stri
     Ok(name.to_owned())
 }
 
-/// Returns the installed kubectl, or the one of the sandbox.
+/// Returns the installed kubectl, falling back to the sandbox's copy.
 fn kubectl_program(progress: &Progress) -> Result<Vec<PathBuf>> {
     if succeeds_within(Command::new("kubectl").args(["version", "--client"]), SHORT) {
         return Ok(vec!["kubectl".into()]);

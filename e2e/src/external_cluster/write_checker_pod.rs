@@ -22,21 +22,19 @@ use ledger::{WriteReport, client_lanes};
 use sandbox::command::last_lines;
 
 const CONTAINER: &str = "ledger";
-/// Limit for scheduling, pulling and starting the Pod; a registry may be slow.
+/// Timeout for scheduling the Pod, pulling its image and starting it. The registry may be slow.
 const STARTED: Duration = Duration::from_mins(3);
-/// Limit for a reply about the lanes. The write checker itself gives up after 30 s and names the
-/// lanes that do not write.
+/// Timeout for the reply to a `flowing` command. The write checker itself gives up after 30 s and lists
+/// the stalled lanes.
 const FLOWING: Duration = Duration::from_secs(45);
-/// Limit for the end of the write checker; reading back takes ten seconds at most.
+/// Timeout for the write checker to exit. Reading the writes back takes at most ten seconds.
 const ENDED: Duration = Duration::from_mins(1);
-/// Seconds after which a write checker that nothing stopped ends by itself; longer than any
-/// scenario.
+/// Seconds after which an abandoned write checker is terminated. No scenario runs this long.
 const DEADLINE: i64 = 3600;
 const TICK: Duration = Duration::from_millis(100);
-/// Exit codes of a write checker that wrote a report: within its own limits, and beyond one of
-/// them.
+/// Exit codes that come with a report: 0 for success, 3 if a limit was exceeded.
 const REPORTED: [i32; 2] = [0, 3];
-/// Lines of the log that are shown of a write checker that could not run.
+/// Number of log lines to show if the write checker fails to run.
 const SHOWN: usize = 8;
 
 /// A write checker that runs as a Pod.
@@ -46,14 +44,14 @@ pub struct WriteCheckerPod {
     image: String,
     commands: mpsc::UnboundedSender<String>,
     said: Mutex<mpsc::UnboundedReceiver<String>>,
-    /// The lines of its standard output.
+    /// Lines read from standard output.
     printed: mpsc::UnboundedReceiver<String>,
     asked: AtomicUsize,
 }
 
 impl WriteCheckerPod {
-    /// Starts the write checker in this namespace, on these nodes. A write counts as acknowledged
-    /// when `copies` replicas have it as well.
+    /// Starts the write checker in `namespace`, connected to `nodes`. A write counts as acknowledged
+    /// once `copies` replicas also have it.
     ///
     /// # Errors
     /// If the Pod does not run in time. The error gives the reason, and what to do about an image
@@ -142,7 +140,7 @@ impl WriteCheckerPod {
     /// Waits until every plain lane has an acknowledged write that was sent after this call.
     ///
     /// # Errors
-    /// If lanes do not write, with their names, or if the write checker does not reply any more.
+    /// If any lanes are stalled (the error lists them), or the write checker is unresponsive.
     pub async fn wait_flowing(&self) -> Result<()> {
         let number = self.asked.fetch_add(1, Ordering::Relaxed);
         let mut said = self.said.lock().await;
@@ -172,7 +170,7 @@ impl WriteCheckerPod {
     /// Stops the write checker and returns its report.
     ///
     /// # Errors
-    /// If it does not end, fails, or leaves no report.
+    /// If the write checker fails, does not exit, or produces no report.
     pub async fn stop(mut self) -> Result<WriteReport> {
         self.send("stop".to_owned());
         let report = self.report().await;
@@ -191,8 +189,8 @@ impl WriteCheckerPod {
             ended.exit_code,
             last_lines(&log, SHOWN).join("; ")
         );
-        // In the log, lines of standard error can land between the pieces of 16 KiB of a long line.
-        // It serves only if the connection has ended before the report.
+        // Prefer the attached stdout. The container log splits long lines into 16 KiB chunks and may
+        // interleave stderr between them, so it is only a fallback in case the connection closed early.
         let printed = timeout(ENDED, self.printed.recv()).await.ok().flatten();
         if let Some(Ok(report)) = printed.as_deref().map(serde_json::from_str) {
             return Ok(report);

@@ -1,4 +1,4 @@
-//! Places for backups on the sandbox: a bucket of a real S3 server, and a volume.
+//! Backup storage in the sandbox: either a bucket on a real S3 server or a volume.
 
 use std::path::PathBuf;
 
@@ -14,22 +14,22 @@ use crate::harness::context::TestContext;
 use crate::harness::host_server::{HostServer, empty_folder};
 use crate::harness::results::Skipped;
 
-/// The texts that must appear in no log, Pod or status.
+/// Secrets that must never appear in a log, Pod or status.
 pub(crate) const SECRETS: [&str; 2] = [SECRET_KEY, ENCRYPTION_KEY];
-/// The login of the S3 server.
+/// Credentials for the S3 server.
 pub(crate) const KEY_ID: &str = "scenario";
 pub(crate) const SECRET_KEY: &str = "s3-secret-of-the-scenario";
 const ENCRYPTION_KEY: &str = "encryption-key-of-the-scenario-0123456789";
 const BUCKET: &str = "backups";
 const PORT: u16 = 9000;
 
-/// A storage that clusters of one namespace can use.
+/// Backup storage for the clusters in one namespace.
 pub(crate) struct BackupStorage {
     /// The value of `spec.backup.storage`.
     pub(crate) spec: Value,
-    /// The directory of the host that has a directory for each backup.
+    /// The host directory that contains one subdirectory per backup.
     folder: PathBuf,
-    /// The server of a bucket.
+    /// The S3 server, or `None` for a volume.
     pub(super) server: Option<HostServer>,
 }
 
@@ -49,7 +49,7 @@ impl BackupStorage {
             std::fs::write(folder.join("tls.key"), issued.key)?;
             std::fs::create_dir_all(folder.join("data").join(BUCKET))?;
             command.args(["serve", "s3", "data", "--config=", "--cert=tls.crt", "--key=tls.key"]);
-            // With ETags, it reads every file that it lists.
+            // Disable ETags, which make rclone read every file it lists.
             command.args(["--etag-hash=", &format!("--addr={address}")]);
             command.arg(format!("--auth-key={KEY_ID},{SECRET_KEY}"));
             Ok(())
@@ -64,8 +64,8 @@ impl BackupStorage {
         Ok(Self { spec, folder: server.folder.join("data").join(BUCKET).join("demo"), server: Some(server) })
     }
 
-    /// Creates a claim of this name, with a local volume of the first worker that has room for this
-    /// many bytes, or for as many as the host.
+    /// Creates a PVC named `claim`, bound to a local volume on the first worker. `room` optionally
+    /// limits the volume's size in bytes.
     pub(crate) async fn volume(
         context: &TestContext,
         namespace: &str,
@@ -105,13 +105,13 @@ impl BackupStorage {
         json!({ "storage": storage, "continuous": true })
     }
 
-    /// Puts a file into its directory.
+    /// Writes a file to the storage directory.
     pub(crate) fn put(&self, name: &str, bytes: &[u8]) -> Result<()> {
         std::fs::create_dir_all(&self.folder)?;
         Ok(std::fs::write(self.folder.join(name), bytes)?)
     }
 
-    /// Returns the names of the complete backups, the oldest first.
+    /// Returns the names of the complete backups, oldest first.
     pub(crate) fn backups(&self) -> Result<Vec<String>> {
         let folders = std::fs::read_dir(&self.folder)?.collect::<Result<Vec<_>, _>>()?;
         let complete = folders.iter().filter(|entry| entry.path().join("manifest.json").exists());
@@ -121,7 +121,7 @@ impl BackupStorage {
         Ok(names)
     }
 
-    /// Returns the file of the last part of the last shard of a backup.
+    /// Returns the path of the last part file in a backup's last shard.
     pub(crate) fn last_part(&self, backup: &str) -> Result<PathBuf> {
         let last = |folder: PathBuf| -> Result<PathBuf> {
             let paths =
@@ -136,7 +136,7 @@ impl BackupStorage {
     }
 }
 
-/// Creates or changes a Secret.
+/// Creates or updates a Secret.
 pub(crate) async fn write_secret(
     context: &TestContext,
     namespace: &str,

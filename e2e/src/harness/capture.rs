@@ -1,5 +1,5 @@
-//! What scenarios capture on request, so that the manual can show real data. The crate `xtask`
-//! draws it.
+//! Terminal recordings that scenarios make on request, so that the manual can show real output. The
+//! `xtask` crate renders them.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ pub const COLUMNS: u16 = 100;
 /// A recorded terminal session.
 #[derive(Debug)]
 pub struct Capture {
-    /// Name of the picture.
+    /// Name of the rendered image.
     pub name: &'static str,
     /// The command as a user types it.
     pub typed: String,
-    /// What the terminal showed, in chronological order.
+    /// The frames, in chronological order.
     pub frames: Vec<Frame>,
 }
 
-/// What a terminal shows from a moment on.
+/// The terminal's contents at a point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
     /// Time since the program started.
     pub at: Duration,
-    /// The lines, with the codes of their colours.
+    /// The text, including ANSI colour codes.
     pub text: String,
 }

@@ -1,5 +1,5 @@
-//! Certificates of a cluster with TLS, in the format of cert-manager: two CAs, the certificates
-//! that they issue, and the trust store of the clients.
+//! TLS fixtures for a cluster, in cert-manager's format: two CAs, the certificates they issue, and the
+//! clients' trust store.
 
 use std::sync::{Arc, Mutex};
 
@@ -29,9 +29,9 @@ pub(crate) struct Pki {
     dns: Vec<String>,
     first: Ca,
     second: Ca,
-    /// The certificate that the Secret contains now.
+    /// The certificate currently in the Secret.
     now: Mutex<Option<CertificateDer<'static>>>,
-    /// Lines of all private keys that were ever in the Secret.
+    /// The PEM lines of every private key ever written to the Secret.
     keys: Mutex<Vec<String>>,
     provider: Arc<CryptoProvider>,
     /// The certificate that clients present.
@@ -58,8 +58,8 @@ fn certificate(pem: &str) -> Result<CertificateDer<'static>> {
 }
 
 impl Pki {
-    /// Creates two CAs, and clients that trust both, as an application does before a new CA is
-    /// used.
+    /// Creates two CAs and a client configuration that trusts both, as an application would before a CA
+    /// rotation.
     ///
     /// # Errors
     /// If a key cannot be generated.
@@ -107,7 +107,8 @@ impl Pki {
         json!({ "tls": { "certificates": { "server": { "secretName": self.secret } } } })
     }
 
-    /// Writes a new certificate of this CA into the Secret in one request, as an issuer does.
+    /// Issues a certificate from `ca` and writes it to the Secret in a single request, as a real issuer
+    /// does.
     ///
     /// # Errors
     /// If the API server refuses the request.
@@ -115,7 +116,7 @@ impl Pki {
         self.sign(client, ca, &request("valkey", &self.dns)?).await
     }
 
-    /// As [`Pki::issue`] with the first CA, for a certificate that has one more DNS name.
+    /// Like [`Pki::issue`], but uses the first CA and adds a DNS name.
     ///
     /// # Errors
     /// If the API server refuses the request.
@@ -124,7 +125,7 @@ impl Pki {
         self.sign(client, &self.first, &request("valkey", &names)?).await
     }
 
-    /// As [`Pki::issue`], for a certificate that ends with the day in `days` from now.
+    /// Like [`Pki::issue`], but the certificate expires on the date `days` days from now.
     ///
     /// # Errors
     /// If the API server refuses the request.
@@ -145,7 +146,7 @@ impl Pki {
         Ok(())
     }
 
-    /// Makes clients present a new certificate of this CA from now on.
+    /// Makes clients present a new certificate issued by `ca`.
     ///
     /// # Errors
     /// If the certificate cannot be created.
@@ -159,7 +160,7 @@ impl Pki {
         self.set_shown(Some(certified))
     }
 
-    /// Makes clients present no certificate from now on.
+    /// Makes clients stop presenting a certificate.
     ///
     /// # Errors
     /// Only if another scenario panicked while it held the lock.
@@ -194,7 +195,7 @@ impl Pki {
         Ok(())
     }
 
-    /// Returns the lines of all private keys. None of them may appear in a log or a readable
+    /// Returns the PEM lines of all private keys, which must never appear in a log or a readable
     /// object.
     ///
     /// # Errors
@@ -211,12 +212,12 @@ impl Pki {
     /// Adds TLS to a connector. The certificate must contain this host name.
     ///
     /// # Errors
-    /// If it is no host name.
+    /// If `host` is not a valid host name.
     pub(crate) fn connector_to(&self, over: Connector, host: &str) -> Result<Connector> {
         Ok(tls_connector(over, Arc::clone(&self.config), ServerName::try_from(host.to_owned())?))
     }
 
-    /// Checks that the node at this address presents the certificate that was issued last.
+    /// Checks that the node at `addr` presents the most recently issued certificate.
     ///
     /// # Errors
     /// If it presents another certificate, or none.

@@ -1,5 +1,4 @@
-//! What every scenario has at hand: a Kubernetes, a client, and a namespace of its own that is
-//! removed afterwards.
+//! The environment shared by all scenarios: a Kubernetes cluster, a client, and temporary namespaces.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,29 +22,30 @@ use crate::harness::results::Skipped;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// Namespaces of scenarios begin with this.
+/// The name prefix of scenario namespaces.
 const PREFIX: &str = "scenario-";
-/// Sets the random moments of a scenario, so that a run can be repeated.
+/// The environment variable that seeds a scenario's random timing, so that a run can be reproduced.
 const SEED: &str = "SEED";
 
-/// Number of namespaces so far. Files are named after them, so it counts those of all contexts.
+/// Number of namespaces created. It is shared by all contexts, because namespace names are also used as
+/// file names.
 static NAMESPACES: AtomicUsize = AtomicUsize::new(0);
 
-/// The context on which scenarios run.
+/// The environment in which scenarios run.
 pub struct TestContext {
     kubernetes: ClusterAccess,
-    /// As administrator.
+    /// A client with administrator permissions.
     pub client: Client,
-    /// How much of everything.
+    /// The suite, which determines repetition counts and time bounds.
     pub suite: Suite,
-    /// Every cluster speaks TLS.
+    /// Whether every cluster uses TLS.
     pub tls: bool,
     /// Whether other contexts run scenarios at the same time.
     pub shares_machine: bool,
-    /// For what takes longer than a second.
+    /// Reports progress on operations that take longer than a second.
     pub progress: Progress,
     namespaces: Mutex<Vec<String>>,
-    /// The clusters of the running scenario, each as it was noted last.
+    /// The running scenario's clusters, as last registered.
     pub(crate) clusters: Arc<Mutex<Vec<Cluster>>>,
     left_out: Mutex<Vec<String>>,
     captures: Mutex<Vec<Capture>>,
@@ -56,7 +56,7 @@ pub struct TestContext {
 }
 
 impl TestContext {
-    /// A context on a Kubernetes that the operator runs on.
+    /// Creates a context for a Kubernetes cluster that is already running the operator.
     pub fn new(kubernetes: ClusterAccess, client: Client, suite: Suite, progress: Progress) -> Self {
         Self {
             kubernetes,
@@ -74,31 +74,31 @@ impl TestContext {
         }
     }
 
-    /// Every cluster of every scenario speaks TLS, or none but those of scenarios about it.
+    /// Sets whether all clusters use TLS. Scenarios that test TLS enable it regardless.
     #[must_use]
     pub fn encrypted(self, tls: bool) -> Self {
         Self { tls, ..self }
     }
 
-    /// The ways into its Kubernetes.
+    /// Returns the handle for accessing the Kubernetes cluster.
     pub fn kubernetes(&self) -> &ClusterAccess {
         &self.kubernetes
     }
 
-    /// The sandbox, for a scenario that needs its powers; `why` ends the sentence "needs the
-    /// sandbox: it …".
+    /// Returns the sandbox, for scenarios that cannot run elsewhere. `why` completes the sentence
+    /// "needs the sandbox: it …".
     ///
     /// # Errors
-    /// [`Skipped`], on any other Kubernetes.
+    /// [`Skipped`], on an external cluster.
     pub fn sandbox(&self, why: &str) -> Result<&Sandbox> {
         Ok(self.kubernetes.sandbox().ok_or_else(|| Skipped(format!("needs the sandbox: it {why}")))?)
     }
 
-    /// For a scenario that stops or kills the operator; `why` ends the sentence "not on a cluster
-    /// …: it …".
+    /// Checks that the scenario can safely stop or kill the operator. `why` completes the skip message
+    /// "…: it …".
     ///
     /// # Errors
-    /// [`Skipped`], on a cluster whose operator also manages `ValkeyCluster`s of other users.
+    /// [`Skipped`], if the operator also manages `ValkeyCluster`s that do not belong to a scenario.
     pub async fn own_operator(&self, why: &str) -> Result<()> {
         if self.kubernetes.sandbox().is_some() {
             return Ok(());
@@ -116,7 +116,7 @@ impl TestContext {
         Ok(())
     }
 
-    /// Notes a part of a scenario that cannot run on this context: it is counted as skipped.
+    /// Records part of a scenario as skipped because it cannot run in this environment.
     pub fn leave_out(&self, what: &str, why: &anyhow::Error) {
         self.say(format_args!("left out: {what}: {why:#}"));
         if let Ok(mut left_out) = self.left_out.lock() {
@@ -135,27 +135,27 @@ impl TestContext {
         }
     }
 
-    /// What was left out since the last call.
+    /// Returns the parts skipped since the last call.
     pub fn take_left_out(&self) -> Vec<String> {
         self.left_out.lock().map(|mut left_out| std::mem::take(&mut *left_out)).unwrap_or_default()
     }
 
-    /// Keeps the data for a picture in the manual.
+    /// Stores a terminal recording for the manual.
     pub(crate) fn capture(&self, capture: Capture) {
         lock(&self.captures).push(capture);
     }
 
-    /// What was captured since the last call.
+    /// Returns the recordings made since the last call.
     pub fn take_captures(&self) -> Vec<Capture> {
         std::mem::take(&mut lock(&self.captures))
     }
 
-    /// Sets the name that precedes the lines of [`TestContext::say`].
+    /// Sets the scenario name that prefixes the output of [`TestContext::say`].
     pub(crate) fn begin(&self, name: &'static str) {
         *lock(&self.scenario) = name;
     }
 
-    /// Runs kubectl and returns what it prints.
+    /// Runs kubectl and returns its output.
     ///
     /// # Errors
     /// If it fails.
@@ -169,19 +169,20 @@ impl TestContext {
         .await?
     }
 
-    /// Sets the finalizers of the object that these arguments of kubectl name. Null removes them.
+    /// Sets the finalizers of the object selected by the kubectl arguments in `object`. Null removes
+    /// them.
     pub(crate) async fn set_finalizers(&self, object: &[&str], finalizers: Value) -> Result<()> {
         let patch = json!({ "metadata": { "finalizers": finalizers } }).to_string();
         self.kubectl(&[&["patch", "--type=merge", "--patch", &patch], object].concat()).await.map(drop)
     }
 
-    /// Prints the figures of a scenario, in one line.
+    /// Prints a line of results, prefixed with the scenario name.
     pub fn say(&self, text: impl std::fmt::Display) {
         self.progress.line(format_args!("  {}: {text}", lock(&self.scenario)));
     }
 
-    /// The bound of a time: the figure itself where medians are judged, ten times as much on a
-    /// machine that may be busy.
+    /// Returns the time bound for a target duration: the target itself in the full suite, which checks
+    /// medians, or ten times the target in CI, where the machine may be busy.
     pub fn bound(&self, figure: Duration) -> Duration {
         match self.suite {
             Suite::Ci => figure * 10,
@@ -189,16 +190,16 @@ impl TestContext {
         }
     }
 
-    /// Takes a namespace that a scenario has removed itself off the list.
+    /// Stops tracking a namespace that the scenario has deleted itself.
     ///
     /// # Errors
-    /// Never in practice: only if another scenario panicked at this very place.
+    /// Only if another scenario panicked while holding the lock.
     pub fn gone(&self, namespace: &str) -> Result<()> {
         self.namespaces.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.retain(|n| n != namespace);
         Ok(())
     }
 
-    /// The count for the suite: once for CI, as often as the figures need for the full one.
+    /// Returns the repetition count for the current suite.
     pub fn times(&self, ci: usize, full: usize) -> usize {
         match self.suite {
             Suite::Ci => ci,
@@ -206,12 +207,12 @@ impl TestContext {
         }
     }
 
-    /// The number that the random moments of a scenario come from, printed: `SEED`. Without it
-    /// every `ci` run takes the same one, so that a change is judged by the faults that the one
-    /// before was judged by, and the full suite a new one.
+    /// Returns and prints the scenario's random seed, taken from `SEED` if set. Otherwise the `ci`
+    /// suite uses a fixed seed, so that every commit is tested against the same faults, and the full
+    /// suite picks a random seed.
     ///
     /// # Errors
-    /// If `SEED` is no number.
+    /// If `SEED` is not a number.
     pub fn seed(&self) -> Result<u64> {
         let seed = match (std::env::var(SEED), self.suite) {
             (Ok(text), _) => text.parse().with_context(|| format!("{SEED}={text} is no number"))?,
@@ -222,7 +223,7 @@ impl TestContext {
         Ok(seed)
     }
 
-    /// A namespace of the scenario's own, under the strictest Pod Security.
+    /// Creates a namespace for the scenario that enforces the `restricted` Pod Security Standard.
     ///
     /// # Errors
     /// If it cannot be created.
@@ -249,7 +250,7 @@ impl TestContext {
         Ok(nodes.iter().filter(is_worker).map(ResourceExt::name_any).collect())
     }
 
-    /// A cluster in a new namespace, applied.
+    /// Creates a cluster in a new namespace.
     ///
     /// # Errors
     /// If the API server refuses it.
@@ -281,19 +282,20 @@ impl TestContext {
         Ok(cluster)
     }
 
-    /// Notes a cluster that the scenario has made, or its new login.
+    /// Registers a cluster for the end-of-scenario checks. Call it again after changing the cluster's
+    /// credentials.
     pub(crate) fn note(&self, cluster: &Cluster) {
         let mut clusters = lock(&self.clusters);
         clusters.retain(|known| (&known.namespace, &known.name) != (&cluster.namespace, &cluster.name));
         clusters.push(cluster.clone());
     }
 
-    /// Ends the checks of the noted clusters, for a scenario in which the host cannot reach them.
+    /// Skips the end-of-scenario checks, for scenarios whose clusters are unreachable from the host.
     pub(crate) fn forget_clusters(&self) {
         lock(&self.clusters).clear();
     }
 
-    /// Whether a node of the scenario's clusters has refused a command to one of the operator's own
+    /// Checks that no node in the scenario's clusters has denied a command to one of the operator's
     /// users.
     async fn refusals(&self) -> Result<()> {
         let clusters = self.clusters.lock().map(|mut all| std::mem::take(&mut *all)).unwrap_or_default();
@@ -305,22 +307,22 @@ impl TestContext {
         Ok(())
     }
 
-    /// Looks for what the scenario's clusters refused, removes what the scenario has made, and
-    /// waits until its Pods are gone.
+    /// Checks for denied commands, deletes the scenario's namespaces, and waits until its Pods are
+    /// gone.
     ///
     /// # Errors
-    /// If a node has refused a command to a user of the operator's, or Pods stay for more than two
-    /// minutes.
+    /// If a node denied a command to one of the operator's users, or Pods remain after two minutes.
     pub async fn clean(&self) -> Result<()> {
         let refused = self.refusals().await;
         self.remove().await?;
         refused
     }
 
-    /// Takes away what a run that was killed has left on the sandbox: its load goes on otherwise.
+    /// Deletes the namespaces that a killed run left in the sandbox, which would otherwise keep
+    /// generating load.
     ///
     /// # Errors
-    /// As `clean`.
+    /// If a namespace cannot be deleted, or Pods remain after two minutes.
     pub async fn sweep(&self) -> Result<()> {
         if self.kubernetes.sandbox().is_none() {
             return Ok(());
@@ -343,9 +345,9 @@ impl TestContext {
         }
         for name in &names {
             let pods = Api::<Pod>::namespaced(self.client.clone(), name);
-            // Their data is not wanted any more, so nothing has to be handed over. The first
-            // request ends the processes, for which the second one does not wait: the next scenario
-            // begins meanwhile.
+            // The data is no longer needed, so skip the graceful shutdown. The first request stops the
+            // processes. The second removes the Pods without waiting, so that the next scenario can
+            // start.
             for seconds in [1, 0] {
                 let params = DeleteParams::default().grace_period(seconds);
                 pods.delete_collection(&params, &ListParams::default()).await.context("remove Pods")?;
@@ -362,8 +364,8 @@ impl TestContext {
         self.kubernetes.sandbox().map_or(Ok(()), Sandbox::kill_deleted_pods)
     }
 
-    /// The newest lines of the leading operator, and the events of the scenario, for a scenario
-    /// that failed.
+    /// Returns diagnostics for a failed scenario: its clusters, Pods and events, and the tail of the
+    /// operator logs.
     pub fn what_happened(&self) -> String {
         let mut out = String::new();
         let mut show = |title: &str, arguments: &[&str]| {

@@ -1,5 +1,5 @@
-//! Checks after every scenario that no node has refused a command to one of the operator's users:
-//! their permissions are sufficient.
+//! Verifies that the operator's users have sufficient permissions, by checking the ACL logs for denied
+//! commands after every scenario.
 
 use std::net::SocketAddr;
 
@@ -10,22 +10,21 @@ use valkey_cluster_operator::resources::system_users::{OPERATOR_USER, SYSTEM_USE
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::REPLY;
 
-/// A user that may read the ACL log, which none of the operator's users may. The operator leaves
-/// users with this first letter alone.
+/// A user for reading the ACL log, which the operator's users cannot do. The operator ignores users
+/// whose name starts with an underscore.
 const READER: &str = "_refusals";
-/// More entries than a node keeps.
+/// An `ACL LOG` count large enough to return every entry.
 const ALL: &str = "1000";
 
-/// Checks every node that replies, and returns their number. A cluster that is deleted has none.
+/// Checks every responsive node and returns the number checked, which is zero for a deleted cluster.
 ///
 /// # Errors
-/// If a node has refused a command, with the user and the command.
+/// If a node denied a command. The error names the user and the command.
 pub(crate) async fn check_none(cluster: &Cluster) -> Result<usize> {
     let Ok(nodes) = cluster.addresses().await else { return Ok(0) };
     let mut asked = 0;
     for (pod, node) in nodes {
-        // A scenario may end with nodes that hang, or with a certificate that is not trusted any
-        // more.
+        // A scenario may end with unresponsive nodes or a certificate that is no longer trusted.
         let Ok(log) = acl_log(cluster, node, ALL).await else { continue };
         let refused: Vec<String> =
             log.items().unwrap_or_default().iter().filter_map(system_user_refusal).collect();
@@ -35,7 +34,7 @@ pub(crate) async fn check_none(cluster: &Cluster) -> Result<usize> {
     Ok(asked)
 }
 
-/// Clears the ACL logs after a scenario that provoked refusals on purpose.
+/// Clears the ACL logs after a scenario that caused denials on purpose.
 ///
 /// # Errors
 /// If a node cannot be reached.
@@ -57,10 +56,10 @@ async fn acl_log(cluster: &Cluster, node: SocketAddr, what: &str) -> Result<Repl
     Ok(last)
 }
 
-/// Checks that no node has received a wrong password of this user since the ACL logs were cleared.
+/// Checks that `user` has had no failed logins since the ACL logs were cleared.
 ///
 /// # Errors
-/// If a node has, or cannot be reached.
+/// If a node logged a failed login or is unreachable.
 pub(crate) async fn no_wrong_password(cluster: &Cluster, user: &str) -> Result<()> {
     for (pod, node) in cluster.addresses().await? {
         let log = acl_log(cluster, node, ALL).await.with_context(|| pod.clone())?;
@@ -75,8 +74,8 @@ pub(crate) async fn no_wrong_password(cluster: &Cluster, user: &str) -> Result<(
 
 /// Returns the user and the command of a log entry, if the user is one of the operator's.
 ///
-/// A wrong password is not a refused command: during a rotation, the operator tries its new
-/// password and then the former one on each new connection.
+/// Failed logins are ignored: during a rotation, the operator tries its new password and then the old
+/// password on each new connection.
 fn system_user_refusal(entry: &Reply) -> Option<String> {
     let user = field(entry, "username").filter(|user| SYSTEM_USERS.contains(user))?;
     let reason = field(entry, "reason").filter(|_| !is_password(entry))?;
@@ -87,7 +86,7 @@ fn system_user_refusal(entry: &Reply) -> Option<String> {
     ))
 }
 
-/// Whether the entry is about a login instead of a command.
+/// Whether the entry records a failed login rather than a denied command.
 fn is_password(entry: &Reply) -> bool {
     field(entry, "reason") == Some("auth")
 }

@@ -1,4 +1,4 @@
-//! Measures for how long a primary that does not reply keeps its role, while its worker is well.
+//! Measures how long an unresponsive primary on a healthy worker keeps its role.
 
 use std::time::{Duration, Instant};
 
@@ -23,17 +23,17 @@ pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
 
 /// How long the primary is busy.
 const BUSY: Duration = Duration::from_secs(10);
-/// An election that has begun while the primary was busy ends within this time.
+/// Time allowed for completing an election that started while the primary was busy.
 const ELECTION: Duration = Duration::from_secs(2);
-/// The node timeout of Valkey itself, in milliseconds.
+/// Valkey's default node timeout, in milliseconds.
 const LONG_TIMEOUT_MS: u32 = 15_000;
 
-/// What keeps a primary from replying.
+/// The reason why the primary is unresponsive.
 #[derive(Clone, Copy, Debug)]
 enum Work {
-    /// A script that only computes.
+    /// A script in a busy loop.
     Script,
-    /// A stopped process, which stands for a fork or for a command such as `KEYS`.
+    /// A suspended process, which simulates a fork or a slow command such as `KEYS`.
     Stopped,
 }
 
@@ -54,8 +54,8 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     Ok(())
 }
 
-/// Keeps the primary of a shard busy, and returns for how long it has kept its role: [`BUSY`] only
-/// if it was not deposed at all.
+/// Keeps a shard's primary busy and returns how long it kept its role. Returns [`BUSY`] only if there
+/// was no failover.
 async fn keeps_role(context: &TestContext, cluster: &Cluster, shard: u16, work: Work) -> Result<Duration> {
     let primary = cluster.primary_of(shard).await?;
     let mut replica = Server::of_pod(cluster, &cluster.replica_of(shard, &primary).await?).await?;
@@ -80,7 +80,7 @@ async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, work: Wo
             let (mut runs, mut ends) =
                 (Server::of_pod(cluster, pod).await?, Server::of_pod(cluster, pod).await?);
             let script = runs.attempt(&["EVAL", "while true do end", "0"]);
-            // A primary that is deposed may close the connections of its clients, or be deleted.
+            // A demoted primary may close its client connections, or be deleted.
             if let Ok(Ok(reply)) = tokio::time::timeout(BUSY, script).await {
                 anyhow::bail!("{pod} ends the script with {reply:?}");
             }
@@ -92,7 +92,7 @@ async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, work: Wo
     }
 }
 
-/// Returns when a replica has become a primary, if it has while its primary was busy.
+/// Returns the time until the replica was promoted, or `None` if the busy period caused no failover.
 async fn promoted_after(replica: &mut Server) -> Result<Option<Duration>> {
     let began = Instant::now();
     while began.elapsed() < BUSY + ELECTION {

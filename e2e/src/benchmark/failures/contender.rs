@@ -1,5 +1,5 @@
-//! One of several clusters that meet the same fault at the same moment, so that a figure and its
-//! baseline share the noise of the machine.
+//! Cluster variants that are exposed to the same fault simultaneously, so that machine noise affects a
+//! measurement and its baseline equally.
 
 use std::time::Instant;
 
@@ -20,15 +20,16 @@ pub(super) const SHARDS: u16 = 3;
 /// How a cluster differs from the default.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Contender {
-    /// Its `cluster-node-timeout` in milliseconds. With [`SHORT_TIMEOUT_MS`] its nodes also ping
-    /// each other as seldom as Valkey does by default.
+    /// `cluster-node-timeout` in milliseconds. [`SHORT_TIMEOUT_MS`] also selects Valkey's default ping
+    /// interval of half the timeout.
     pub(super) node_timeout_ms: Option<u32>,
-    /// Whether it is paused once it is whole, so that the operator leaves a failure to Valkey.
+    /// Whether to pause the cluster once it is healthy, so that Valkey handles failures without the
+    /// operator.
     pub(super) is_alone: bool,
 }
 
 impl Contender {
-    /// Creates the cluster, and waits until it is whole.
+    /// Creates the cluster and waits until it is fully replicated.
     pub(super) async fn create(self, context: &TestContext) -> Result<Cluster> {
         let cluster = context.cluster(self.spec(false)).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
@@ -56,15 +57,15 @@ impl Contender {
     }
 }
 
-/// Starts a write checker whose writes count when this many replicas have them as well.
+/// Starts a write checker that counts a write as acknowledged once `copies` replicas also have it.
 pub(super) async fn start_writes(cluster: &Cluster, copies: u16) -> Result<WriteCheckerHandle> {
     let checker = WriteChecker::start(light_options(cluster, copies).await?).await?;
     checker.wait_flowing().await?;
     Ok(checker)
 }
 
-/// Stops a write checker as soon as all its lanes write again, and fails if a lane has lost more
-/// writes than this.
+/// Stops a write checker once all its lanes have resumed writing. Fails if any lane lost more than
+/// `may_lose` writes.
 pub(super) async fn finish_writes(checker: WriteCheckerHandle, may_lose: u64) -> Result<WriteReport> {
     checker.wait_flowing().await.context("after the fault")?;
     let report = checker.stop().await?;

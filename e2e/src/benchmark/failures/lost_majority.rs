@@ -1,5 +1,6 @@
-//! Measures the loss of either worker in clusters on two workers, with full and busy nodes. Valkey
-//! alone never recovers from the loss of half of its primaries, so there is no baseline.
+//! Measures the loss of either worker for clusters that span two workers and whose nodes are full and
+//! under load. There is no baseline, because Valkey on its own never recovers from losing half of its
+//! primaries.
 
 use std::time::Duration;
 
@@ -31,7 +32,8 @@ pub(in crate::benchmark) const OTHER_WORKER: Measurement = Measurement {
 /// The number of clusters in one round. Each has a client that writes at full speed.
 const AT_ONCE: usize = 3;
 
-/// The shapes with more primaries on one worker than on the other, so that it matters which is lost.
+/// The topologies with more primaries on one worker than on the other, where it matters which worker is
+/// lost.
 const UNEVEN: [Shape; AT_ONCE] = [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(3, 1)];
 
 async fn measure(context: &TestContext, table: &Table, with_leader: bool) -> Result<()> {

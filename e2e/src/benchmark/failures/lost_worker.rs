@@ -1,8 +1,8 @@
-//! Measures the loss of a worker that has a primary and a replica, but not the active operator. The
-//! baseline is a second cluster on the same workers, which has only Valkey's own election.
+//! Measures the loss of a worker that hosts a primary and a replica, but not the active operator. The
+//! baseline is a second cluster on the same workers that relies on Valkey's own election.
 //!
-//! The write checker adds a few milliseconds to a gap: while a lane waits, it asks the other nodes
-//! for the owners every 4 ms, and gives up the old owner as soon as they name another.
+//! The write checker adds a few milliseconds to each gap: while a lane is waiting, it polls the other
+//! nodes for the slot map every 4 ms, and switches as soon as they report a new owner.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -34,11 +34,11 @@ pub(in crate::benchmark) const NODE_TIMEOUT: Measurement = Measurement {
     run: Run::OnSandbox(|context, table| costs_of_node_timeout(context, table).boxed_local()),
 };
 
-/// Each figure is the median of this many losses, each with new clusters.
+/// Number of samples per median. Each sample uses new clusters.
 const ROUNDS: usize = 3;
 /// The cluster that the others are compared with.
 const BASELINE: Contender = Contender { node_timeout_ms: Some(SHORT_TIMEOUT_MS), is_alone: true };
-/// Limit for a reply of a node on the same worker.
+/// Reply timeout for a node on the same worker.
 const ANSWER: Duration = Duration::from_secs(5);
 
 async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
@@ -55,7 +55,7 @@ async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
     Ok(())
 }
 
-/// Measures what the default node timeout costs where the operator cannot help.
+/// Measures the cost of the default node timeout when the operator cannot intervene.
 async fn costs_of_node_timeout(context: &TestContext, table: &Table) -> Result<()> {
     let alone = Contender { is_alone: true, ..Contender::default() };
     let [ours, baseline] = median_outcomes(context, WorkerLoss::Cable, alone).await?;
@@ -74,18 +74,19 @@ async fn costs_of_node_timeout(context: &TestContext, table: &Table) -> Result<(
     Ok(())
 }
 
-/// What a loss has cost one cluster.
+/// The impact of a lost worker on one cluster.
 #[derive(Clone, Copy, Debug)]
 struct Outcome {
     /// The longest time without an acknowledged write, for clients on the other workers.
     gap: Duration,
-    /// Until every shard had two copies in sync on the other workers; zero without the operator.
+    /// Time until every shard had two in-sync copies on the other workers. Zero for a paused cluster.
     copies_again: Duration,
-    /// Until the primary refused a client on its own worker; zero after a loss of power.
+    /// Time until the primary rejected writes from a client on its own worker. Zero after a power
+    /// failure.
     accepts_writes: Duration,
 }
 
-/// Returns the medians of a contender and of the baseline.
+/// Returns the median outcomes of the given variant and the baseline.
 async fn median_outcomes(context: &TestContext, loss: WorkerLoss, ours: Contender) -> Result<[Outcome; 2]> {
     let mut rounds = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
@@ -101,7 +102,7 @@ async fn median_outcomes(context: &TestContext, loss: WorkerLoss, ours: Contende
     }))
 }
 
-/// Takes one worker from a contender and from the baseline, and gives it back.
+/// Fails a worker shared by the given variant and the baseline, then restores it.
 async fn lose_worker(context: &TestContext, loss: WorkerLoss, ours: Contender) -> Result<(Outcome, Outcome)> {
     let worker = workers_without_leader(context).await?.pop().context("there is one worker alone")?;
     let (first, second) = tokio::try_join!(
@@ -123,9 +124,9 @@ struct Victim<'a> {
     cluster: Cluster,
     is_alone: bool,
     worker: &'a str,
-    /// A client of that primary on the same worker.
+    /// A connection to that primary from the same worker.
     neighbour: Connection,
-    /// A key of that primary.
+    /// A key owned by that primary.
     key: String,
 }
 
@@ -159,14 +160,14 @@ impl<'a> Victim<'a> {
             write_until_refused(&mut self.neighbour, &self.key).await.map(|()| lost_at.elapsed())
         };
         let (copies_again, accepts_writes) = tokio::try_join!(copies_again, accepts_writes)?;
-        // A primary can acknowledge one write of a lane whose copy no longer leaves its worker.
+        // Each lane may lose one write, which the primary acknowledged but could no longer replicate.
         let report = finish_writes(checker, 1).await?;
         Ok(Outcome { gap: report.longest_gap(), copies_again, accepts_writes })
     }
 }
 
-/// Waits until every shard has two copies in sync without this worker. Its nodes are not asked,
-/// since each look would wait for them.
+/// Waits until every shard has two in-sync copies outside the lost worker. Skips that worker's nodes,
+/// because every query to them would time out.
 async fn wait_for_copies_elsewhere(cluster: &Cluster, lost: &str) -> Result<()> {
     eventually("copies on the other workers", LIMIT, async || {
         let (workers, addresses) = tokio::try_join!(cluster.workers(), cluster.addresses())?;

@@ -1,4 +1,4 @@
-//! What a lost worker and a busy primary cost.
+//! Measures the impact of lost workers and busy primaries.
 
 pub(super) mod busy_primary;
 mod contender;

@@ -1,5 +1,5 @@
-//! Counts the full syncs that a large primary makes because the worker of its replica is away for a
-//! short time.
+//! Counts the full syncs that a large primary performs when its replica's worker is briefly
+//! unreachable.
 
 use std::time::{Duration, Instant};
 
@@ -23,9 +23,10 @@ pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
     run: Run::OnSandbox(|context, table| run(context, table).boxed_local()),
 };
 
-/// How long the worker is cut off.
+/// How long the worker is partitioned.
 const AWAY: Duration = Duration::from_secs(10);
-/// Megabytes in the shard: more than the 256 MiB up to which a missing copy is replaced at once.
+/// Shard size in megabytes. It exceeds 256 MiB, because smaller shards get a missing copy replaced
+/// immediately.
 const MEGABYTES: usize = 300;
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
@@ -54,7 +55,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     finish_writes(checker, 0).await.map(drop)
 }
 
-/// Returns a shard whose replica is on another worker than this one, and that worker.
+/// Returns a shard whose replica is not on the worker `spared`, along with the replica's worker.
 async fn replica_apart_from(cluster: &Cluster, spared: &str) -> Result<(u16, String)> {
     let mut workers = cluster.workers().await?;
     let mut found = None;

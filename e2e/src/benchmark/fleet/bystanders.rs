@@ -1,7 +1,7 @@
-//! Makes many clusters from one, by copying its objects to other namespaces.
+//! Clones a cluster by copying its objects to other namespaces.
 //!
-//! The copies keep their Pod IPs, cluster IPs and passwords. The operator therefore monitors and probes
-//! real servers for each cluster, and the machine runs only six of them.
+//! The clones keep the original's Pod IPs, cluster IPs and passwords. The operator therefore monitors
+//! and probes real servers for every cluster, although only six servers are running.
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
@@ -13,12 +13,12 @@ use serde::de::DeserializeOwned;
 use simulation::api_server::ApiServer;
 use valkey_cluster_operator::api::ValkeyCluster;
 
-/// The namespace of the cluster that is copied, and also its UID. The word stands for nothing else
-/// in its objects.
+/// The namespace and UID of the original cluster. Cloning replaces this string, so it must not appear
+/// anywhere else in the objects.
 pub(super) const PROTOTYPE: &str = "prototype";
 
-/// Copies the cluster to these namespaces, and puts each Pod on the next of these workers. No
-/// operator may run meanwhile, since it would add what is still missing.
+/// Clones the cluster into `namespaces`, assigning each Pod to the next of `workers`. The operator must
+/// not be running, or it would create the objects that have not been copied yet.
 pub(super) fn copy_prototype(
     api: &ApiServer,
     namespaces: &[String],

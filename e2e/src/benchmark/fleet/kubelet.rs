@@ -17,17 +17,17 @@ use valkey_cluster_operator::resources::labels;
 
 use super::service_proxy::ServiceProxy;
 
-/// More cluster IPs than a 3×1 needs.
+/// Size of the cluster IP pool, which is ample for three shards with one replica each.
 const SERVICE_IPS: usize = 16;
 
-/// The scheduler, the kubelets and kube-proxy for one namespace.
+/// Simulates the scheduler, the kubelets and kube-proxy for one namespace.
 pub(super) struct Kubelet {
     api: ApiServer,
     pods: Api<Pod>,
     services: Api<Service>,
     proxy: ServiceProxy,
     valkey: ValkeyRoot,
-    /// By the name of their Pod.
+    /// Running servers, keyed by Pod name.
     servers: BTreeMap<String, PodServer>,
     subnet: Subnet,
 }
@@ -47,7 +47,7 @@ impl Kubelet {
         }
     }
 
-    /// Starts new Pods on the workers that they prefer, removes deleted ones, and routes the Services.
+    /// Starts new Pods on their preferred workers, removes deleted Pods, and updates Service routes.
     pub(super) async fn sync(&mut self) -> Result<()> {
         let pods = self.pods.list(&ListParams::default()).await?.items;
         self.proxy.sync(&self.services.list(&ListParams::default()).await?.items, &pods).await?;
@@ -75,7 +75,7 @@ impl Kubelet {
         Ok(())
     }
 
-    /// Returns the last lines that the server of a Pod has logged. Their times are in UTC.
+    /// Returns the tail of a Pod's server log. Timestamps are in UTC.
     pub(super) fn log_tail(&self, pod: &str) -> Result<String> {
         Ok(self.servers.get(pod).with_context(|| format!("{pod} has no server"))?.process.log_tail())
     }
@@ -85,12 +85,12 @@ impl Kubelet {
         self.servers.values().map(|server| server.process.addr())
     }
 
-    /// Kills the server of a Pod. The Pod does not show it yet.
+    /// Kills a Pod's server without updating the Pod status.
     pub(super) fn kill(&mut self, pod: &str) {
         self.servers.remove(pod);
     }
 
-    /// Reports that the server of a Pod was killed.
+    /// Updates the Pod status to show that its server was killed.
     pub(super) async fn report_kill(&self, pod: &str) -> Result<()> {
         let status = status_patch("Failed", &json!({ "terminated": { "exitCode": 137, "reason": "Error" } }));
         self.pods.patch_status(pod, &PatchParams::default(), &Patch::Merge(status)).await?;

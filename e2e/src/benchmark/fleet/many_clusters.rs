@@ -1,5 +1,5 @@
-//! Measures the operator's resource usage with many clusters, and how quickly it starts a failover among them, both
-//! when idle and while all workers are relabelled. An unoptimised operator needs more than two cores for this.
+//! Measures the operator's resource usage and failover latency with many clusters, both when idle and
+//! while all workers are being relabelled. An unoptimised operator needs more than two cores for this.
 
 use std::path::Path;
 use std::time::Duration;
@@ -34,21 +34,21 @@ pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
 };
 
 const WORKERS: usize = 1000;
-/// The numbers of clusters that are compared. Each cluster has three shards with one replica.
+/// The fleet sizes to compare. Each cluster has three shards with one replica each.
 const FEW: usize = 20;
 const MANY: usize = 200;
 const SHARDS: usize = 3;
 const MEMBERS: usize = 2 * SHARDS;
-/// The namespace of the cluster whose primaries die, and the name of every cluster.
+/// The namespace of the cluster whose primaries are killed. All clusters share the name `NAME`.
 const VICTIM: &str = "victim";
 const NAME: &str = "c";
-/// Deaths of which the median counts.
+/// Number of primary crashes per median.
 const DEATHS: usize = 7;
 /// The time from startup to the first periodic passes. Measuring earlier would understate the idle CPU.
 const WARM_UP: Duration = Duration::from_secs(40);
 /// How long the CPU time is measured. It covers at least one periodic pass of every cluster.
 const IDLE: Duration = Duration::from_mins(1);
-/// Limit for each wait.
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(1);
 
 async fn run(program: &Path, table: &Table) -> Result<()> {
@@ -81,7 +81,7 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
     Ok(())
 }
 
-/// The results for one number of clusters.
+/// The results for one fleet size.
 struct Results {
     peak_memory: Figure,
     idle_cpu: Figure,
@@ -122,7 +122,7 @@ async fn measure(
     })
 }
 
-/// Returns how often the servers of a cluster have run `CONFIG SET`.
+/// Returns the total number of `CONFIG SET` calls on a cluster's servers.
 async fn count_config_changes(kubelet: &Kubelet) -> Result<u64> {
     let mut count = 0;
     for address in kubelet.addresses() {
@@ -147,8 +147,8 @@ async fn create_cluster(api: &ApiServer, namespace: &str, kubelet: &mut Kubelet)
     ready_pair(api, namespace, kubelet, 0, None).await.map(drop)
 }
 
-/// Runs the Pods until the cluster is Ready and `dead` is no longer a primary. Returns the Pods of the
-/// primary and the replica of this shard.
+/// Runs the Pods until the cluster is Ready and `dead` is no longer a primary. Returns the names of the
+/// shard's primary and replica Pods.
 async fn ready_pair(
     api: &ApiServer,
     namespace: &str,
@@ -169,7 +169,7 @@ async fn ready_pair(
     .await
 }
 
-/// Adds clusters up to this number, starts an operator for them, and waits until it is idle.
+/// Grows the fleet to `total` clusters, starts an operator, and waits until it is idle.
 async fn start_with_more_clusters(program: &Path, api: &ApiServer, total: usize) -> Result<OperatorProcess> {
     let present = api.names::<ValkeyCluster>().len();
     let namespaces: Vec<String> = (present..total).map(|number| format!("copy-{number}")).collect();
@@ -184,11 +184,11 @@ async fn start_with_more_clusters(program: &Path, api: &ApiServer, total: usize)
     Ok(operator)
 }
 
-/// Kills one primary after another, each halfway through relabelling this many workers. Returns the
-/// median time until its replica has received `CLUSTER FAILOVER`.
+/// Kills primaries one at a time, each halfway through relabelling `relabelled` workers. Returns the
+/// median time until the replica receives `CLUSTER FAILOVER`.
 async fn median_failover(api: &ApiServer, kubelet: &mut Kubelet, relabelled: usize) -> Result<Figure> {
     let (mut times, mut dead) = (Vec::new(), None::<String>);
-    // The shards take turns, because repeated crashes in one shard delay its next Pod.
+    // Rotate through the shards, because repeated crashes in one shard delay its replacement Pod.
     for shard in (0..SHARDS).cycle().take(DEATHS) {
         let (primary, replica) = ready_pair(api, VICTIM, kubelet, shard, dead.as_deref()).await?;
         relabel(api, 0..relabelled / 2).await?;
@@ -218,7 +218,7 @@ fn forced_failover_time(log: &str) -> Result<Timestamp> {
     Ok(TimeZone::UTC.to_timestamp(DateTime::strptime("%d %b %Y %H:%M:%S%.f", time)?)?)
 }
 
-/// Starts to give these workers a new label, one in each millisecond at most.
+/// Relabels the given workers in the background, at most one per millisecond.
 fn relabel(api: &ApiServer, numbers: std::ops::Range<usize>) -> tokio::task::JoinHandle<()> {
     let (api, value) = (api.clone(), rand::random::<u32>().to_string());
     spawn_blocking(move || {

@@ -1,5 +1,5 @@
-//! Measures the program of the operator with a simulated API server, which can have more workers
-//! and clusters than the sandbox, and can be slow on purpose.
+//! Benchmarks the operator binary against a simulated API server, which supports more workers and
+//! clusters than the sandbox and can inject latency.
 
 mod bystanders;
 mod kubelet;

@@ -1,4 +1,4 @@
-//! Runs the program of the operator against a simulated API server, and reads what it uses.
+//! Runs the operator binary against a simulated API server and reads its resource usage.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 
-/// Lines of the log that explain a failure.
+/// Number of log lines to show on failure.
 const LOG_TAIL: usize = 30;
 
 /// A running operator. It is killed when it is dropped.
@@ -24,7 +24,7 @@ pub(super) struct OperatorProcess {
 }
 
 impl OperatorProcess {
-    /// Starts the program with its default limits and without a Lease.
+    /// Starts the operator with default limits and without leader election.
     pub(super) async fn start(program: &Path, api: &ApiServer) -> Result<Self> {
         let (listener, dir) = (TcpListener::bind("127.0.0.1:0").await?, TempDir::new()?);
         let config = json!({
@@ -46,15 +46,15 @@ impl OperatorProcess {
         Ok(Self { child, dir, _served: JoinSet::from_iter([api.clone().listen(listener)]) })
     }
 
-    /// Returns the highest resident memory so far in MiB, with the pages of the program.
+    /// Returns the peak resident memory in MiB, including the binary's mapped pages.
     pub(super) fn peak_mebibytes(&self) -> Result<f64> {
         let status = self.read_proc("status")?;
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
         Ok(peak.context("the kernel reports no VmHWM")?.parse::<f64>()? / 1024.0)
     }
 
-    /// Returns the CPU time so far in seconds. The kernel counts hundredths
-    /// (`proc_pid_stat`).
+    /// Returns the CPU time used, in seconds. The kernel reports hundredths of a second (see
+    /// `proc_pid_stat`).
     pub(super) fn cpu_seconds(&self) -> Result<f64> {
         let stat = self.read_proc("stat")?;
         let (_, after_name) = stat.rsplit_once(')').context("the kernel reports no name")?;
@@ -72,7 +72,7 @@ impl OperatorProcess {
             .collect()
     }
 
-    /// Returns the last lines of its log.
+    /// Returns the tail of the operator's log.
     pub(super) fn log_tail(&self) -> String {
         let log = self.log();
         let earlier = log.lines().count().saturating_sub(LOG_TAIL);

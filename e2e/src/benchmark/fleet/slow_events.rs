@@ -1,4 +1,4 @@
-//! Measures how soon the operator acts on a change while the API server is slow to take events.
+//! Measures how quickly the operator reacts to a change while the API server is slow to accept events.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -20,13 +20,13 @@ pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
     run: Run::WithProgram(|program, table| run(program, table).boxed_local()),
 };
 
-/// How long the API server takes for an event.
+/// Latency injected into each event write.
 const SLOW: Duration = Duration::from_secs(10);
-/// Changes of which the median counts.
+/// Number of samples per median.
 const CHANGES: usize = 9;
-/// Pause before each change, in which the passes for the last one end.
+/// Delay before each change, so that reconciliation of the previous change can finish.
 const PAUSE: Duration = Duration::from_millis(300);
-/// Limit for one step.
+/// Timeout for one step.
 const LIMIT: Duration = Duration::from_mins(1);
 
 async fn run(program: &Path, table: &Table) -> Result<()> {
@@ -37,8 +37,8 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
     Ok(())
 }
 
-/// Adds one shard after another, and returns the median time until its first Pod exists. The
-/// creation of each Pod has an event.
+/// Adds shards one at a time and returns the median time until a new shard's first Pod exists. Each Pod
+/// creation emits an event.
 async fn milliseconds_to_next_step(program: &Path, delay: Duration) -> Result<Figure> {
     let api = ApiServer::default();
     api.keep_time();
