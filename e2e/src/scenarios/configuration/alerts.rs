@@ -1,12 +1,12 @@
-//! Tests the alerts and dashboards with a real Prometheus, which scrapes the operator as it does
-//! for users. Only the times of the alerts are shorter.
+//! Tests the alerts and dashboards with a real Prometheus that scrapes the operator as in production.
+//! Only the alert durations are shortened.
 //!
-//! Healthy and deleted clusters raise nothing. Each fault raises its alert and no other, and the
-//! alert ends with the fault. Every query of the dashboards returns data, and those of the samples
-//! for autoscalers return what the primaries report themselves.
+//! Healthy and deleted clusters raise no alerts. Each fault raises only its own alert, which resolves
+//! when the fault ends. Every dashboard query returns data, and the queries in the autoscaler samples
+//! match what the primaries report.
 //!
-//! Pods do not start faster because the alerts do. So Prometheus sees only clusters that are
-//! formed, and each fault lasts until its alert has fired. `tests/alerts` has the planned changes.
+//! Alerts are sped up but Pod startup is not, so scraping starts only after the clusters have formed,
+//! and each fault lasts until its alert has fired. Planned changes are covered by `tests/alerts`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -38,32 +38,32 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
-/// All times of the alerts are divided by this: minutes become seconds.
+/// All alert durations are divided by this factor, so minutes become seconds.
 const SPEED: u32 = 60;
-/// Limit until an alert fires or ends. The longest here takes 15 s at this speed, and the operator
-/// observes a settled cluster every 20 to 40 s.
+/// Timeout for an alert to fire or resolve. The slowest alert here takes 15 s after the speedup, and
+/// the operator observes a settled cluster every 20 to 40 s.
 const NOTICED: Duration = Duration::from_mins(1);
 /// How long healthy clusters are watched.
 const QUIET: Duration = Duration::from_secs(5);
-/// A time with at least one evaluation of the alerts.
+/// Long enough for at least one evaluation of the alert rules.
 const MOMENT: Duration = Duration::from_secs(2);
-/// Limit for a reply of a node.
+/// Timeout for a node's reply.
 const ANSWER: Duration = Duration::from_secs(5);
-/// The times in the queries of autoscalers are divided by this: rates are those of 10 s.
+/// The ranges in autoscaler queries are divided by this factor, so rates cover 10 s.
 const RATE_SPEED: u32 = 12;
-/// How long clients write before these queries are sent: their time, and one scrape.
+/// How long clients write before the autoscaler queries run: the rate window plus one scrape.
 const WRITING: Duration = Duration::from_secs(12);
-/// The bytes of one of these writes, and the pause after one to each primary.
+/// The size of each write in bytes, and the pause after writing once to every primary.
 const WRITE: (usize, Duration) = (50_000, Duration::from_millis(20));
 
-/// Names of the clusters, each with its fault.
+/// The clusters are named after their faults.
 const STARVED: &str = "starved";
 const FULL: &str = "full";
 const EXPIRING: &str = "expiring";
-/// Name of the cluster in alerts about the operator.
+/// The cluster label on alerts about the operator itself.
 const OPERATOR: &str = "";
 
-/// Everything that may fire in this scenario.
+/// The alerts that must fire in this scenario, each with its cluster.
 const EXPECTED: [(&str, &str); 6] = [
     ("ValkeyPodPending", STARVED),
     ("ValkeyShardDown", STARVED),
@@ -94,7 +94,7 @@ async fn run(context: &TestContext) -> Result<()> {
     )?;
     delete(context, &prometheus, &expiring).await?;
     no_operator(context, &prometheus).await?;
-    // If the deleted cluster counted as one that is no longer managed, this would never end.
+    // This would time out if the deleted cluster were reported as unmanaged.
     wait_until_quiet(&prometheus, MOMENT).await?;
     let fired = prometheus.fired().await?;
     let expected = EXPECTED.map(|(alert, cluster)| (alert.to_owned(), cluster.to_owned()));
@@ -108,7 +108,7 @@ async fn run(context: &TestContext) -> Result<()> {
     check_panels(context, &prometheus).await
 }
 
-/// Waits until the clusters of earlier scenarios are gone, whose metrics show the faults of those.
+/// Waits until clusters from earlier scenarios are gone, because their metrics still show faults.
 async fn earlier_clusters_gone(context: &TestContext) -> Result<()> {
     let terminating = ListParams::default().fields("status.phase=Terminating");
     eventually("the end of earlier clusters", LIMIT, async || {
@@ -123,15 +123,15 @@ async fn earlier_clusters_gone(context: &TestContext) -> Result<()> {
     .await
 }
 
-/// Returns a spec with this much memory for the data of each node. Its load is measured, so that
-/// the panels about it have data.
+/// Returns a spec with the given `maxmemory`. Load reporting is enabled so that the load panels have
+/// data.
 fn spec_with_maxmemory(memory: &str) -> Value {
     let balance = json!({ "by": "Traffic", "mode": "Report", "windowSeconds": 10 });
     json!({ "shards": 3, "replicas": 1, "config": { "maxmemory": memory }, "balance": balance })
 }
 
-/// Waits until no alert has fired or been pending for this time. A single slow scrape makes one
-/// pending, but a healthy cluster must not keep it so.
+/// Waits until no alert has been firing or pending for `time`. A single slow scrape can make an alert
+/// pending, but it must clear on a healthy cluster.
 async fn wait_until_quiet(prometheus: &Prometheus, time: Duration) -> Result<()> {
     let began = Instant::now();
     eventually("a time without alerts", NOTICED, async || {
@@ -156,8 +156,8 @@ async fn wait_for_alerts(prometheus: &Prometheus, cluster: &str, alerts: &[&str]
     .await
 }
 
-/// Tests a Pod that no worker can take. Then a primary dies, which has no replica and whose new Pod
-/// needs as much: the shard is down, and starts again without data when the spec is corrected.
+/// Tests an unschedulable Pod, then kills a primary that has no replica. Its replacement is also
+/// unschedulable, so the shard is down until the spec is corrected, and then restarts empty.
 async fn no_worker(context: &TestContext, prometheus: &Prometheus, cluster: &Cluster) -> Result<()> {
     let much = json!({ "requests": { "cpu": "1000" } });
     cluster.change(json!({ "shards": 3, "resources": much })).await?;
@@ -166,7 +166,7 @@ async fn no_worker(context: &TestContext, prometheus: &Prometheus, cluster: &Clu
     kill_server(context, cluster, &primary).await?;
     wait_for_alerts(prometheus, STARVED, &["ValkeyShardDown"]).await?;
     cluster.change(json!({ "shards": 3 })).await?;
-    // This alert ends by itself, maybe before the shard is back.
+    // This alert resolves on its own, possibly before the shard is back.
     eventually("the alert about lost data", NOTICED, async || {
         let fired = prometheus.fired().await?;
         ensure!(fired.iter().any(|(alert, _)| alert == "ValkeyShardDataLost"), "only {fired:?} have fired");
@@ -177,7 +177,7 @@ async fn no_worker(context: &TestContext, prometheus: &Prometheus, cluster: &Clu
     wait_for_alerts(prometheus, STARVED, &[]).await
 }
 
-/// Fills the memory of all shards, and gives them more.
+/// Fills every shard's memory, then raises `maxmemory`.
 async fn full_memory(context: &TestContext, prometheus: &Prometheus, cluster: &Cluster) -> Result<()> {
     let error = write_keys(context, cluster, 120_000, 1000).await.err().context("120 MB fit into 96 MB")?;
     ensure!(format!("{error:#}").contains("OOM"), "{error:#}");
@@ -188,7 +188,7 @@ async fn full_memory(context: &TestContext, prometheus: &Prometheus, cluster: &C
     wait_for_alerts(prometheus, FULL, &[]).await
 }
 
-/// Reads keys that exist and others that do not, so that there is a hit rate.
+/// Reads both existing and missing keys to produce a hit rate.
 async fn read(cluster: &Cluster) -> Result<()> {
     let access = application_access(cluster).await?;
     let keys: Vec<String> = (0..2000).map(|n| format!("fill:{}", n * 100)).collect();
@@ -196,7 +196,7 @@ async fn read(cluster: &Cluster) -> Result<()> {
     let commands: Vec<&[&str]> = commands.iter().map(<[&str; 2]>::as_slice).collect();
     for address in cluster.addresses().await?.into_values() {
         let mut node = Connection::open(&access, address, ANSWER).await.map_err(anyhow::Error::msg)?;
-        // A node refuses keys of other shards, which does not matter here.
+        // Redirects for other shards' keys are ignored.
         node.pipeline(&commands, ANSWER).await.map_err(anyhow::Error::msg)?;
     }
     Ok(())
@@ -215,7 +215,7 @@ async fn check_certificate_expiry(
     wait_for_alerts(prometheus, EXPIRING, &[]).await
 }
 
-/// Deletes a cluster, and waits until Prometheus knows that.
+/// Deletes a cluster and waits for Prometheus to see the deletion.
 async fn delete(context: &TestContext, prometheus: &Prometheus, cluster: &Cluster) -> Result<()> {
     let clusters = Api::<ValkeyCluster>::namespaced(context.client.clone(), &cluster.namespace);
     clusters.delete(&cluster.name, &DeleteParams::default()).await?;
@@ -225,7 +225,7 @@ async fn delete(context: &TestContext, prometheus: &Prometheus, cluster: &Cluste
     Ok(())
 }
 
-/// Stops the operator, and starts it again.
+/// Stops the operator until its alert fires, then restarts it.
 async fn no_operator(context: &TestContext, prometheus: &Prometheus) -> Result<()> {
     operator_install::scale_operator(&context.client, 0).await?;
     let fired = wait_for_alerts(prometheus, OPERATOR, &["ValkeyOperatorNoLeader"]).await;
@@ -234,8 +234,8 @@ async fn no_operator(context: &TestContext, prometheus: &Prometheus) -> Result<(
     prometheus.scrape_operator(&context.client).await
 }
 
-/// Checks each query of the samples for autoscalers against `INFO` of the primaries. A query that
-/// counted the replicas, or the stream to them, would give nearly twice as much.
+/// Checks each query in the autoscaler samples against the primaries' `INFO`. A query that included
+/// replicas or replication traffic would return nearly double.
 async fn check_scaling_queries(
     context: &TestContext,
     prometheus: &Prometheus,
@@ -261,8 +261,8 @@ async fn check_scaling_queries(
     Ok(())
 }
 
-/// Writes steadily to all primaries. Returns their sum of each metric of the autoscalers, and the
-/// share by which Prometheus may differ, whose samples are of other moments.
+/// Writes steadily to all primaries. For each autoscaler metric, returns the sum over the primaries and
+/// a relative tolerance, since Prometheus samples at different times.
 async fn load_of_primaries(cluster: &Cluster) -> Result<BTreeMap<&'static str, (f64, f64)>> {
     let (mut servers, mut keys) = (Vec::new(), Vec::new());
     for pod in cluster.primaries().await? {
@@ -288,8 +288,7 @@ async fn load_of_primaries(cluster: &Cluster) -> Result<BTreeMap<&'static str, (
     ]))
 }
 
-/// Returns the used memory of these servers, the seconds of their main threads, and the bytes from
-/// and to their clients.
+/// Sums the servers' used memory, main-thread CPU seconds, and client traffic in bytes.
 async fn sum_of_counters(servers: &mut [Server]) -> Result<[f64; 3]> {
     let [mut memory, mut busy, mut traffic] = [0.0; 3];
     for server in servers {
@@ -303,7 +302,7 @@ async fn sum_of_counters(servers: &mut [Server]) -> Result<[f64; 3]> {
     Ok([memory, busy, traffic])
 }
 
-/// Checks that every query of the dashboards has returned a number during this scenario.
+/// Checks that every dashboard query returned a number at some point during this scenario.
 async fn check_panels(context: &TestContext, prometheus: &Prometheus) -> Result<()> {
     for name in ["fleet", "cluster"] {
         let dashboard = monitoring_file(&format!("{name}.json"))?;
@@ -331,7 +330,7 @@ async fn query_dashboard(prometheus: &Prometheus, dashboard: &Value) -> Result<B
     Ok(answers)
 }
 
-/// Whether an answer contains a number, and not only results such as 0/0.
+/// Whether a query result contains a finite number, as opposed to only NaN (from 0/0) or infinity.
 fn has_number(answer: &Value) -> bool {
     let series = answer.as_array().into_iter().flatten();
     let points = series.filter_map(|series| series.get("values")?.as_array()).flatten();

@@ -30,7 +30,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(3);
 const METRICS_PORT: u16 = 9121;
-/// The variable of the operator with the default for `allowedClients`.
+/// The operator's environment variable that sets the default `allowedClients`.
 const DEFAULT_CLIENTS: &str = "VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS";
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -42,7 +42,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn set_operator_variable(context: &TestContext, assignment: &str) -> Result<()> {
-    // No Pod with the former value may act while the new ones start.
+    // Stop the old Pods first, so that none reconciles with the previous value.
     operator_install::scale_operator(&context.client, 0).await?;
     context.kubectl(&["set", "env", "-n", NAMESPACE, "deployment", DEPLOYMENT, assignment]).await?;
     operator_install::scale_operator(&context.client, 2).await
@@ -80,7 +80,7 @@ async fn under_default_deny(context: &TestContext, sandbox: &Sandbox) -> Result<
     nothing_leaves(context, &cluster, &friend).await
 }
 
-/// Checks the ports for clients, for metrics and for the cluster bus.
+/// Checks whether the client, metrics and cluster bus ports are reachable, in that order.
 async fn admits(from: &Outsider<'_>, cluster: &Cluster, wanted: [bool; 3]) -> Result<()> {
     for (port, wanted) in [CLIENT_PORT, METRICS_PORT, BUS_PORT].into_iter().zip(wanted) {
         lets_in(from, cluster, port, wanted).await?;
@@ -88,7 +88,8 @@ async fn admits(from: &Outsider<'_>, cluster: &Cluster, wanted: [bool; 3]) -> Re
     Ok(())
 }
 
-/// A key survives a scale-out and a rolling update, a backup succeeds, and `check` finds no failure.
+/// Checks that a key survives a scale-out and a rolling update, a backup succeeds, and
+/// `kubectl valkey check` passes.
 async fn keeps_working(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
     let plugin = Plugin::new(context, sandbox, &cluster.namespace).await?;
     plugin.run(&["cli", "demo", "--", "set", "a", "kept"])?;
@@ -104,7 +105,7 @@ async fn keeps_working(context: &TestContext, sandbox: &Sandbox, cluster: &Clust
     Ok(())
 }
 
-/// A member cannot connect to a Pod that listens, and that no policy protects.
+/// Checks that members cannot connect to a listening Pod that has no network policy of its own.
 async fn nothing_leaves(context: &TestContext, cluster: &Cluster, listening: &Outsider<'_>) -> Result<()> {
     let at = listening.address().await?;
     ensure!(listening.reaches(at, CLIENT_PORT).await?, "the Pod outside does not listen");

@@ -1,9 +1,9 @@
-//! Tests the exporter next to every server. It is scraped, in plain text and by TLS, with a user
-//! that may read only figures. The operator's own program can be this exporter, and the operator
-//! itself serves the same metrics of all nodes.
+//! Tests the exporter sidecar, with and without TLS. It logs in as a user that may only read
+//! statistics. The operator's own binary can act as the exporter, and the operator also serves the same
+//! metrics for all nodes.
 //!
-//! An exporter image that does not exist is named in the status and does not affect the running
-//! servers. The fault is over as soon as the image is corrected.
+//! A nonexistent exporter image is reported in the status and does not affect the running servers. The
+//! error clears as soon as the image is corrected.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,13 +27,14 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "metrics of every server, plain and by TLS; an exporter that cannot be pulled is named and takes nothing away",
+    about: "every server is scraped with and without TLS; an unpullable exporter image is reported and harmless",
     run: |context| run(context).boxed_local(),
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
 const REFUSED: &str = "NOPERM";
-/// Commands that the exporter sends, with a part of the reply; the last two are refused.
+/// The commands that the exporter sends, each with a substring of the expected reply. The last two must
+/// be denied.
 const ASKED: [(&str, &str); 7] = [
     ("INFO", "connected_clients:"),
     ("CLUSTER INFO", "cluster_state:ok"),
@@ -60,8 +61,8 @@ fn exporter(image: &str) -> Value {
     json!({ "enabled": true, "image": image, "args": ["nc", "-ll", "-p", port, "-e", "sh", "-c", script] })
 }
 
-/// As the first process of its container, this exporter ignores SIGTERM. Its Pods stay until the
-/// end of their grace period, which is short here, and nothing may wait for them.
+/// The test exporter runs as PID 1 and ignores SIGTERM, so its Pods linger for the whole grace period.
+/// This spec keeps that period short, and nothing may block on those Pods.
 fn spec(exporter: &Value) -> Value {
     json!({ "shards": 2, "replicas": 1, "exporter": exporter, "terminationGracePeriodSeconds": 30 })
 }
@@ -85,7 +86,7 @@ async fn run(context: &TestContext) -> Result<()> {
     check_unpullable_image(context, &plain).await
 }
 
-/// Tests the default exporter, which is the operator's own image, by TLS.
+/// Tests the default exporter, which uses the operator's own image, with TLS.
 async fn own_program(context: &TestContext, namespace: &str) -> Result<()> {
     let spec = json!({ "shards": 1, "replicas": 1, "exporter": { "enabled": true } });
     let cluster = context.apply_tls(namespace, "own", spec).await?;
@@ -99,13 +100,13 @@ async fn own_program(context: &TestContext, namespace: &str) -> Result<()> {
     Ok(())
 }
 
-/// Waits for [`from_operator`]. A scrape reports any node that replies late as down.
+/// Retries [`from_operator`], because a scrape reports any slow node as down.
 async fn wait_for_node_metrics(context: &TestContext, cluster: &Cluster, down: Option<&str>) -> Result<()> {
     eventually("the metrics of all nodes", LIMIT, async || from_operator(context, cluster, down).await).await
 }
 
-/// Checks what each Pod of the operator reports about the nodes of this cluster: all are up except
-/// for `down`, and each shard has one primary.
+/// Checks the node metrics from each operator Pod: all nodes except `down` are up, and each shard has
+/// one primary.
 async fn from_operator(context: &TestContext, cluster: &Cluster, down: Option<&str>) -> Result<()> {
     let members = cluster.pods().await?;
     let path = format!("/metrics/nodes/{}/{}", cluster.namespace, cluster.name);
@@ -133,7 +134,7 @@ async fn from_operator(context: &TestContext, cluster: &Cluster, down: Option<&s
     Ok(())
 }
 
-/// Suspends a replica for a moment: its metrics say so.
+/// Briefly suspends a replica and checks that the metrics report it as down.
 async fn check_suspended_replica(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let sandbox = match context.sandbox("it suspends a server") {
         Ok(sandbox) => sandbox,
@@ -161,7 +162,7 @@ async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
                 .nth(1)
                 .with_context(|| format!("{pod}: no {command}: {text}"))?;
             let answer = answer.split("\n# ").next().unwrap_or_default();
-            // The sections of INFO begin with the same character: search the whole text.
+            // `INFO` section headers also start with `#`, so search the whole text.
             let found = if command == "INFO" { text.contains(says) } else { answer.contains(says) };
             let refused = answer.contains("NOPERM") == (says == REFUSED);
             ensure!(found && refused, "{pod}: {command} answers {answer:?}");
@@ -170,7 +171,7 @@ async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
     Ok(began.elapsed())
 }
 
-/// Waits until the exporter beside the server at this address replies, and returns its metrics.
+/// Waits until the server's exporter sidecar responds, and returns its metrics.
 async fn scrape_exporter(cluster: &Cluster, server: SocketAddr) -> Result<String> {
     let way = cluster.plain_access().connector;
     let at = SocketAddr::new(server.ip(), u16::try_from(METRICS_PORT)?);
@@ -180,13 +181,13 @@ async fn scrape_exporter(cluster: &Cluster, server: SocketAddr) -> Result<String
 /// Returns the metrics that a program serves at this address.
 ///
 /// # Errors
-/// If it does not reply as it should.
+/// If the HTTP request fails.
 pub(crate) async fn scrape_metrics(way: &Connector, at: SocketAddr) -> Result<String> {
     http_get(way, at, "/metrics").await
 }
 
-/// Tests an image that cannot be pulled: the first new Pod shows it, and no running server is
-/// removed for it.
+/// Tests an image that cannot be pulled. The first new Pod reveals the error, and no running server is
+/// removed.
 async fn check_unpullable_image(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let load = Load::start(context, cluster).await?;
     let before = cluster.pods().await?;

@@ -1,5 +1,5 @@
-//! Tests invalid input: it is refused with a message, or named in the status soon after Kubernetes
-//! reports it. A correction repairs the cluster.
+//! Tests that invalid input is either rejected with a message, or reported in the status soon after
+//! Kubernetes detects the problem. Correcting the spec repairs the cluster.
 
 use std::time::{Duration, Instant};
 
@@ -20,14 +20,14 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "bad input is refused with a sentence, or named in the status, and a correction heals",
+    about: "invalid input is rejected with a message or reported in the status, and can be corrected",
     run: |context| run(context).boxed_local(),
 };
 
-/// Limit from the report of Kubernetes to the status.
+/// The maximum delay between Kubernetes detecting a problem and the status reporting it.
 const NAMED: Duration = Duration::from_secs(10);
 const LIMIT: Duration = Duration::from_mins(2);
-/// Reasons of containers that are still starting.
+/// The waiting reasons of a container that is still starting.
 const COMING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -52,7 +52,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Admission accepts exactly those of these schedules for which the operator finds a time.
+/// Checks that admission accepts a schedule if and only if the operator can compute its next run.
 async fn check_schedules(context: &TestContext, namespace: &str) -> Result<()> {
     let clusters: Api<ValkeyCluster> = Api::namespaced(context.client.clone(), namespace);
     let schedules = "0 2 * * * |*/90 * * * *|0 0 L * *|0 0 15W * *|0 0 * Jul mon-WED|0 0 * * FRIL|0 0 29,30 2 *|\
@@ -76,7 +76,7 @@ async fn check_schedules(context: &TestContext, namespace: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns specs that admission refuses, with a part of the message.
+/// Returns specs that admission rejects, each with a substring of the expected message.
 fn refused_specs() -> Vec<(&'static str, Value, &'static str)> {
     let config = |key: &str, value: &str| json!({ "shards": 3, "config": { key: value } });
     vec![
@@ -123,8 +123,8 @@ fn refused_specs() -> Vec<(&'static str, Value, &'static str)> {
     ]
 }
 
-/// Returns specs whose error only the running cluster can show, with words of which the status must
-/// contain one.
+/// Returns specs that pass admission but fail at runtime, each with keywords. The status must contain
+/// at least one keyword.
 fn accepted_specs() -> Vec<(&'static str, Value, Vec<&'static str>)> {
     let image = "docker.io/valkey/valkey:no-such-version";
     let much = json!({ "requests": { "cpu": "1000" } });
@@ -147,7 +147,7 @@ fn accepted_specs() -> Vec<(&'static str, Value, Vec<&'static str>)> {
     ]
 }
 
-/// Checks that the status names the error, and that the cluster is Ready after a correction.
+/// Checks that the status reports the error, and that the cluster is Ready after a correction.
 async fn check_correction_heals(context: &TestContext, spec: Value, words: &[&str]) -> Result<()> {
     let cluster = context.cluster(spec).await?;
     let named = |text: &str| words.iter().any(|word| text.contains(word));
@@ -176,8 +176,7 @@ async fn check_correction_heals(context: &TestContext, spec: Value, words: &[&st
     Ok(())
 }
 
-/// A cluster as users write it: a number as a label, a number as a setting, a field without a
-/// value, and a user.
+/// A typical handwritten manifest, with a numeric label, a numeric setting, an empty field and a user.
 const PEOPLE: &str = r#"
 apiVersion: v1
 kind: Secret
@@ -199,11 +198,11 @@ spec:
     keys: {readWrite: ["*"]}
 "#;
 
-/// Limit until everything of a deleted cluster is gone.
+/// Timeout for a deleted cluster's resources to be removed.
 const GONE: Duration = Duration::from_secs(20);
 
-/// Checks that input that the schema accepts works, or is named in the status. A running cluster is
-/// not harmed by it, and can be deleted.
+/// Checks that unusual but schema-valid input either works or is reported in the status. It must not
+/// harm a running cluster or block its deletion.
 async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<()> {
     let file = std::env::temp_dir().join(format!("{namespace}.yaml"));
     let path = file.to_string_lossy().into_owned();
@@ -222,7 +221,7 @@ async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<(
 
     let began = Instant::now();
     apply(&PEOPLE.replace("tier: 1", "tier: yes"), &[]).await?;
-    // Read the status with kubectl: the types of the operator cannot parse this spec.
+    // Read the status with kubectl, because the operator's types cannot parse this spec.
     let status = eventually("the status to name the field", NAMED, async || {
         let of =
             ["get", "vkc", "people", "-n", namespace, "-o", "jsonpath={.status.reason}: {.status.message}"];
@@ -249,8 +248,8 @@ async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<(
     Ok(std::fs::remove_file(file)?)
 }
 
-/// Returns when a Pod first showed its result: no worker accepts it, its server does not start, or
-/// it runs. In the last case the server reports what is wrong.
+/// Returns how long it takes for a Pod to become unschedulable, fail to start, or run. In the last
+/// case, the server itself reports the error.
 async fn first_result_at(cluster: &Cluster) -> Result<Duration> {
     let began = Instant::now();
     eventually("Kubernetes to know of the Pod's fate", LIMIT, async || {

@@ -1,8 +1,8 @@
-//! Tests that settings are applied to running servers, and reverted when they leave the spec,
-//! without replacing a Pod.
+//! Tests that settings are applied to running servers, and reverted when removed from the spec, without
+//! replacing any Pods.
 //!
-//! Settings that servers refuse are reported at once. Data stays within the memory limit that the
-//! Pods really have.
+//! Settings that the servers reject are reported immediately. Data stays within the Pods' effective
+//! memory limit.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -24,14 +24,14 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "spec.config is applied to running servers and taken back from them, and no Pod is replaced; data stays within the memory limit of a LimitRange",
+    about: "spec.config is applied and reverted without replacing Pods; data stays within a LimitRange",
     run: |context| run(context).boxed_local(),
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
-/// Limit from the change until the last server shows the value.
+/// Timeout for a changed setting to reach every server.
 const APPLIED: Duration = Duration::from_secs(3);
-/// Limit from the change until the status names the settings that servers refuse.
+/// Timeout for the status to report rejected settings.
 const REPORTED: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -92,8 +92,8 @@ async fn run(context: &TestContext) -> Result<()> {
     check_limit_range(context).await.context("a memory limit that only the Pods have")
 }
 
-/// Checks that all refused settings are named within seconds in the servers' words, and that the
-/// cluster stays Ready.
+/// Checks that all rejected settings are reported within seconds, with the servers' error messages, and
+/// that the cluster stays Ready.
 async fn check_refused_settings(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let config = json!({ "notify-keyspace-events": "xe", "maxmemory-policy": "lru", "maxmemory": "100Mi", "hz": "abc",
         "no-such-thing": "1" });
@@ -121,7 +121,8 @@ async fn check_limit_range(context: &TestContext) -> Result<()> {
     Api::<LimitRange>::namespaced(context.client.clone(), &namespace)
         .create(&PostParams::default(), &range)
         .await?;
-    // Comparing Pods would not do: a replica that falls behind the writer is replaced without a kill.
+    // Watch for OOM kills directly. Comparing Pod UIDs would not work, because a replica that falls
+    // behind is also replaced.
     MemoryWatch::new(context, &namespace).during(overfill(context, &namespace)).await
 }
 
@@ -133,8 +134,7 @@ async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {
     ensure!(maxmemory.values().all(|v| *v == share), "maxmemory is {maxmemory:?} and not {share}");
     let error = write_keys(context, &cluster, 8_000, 10_000).await.err().context("80 MB fit into 64 MiB")?;
     ensure!(format!("{error:#}").contains("OOM command not allowed"), "{error:#}");
-    // A settled cluster is observed every 30 s; a change of its spec triggers the next observation
-    // at once.
+    // A settled cluster is only observed every 30 s, so change the spec to trigger an observation now.
     cluster
         .change(json!({ "shards": 1, "replicas": 1, "podMetadata": { "labels": { "scenario": "live" } } }))
         .await?;

@@ -1,9 +1,11 @@
-//! Runs the commands of the manual, page after page in the order of its index.
+//! Runs the commands in the manual, page by page in index order.
 //!
-//! The words after the opening fence of a block say what it is:
+//! A code block's info string determines how it is treated:
 //! - `sh` is run. A `text` block right after it is its output.
-//! - `sh example` needs something of the reader, such as a registry or a broken worker.
-//! - A language and a path is an excerpt of that file, in which a comment `...` marks a gap.
+//! - `sh example` is skipped, because it needs something that the sandbox lacks, such as a registry or
+//!   a broken worker.
+//! - A language followed by a path marks an excerpt of that file. A `...` comment stands for omitted
+//!   lines.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,14 +32,14 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const NAME: &str = "sample";
 /// The page that removes this cluster and the operator. It runs after all others.
 const UNINSTALL: &str = "docs/operate/uninstall.md";
-/// Beginnings of the lines that report a failure although the script succeeds: `valkey-cli` exits
-/// with 0 after an error reply, and the manual prints the exit code of a command that must fail.
+/// Line prefixes that indicate a failure even though the script succeeds: `valkey-cli` exits with 0
+/// after an error reply, and the manual prints the exit code of commands that are meant to fail.
 const FAILURES: [&str; 6] = ["ERR", "MOVED", "CLUSTERDOWN", "NOAUTH", "NOPERM", "exit code"];
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("applies the manifests of the operator")?;
     let namespace = context.namespace().await?;
-    // The client Pod of the manual is for a namespace with default settings.
+    // The manual's client Pod assumes a namespace without Pod Security enforcement.
     context.kubectl(&["label", "namespace", &namespace, "pod-security.kubernetes.io/enforce-"]).await?;
     let reader = Reader {
         context,
@@ -76,7 +78,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Runs the commands of a page, and returns the number of their blocks.
+    /// Runs a page's command blocks and returns how many there were.
     async fn follow_page(&self, page: &Path) -> Result<usize> {
         let text = fs::read_to_string(page)?;
         let scripts = scripts_with_output(&text);
@@ -86,11 +88,11 @@ impl Reader<'_> {
         Ok(scripts.len())
     }
 
-    /// Runs a block, and checks that it reports the same failures as the output that is `shown`.
+    /// Runs a block and checks that it reports the same failures as the documented output, `shown`.
     async fn run_script(&self, script: &str, shown: &str) -> Result<()> {
         if script.contains("delete -f manifests/uninstall.yaml") {
-            // Otherwise the ending Pods would send requests without their permissions, and the scenario
-            // `permissions` would find them in the audit log.
+            // Otherwise terminating Pods would send requests after losing their permissions, and the
+            // `permissions` scenario would find the denials in the audit log.
             operator_install::scale_operator(&self.context.client, 0).await?;
         }
         let printed = self.plugin.shell(&self.fill_in_names(script).await?)?;
@@ -102,17 +104,17 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Replaces the words in capitals that stand for names.
+    /// Replaces the uppercase placeholders with real names.
     async fn fill_in_names(&self, script: &str) -> Result<String> {
         let pod = self.cluster.addresses().await?.into_keys().next().unwrap_or_default();
         let script = script.replace("NAMESPACE", &self.cluster.namespace).replace("NAME", NAME);
-        // The user `default` of this cluster needs no password.
+        // This cluster's `default` user needs no password.
         let script = script.replace(" --user USER", "").replace("--shard SHARD", "--shard 0");
         Ok(script.replace("POD", &pod).replace("WORKER", &self.worker))
     }
 }
 
-/// Returns the README, then the pages in the order of the index, then those that it does not list.
+/// Returns the README, then the pages in index order, then any unlisted pages.
 fn pages_in_order() -> Result<Vec<PathBuf>> {
     let docs = crate::root().join("docs");
     let index = fs::read_to_string(docs.join("README.md"))?;
@@ -122,7 +124,8 @@ fn pages_in_order() -> Result<Vec<PathBuf>> {
     Ok(pages)
 }
 
-/// Returns where the index lists a page. That is its last link: the introduction has some, too.
+/// Returns a page's position in the index. Uses the last link, because the introduction also links to
+/// some pages.
 fn place_in_index(index: &str, page: &Path) -> Option<usize> {
     let link = page.strip_prefix(crate::root().join("docs")).ok()?;
     index.rfind(&format!("]({})", link.display()))
@@ -167,7 +170,7 @@ fn failures_in(output: &str) -> Vec<&'static str> {
 mod tests {
     use super::*;
 
-    /// Returns the lines of a text without their indentation, each between line breaks.
+    /// Trims every line, and adds a leading and a trailing newline.
     fn unindented(text: &str) -> String {
         let lines: Vec<&str> = text.trim().lines().map(str::trim).collect();
         format!("\n{}\n", lines.join("\n"))

@@ -1,4 +1,4 @@
-//! Changes of the spec for which no Pod is replaced, and specs that are refused.
+//! Scenarios for live configuration changes and invalid specs.
 
 pub(crate) mod alerts;
 pub(crate) mod default_deny;

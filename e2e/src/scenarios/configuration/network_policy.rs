@@ -1,5 +1,5 @@
-//! Tests which Pods may connect to a cluster: the policy that the operator writes and, on a network
-//! that enforces policies, its effect.
+//! Tests which Pods may connect to a cluster. Checks the policy that the operator writes and, if the
+//! network enforces policies, its effect.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "clients are those that the spec names, and the bus is for members alone: as a policy, and where it is enforced",
+    about: "the network policy admits only the allowed clients, and only members on the cluster bus",
     run: |context| run(context).boxed_local(),
 };
 
@@ -66,7 +66,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the policies of the members and of transfers match the current spec.
+/// Waits until the member and transfer policies match the current spec.
 async fn as_built(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let policies: Api<NetworkPolicy> = Api::namespaced(context.client.clone(), &cluster.namespace);
     eventually("the policies to be those of the spec", LIMIT, async || {
@@ -93,8 +93,9 @@ async fn close(context: &TestContext, namespace: &str, pod: &str) -> Result<()> 
     Ok(())
 }
 
-/// Whether the network blocks connections to the closed Pod. The sandbox enforces policies only in
-/// `default_deny`. On other networks without enforcement, the remaining checks count as skipped.
+/// Whether the network blocks connections to a Pod with a deny-all policy. The sandbox enforces
+/// policies only in `default_deny`. On other networks without enforcement, the remaining checks count
+/// as skipped.
 async fn is_enforced(context: &TestContext, closed: &Outsider<'_>, from: &Outsider<'_>) -> Result<bool> {
     let at = closed.address().await?;
     from.address().await?;

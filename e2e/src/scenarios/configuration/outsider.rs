@@ -1,4 +1,4 @@
-//! A Pod that is no member of a cluster, and tries to connect to one.
+//! A non-member Pod that tries to connect to a cluster.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
 const LIMIT: Duration = Duration::from_mins(2);
-/// Limit until a network that enforces policies applies a new one.
+/// Timeout for a new network policy to take effect.
 pub(super) const ENFORCED: Duration = Duration::from_secs(20);
-/// Seconds within which a connection is established, or never.
+/// The connection timeout in seconds.
 const CONNECT: &str = "2";
 const IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 
-/// Waits until all members can be reached from this Pod, or none.
+/// Waits until `port` is reachable from this Pod on every member, or on none if `wanted` is false.
 pub(super) async fn lets_in(from: &Outsider<'_>, cluster: &Cluster, port: u16, wanted: bool) -> Result<()> {
     eventually("the network to do what the policy says", ENFORCED, async || {
         for (name, at) in cluster.addresses().await? {
@@ -57,7 +57,7 @@ impl<'a> Outsider<'a> {
         Ok(())
     }
 
-    /// Returns its address, once it runs.
+    /// Waits for the Pod to run, and returns its IP address.
     pub(super) async fn address(&self) -> Result<IpAddr> {
         eventually("a Pod that is no member to run", LIMIT, async || {
             let status = self.pods.get(self.name).await?.status.unwrap_or_default();
@@ -67,8 +67,7 @@ impl<'a> Outsider<'a> {
         .await
     }
 
-    /// Whether a connection from this Pod is established. The reply does not matter, and the bus
-    /// port sends none.
+    /// Whether this Pod can open a connection. The reply is ignored, since the bus port sends none.
     pub(super) async fn reaches(&self, ip: IpAddr, port: u16) -> Result<bool> {
         let (ip, port) = (ip.to_string(), port.to_string());
         let exec = ["exec", "-n", self.namespace, self.name, "-c", "server", "--"];
@@ -78,8 +77,8 @@ impl<'a> Outsider<'a> {
         if said.contains("Could not connect") {
             return Ok(false);
         }
-        // An error on an established connection begins like this; kubectl's own errors begin
-        // differently.
+        // `valkey-cli` uses this prefix for errors on an established connection. kubectl's own errors
+        // do not have it.
         ensure!(said.contains("Error: "), said);
         Ok(true)
     }

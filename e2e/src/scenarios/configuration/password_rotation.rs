@@ -1,6 +1,6 @@
-//! Tests new passwords of the system users under load, requested by an annotation and by the
-//! deletion of a key. No link breaks, no command of the operator fails, no Pod is replaced, and the
-//! old passwords are refused.
+//! Rotates the system users' passwords under load, triggered by an annotation or by deleting a Secret
+//! key. No replication link breaks, no operator command fails, no Pod is replaced, and the old
+//! passwords are rejected.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -32,7 +32,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
-/// Limit from the request until the last node accepts only the new password.
+/// Timeout for every node to accept only the new password.
 const ROTATED: Duration = Duration::from_secs(3);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -72,10 +72,10 @@ async fn known(cluster: &Cluster) -> Result<Credentials> {
     Credentials::from_secret(&cluster.secret().await?).map_err(anyhow::Error::msg)
 }
 
-/// Rotates the passwords by a user's action, and checks that no replica was refused meanwhile.
+/// Triggers a password rotation, and checks that no replica login failed during it.
 ///
-/// Refused logins of the operator are left out: trying is its only way to learn which password a
-/// node accepts.
+/// Failed operator logins are ignored, because the operator can only learn which password a node
+/// accepts by trying.
 async fn check_rotation(
     context: &TestContext,
     cluster: &Cluster,
@@ -107,7 +107,8 @@ async fn delete_key(context: &TestContext, cluster: &Cluster, key: &str) -> Resu
     Ok(())
 }
 
-/// Waits until the Secret contains another password that every node accepts, and no former one.
+/// Waits until every node accepts the Secret's new password and the old password is gone from the
+/// Secret.
 async fn wait_for_new_password(
     context: &TestContext,
     cluster: &Cluster,
@@ -130,7 +131,7 @@ async fn wait_for_new_password(
     .await
 }
 
-/// Checks that the old passwords are refused.
+/// Checks that the old passwords are rejected.
 async fn check_old_passwords_refused(cluster: &Cluster, old: &Credentials) -> Result<()> {
     let each = [
         (OPERATOR_USER, &old.operator),
@@ -151,8 +152,7 @@ async fn check_old_passwords_refused(cluster: &Cluster, old: &Credentials) -> Re
     Ok(())
 }
 
-/// Returns the numbers of full and partial syncs that each node has served. One more means that a
-/// link was reopened.
+/// Returns each node's full and partial sync counters. An increase means that a replica reconnected.
 async fn sync_counts(cluster: &Cluster) -> Result<BTreeMap<String, Vec<String>>> {
     let counters = ["sync_full", "sync_partial_ok", "sync_partial_err", "connected_slaves"];
     let access = cluster.open_access();
@@ -167,8 +167,8 @@ async fn sync_counts(cluster: &Cluster) -> Result<BTreeMap<String, Vec<String>>>
     Ok(all)
 }
 
-/// Checks that a link that breaks afterwards is restored with the new password and without a full
-/// sync.
+/// Breaks the replication links, and checks that they reconnect with the new password and without a
+/// full sync.
 async fn check_reconnection(cluster: &Cluster) -> Result<()> {
     let access = cluster.open_access();
     let full = |all: &BTreeMap<String, Vec<String>>| -> Vec<String> {

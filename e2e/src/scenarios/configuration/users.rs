@@ -1,6 +1,6 @@
-//! Tests the users of the spec: on every node within seconds, two passwords while clients change
-//! over, and the old users while the spec has an error. A cluster without anonymous access still
-//! works.
+//! Tests `spec.users`. Changes reach every node within seconds, two passwords are valid while clients
+//! switch over, and existing users are kept while the spec has an error. A cluster without anonymous
+//! access still works.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -29,13 +29,14 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
-/// Limit from a change of the spec or of the Secret until the last node has it.
+/// Timeout for a spec or Secret change to reach every node.
 const APPLIED: Duration = Duration::from_secs(2);
-/// The passwords of the application, in the order of their use.
+/// The application's passwords, in the order they are used.
 const ONE: &str = "first-password-4rXq8Lw2";
 const TWO: &str = "second-password-7hTn3Vz9";
 const THREE: &str = "third-password-5kPd6Mc1";
-/// The third password as an editor saves it and as `kubectl create secret --from-file` stores it.
+/// The third password with the trailing newline that editors add and
+/// `kubectl create secret --from-file` keeps.
 const THREE_SAVED: &str = "third-password-5kPd6Mc1\n";
 const OLD_IMAGE: &str = "docker.io/valkey/valkey:8.1.1";
 
@@ -66,7 +67,7 @@ async fn under_load(context: &TestContext) -> Result<()> {
     check_key_access(&cluster, ONE, "app:x", true).await?;
     check_key_access(&cluster, ONE, "other:x", false).await?;
 
-    // Two passwords while the clients change over.
+    // Both passwords are valid while clients switch over.
     write_passwords(context, &cluster, &[("first", ONE), ("second", TWO)]).await?;
     cluster.change(spec(&app(&["@read"], &["first", "second"]))).await?;
     times.push(("second password", wait_for_password(context, &cluster, TWO, true).await?));
@@ -97,8 +98,8 @@ async fn under_load(context: &TestContext) -> Result<()> {
     secrets::check_no_secret_leaks(context, &cluster, &[ONE, TWO, THREE].map(str::to_owned)).await
 }
 
-/// Limits a user to database 1, and then to 0, which is the one that a connection begins with.
-/// Valkey 9.1 enforces that. On an older one, the user has no commands instead.
+/// Restricts a user to database 1, and then to database 0, the default for new connections. Valkey 9.1
+/// enforces the restriction. On older versions, the user is denied all commands instead.
 async fn check_databases(cluster: &Cluster, before: Value) -> Result<()> {
     let access = cluster.access_as("limited", "any");
     for (id, is_allowed) in [(1, false), (0, true)] {
@@ -125,7 +126,7 @@ async fn check_databases(cluster: &Cluster, before: Value) -> Result<()> {
     .await
 }
 
-/// Checks that an error is reported, and that the user stays as it was.
+/// Checks that an invalid user definition is reported and leaves the existing user unchanged.
 async fn check_mistakes(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let said = async |word: &str| {
         cluster
@@ -158,8 +159,8 @@ async fn check_mistakes(context: &TestContext, cluster: &Cluster) -> Result<()> 
     Ok(())
 }
 
-/// Tests a cluster of 8.1 whose user `default` is disabled: lost Pods, hand-overs and key-by-key
-/// migration still work.
+/// Tests Valkey 8.1 with the `default` user disabled. Pod replacement, planned failovers and key-by-key
+/// migration must still work.
 async fn no_anonymous_access(context: &TestContext) -> Result<()> {
     let with = |shards: u16| {
         json!({ "shards": shards, "replicas": 1, "image": OLD_IMAGE, "users": [
@@ -231,8 +232,8 @@ async fn wait_for_password(
     .await
 }
 
-/// Checks whether the user may read this key. A node that does not own the slot redirects only
-/// users that may.
+/// Checks whether the user may read `key`. Any node can tell, because permissions are checked before
+/// redirecting.
 async fn check_key_access(cluster: &Cluster, password: &str, key: &str, wanted: bool) -> Result<()> {
     for (pod, answer) in call_every_node(cluster, &cluster.access_as("app", password), &["GET", key]).await? {
         ensure!(answer.contains("NOPERM") != wanted, "{pod} answers {answer:?} to GET {key}");
@@ -261,7 +262,7 @@ async fn call_every_node(
     Ok(all)
 }
 
-/// Writes the Secret with the passwords of the user.
+/// Writes the Secret that holds the user's passwords.
 async fn write_passwords(context: &TestContext, cluster: &Cluster, all: &[(&str, &str)]) -> Result<()> {
     let data: BTreeMap<&str, &str> = all.iter().copied().collect();
     let secret =

@@ -1,4 +1,5 @@
-//! Tests manifests for the valkey-io operator, and that applying a manifest again changes nothing.
+//! Tests that manifests written for the valkey-io operator work, and that reapplying a manifest changes
+//! nothing.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,7 +19,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(2);
 
-/// Fields of the valkey-io operator, as its samples have them.
+/// A manifest with the fields that the valkey-io operator's samples use.
 const THEIRS: &str = r#"
 apiVersion: v1
 kind: ServiceAccount
@@ -50,7 +51,7 @@ spec:
     - {name: charlie, state: Disabled}
 "#;
 
-/// What cannot work, and a part of the refusal.
+/// Unsupported fields, each with a substring of the expected error.
 const REFUSED: [(&str, &str); 5] = [
     ("networking: {preferredEndpointType: Hostname}", "use spec.networking.discovery"),
     ("scheduling: {node: {spread: {shards: {mode: Required}}}}", "use spec.scheduling.node.spread.shard"),
@@ -102,7 +103,7 @@ impl Manifests<'_> {
         self.kubectl("apply", manifest, &[&format!("--validate={validation}")]).await
     }
 
-    /// Applies an existing manifest with each kind of validation, and compares it. `kubectl diff`
+    /// Reapplies a manifest in each validation mode and checks that nothing changes. `kubectl diff`
     /// fails if it finds a difference.
     async fn are_unchanged(&self, manifest: &str) -> Result<()> {
         for validation in ["strict", "warn", "ignore"] {
@@ -114,7 +115,7 @@ impl Manifests<'_> {
         Ok(())
     }
 
-    /// Checks that a field is refused even if kubectl does not validate.
+    /// Checks that a field is rejected even with kubectl validation turned off.
     async fn refuses(&self, field: &str, sentence: &str) -> Result<()> {
         let manifest = format!(
             "apiVersion: valkey.io/v1alpha1\nkind: ValkeyCluster\nmetadata: {{name: refused}}\nspec:\n  shards: 1\n  {field}\n"
@@ -134,7 +135,7 @@ impl Manifests<'_> {
         for entry in std::fs::read_dir(directory)? {
             let path = entry?.path();
             let text = std::fs::read_to_string(&path)?;
-            // One has certificates of cert-manager, too.
+            // One sample also contains cert-manager Certificates.
             let cluster = text.split("\n---\n").find(|part| part.contains("kind: ValkeyCluster"));
             let cluster = cluster.with_context(|| format!("{} has no cluster", path.display()))?;
             let paused = cluster.replacen(

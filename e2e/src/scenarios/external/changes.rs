@@ -1,4 +1,4 @@
-//! The planned changes that a client outside must live through.
+//! The planned changes that an external client must survive.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,10 @@ use super::sample::GATEWAY;
 use crate::harness::fault_guard::cordon_worker;
 use crate::scenarios::rollout::pod_template::handed_over;
 
-/// The last line of Valkey that cannot announce a port of its own for clients.
+/// The last Valkey release series that cannot announce a separate client port.
 pub(super) const VALKEY_8: &str = "docker.io/valkey/valkey:8.1.1";
-/// The image of the upgrade. By its name, it also replaces the Pods of the default image.
+/// The image to upgrade to. Its tag differs from the default image's, so Pods on the default image are
+/// replaced too.
 const UPGRADED: &str = "docker.io/valkey/valkey:9.1";
 
 #[derive(Clone, Copy)]
@@ -48,7 +49,7 @@ impl Change {
     }
 }
 
-/// Drains the worker of a primary. If there is a gateway, one of its Pods has to leave as well.
+/// Drains a worker that hosts a primary, preferring a worker that also hosts a gateway Pod.
 async fn drain(exposed: &ExposedCluster<'_>) -> Result<()> {
     let ExposedCluster { context, cluster, .. } = exposed;
     let of_gateway = ListParams::default().labels(&format!("app.kubernetes.io/name={GATEWAY}"));

@@ -1,4 +1,4 @@
-//! The cluster of the sample, with TLS and a password, and the client outside that uses it.
+//! The sample cluster, with TLS and a password, and its external client.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -26,12 +26,12 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// Limit for each change.
+/// Timeout for each change.
 pub(super) const LIMIT: Duration = Duration::from_mins(4);
-/// Limit for a reply, and for kube-proxy to learn of a Service.
+/// Timeout for a reply, and for kube-proxy to pick up a Service.
 const ANSWER: Duration = Duration::from_secs(20);
 
-/// A cluster that is, or will be, open to clients outside.
+/// A cluster that is, or will be, exposed to external clients.
 pub(super) struct ExposedCluster<'a> {
     pub(super) context: &'a TestContext,
     pub(super) cluster: Cluster,
@@ -43,8 +43,8 @@ pub(super) struct ExposedCluster<'a> {
 }
 
 impl<'a> ExposedCluster<'a> {
-    /// Creates a namespace with the password of the user `app`. The cluster is created by the first
-    /// change, and needs a certificate.
+    /// Creates a namespace and the `app` user's password Secret. The cluster itself is created by the
+    /// first change, and needs a certificate.
     pub(super) async fn prepare(context: &'a TestContext) -> Result<Self> {
         let sandbox = context.sandbox("runs a client in a network without a route to Pods")?;
         if sandbox.shape().ip_family == IpFamily::Ipv6 {
@@ -64,7 +64,7 @@ impl<'a> ExposedCluster<'a> {
         Ok(Self { context, cluster, pki, network, zone, client, spec: sample_spec()? })
     }
 
-    /// Takes TLS from a cluster that is not created yet, and from its client.
+    /// Disables TLS for the cluster and its client. Must be called before the cluster is created.
     pub(super) fn without_tls(mut self) -> Self {
         self.cluster.pki = None;
         self.context.note(&self.cluster);
@@ -73,24 +73,24 @@ impl<'a> ExposedCluster<'a> {
         Self { client: ExternalClient::new(network, zone, None, self.cluster.login.clone()), ..self }
     }
 
-    /// Issues a certificate that also has the names outside.
+    /// Issues a certificate that also covers the external hostnames.
     pub(super) async fn certify_domain(&self) -> Result<()> {
         self.pki.issue_also_for(&self.context.client, &format!("*.{DOMAIN}")).await
     }
 
-    /// Applies its spec with this merge patch.
+    /// Merges `patch` into the spec and applies it.
     pub(super) async fn apply(&mut self, patch: Value) -> Result<()> {
         merge(&mut self.spec, patch);
         self.cluster.change(self.spec.clone()).await
     }
 
-    /// Applies its spec with this merge patch, and waits until the change is complete.
+    /// Merges `patch` into the spec, applies it, and waits for the change to complete.
     pub(super) async fn change(&mut self, patch: Value) -> Result<()> {
         self.apply(patch).await?;
         self.settled().await
     }
 
-    /// Waits until the status and the nodes are as the spec asks.
+    /// Waits until the status and the nodes match the spec.
     pub(super) async fn settled(&self) -> Result<()> {
         self.cluster.ready(Instant::now(), LIMIT).await?;
         let shards = self.spec.get("shards").and_then(Value::as_u64).context("the spec has no shards")?;
@@ -101,7 +101,7 @@ impl<'a> ExposedCluster<'a> {
         Ok(self.cluster.get().await?.status.unwrap_or_default())
     }
 
-    /// Returns what the status says to give to a client.
+    /// Returns the seed endpoint from `status.endpoints`, which clients connect to first.
     pub(super) async fn first_contact(&self) -> Result<Endpoint> {
         let endpoints = self.status().await?.endpoints;
         let [endpoint] = endpoints.as_slice() else { bail!("status.endpoints is {endpoints:?}") };
@@ -110,7 +110,7 @@ impl<'a> ExposedCluster<'a> {
         Ok(endpoint)
     }
 
-    /// Returns the Services of single nodes and the one for the first contact, by name.
+    /// Returns the per-node Services and the seed Service, keyed by name.
     pub(super) async fn services(&self) -> Result<BTreeMap<String, Service>> {
         let api: Api<Service> = Api::namespaced(self.context.client.clone(), &self.cluster.namespace);
         let own =
@@ -128,11 +128,11 @@ impl<'a> ExposedCluster<'a> {
         Ok(())
     }
 
-    /// Checks that the client outside has no route to any Pod, finds every member from the first
-    /// contact, reaches under each name the node that holds it, and needs its password there.
+    /// Checks that the external client has no route to any Pod, discovers every member from the seed
+    /// endpoint, reaches the right node under each hostname, and must authenticate there.
     pub(super) async fn ensure_reachable(&self) -> Result<()> {
         let (pods, first) = (self.cluster.addresses().await?, self.first_contact().await?);
-        // `CLUSTER SLOTS` leaves out a replica until gossip has brought an offset above 0 for it.
+        // `CLUSTER SLOTS` omits a replica until gossip reports a nonzero replication offset for it.
         let listed = eventually("the first contact to list every member", ANSWER, async || {
             let mut node = self.client.open(&first, self.cluster.login.clone(), PATIENCE).await?;
             let slots = node.call(&["CLUSTER", "SLOTS"], ANSWER).await?;
@@ -168,7 +168,7 @@ impl<'a> ExposedCluster<'a> {
     }
 }
 
-/// Checks that neither the status nor any node of a cluster refers clients to the outside.
+/// Checks that neither the status nor any node announces an external endpoint.
 pub(super) async fn ensure_inside_only(cluster: &Cluster) -> Result<()> {
     let endpoints = cluster.get().await?.status.unwrap_or_default().endpoints;
     ensure!(endpoints.is_empty(), "status.endpoints is {endpoints:?}");

@@ -1,5 +1,5 @@
-//! Applications with public client libraries run outside, log in, and verify the name of every node
-//! behind the gateway of the sample. No error reaches them, and no write is lost.
+//! External applications with public client libraries log in through the sample gateway and verify each
+//! node's hostname. They see no errors and lose no writes.
 
 use anyhow::Result;
 use futures::FutureExt;

@@ -1,5 +1,6 @@
-//! A client outside writes through the `HAProxy` of the sample, which finds each node by its TLS
-//! server name. Access is switched on and off under load, and refused where it would be unsafe.
+//! An external client writes through the sample `HAProxy` gateway, which routes to nodes by TLS server
+//! name (SNI). External access is enabled and disabled under load, and rejected where it would be
+//! unsafe.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -27,7 +28,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Limit for a connection and for a reply.
+/// Timeout for connecting and for each reply.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -55,7 +56,8 @@ async fn run(context: &TestContext) -> Result<()> {
     load.judge(&exposed, "switched off").await
 }
 
-/// The API server refuses an open cluster without TLS. With TLS, the operator does.
+/// Checks that exposing a cluster without authentication is rejected: by the API server without TLS,
+/// and by the operator with TLS.
 async fn refuse_open_clusters(context: &TestContext, namespace: &str) -> Result<()> {
     let mut open = Cluster::existing(context.kubernetes(), &context.client, namespace, "open");
     let mut networking = serde_json::Map::new();
@@ -82,7 +84,7 @@ async fn refuse_open_clusters(context: &TestContext, namespace: &str) -> Result<
     Ok(())
 }
 
-/// Waits until the status has this refusal, and checks that nothing refers to the outside.
+/// Waits until the status reports the rejection, and checks that no external endpoint is announced.
 async fn ensure_refused(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
     let said = cluster.says(reason, LIMIT, |cr| {
         cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
@@ -91,7 +93,7 @@ async fn ensure_refused(cluster: &Cluster, reason: &str, words: &str) -> Result<
     ensure_inside_only(cluster).await
 }
 
-/// Asks for external access, which begins only when the certificate has the names.
+/// Enables external access, which takes effect only once the certificate covers the external hostnames.
 async fn switch_on(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let load = InsideLoad::start(exposed).await?;
     exposed.apply(json!({ "networking": { "external": { "mode": "SNI", "domain": DOMAIN } } })).await?;
@@ -109,7 +111,8 @@ async fn switch_on(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     load.judge(exposed, "switched on").await
 }
 
-/// The certificate has these names, too, so only the gateway can refuse them.
+/// Checks that unknown hostnames are rejected. The wildcard certificate covers them, so the rejection
+/// must come from the gateway.
 async fn ensure_other_names_end_at_the_gateway(exposed: &ExposedCluster<'_>) -> Result<()> {
     for label in ["other", "valkey-open-0-0", "valkey-edge-9-9"] {
         let endpoint = Endpoint { host: format!("{label}.{DOMAIN}"), port: CLIENT_PORT };
@@ -119,7 +122,7 @@ async fn ensure_other_names_end_at_the_gateway(exposed: &ExposedCluster<'_>) -> 
     Ok(())
 }
 
-/// Adds a port to the Service of the gateway, and then has the nodes announce it.
+/// Adds port 443 to the gateway's Service, then has the nodes announce it.
 async fn move_to_port_443(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let port = json!({ "spec": { "ports": [{ "name": "https", "port": 443, "targetPort": "client" }] } });
     let namespace = &exposed.cluster.namespace;
@@ -130,7 +133,7 @@ async fn move_to_port_443(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Asks for the Services that routes of Gateway API need, and checks that one leads to each node.
+/// Enables the per-node Services that Gateway API routes need, and checks that each routes to its node.
 async fn add_services_of_pods(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     exposed.change(json!({ "networking": { "perNodeServices": {} } })).await?;
     let (cluster, services) = (&exposed.cluster, exposed.services().await?);

@@ -1,5 +1,5 @@
-//! A client outside writes through a load balancer for each Pod name. A stand-in assigns their
-//! addresses late: until then, no client is sent to a name that it cannot reach.
+//! An external client writes through one load balancer per Pod name. A fake controller assigns their
+//! addresses late, and until then no client is redirected to an unreachable hostname.
 
 use std::time::{Duration, Instant};
 
@@ -22,14 +22,15 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The time that the stand-in takes for an address, if its quota has room.
+/// How long the fake controller takes to assign an address, quota permitting.
 const DELAY: Duration = Duration::from_secs(3);
-/// How long the operator must keep waiting. Without the wait, it would act within a second or two.
+/// How long to verify that the operator keeps waiting. If it did not wait, it would act within a second
+/// or two.
 const WATCHED: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(250);
-/// The Services of three shards with one replica, and the one for the first contact.
+/// The number of Services for three shards with one replica each, including the seed Service.
 const SERVICES: usize = 10;
-/// The network of the client, which is the only one that the load balancers admit.
+/// The client's CIDR, the only source range that the load balancers allow.
 const CLIENTS: &str = "10.200.0.250/32";
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -40,7 +41,7 @@ async fn run(context: &TestContext) -> Result<()> {
     exposed.change(off).await?;
     switch_on(&mut exposed, &balancers).await?;
 
-    // No further address is to be had, and none of these changes needs one.
+    // The address quota is exhausted, and none of these changes needs a new address.
     let load = ExternalLoad::start(&exposed).await?;
     load.through(&[Change::HandOver, Change::Drain, Change::Upgrade], &mut exposed).await?;
     load.during("scale-out", scale_out(&mut exposed, &balancers)).await?;
@@ -54,7 +55,7 @@ async fn run(context: &TestContext) -> Result<()> {
     load.judge(&exposed, "switched off").await
 }
 
-/// Switches access on while only some Services get an address, and then lets the others get one.
+/// Enables external access with enough quota for only half of the Services, then raises the quota.
 async fn switch_on(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> Result<()> {
     let load = InsideLoad::start(exposed).await?;
     balancers.set_quota(SERVICES / 2);
@@ -98,7 +99,7 @@ async fn scale_out(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> R
     exposed.settled().await
 }
 
-/// Removes that shard, whose load balancers would otherwise cost money.
+/// Removes the added shard, and checks that its load balancers, which cost money, are deleted.
 async fn scale_in(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     exposed.change(json!({ "shards": 3 })).await?;
     wait_for_addresses(exposed, SERVICES, SERVICES).await
@@ -126,7 +127,7 @@ async fn ensure_says_that_it_waits(exposed: &ExposedCluster<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Checks something again and again for [`WATCHED`].
+/// Runs `check` repeatedly for [`WATCHED`].
 async fn throughout(mut check: impl AsyncFnMut() -> Result<()>) -> Result<()> {
     let began = Instant::now();
     while began.elapsed() < WATCHED {

@@ -1,5 +1,5 @@
-//! A client outside writes through ports of the workers. The cluster begins and ends with
-//! addresses, so that nodes change their kind of endpoint, their name and their port in one go.
+//! An external client writes through node ports. The cluster announces IP addresses before and after,
+//! so the nodes change their endpoint type, hostname and port all at once.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -32,7 +32,7 @@ async fn run(context: &TestContext) -> Result<()> {
     in_plain_text(context).await.context("without TLS")
 }
 
-/// Nodes have another setting for the port that they announce to clients without TLS.
+/// Repeats the test without TLS, where a different setting controls the announced port.
 async fn in_plain_text(context: &TestContext) -> Result<()> {
     let mut exposed = ExposedCluster::prepare(context).await?.without_tls();
     point_domain_at_workers(&exposed)?;
@@ -97,7 +97,7 @@ async fn node_ports(exposed: &ExposedCluster<'_>) -> Result<BTreeMap<String, i32
         .collect())
 }
 
-/// The Pod of a backup is inside, and must not use the ports that the nodes announce.
+/// Takes a backup. The backup Pod runs inside Kubernetes and must not use the announced external ports.
 async fn back_up_to_volume(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let volume = BackupStorage::volume(exposed.context, &exposed.cluster.namespace, "backups", None).await?;
     exposed.change(json!({ "backup": { "storage": volume.spec } })).await?;

@@ -1,5 +1,6 @@
-//! A cluster that is exposed from its start goes through the other changes of `external`: a name
-//! that is taken, another mode, another domain, and the end of access together with the password.
+//! Takes a cluster that is exposed from creation through the remaining `external` transitions: a
+//! Service name conflict, a mode change, a domain change, and removing both external access and the
+//! password.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,7 +24,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Limit for a connection and for a reply.
+/// Timeout for connecting and for each reply.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -76,12 +77,13 @@ async fn ask_for_an_uncertified_domain(exposed: &mut ExposedCluster<'_>) -> Resu
     let with = |domain: &str| json!({ "networking": { "external": { "domain": domain } } });
     exposed.apply(with("other.example.com")).await?;
     wait_for_reason(&exposed.cluster, "CertificateRefused", "*.other.example.com").await?;
-    // It fails unless the endpoint still has the former domain.
+    // Fails unless the endpoint still has the previous domain.
     exposed.first_contact().await?;
     exposed.change(with(DOMAIN)).await
 }
 
-/// A finalizer keeps one Service, as the controller of a load balancer does for minutes.
+/// Checks that nodes require a login until the last external Service is gone. A finalizer delays one
+/// Service's deletion, as load balancer controllers do for minutes.
 async fn withdraw_with_the_password(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let held = format!("valkey-{NAME}-external");
     let namespace = exposed.cluster.namespace.clone();
@@ -101,14 +103,14 @@ async fn withdraw_with_the_password(exposed: &mut ExposedCluster<'_>) -> Result<
     })
     .await?;
     ensure_inside_only(&exposed.cluster).await?;
-    // A Pod that starts now must be closed, too.
+    // A Pod that starts now must also require a login.
     exposed.apply(json!({ "replicas": 2 })).await?;
     exposed.cluster.whole(1, 2, LIMIT).await?;
     ensure_open_nodes(&exposed.cluster, 0).await?;
 
     exposed.context.set_finalizers(&service, Value::Null).await?;
     exposed.change(json!({ "replicas": 1 })).await?;
-    // The address that the second replica has added stays.
+    // The stable address that was added for the second replica is kept.
     ensure_services(exposed, "ClusterIP", 4).await?;
     ensure_open_nodes(&exposed.cluster, 2).await
 }

@@ -1,5 +1,5 @@
-//! The two write loads: one outside during changes, and one inside while external access is
-//! switched on or off.
+//! Two write loads: an external load that runs during changes, and an internal load that runs while
+//! external access is enabled or disabled.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -18,12 +18,12 @@ use super::sample::DOMAIN;
 use crate::harness::load::write_load::{Load, SHARED_RATE};
 use crate::harness::valkey_cluster::CLIENT_PORT;
 
-/// Writes a second of each connection: the most that the write checker sends.
+/// The write checker's maximum rate, in writes per second per connection.
 const FULL_RATE: f64 = 1000.0;
 /// The manual tells applications to retry for this long. After a longer gap they would fail.
 const LONGEST_GAP: Duration = Duration::from_secs(5);
 
-/// A write checker outside, which is given only `status.endpoints`.
+/// An external write checker that knows only `status.endpoints`.
 pub(super) struct ExternalLoad(WriteCheckerHandle);
 
 impl ExternalLoad {
@@ -33,7 +33,7 @@ impl ExternalLoad {
         Ok(Self(exposed.client.start_writing(&exposed.first_contact().await?, rate).await?))
     }
 
-    /// Runs some work, whose gaps are printed under this name, and waits until writes flow again.
+    /// Runs `work` and waits for writes to resume. Its write gaps are reported under `name`.
     pub(super) async fn during(&self, name: &str, work: impl Future<Output = Result<()>>) -> Result<()> {
         self.0.mark(name);
         work.await?;
@@ -48,7 +48,7 @@ impl ExternalLoad {
         Ok(())
     }
 
-    /// Stops it, prints its figures, and checks that no acknowledged write is lost.
+    /// Stops the load, prints its statistics, and checks that no acknowledged write was lost.
     pub(super) async fn judge(self, exposed: &ExposedCluster<'_>) -> Result<()> {
         let (context, report) = (exposed.context, self.0.stop().await?);
         let ends = report.marks.iter().skip(1).map(|mark| mark.at_ms).chain([report.duration_ms]);
@@ -71,12 +71,12 @@ impl ExternalLoad {
     }
 }
 
-/// A write checker inside. It finds a name outside at its address inside, as with a rewrite in
-/// the DNS of Kubernetes.
+/// A write checker inside Kubernetes. It resolves external hostnames to internal addresses, like a
+/// rewrite rule in the cluster DNS.
 pub(super) struct InsideLoad {
     load: Load,
     pods: BTreeSet<String>,
-    /// Addresses and names inside that nodes have given with a port of the outside.
+    /// Invalid announced endpoints that combine an internal host with an external port.
     mixed: Arc<Mutex<BTreeSet<String>>>,
 }
 
@@ -98,7 +98,8 @@ impl InsideLoad {
         })
     }
 
-    /// Stops it, and checks that no write is lost, no Pod was replaced, and every endpoint was real.
+    /// Stops the load, and checks that no write was lost, no Pod was replaced, and every announced
+    /// endpoint was valid.
     pub(super) async fn judge(self, exposed: &ExposedCluster<'_>, what: &str) -> Result<()> {
         let report = self.load.kept(exposed.context, &format!("inside, {what}"), 2).await?;
         ensure!(report.longest_gap() < LONGEST_GAP, "{what}: a gap is too long: {}", report.summary());

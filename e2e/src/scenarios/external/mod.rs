@@ -1,4 +1,4 @@
-//! Clients outside Kubernetes, in a network without a route to Pods.
+//! Scenarios for clients outside Kubernetes, on a network with no route to Pods.
 
 mod changes;
 mod exposed_cluster;

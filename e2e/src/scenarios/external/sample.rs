@@ -1,4 +1,4 @@
-//! The sample with the gateway, which these scenarios run as it is.
+//! The gateway sample manifest, which these scenarios use unmodified.
 
 use std::time::Duration;
 
@@ -10,25 +10,26 @@ use crate::harness::external::balancers::Balancers;
 use crate::harness::external::zone::Zone;
 
 const SAMPLE: &str = include_str!("../../../../manifests/samples/external-gateway.yaml");
-/// The name of its cluster.
+/// The sample cluster's name.
 pub(super) const NAME: &str = "edge";
-/// The name of the objects of its gateway.
+/// The name of the gateway's resources.
 pub(super) const GATEWAY: &str = "edge-gateway";
-/// Its domain.
+/// The sample's external domain.
 pub(super) const DOMAIN: &str = "valkey.example.com";
 
-/// Returns the manifest of the cluster, and those of the gateway.
+/// Splits the sample into the cluster manifest and the gateway manifests.
 fn manifests() -> Result<(&'static str, &'static str)> {
     SAMPLE.split_once("\n---\n").context("the sample has only one object")
 }
 
-/// Returns the spec of its cluster.
+/// Returns the sample cluster's spec.
 pub(super) fn sample_spec() -> Result<Value> {
     let cluster: Value = serde_saphyr::from_str(manifests()?.0)?;
     cluster.get("spec").cloned().context("the sample does not begin with its cluster")
 }
 
-/// Applies its gateway, and returns the stand-in that gives it an address and a name.
+/// Applies the gateway, and returns the fake load balancer controller that gives it an address and a
+/// hostname.
 pub(super) async fn apply_gateway(context: &TestContext, namespace: &str, zone: &Zone) -> Result<Balancers> {
     let sandbox = context.sandbox("builds an image of HAProxy")?;
     tokio::task::block_in_place(|| sandbox.load_haproxy(&context.progress))?;
@@ -38,7 +39,7 @@ pub(super) async fn apply_gateway(context: &TestContext, namespace: &str, zone: 
     Ok(Balancers::start(&context.client, namespace, zone, Duration::ZERO))
 }
 
-/// Waits until all Pods of the gateway are ready.
+/// Waits until all gateway Pods are ready.
 pub(super) async fn wait_for_gateway(context: &TestContext, namespace: &str) -> Result<()> {
     context.kubectl(&["rollout", "status", "-n", namespace, "deployment", GATEWAY, "--timeout=2m"]).await?;
     Ok(())

@@ -1,5 +1,5 @@
-//! Tests an API server that is busy with other clients: the operator gets one request at a time and
-//! is refused all others. The lease has a priority of its own, so that the leader stays the leader.
+//! Tests an overloaded API server that allows the operator one request at a time and rejects the rest.
+//! Lease requests have their own priority level, so the leader must not change.
 
 use std::time::Duration;
 
@@ -20,13 +20,15 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Name of the priority level with one seat, and of the schema that puts the operator there.
+/// The name of the priority level with one seat (concurrent request), and of the flow schema that
+/// assigns the operator to it.
 const ONE_SEAT: &str = "scenario-one-seat";
-/// Name of the priority level that leaves one seat: seats are shared out by weight.
+/// The name of a heavily weighted priority level. Seats are allocated by weight, so it leaves the
+/// operator only one.
 const OTHERS: &str = "scenario-others";
-/// A metric of the API server.
+/// The API server's counter of rejected requests.
 const REJECTED: &str = "apiserver_flowcontrol_rejected_requests_total";
-/// Longer than a lease lasts, so that a lease without priority would end.
+/// Longer than the Lease duration, so the Lease would expire if renewals had no priority.
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -50,7 +52,7 @@ async fn run(context: &TestContext) -> Result<()> {
     lived
 }
 
-/// Gives the operator one seat, and no queue.
+/// Limits the operator to one concurrent request, with no queuing.
 async fn limit_to_one_seat(client: &Client) -> Result<()> {
     let level = |name: &str, shares: i32| {
         json!({ "metadata": { "name": name }, "spec": { "type": "Limited", "limited": {
@@ -76,7 +78,7 @@ fn apis(client: &Client) -> (Api<FlowSchema>, Api<PriorityLevelConfiguration>) {
     (Api::all(client.clone()), Api::all(client.clone()))
 }
 
-/// Removes what this run or a killed one has created.
+/// Removes the flow control objects, including any left by an interrupted run.
 async fn remove(client: &Client) -> Result<()> {
     let gone = |error: &kube::Error| matches!(error, kube::Error::Api(s) if s.is_not_found());
     let now = DeleteParams::default();
@@ -91,7 +93,7 @@ async fn remove(client: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Returns how many requests of the operator the API server has refused.
+/// Returns how many operator requests the API server has rejected.
 async fn rejected_requests(context: &TestContext) -> Result<u64> {
     let page = context.kubectl(&["get", "--raw", "/metrics"]).await?;
     let level = format!("priority_level=\"{ONE_SEAT}\"");

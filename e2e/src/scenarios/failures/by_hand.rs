@@ -1,4 +1,5 @@
-//! Does to clusters what administrators do by hand. Each change is undone, or the status names it.
+//! Makes the manual changes that an administrator might make. Each is either reverted or reported in
+//! the status.
 
 use std::time::{Duration, Instant};
 
@@ -15,13 +16,13 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "refused writes and lost data are named, and slots, passwords and users are as before",
+    about: "manual changes to slots, passwords and users are reverted; rejected writes and lost data are reported",
     run: |context| run(context).boxed_local(),
 };
 
-/// Limit for the creation or the restart of a cluster.
+/// Timeout for creating or restarting a cluster.
 const LIMIT: Duration = Duration::from_mins(2);
-/// Limit until the operator has seen a change. It is below the time between two idle passes.
+/// Timeout for the operator to detect a change. It is shorter than the idle reconciliation interval.
 const SEEN: Duration = Duration::from_secs(25);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -117,7 +118,7 @@ async fn loss(cluster: &Cluster) -> Result<()> {
     cluster.says("a healthy status with the loss", LIMIT, has_trace).await.map(drop)
 }
 
-/// Replaces all members while the Secret with the password of `default` is gone.
+/// Replaces all members while the `default` user's password Secret is missing.
 async fn missing_secret(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     context
