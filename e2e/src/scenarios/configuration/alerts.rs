@@ -39,20 +39,20 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(2);
 /// All alert durations are divided by this factor, so minutes become seconds.
-const SPEED: u32 = 60;
+const ALERT_SPEEDUP: u32 = 60;
 /// Timeout for an alert to fire or resolve. The slowest alert here takes 15 s after the speedup, and
 /// the operator observes a settled cluster every 20 to 40 s.
-const NOTICED: Duration = Duration::from_mins(1);
+const ALERT_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long healthy clusters are watched.
-const QUIET: Duration = Duration::from_secs(5);
+const QUIET_PERIOD: Duration = Duration::from_secs(5);
 /// Long enough for at least one evaluation of the alert rules.
-const MOMENT: Duration = Duration::from_secs(2);
+const EVALUATION_PERIOD: Duration = Duration::from_secs(2);
 /// Timeout for a node's reply.
-const ANSWER: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The ranges in autoscaler queries are divided by this factor, so rates cover 10 s.
-const RATE_SPEED: u32 = 12;
+const RATE_SPEEDUP: u32 = 12;
 /// How long clients write before the autoscaler queries run: the rate window plus one scrape.
-const WRITING: Duration = Duration::from_secs(12);
+const WRITE_DURATION: Duration = Duration::from_secs(12);
 /// The size of each write in bytes, and the pause after writing once to every primary.
 const WRITE: (usize, Duration) = (50_000, Duration::from_millis(20));
 
@@ -79,23 +79,24 @@ async fn run(context: &TestContext) -> Result<()> {
     let starved = context.apply(&namespace, STARVED, json!({ "shards": 3 })).await?;
     let full = context.apply(&namespace, FULL, spec_with_maxmemory("32mb")).await?;
     let expiring = context.apply_tls(&namespace, EXPIRING, json!({ "shards": 1 })).await?;
-    let prometheus = tokio::task::block_in_place(|| Prometheus::start(sandbox, SPEED, &context.progress))?;
-    earlier_clusters_gone(context).await?;
+    let prometheus =
+        tokio::task::block_in_place(|| Prometheus::start(sandbox, ALERT_SPEEDUP, &context.progress))?;
+    wait_for_earlier_cleanup(context).await?;
     for cluster in [&starved, &full, &expiring] {
         cluster.ready(cluster.applied, LIMIT).await?;
     }
     prometheus.scrape_operator(&context.client).await?;
-    wait_until_quiet(&prometheus, QUIET).await?;
+    wait_until_quiet(&prometheus, QUIET_PERIOD).await?;
     let began = Instant::now();
     tokio::try_join!(
-        no_worker(context, &prometheus, &starved),
-        full_memory(context, &prometheus, &full),
+        check_unschedulable_pod(context, &prometheus, &starved),
+        check_full_memory(context, &prometheus, &full),
         check_certificate_expiry(context, &prometheus, &expiring),
     )?;
     delete(context, &prometheus, &expiring).await?;
-    no_operator(context, &prometheus).await?;
+    check_operator_down(context, &prometheus).await?;
     // This would time out if the deleted cluster were reported as unmanaged.
-    wait_until_quiet(&prometheus, MOMENT).await?;
+    wait_until_quiet(&prometheus, EVALUATION_PERIOD).await?;
     let fired = prometheus.fired().await?;
     let expected = EXPECTED.map(|(alert, cluster)| (alert.to_owned(), cluster.to_owned()));
     ensure!(fired == BTreeSet::from(expected), "these alerts have fired: {fired:?}");
@@ -109,7 +110,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Waits until clusters from earlier scenarios are gone, because their metrics still show faults.
-async fn earlier_clusters_gone(context: &TestContext) -> Result<()> {
+async fn wait_for_earlier_cleanup(context: &TestContext) -> Result<()> {
     let terminating = ListParams::default().fields("status.phase=Terminating");
     eventually("the end of earlier clusters", LIMIT, async || {
         for namespace in Api::<Namespace>::all(context.client.clone()).list(&terminating).await? {
@@ -134,7 +135,7 @@ fn spec_with_maxmemory(memory: &str) -> Value {
 /// pending, but it must clear on a healthy cluster.
 async fn wait_until_quiet(prometheus: &Prometheus, time: Duration) -> Result<()> {
     let began = Instant::now();
-    eventually("a time without alerts", NOTICED, async || {
+    eventually("a time without alerts", ALERT_TIMEOUT, async || {
         ensure!(began.elapsed() >= time, "the time is not over");
         let alerts = prometheus.active_during(time).await?;
         ensure!(alerts.is_empty(), "these alerts fire or are pending: {alerts:?}");
@@ -147,7 +148,7 @@ async fn wait_until_quiet(prometheus: &Prometheus, time: Duration) -> Result<()>
 async fn wait_for_alerts(prometheus: &Prometheus, cluster: &str, alerts: &[&str]) -> Result<()> {
     let wanted: BTreeSet<Firing> =
         alerts.iter().map(|alert| ((*alert).to_owned(), cluster.to_owned())).collect();
-    eventually(&format!("the alerts {wanted:?}"), NOTICED, async || {
+    eventually(&format!("the alerts {wanted:?}"), ALERT_TIMEOUT, async || {
         let mut firing = prometheus.firing().await?;
         firing.retain(|(_, of)| of == cluster);
         ensure!(firing == wanted, "these alerts fire: {firing:?}");
@@ -158,16 +159,20 @@ async fn wait_for_alerts(prometheus: &Prometheus, cluster: &str, alerts: &[&str]
 
 /// Tests an unschedulable Pod, then kills a primary that has no replica. Its replacement is also
 /// unschedulable, so the shard is down until the spec is corrected, and then restarts empty.
-async fn no_worker(context: &TestContext, prometheus: &Prometheus, cluster: &Cluster) -> Result<()> {
-    let much = json!({ "requests": { "cpu": "1000" } });
-    cluster.change(json!({ "shards": 3, "resources": much })).await?;
+async fn check_unschedulable_pod(
+    context: &TestContext,
+    prometheus: &Prometheus,
+    cluster: &Cluster,
+) -> Result<()> {
+    let excessive = json!({ "requests": { "cpu": "1000" } });
+    cluster.change(json!({ "shards": 3, "resources": excessive })).await?;
     wait_for_alerts(prometheus, STARVED, &["ValkeyPodPending"]).await?;
     let primary = cluster.primary_of(0).await?;
     kill_server(context, cluster, &primary).await?;
     wait_for_alerts(prometheus, STARVED, &["ValkeyShardDown"]).await?;
     cluster.change(json!({ "shards": 3 })).await?;
     // This alert resolves on its own, possibly before the shard is back.
-    eventually("the alert about lost data", NOTICED, async || {
+    eventually("the alert about lost data", ALERT_TIMEOUT, async || {
         let fired = prometheus.fired().await?;
         ensure!(fired.iter().any(|(alert, _)| alert == "ValkeyShardDataLost"), "only {fired:?} have fired");
         Ok(())
@@ -178,7 +183,7 @@ async fn no_worker(context: &TestContext, prometheus: &Prometheus, cluster: &Clu
 }
 
 /// Fills every shard's memory, then raises `maxmemory`.
-async fn full_memory(context: &TestContext, prometheus: &Prometheus, cluster: &Cluster) -> Result<()> {
+async fn check_full_memory(context: &TestContext, prometheus: &Prometheus, cluster: &Cluster) -> Result<()> {
     let error = write_keys(context, cluster, 120_000, 1000).await.err().context("120 MB fit into 96 MB")?;
     ensure!(format!("{error:#}").contains("OOM"), "{error:#}");
     read(cluster).await?;
@@ -195,9 +200,9 @@ async fn read(cluster: &Cluster) -> Result<()> {
     let commands: Vec<[&str; 2]> = keys.iter().map(|key| ["GET", key.as_str()]).collect();
     let commands: Vec<&[&str]> = commands.iter().map(<[&str; 2]>::as_slice).collect();
     for address in cluster.addresses().await?.into_values() {
-        let mut node = Connection::open(&access, address, ANSWER).await.map_err(anyhow::Error::msg)?;
+        let mut node = Connection::open(&access, address, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
         // Redirects for other shards' keys are ignored.
-        node.pipeline(&commands, ANSWER).await.map_err(anyhow::Error::msg)?;
+        node.pipeline(&commands, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     }
     Ok(())
 }
@@ -221,12 +226,13 @@ async fn delete(context: &TestContext, prometheus: &Prometheus, cluster: &Cluste
     clusters.delete(&cluster.name, &DeleteParams::default()).await?;
     let labels = format!(r#"valkey_namespace="{}",valkey_cluster="{}""#, cluster.namespace, cluster.name);
     let mark = format!("max(valkey_operator_cluster_deleted{{{labels}}})");
-    eventually("the mark of the deleted cluster", NOTICED, async || prometheus.value(&mark, 1).await).await?;
+    eventually("the mark of the deleted cluster", ALERT_TIMEOUT, async || prometheus.value(&mark, 1).await)
+        .await?;
     Ok(())
 }
 
 /// Stops the operator until its alert fires, then restarts it.
-async fn no_operator(context: &TestContext, prometheus: &Prometheus) -> Result<()> {
+async fn check_operator_down(context: &TestContext, prometheus: &Prometheus) -> Result<()> {
     operator_install::scale_operator(&context.client, 0).await?;
     let fired = wait_for_alerts(prometheus, OPERATOR, &["ValkeyOperatorNoLeader"]).await;
     operator_install::scale_operator(&context.client, 2).await?;
@@ -242,19 +248,20 @@ async fn check_scaling_queries(
     cluster: &Cluster,
 ) -> Result<()> {
     let queries = scaling_queries(&cluster.namespace, &cluster.name)?;
-    let figures = eventually("the queries of the autoscalers to agree with INFO", NOTICED, async || {
-        let reported = load_of_primaries(cluster).await?;
-        let mut figures = Vec::new();
-        for query in &queries {
-            let (wanted, tolerance) = reported.get(query.metric.as_str()).context("an unknown metric")?;
-            let found = prometheus.value(&query.expression, RATE_SPEED).await?;
-            let figure =
-                format!("{} of {} is {found:.3}, and {wanted:.3} by INFO", query.metric, query.sender);
-            ensure!(found > 0.0 && (found - wanted).abs() <= wanted * tolerance, "{figure}");
-            figures.push(figure);
-        }
-        Ok(figures)
-    });
+    let figures =
+        eventually("the queries of the autoscalers to agree with INFO", ALERT_TIMEOUT, async || {
+            let reported = measure_primary_load(cluster).await?;
+            let mut figures = Vec::new();
+            for query in &queries {
+                let (wanted, tolerance) = reported.get(query.metric.as_str()).context("an unknown metric")?;
+                let found = prometheus.value(&query.expression, RATE_SPEEDUP).await?;
+                let figure =
+                    format!("{} of {} is {found:.3}, and {wanted:.3} by INFO", query.metric, query.sender);
+                ensure!(found > 0.0 && (found - wanted).abs() <= wanted * tolerance, "{figure}");
+                figures.push(figure);
+            }
+            Ok(figures)
+        });
     for figure in figures.await? {
         context.say(format_args!("{figure}"));
     }
@@ -263,7 +270,7 @@ async fn check_scaling_queries(
 
 /// Writes steadily to all primaries. For each autoscaler metric, returns the sum over the primaries and
 /// a relative tolerance, since Prometheus samples at different times.
-async fn load_of_primaries(cluster: &Cluster) -> Result<BTreeMap<&'static str, (f64, f64)>> {
+async fn measure_primary_load(cluster: &Cluster) -> Result<BTreeMap<&'static str, (f64, f64)>> {
     let (mut servers, mut keys) = (Vec::new(), Vec::new());
     for pod in cluster.primaries().await? {
         let mut server = Server::of_pod(cluster, &pod).await?;
@@ -273,7 +280,7 @@ async fn load_of_primaries(cluster: &Cluster) -> Result<BTreeMap<&'static str, (
     let ((bytes, pause), began) = (WRITE, Instant::now());
     let value = "x".repeat(bytes);
     let [_, busy_before, traffic_before] = sum_of_counters(&mut servers).await?;
-    while began.elapsed() < WRITING {
+    while began.elapsed() < WRITE_DURATION {
         for (server, key) in servers.iter_mut().zip(&keys) {
             server.call(&["SET", key, &value]).await?;
         }
@@ -306,7 +313,7 @@ async fn sum_of_counters(servers: &mut [Server]) -> Result<[f64; 3]> {
 async fn check_panels(context: &TestContext, prometheus: &Prometheus) -> Result<()> {
     for name in ["fleet", "cluster"] {
         let dashboard = monitoring_file(&format!("{name}.json"))?;
-        let queries = eventually("data in all panels", NOTICED, async || {
+        let queries = eventually("data in all panels", ALERT_TIMEOUT, async || {
             let answers = query_dashboard(prometheus, &dashboard).await?;
             let empty: Vec<_> = answers.iter().filter(|(_, answer)| !has_number(answer)).collect();
             ensure!(empty.is_empty(), "panels without data: {empty:#?}");

@@ -12,7 +12,7 @@ use sandbox::Sandbox;
 use serde_json::json;
 use valkey_cluster_operator::api::crd::OPERATOR_LABEL;
 
-use super::outsider::{Outsider, lets_in};
+use super::outsider::{Outsider, wait_for_reachability};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::BUS_PORT;
@@ -64,33 +64,33 @@ async fn under_default_deny(context: &TestContext, sandbox: &Sandbox) -> Result<
     cluster.ready(cluster.applied, LIMIT).await?;
     friend.address().await?;
     impostor.address().await?;
-    admits(&friend, &cluster, [true, true, false]).await.context("without a default of the platform")?;
+    check_ports(&friend, &cluster, [true, true, false]).await.context("without a default of the platform")?;
 
     context.forget_clusters();
     set_operator_variable(context, &format!("{DEFAULT_CLIENTS}=[]")).await?;
     for outsider in [&friend, &impostor] {
-        admits(outsider, &cluster, [false; 3]).await.context("with the default that admits nobody")?;
+        check_ports(outsider, &cluster, [false; 3]).await.context("with the default that admits nobody")?;
     }
     let shop = json!([{ "namespaceSelector": {}, "podSelector": { "matchLabels": { "team": "shop" } } }]);
     patch(&cluster, json!({ "spec": { "networking": { "allowedClients": shop } } })).await?;
-    admits(&friend, &cluster, [true, true, false]).await.context("with allowedClients")?;
-    admits(&impostor, &cluster, [false; 3]).await.context("with allowedClients")?;
+    check_ports(&friend, &cluster, [true, true, false]).await.context("with allowedClients")?;
+    check_ports(&impostor, &cluster, [false; 3]).await.context("with allowedClients")?;
 
-    keeps_working(context, sandbox, &cluster).await?;
-    nothing_leaves(context, &cluster, &friend).await
+    check_cluster_works(context, sandbox, &cluster).await?;
+    check_egress_blocked(context, &cluster, &friend).await
 }
 
 /// Checks whether the client, metrics and cluster bus ports are reachable, in that order.
-async fn admits(from: &Outsider<'_>, cluster: &Cluster, wanted: [bool; 3]) -> Result<()> {
+async fn check_ports(from: &Outsider<'_>, cluster: &Cluster, wanted: [bool; 3]) -> Result<()> {
     for (port, wanted) in [CLIENT_PORT, METRICS_PORT, BUS_PORT].into_iter().zip(wanted) {
-        lets_in(from, cluster, port, wanted).await?;
+        wait_for_reachability(from, cluster, port, wanted).await?;
     }
     Ok(())
 }
 
 /// Checks that a key survives a scale-out and a rolling update, a backup succeeds, and
 /// `kubectl valkey check` passes.
-async fn keeps_working(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
+async fn check_cluster_works(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
     let plugin = Plugin::new(context, sandbox, &cluster.namespace).await?;
     plugin.run(&["cli", "demo", "--", "set", "a", "kept"])?;
     for change in [json!({ "shards": 2 }), json!({ "restartedAt": "now" })] {
@@ -106,7 +106,11 @@ async fn keeps_working(context: &TestContext, sandbox: &Sandbox, cluster: &Clust
 }
 
 /// Checks that members cannot connect to a listening Pod that has no network policy of its own.
-async fn nothing_leaves(context: &TestContext, cluster: &Cluster, listening: &Outsider<'_>) -> Result<()> {
+async fn check_egress_blocked(
+    context: &TestContext,
+    cluster: &Cluster,
+    listening: &Outsider<'_>,
+) -> Result<()> {
     let at = listening.address().await?;
     ensure!(listening.reaches(at, CLIENT_PORT).await?, "the Pod outside does not listen");
     for name in cluster.addresses().await?.keys() {

@@ -35,7 +35,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 const REFUSED: &str = "NOPERM";
 /// The commands that the exporter sends, each with a substring of the expected reply. The last two must
 /// be denied.
-const ASKED: [(&str, &str); 7] = [
+const COMMANDS: [(&str, &str); 7] = [
     ("INFO", "connected_clients:"),
     ("CLUSTER INFO", "cluster_state:ok"),
     ("SLOWLOG LEN", ""),
@@ -55,7 +55,7 @@ fn exporter(image: &str) -> Value {
         case "$REDIS_ADDR" in rediss:*) tls="--tls --insecure";; esac
         ask="valkey-cli --no-auth-warning $tls --user $REDIS_USER -h 127.0.0.1"
         printf 'HTTP/1.0 200 OK\r\n\r\n'; {}"#,
-        ASKED.iter().map(ask).collect::<String>()
+        COMMANDS.iter().map(ask).collect::<String>()
     );
     let port = METRICS_PORT.to_string();
     json!({ "enabled": true, "image": image, "args": ["nc", "-ll", "-p", port, "-e", "sh", "-c", script] })
@@ -78,7 +78,7 @@ async fn run(context: &TestContext) -> Result<()> {
         denied_commands::clear_acl_logs(cluster).await?;
         context.say(format_args!("{}: four servers scraped in {:.2} s", cluster.name, took.as_secs_f64()));
     }
-    own_program(context, &namespace).await?;
+    check_default_exporter(context, &namespace).await?;
     for cluster in [&plain, &secured] {
         wait_for_node_metrics(context, cluster, None).await?;
     }
@@ -87,7 +87,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Tests the default exporter, which uses the operator's own image, with TLS.
-async fn own_program(context: &TestContext, namespace: &str) -> Result<()> {
+async fn check_default_exporter(context: &TestContext, namespace: &str) -> Result<()> {
     let spec = json!({ "shards": 1, "replicas": 1, "exporter": { "enabled": true } });
     let cluster = context.apply_tls(namespace, "own", spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -100,14 +100,15 @@ async fn own_program(context: &TestContext, namespace: &str) -> Result<()> {
     Ok(())
 }
 
-/// Retries [`from_operator`], because a scrape reports any slow node as down.
+/// Retries [`check_node_metrics`], because a scrape reports any slow node as down.
 async fn wait_for_node_metrics(context: &TestContext, cluster: &Cluster, down: Option<&str>) -> Result<()> {
-    eventually("the metrics of all nodes", LIMIT, async || from_operator(context, cluster, down).await).await
+    eventually("the metrics of all nodes", LIMIT, async || check_node_metrics(context, cluster, down).await)
+        .await
 }
 
 /// Checks the node metrics from each operator Pod: all nodes except `down` are up, and each shard has
 /// one primary.
-async fn from_operator(context: &TestContext, cluster: &Cluster, down: Option<&str>) -> Result<()> {
+async fn check_node_metrics(context: &TestContext, cluster: &Cluster, down: Option<&str>) -> Result<()> {
     let members = cluster.pods().await?;
     let path = format!("/metrics/nodes/{}/{}", cluster.namespace, cluster.name);
     for (operator, text) in operator_metrics::pages_by_pod(context, &path).await? {
@@ -156,15 +157,15 @@ async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
     let began = Instant::now();
     for (pod, at) in cluster.addresses().await? {
         let text = scrape_exporter(cluster, at).await?;
-        for (command, says) in ASKED {
+        for (command, expected) in COMMANDS {
             let answer = text
                 .split(&format!("# {command}\n"))
                 .nth(1)
                 .with_context(|| format!("{pod}: no {command}: {text}"))?;
             let answer = answer.split("\n# ").next().unwrap_or_default();
             // `INFO` section headers also start with `#`, so search the whole text.
-            let found = if command == "INFO" { text.contains(says) } else { answer.contains(says) };
-            let refused = answer.contains("NOPERM") == (says == REFUSED);
+            let found = if command == "INFO" { text.contains(expected) } else { answer.contains(expected) };
+            let refused = answer.contains("NOPERM") == (expected == REFUSED);
             ensure!(found && refused, "{pod}: {command} answers {answer:?}");
         }
     }
@@ -173,17 +174,17 @@ async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
 
 /// Waits until the server's exporter sidecar responds, and returns its metrics.
 async fn scrape_exporter(cluster: &Cluster, server: SocketAddr) -> Result<String> {
-    let way = cluster.plain_access().connector;
+    let connector = cluster.plain_access().connector;
     let at = SocketAddr::new(server.ip(), u16::try_from(METRICS_PORT)?);
-    eventually("the exporter to answer", LIMIT, async || scrape_metrics(&way, at).await).await
+    eventually("the exporter to answer", LIMIT, async || scrape_metrics(&connector, at).await).await
 }
 
 /// Returns the metrics that a program serves at this address.
 ///
 /// # Errors
 /// If the HTTP request fails.
-pub(crate) async fn scrape_metrics(way: &Connector, at: SocketAddr) -> Result<String> {
-    http_get(way, at, "/metrics").await
+pub(crate) async fn scrape_metrics(connector: &Connector, at: SocketAddr) -> Result<String> {
+    http_get(connector, at, "/metrics").await
 }
 
 /// Tests an image that cannot be pulled. The first new Pod reveals the error, and no running server is
@@ -192,7 +193,7 @@ async fn check_unpullable_image(context: &TestContext, cluster: &Cluster) -> Res
     let load = Load::start(context, cluster).await?;
     let before = cluster.pods().await?;
     cluster.change(spec(&exporter("registry.invalid/no/exporter:1"))).await?;
-    let named = cluster
+    let reported_after = cluster
         .says("the status to name the exporter's image", LIMIT, |cr| {
             let conditions = cr.status.clone().unwrap_or_default().conditions;
             conditions
@@ -208,7 +209,7 @@ async fn check_unpullable_image(context: &TestContext, cluster: &Cluster) -> Res
     load.judged(context, "exporter corrected", 1, GAP).await?;
     context.say(format_args!(
         "an image that does not exist is named after {:.1} s; corrected, all are replaced after {:.1} s",
-        named.as_secs_f64(),
+        reported_after.as_secs_f64(),
         corrected.elapsed().as_secs_f64()
     ));
     Ok(())

@@ -25,19 +25,19 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The maximum delay between Kubernetes detecting a problem and the status reporting it.
-const NAMED: Duration = Duration::from_secs(10);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const LIMIT: Duration = Duration::from_mins(2);
 /// The waiting reasons of a container that is still starting.
-const COMING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+const STARTING_REASONS: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 async fn run(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let refused = refused_specs();
-    for (what, spec, sentence) in &refused {
+    for (what, spec, expected) in &refused {
         let applied = context.apply(&namespace, "bad", spec.clone()).await;
         let Err(error) = applied else { bail!("{what} was accepted") };
         let text = format!("{error:#}");
-        ensure!(text.contains(sentence), "{what} is refused without {sentence:?}: {text}");
+        ensure!(text.contains(expected), "{what} is refused without {expected:?}: {text}");
     }
     check_schedules(context, &namespace).await?;
     for (what, spec, words) in accepted_specs() {
@@ -127,7 +127,7 @@ fn refused_specs() -> Vec<(&'static str, Value, &'static str)> {
 /// at least one keyword.
 fn accepted_specs() -> Vec<(&'static str, Value, Vec<&'static str>)> {
     let image = "docker.io/valkey/valkey:no-such-version";
-    let much = json!({ "requests": { "cpu": "1000" } });
+    let excessive = json!({ "requests": { "cpu": "1000" } });
     vec![
         (
             "an unknown setting",
@@ -141,7 +141,7 @@ fn accepted_specs() -> Vec<(&'static str, Value, Vec<&'static str>)> {
         ),
         (
             "resources that no worker has",
-            json!({ "shards": 1, "resources": much }),
+            json!({ "shards": 1, "resources": excessive }),
             vec!["Unschedulable", "Insufficient cpu"],
         ),
     ]
@@ -150,14 +150,14 @@ fn accepted_specs() -> Vec<(&'static str, Value, Vec<&'static str>)> {
 /// Checks that the status reports the error, and that the cluster is Ready after a correction.
 async fn check_correction_heals(context: &TestContext, spec: Value, words: &[&str]) -> Result<()> {
     let cluster = context.cluster(spec).await?;
-    let named = |text: &str| words.iter().any(|word| text.contains(word));
-    let says = |cr: &ValkeyCluster| {
+    let has_keyword = |text: &str| words.iter().any(|word| text.contains(word));
+    let is_reported = |cr: &ValkeyCluster| {
         let status = cr.status.clone().unwrap_or_default();
-        named(&status.reason) || named(&status.message)
+        has_keyword(&status.reason) || has_keyword(&status.message)
     };
     let (known, took) = tokio::try_join!(
-        first_result_at(&cluster),
-        cluster.says("the status to name the reason", LIMIT, says)
+        time_to_pod_outcome(&cluster),
+        cluster.says("the status to name the reason", LIMIT, is_reported)
     )?;
     let (status, after) =
         (cluster.get().await?.status.unwrap_or_default(), took.saturating_sub(known).as_secs_f64());
@@ -167,7 +167,7 @@ async fn check_correction_heals(context: &TestContext, spec: Value, words: &[&st
         status.reason,
         status.message
     ));
-    ensure!(took < known + NAMED, "named {after:.1} s after Kubernetes knew");
+    ensure!(took < known + REPORT_TIMEOUT, "named {after:.1} s after Kubernetes knew");
     let corrected = Instant::now();
     cluster.change(json!({ "shards": 1 })).await?;
     let healed = cluster.ready(corrected, LIMIT).await?;
@@ -177,7 +177,7 @@ async fn check_correction_heals(context: &TestContext, spec: Value, words: &[&st
 }
 
 /// A typical handwritten manifest, with a numeric label, a numeric setting, an empty field and a user.
-const PEOPLE: &str = r#"
+const HANDWRITTEN_MANIFEST: &str = r#"
 apiVersion: v1
 kind: Secret
 metadata: {name: app-password}
@@ -199,7 +199,7 @@ spec:
 "#;
 
 /// Timeout for a deleted cluster's resources to be removed.
-const GONE: Duration = Duration::from_secs(20);
+const DELETION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Checks that unusual but schema-valid input either works or is reported in the status. It must not
 /// harm a running cluster or block its deletion.
@@ -210,9 +210,9 @@ async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<(
         std::fs::write(&file, text)?;
         context.kubectl(&[&["apply", "-n", namespace, "-f", path.as_str()], more].concat()).await
     };
-    apply(PEOPLE, &[]).await?;
+    apply(HANDWRITTEN_MANIFEST, &[]).await?;
     for _ in 0..2 {
-        let output = apply(PEOPLE, &[]).await?;
+        let output = apply(HANDWRITTEN_MANIFEST, &[]).await?;
         ensure!(output.contains("valkeycluster.valkey.io/people unchanged"), "applied again: {output}");
     }
     let cluster = Cluster::existing(context.kubernetes(), &context.client, namespace, "people");
@@ -220,12 +220,12 @@ async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<(
     let before = cluster.uids().await?;
 
     let began = Instant::now();
-    apply(&PEOPLE.replace("tier: 1", "tier: yes"), &[]).await?;
+    apply(&HANDWRITTEN_MANIFEST.replace("tier: 1", "tier: yes"), &[]).await?;
     // Read the status with kubectl, because the operator's types cannot parse this spec.
-    let status = eventually("the status to name the field", NAMED, async || {
-        let of =
+    let status = eventually("the status to name the field", REPORT_TIMEOUT, async || {
+        let args =
             ["get", "vkc", "people", "-n", namespace, "-o", "jsonpath={.status.reason}: {.status.message}"];
-        let status = context.kubectl(&of).await?;
+        let status = context.kubectl(&args).await?;
         ensure!(status.starts_with("InvalidSpec: spec.networking.allowedClients[0]"), "{status}");
         Ok(status)
     })
@@ -237,30 +237,30 @@ async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<(
     context
         .kubectl(&["delete", "vkc", "people", "-n", namespace, "--cascade=foreground", "--timeout=60s"])
         .await?;
-    eventually("its Pods to be gone", GONE, async || {
+    eventually("its Pods to be gone", DELETION_TIMEOUT, async || {
         let left = cluster.uids().await?;
         ensure!(left.is_empty(), "{} Pods are left", left.len());
         Ok(())
     })
     .await?;
-    ensure!(began.elapsed() < GONE, "gone after {:?}", began.elapsed());
+    ensure!(began.elapsed() < DELETION_TIMEOUT, "gone after {:?}", began.elapsed());
     context.say(format_args!("deleted within {:.1} s", began.elapsed().as_secs_f64()));
     Ok(std::fs::remove_file(file)?)
 }
 
 /// Returns how long it takes for a Pod to become unschedulable, fail to start, or run. In the last
 /// case, the server itself reports the error.
-async fn first_result_at(cluster: &Cluster) -> Result<Duration> {
+async fn time_to_pod_outcome(cluster: &Cluster) -> Result<Duration> {
     let began = Instant::now();
     eventually("Kubernetes to know of the Pod's fate", LIMIT, async || {
         let pods = cluster.pods().await?;
-        ensure!(pods.values().any(is_known), "{} Pods, and nothing is known of them", pods.len());
+        ensure!(pods.values().any(has_outcome), "{} Pods, and nothing is known of them", pods.len());
         Ok(began.elapsed())
     })
     .await
 }
 
-fn is_known(pod: &Pod) -> bool {
+fn has_outcome(pod: &Pod) -> bool {
     let status = pod.status.clone().unwrap_or_default();
     let mut conditions = status.conditions.iter().flatten();
     let mut containers = status.container_statuses.iter().flatten().filter_map(|c| c.state.as_ref());
@@ -269,6 +269,6 @@ fn is_known(pod: &Pod) -> bool {
             let waits = state.waiting.as_ref().and_then(|waiting| waiting.reason.as_deref());
             state.running.is_some()
                 || state.terminated.is_some()
-                || waits.is_some_and(|why| !COMING.contains(&why))
+                || waits.is_some_and(|why| !STARTING_REASONS.contains(&why))
         })
 }

@@ -30,24 +30,24 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for a changed setting to reach every server.
-const APPLIED: Duration = Duration::from_secs(3);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for the status to report rejected settings.
-const REPORTED: Duration = Duration::from_secs(5);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let uids = cluster.uids().await?;
-    let wanted = [("maxmemory-policy", "allkeys-lru"), ("cluster-node-timeout", "3000")];
+    let desired = [("maxmemory-policy", "allkeys-lru"), ("cluster-node-timeout", "3000")];
     let mut before = BTreeMap::new();
-    for (key, _) in wanted {
+    for (key, _) in desired {
         before.insert(key, setting_on_every_node(&cluster, key).await?);
     }
-    let config: BTreeMap<&str, &str> = wanted.into_iter().collect();
+    let config: BTreeMap<&str, &str> = desired.into_iter().collect();
     let began = Instant::now();
     cluster.change(json!({ "shards": 3, "replicas": 1, "config": config })).await?;
-    for (key, value) in wanted {
-        eventually(&format!("{key} {value} on every node"), context.bound(APPLIED), async || {
+    for (key, value) in desired {
+        eventually(&format!("{key} {value} on every node"), context.bound(APPLY_TIMEOUT), async || {
             for (pod, shown) in setting_on_every_node(&cluster, key).await? {
                 ensure!(shown == value, "{pod} shows {shown:?}");
             }
@@ -60,9 +60,9 @@ async fn run(context: &TestContext) -> Result<()> {
     context.say(format_args!("two settings on six nodes after {:.2} s", took.as_secs_f64()));
     let began = Instant::now();
     cluster.change(json!({ "shards": 3, "replicas": 1, "config": {} })).await?;
-    for (key, _) in wanted {
+    for (key, _) in desired {
         let first = before.get(key).cloned().unwrap_or_default();
-        eventually(&format!("{key} as it was on every node"), context.bound(APPLIED), async || {
+        eventually(&format!("{key} as it was on every node"), context.bound(APPLY_TIMEOUT), async || {
             ensure!(
                 setting_on_every_node(&cluster, key).await? == first,
                 "still shown: {:?}",
@@ -80,7 +80,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let config = json!({ "notify-keyspace-events": "xE", "io-threads": "2", "databases": "4" });
     cluster.change(json!({ "shards": 3, "replicas": 1, "config": config })).await?;
     for (key, value) in [("notify-keyspace-events", "xE"), ("io-threads", "2")] {
-        eventually(&format!("{key} {value} on every node"), context.bound(APPLIED), async || {
+        eventually(&format!("{key} {value} on every node"), context.bound(APPLY_TIMEOUT), async || {
             let shown = setting_on_every_node(&cluster, key).await?;
             ensure!(shown.values().all(|v| v == value), "{shown:?}");
             Ok(())
@@ -100,7 +100,7 @@ async fn check_refused_settings(context: &TestContext, cluster: &Cluster) -> Res
     cluster.change(json!({ "shards": 3, "replicas": 1, "config": config })).await?;
     let words = ["must be one of the following", "use 100mb", "hz \"abc\"", "no setting \"no-such-thing\""];
     let took = cluster
-        .says("all refused settings in the status", context.bound(REPORTED), |cr| {
+        .says("all refused settings in the status", context.bound(REPORT_TIMEOUT), |cr| {
             let status = cr.status.clone().unwrap_or_default();
             let ready = status.conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True");
             ready && status.reason == "SettingRefused" && words.iter().all(|w| status.message.contains(w))

@@ -119,14 +119,14 @@ fn pages_in_order() -> Result<Vec<PathBuf>> {
     let docs = crate::root().join("docs");
     let index = fs::read_to_string(docs.join("README.md"))?;
     let mut pages = pages_below(&docs)?;
-    pages.sort_by_key(|page| (place_in_index(&index, page).unwrap_or(usize::MAX), page.clone()));
+    pages.sort_by_key(|page| (position_in_index(&index, page).unwrap_or(usize::MAX), page.clone()));
     pages.insert(0, crate::root().join("README.md"));
     Ok(pages)
 }
 
 /// Returns a page's position in the index. Uses the last link, because the introduction also links to
 /// some pages.
-fn place_in_index(index: &str, page: &Path) -> Option<usize> {
+fn position_in_index(index: &str, page: &Path) -> Option<usize> {
     let link = page.strip_prefix(crate::root().join("docs")).ok()?;
     index.rfind(&format!("]({})", link.display()))
 }
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn every_block_is_run_or_marked_or_an_excerpt_that_is_current() {
+    fn blocks_are_marked_and_excerpts_match() {
         const KINDS: [&str; 4] = ["sh", "sh example", "text", "yaml"];
         for page in pages_in_order().unwrap() {
             let text = fs::read_to_string(&page).unwrap();
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn an_excerpt_may_have_gaps_but_no_other_lines() {
+    fn excerpt_allows_only_marked_gaps() {
         let file = "fn main() {\n    one();\n    two();\n}\n";
         assert!(is_excerpt_of("one();\ntwo();", file));
         assert!(is_excerpt_of("fn main() {\n  // ...\n  two();", file));
@@ -209,18 +209,18 @@ mod tests {
     }
 
     #[test]
-    fn the_index_lists_every_page_of_its_parts() {
+    fn index_lists_every_page() {
         let docs = crate::root().join("docs");
         let index = fs::read_to_string(docs.join("README.md")).unwrap();
         for part in ["start", "build", "production", "operate", "repair", "reference", "contribute"] {
             for page in pages_below(&docs.join(part)).unwrap() {
-                assert!(place_in_index(&index, &page).is_some(), "the index lacks {}", page.display());
+                assert!(position_in_index(&index, &page).is_some(), "the index lacks {}", page.display());
             }
         }
     }
 
     #[test]
-    fn an_output_belongs_to_the_block_before_it() {
+    fn pairs_output_with_preceding_block() {
         let page = "\n```sh\na\n```\n\n```sh\nb\n```\n\n```text\nERR b\n```\n\n```sh example\nc\n```\n";
         assert_eq!(scripts_with_output(page), [("a", ""), ("b", "ERR b")]);
         assert_eq!(failures_in("OK\nERR b\nno ERR"), ["ERR"]);

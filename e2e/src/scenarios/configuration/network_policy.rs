@@ -12,7 +12,7 @@ use serde_json::json;
 use valkey_cluster_operator::api;
 use valkey_cluster_operator::resources::{self, labels};
 
-use super::outsider::{ENFORCED, Outsider, lets_in};
+use super::outsider::{Outsider, POLICY_TIMEOUT, wait_for_reachability};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::BUS_PORT;
 use crate::harness::results::Skipped;
@@ -36,48 +36,48 @@ async fn run(context: &TestContext) -> Result<()> {
         (Outsider::new(context, &outside, "friend"), Outsider::new(context, &outside, "stranger"));
     // Create the policy before its Pod, so that a network that enforces it never admits a
     // connection.
-    close(context, &outside, "friend").await?;
+    deny_ingress(context, &outside, "friend").await?;
     friend.create(json!({ TEAM.0: TEAM.1 })).await?;
     stranger.create(json!({})).await?;
     let cluster = context.cluster(json!({ "shards": 1, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.whole(1, 1, LIMIT).await?;
-    as_built(context, &cluster).await.context("everybody is a client")?;
+    wait_for_policies(context, &cluster).await.context("everybody is a client")?;
     // Without enforcement every connection works, which shows that the checks can tell the two
     // cases apart.
     let open = !is_enforced(context, &friend, &stranger).await?;
-    lets_in(&stranger, &cluster, CLIENT_PORT, true).await?;
-    lets_in(&stranger, &cluster, BUS_PORT, open).await?;
-    let named = json!([{ "namespaceSelector": {}, "podSelector": { "matchLabels": { TEAM.0: TEAM.1 } } }]);
+    wait_for_reachability(&stranger, &cluster, CLIENT_PORT, true).await?;
+    wait_for_reachability(&stranger, &cluster, BUS_PORT, open).await?;
+    let allowed = json!([{ "namespaceSelector": {}, "podSelector": { "matchLabels": { TEAM.0: TEAM.1 } } }]);
     let bucket = json!([{ "to": [{ "ipBlock": { "cidr": "192.0.2.0/24" } }], "ports": [{ "port": 443 }] }]);
-    let networking = json!({ "allowedClients": named, "egress": { "enabled": true, "transfers": bucket } });
+    let networking = json!({ "allowedClients": allowed, "egress": { "enabled": true, "transfers": bucket } });
     let closed = json!({ "shards": 1, "replicas": 1, "networking": networking });
     cluster.change(closed).await?;
-    as_built(context, &cluster).await.context("some are clients")?;
-    lets_in(&stranger, &cluster, CLIENT_PORT, open).await?;
-    lets_in(&friend, &cluster, CLIENT_PORT, true).await?;
-    lets_in(&friend, &cluster, BUS_PORT, open).await?;
+    wait_for_policies(context, &cluster).await.context("some are clients")?;
+    wait_for_reachability(&stranger, &cluster, CLIENT_PORT, open).await?;
+    wait_for_reachability(&friend, &cluster, CLIENT_PORT, true).await?;
+    wait_for_reachability(&friend, &cluster, BUS_PORT, open).await?;
     cluster.whole(1, 1, LIMIT).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.change(json!({ "shards": 1, "replicas": 1 })).await?;
-    as_built(context, &cluster).await.context("without rules again")?;
+    wait_for_policies(context, &cluster).await.context("without rules again")?;
     let what = if open { "as it should be; this network enforces none" } else { "what the network does" };
     context.say(format_args!("the policy is {what}"));
     Ok(())
 }
 
 /// Waits until the member and transfer policies match the current spec.
-async fn as_built(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn wait_for_policies(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let policies: Api<NetworkPolicy> = Api::namespaced(context.client.clone(), &cluster.namespace);
     eventually("the policies to be those of the spec", LIMIT, async || {
         let desired = api::desired(&cluster.get().await?).map_err(anyhow::Error::msg)?;
-        for (name, wanted) in [
+        for (name, expected) in [
             (labels::common_name(&cluster.name), Some(resources::build_network_policy(&desired))),
             (labels::transfer_policy_name(&cluster.name), resources::build_transfer_policy(&desired)),
         ] {
-            let [live, wanted] =
-                [policies.get_opt(&name).await?, wanted].map(|policy| json!(policy.map(|p| p.spec)));
-            ensure!(live == wanted, "{name} is {live} instead of {wanted}");
+            let [live, expected] =
+                [policies.get_opt(&name).await?, expected].map(|policy| json!(policy.map(|p| p.spec)));
+            ensure!(live == expected, "{name} is {live} instead of {expected}");
         }
         Ok(())
     })
@@ -85,7 +85,7 @@ async fn as_built(context: &TestContext, cluster: &Cluster) -> Result<()> {
 }
 
 /// Denies all connections to this Pod.
-async fn close(context: &TestContext, namespace: &str, pod: &str) -> Result<()> {
+async fn deny_ingress(context: &TestContext, namespace: &str, pod: &str) -> Result<()> {
     let policies: Api<NetworkPolicy> = Api::namespaced(context.client.clone(), namespace);
     let policy = json!({ "metadata": { "name": pod },
         "spec": { "podSelector": { "matchLabels": { "name": pod } }, "policyTypes": ["Ingress"] } });
@@ -111,14 +111,14 @@ async fn is_enforced(context: &TestContext, closed: &Outsider<'_>, from: &Outsid
         );
         return Ok(false);
     }
-    let shut = eventually("the network to enforce a policy", ENFORCED, async || {
+    let blocked = eventually("the network to enforce a policy", POLICY_TIMEOUT, async || {
         ensure!(
             !from.reaches(at, CLIENT_PORT).await?,
             "a Pod whose policy allows no connections was reached"
         );
         Ok(())
     });
-    if let Err(error) = shut.await {
+    if let Err(error) = blocked.await {
         let why = Skipped(format!("this network enforces no policies: {error:#}")).into();
         context.leave_out("which Pods can connect", &why);
         return Ok(false);

@@ -15,17 +15,22 @@ use crate::harness::wait::eventually;
 
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for a new network policy to take effect.
-pub(super) const ENFORCED: Duration = Duration::from_secs(20);
+pub(super) const POLICY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The connection timeout in seconds.
-const CONNECT: &str = "2";
+const CONNECT_TIMEOUT_SECS: &str = "2";
 const IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 
-/// Waits until `port` is reachable from this Pod on every member, or on none if `wanted` is false.
-pub(super) async fn lets_in(from: &Outsider<'_>, cluster: &Cluster, port: u16, wanted: bool) -> Result<()> {
-    eventually("the network to do what the policy says", ENFORCED, async || {
+/// Waits until `port` is reachable from this Pod on every member, or on none if `expected` is false.
+pub(super) async fn wait_for_reachability(
+    from: &Outsider<'_>,
+    cluster: &Cluster,
+    port: u16,
+    expected: bool,
+) -> Result<()> {
+    eventually("the network to do what the policy says", POLICY_TIMEOUT, async || {
         for (name, at) in cluster.addresses().await? {
             let reached = from.reaches(at.ip(), port).await?;
-            ensure!(reached == wanted, "port {port} of {name}: reached by {}: {reached}", from.name);
+            ensure!(reached == expected, "port {port} of {name}: reached by {}: {reached}", from.name);
         }
         Ok(())
     })
@@ -71,15 +76,15 @@ impl<'a> Outsider<'a> {
     pub(super) async fn reaches(&self, ip: IpAddr, port: u16) -> Result<bool> {
         let (ip, port) = (ip.to_string(), port.to_string());
         let exec = ["exec", "-n", self.namespace, self.name, "-c", "server", "--"];
-        let ask = ["valkey-cli", "-t", CONNECT, "-h", &ip, "-p", &port, "PING"];
+        let ask = ["valkey-cli", "-t", CONNECT_TIMEOUT_SECS, "-h", &ip, "-p", &port, "PING"];
         let Err(error) = self.context.kubectl(&[&exec[..], &ask[..]].concat()).await else { return Ok(true) };
-        let said = format!("{error:#}");
-        if said.contains("Could not connect") {
+        let message = format!("{error:#}");
+        if message.contains("Could not connect") {
             return Ok(false);
         }
         // `valkey-cli` uses this prefix for errors on an established connection. kubectl's own errors
         // do not have it.
-        ensure!(said.contains("Error: "), said);
+        ensure!(message.contains("Error: "), message);
         Ok(true)
     }
 }

@@ -33,7 +33,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for every node to accept only the new password.
-const ROTATED: Duration = Duration::from_secs(3);
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
@@ -41,7 +41,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let uids = cluster.uids().await?;
     let load = Load::start_as(context, &cluster, cluster.open_access()).await?;
     let links = sync_counts(&cluster).await?;
-    let mut seen = vec![known(&cluster).await?];
+    let mut seen = vec![credentials(&cluster).await?];
     let failures = Failures::so_far(context).await?;
     let rounds = context.times(2, 5);
     for round in 0..rounds {
@@ -64,11 +64,13 @@ async fn run(context: &TestContext) -> Result<()> {
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
     cluster.ready(cluster.applied, LIMIT).await?;
     load.judged(context, "rotation under load", 1, GAP).await?;
-    let all = seen.into_iter().flat_map(|known| [known.operator, known.replication, known.exporter]);
+    let all = seen
+        .into_iter()
+        .flat_map(|credentials| [credentials.operator, credentials.replication, credentials.exporter]);
     secrets::check_no_secret_leaks(context, &cluster, &all.collect::<Vec<_>>()).await
 }
 
-async fn known(cluster: &Cluster) -> Result<Credentials> {
+async fn credentials(cluster: &Cluster) -> Result<Credentials> {
     Credentials::from_secret(&cluster.secret().await?).map_err(anyhow::Error::msg)
 }
 
@@ -80,12 +82,12 @@ async fn check_rotation(
     context: &TestContext,
     cluster: &Cluster,
     before: &Credentials,
-    person: impl Future<Output = Result<()>>,
+    trigger: impl Future<Output = Result<()>>,
 ) -> Result<Credentials> {
     denied_commands::check_none(cluster).await?;
     denied_commands::clear_acl_logs(cluster).await?;
     let began = Instant::now();
-    person.await?;
+    trigger.await?;
     let after = wait_for_new_password(context, cluster, before).await?;
     context.say(format_args!("new passwords on six nodes after {:.2} s", began.elapsed().as_secs_f64()));
     denied_commands::no_wrong_password(cluster, REPLICATION_USER).await?;
@@ -114,8 +116,8 @@ async fn wait_for_new_password(
     cluster: &Cluster,
     before: &Credentials,
 ) -> Result<Credentials> {
-    eventually("other passwords on every node", context.bound(ROTATED), async || {
-        let now = known(cluster).await?;
+    eventually("other passwords on every node", context.bound(ROTATION_TIMEOUT), async || {
+        let now = credentials(cluster).await?;
         ensure!(
             now.missing.is_empty() && now.operator != before.operator,
             "the Secret holds the old password"
@@ -161,8 +163,8 @@ async fn sync_counts(cluster: &Cluster) -> Result<BTreeMap<String, Vec<String>>>
         let mut node = Connection::open(&access, addr, REPLY).await?;
         let info = node.call(&["INFO", "stats", "replication"], REPLY).await?;
         let text = info.text().unwrap_or_default().to_owned();
-        let of = |line: &&str| counters.iter().any(|c| line.starts_with(&format!("{c}:")));
-        all.insert(pod, text.lines().filter(of).map(str::to_owned).collect());
+        let is_counter = |line: &&str| counters.iter().any(|c| line.starts_with(&format!("{c}:")));
+        all.insert(pod, text.lines().filter(is_counter).map(str::to_owned).collect());
     }
     Ok(all)
 }

@@ -30,14 +30,14 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for a spec or Secret change to reach every node.
-const APPLIED: Duration = Duration::from_secs(2);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The application's passwords, in the order they are used.
 const ONE: &str = "first-password-4rXq8Lw2";
 const TWO: &str = "second-password-7hTn3Vz9";
 const THREE: &str = "third-password-5kPd6Mc1";
 /// The third password with the trailing newline that editors add and
 /// `kubectl create secret --from-file` keeps.
-const THREE_SAVED: &str = "third-password-5kPd6Mc1\n";
+const THREE_WITH_NEWLINE: &str = "third-password-5kPd6Mc1\n";
 const OLD_IMAGE: &str = "docker.io/valkey/valkey:8.1.1";
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -74,19 +74,19 @@ async fn under_load(context: &TestContext) -> Result<()> {
     wait_for_password(context, &cluster, ONE, true).await?;
     cluster.change(spec(&app(&["@read"], &["second"]))).await?;
     times.push(("first one gone", wait_for_password(context, &cluster, ONE, false).await?));
-    write_passwords(context, &cluster, &[("second", THREE_SAVED)]).await?;
+    write_passwords(context, &cluster, &[("second", THREE_WITH_NEWLINE)]).await?;
     times.push(("Secret changed", wait_for_password(context, &cluster, THREE, true).await?));
-    wait_for_password(context, &cluster, THREE_SAVED, true).await?;
+    wait_for_password(context, &cluster, THREE_WITH_NEWLINE, true).await?;
     let named = |cr: &ValkeyCluster| {
         let conditions = cr.status.iter().flat_map(|s| &s.conditions);
         let named = |text: &str| text.contains("key second of Secret logins ends with a newline");
         conditions.into_iter().any(|c| c.type_ == "UsersReady" && c.status == "True" && named(&c.message))
     };
-    cluster.says("the status to name the newline", context.bound(APPLIED), named).await?;
+    cluster.says("the status to name the newline", context.bound(APPLY_TIMEOUT), named).await?;
 
     failures.none_since(context, "users and their passwords", None).await?;
     check_databases(&cluster, spec(&app(&["@read"], &["second"]))).await?;
-    check_mistakes(context, &cluster).await?;
+    check_invalid_users(context, &cluster).await?;
     let corrected = Instant::now();
     cluster.change(spec(&json!([]))).await?;
     times.push(("user gone", wait_for_password(context, &cluster, THREE, false).await?));
@@ -127,10 +127,10 @@ async fn check_databases(cluster: &Cluster, before: Value) -> Result<()> {
 }
 
 /// Checks that an invalid user definition is reported and leaves the existing user unchanged.
-async fn check_mistakes(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    let said = async |word: &str| {
+async fn check_invalid_users(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    let wait_for_error = async |word: &str| {
         cluster
-            .says("the status to name the user", context.bound(APPLIED), |cr| {
+            .says("the status to name the user", context.bound(APPLY_TIMEOUT), |cr| {
                 let status = cr.status.clone().unwrap_or_default();
                 let condition = status.conditions.iter().find(|c| c.type_ == "UsersReady");
                 condition.is_some_and(|c| c.reason == "UsersACLError" && c.message.contains(word))
@@ -138,15 +138,15 @@ async fn check_mistakes(context: &TestContext, cluster: &Cluster) -> Result<()> 
             .await
     };
     cluster.change(spec(&app(&["nosuchcommand"], &["second"]))).await?;
-    said("+nosuchcommand").await?;
+    wait_for_error("+nosuchcommand").await?;
     cluster
-        .ready(Instant::now(), context.bound(APPLIED))
+        .ready(Instant::now(), context.bound(APPLY_TIMEOUT))
         .await
         .context("a wrong user is no matter of the others")?;
     wait_for_password(context, cluster, THREE, true).await?;
     check_key_access(cluster, THREE, "app:x", true).await?;
     cluster.change(spec(&app(&["@read"], &["second", "third"]))).await?;
-    said("key third").await?;
+    wait_for_error("key third").await?;
     wait_for_password(context, cluster, THREE, true).await?;
     // A new node has the user as well.
     let corrected = Instant::now();
@@ -213,19 +213,19 @@ async fn wait_for_password(
     context: &TestContext,
     cluster: &Cluster,
     password: &str,
-    let_in: bool,
+    should_accept: bool,
 ) -> Result<Duration> {
     let began = Instant::now();
     let access = cluster.access_as("app", password);
-    eventually("every node to know the user", context.bound(APPLIED), async || {
+    eventually("every node to know the user", context.bound(APPLY_TIMEOUT), async || {
         for (pod, addr) in cluster.addresses().await? {
             let opened = Connection::open(&access, addr, REPLY).await;
-            let is_let_in = match opened {
+            let is_accepted = match opened {
                 Ok(_) => true,
                 Err(Fault::Denied(_)) => false,
                 Err(fault) => bail!("{pod}: {fault}"),
             };
-            ensure!(is_let_in == let_in, "{pod} accepts the password: {is_let_in}");
+            ensure!(is_accepted == should_accept, "{pod} accepts the password: {is_accepted}");
         }
         Ok(began.elapsed())
     })
@@ -234,9 +234,9 @@ async fn wait_for_password(
 
 /// Checks whether the user may read `key`. Any node can tell, because permissions are checked before
 /// redirecting.
-async fn check_key_access(cluster: &Cluster, password: &str, key: &str, wanted: bool) -> Result<()> {
+async fn check_key_access(cluster: &Cluster, password: &str, key: &str, is_readable: bool) -> Result<()> {
     for (pod, answer) in call_every_node(cluster, &cluster.access_as("app", password), &["GET", key]).await? {
-        ensure!(answer.contains("NOPERM") != wanted, "{pod} answers {answer:?} to GET {key}");
+        ensure!(answer.contains("NOPERM") != is_readable, "{pod} answers {answer:?} to GET {key}");
     }
     Ok(())
 }

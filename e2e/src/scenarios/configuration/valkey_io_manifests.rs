@@ -20,7 +20,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(2);
 
 /// A manifest with the fields that the valkey-io operator's samples use.
-const THEIRS: &str = r#"
+const VALKEY_IO_MANIFEST: &str = r#"
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: valkey-sa}
@@ -52,7 +52,7 @@ spec:
 "#;
 
 /// Unsupported fields, each with a substring of the expected error.
-const REFUSED: [(&str, &str); 5] = [
+const UNSUPPORTED_FIELDS: [(&str, &str); 5] = [
     ("networking: {preferredEndpointType: Hostname}", "use spec.networking.discovery"),
     ("scheduling: {node: {spread: {shards: {mode: Required}}}}", "use spec.scheduling.node.spread.shard"),
     ("persistence: {size: 1Gi}", "persistence is not supported"),
@@ -64,10 +64,10 @@ async fn run(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let file = std::env::temp_dir().join(format!("{namespace}.yaml"));
     let manifests = Manifests { context, namespace: &namespace, file };
-    manifests.apply(THEIRS, "strict").await?;
-    manifests.are_unchanged(THEIRS).await.context("fields of the valkey-io operator")?;
-    for (field, sentence) in REFUSED {
-        manifests.refuses(field, sentence).await?;
+    manifests.apply(VALKEY_IO_MANIFEST, "strict").await?;
+    manifests.check_unchanged(VALKEY_IO_MANIFEST).await.context("fields of the valkey-io operator")?;
+    for (field, expected) in UNSUPPORTED_FIELDS {
+        manifests.check_rejected(field, expected).await?;
     }
     let samples = manifests.samples().await?;
 
@@ -105,7 +105,7 @@ impl Manifests<'_> {
 
     /// Reapplies a manifest in each validation mode and checks that nothing changes. `kubectl diff`
     /// fails if it finds a difference.
-    async fn are_unchanged(&self, manifest: &str) -> Result<()> {
+    async fn check_unchanged(&self, manifest: &str) -> Result<()> {
         for validation in ["strict", "warn", "ignore"] {
             let output = self.apply(manifest, validation).await?;
             let changed = output.lines().find(|line| !line.ends_with(" unchanged"));
@@ -116,14 +116,14 @@ impl Manifests<'_> {
     }
 
     /// Checks that a field is rejected even with kubectl validation turned off.
-    async fn refuses(&self, field: &str, sentence: &str) -> Result<()> {
+    async fn check_rejected(&self, field: &str, expected: &str) -> Result<()> {
         let manifest = format!(
             "apiVersion: valkey.io/v1alpha1\nkind: ValkeyCluster\nmetadata: {{name: refused}}\nspec:\n  shards: 1\n  {field}\n"
         );
         for validation in ["strict", "ignore"] {
             let Err(error) = self.apply(&manifest, validation).await else { bail!("accepted: {field}") };
             let error = format!("{error:#}");
-            ensure!(error.contains(sentence), "{field} is refused without {sentence:?}: {error}");
+            ensure!(error.contains(expected), "{field} is refused without {expected:?}: {error}");
         }
         Ok(())
     }
@@ -144,7 +144,7 @@ impl Manifests<'_> {
                 1,
             );
             self.apply(&paused, "strict").await?;
-            self.are_unchanged(&paused).await.with_context(|| path.display().to_string())?;
+            self.check_unchanged(&paused).await.with_context(|| path.display().to_string())?;
             count += 1;
         }
         Ok(count)

@@ -52,8 +52,8 @@ impl Change {
 /// Drains a worker that hosts a primary, preferring a worker that also hosts a gateway Pod.
 async fn drain(exposed: &ExposedCluster<'_>) -> Result<()> {
     let ExposedCluster { context, cluster, .. } = exposed;
-    let of_gateway = ListParams::default().labels(&format!("app.kubernetes.io/name={GATEWAY}"));
-    let gateways = cluster.pod_api().list(&of_gateway).await?.items;
+    let gateway_selector = ListParams::default().labels(&format!("app.kubernetes.io/name={GATEWAY}"));
+    let gateways = cluster.pod_api().list(&gateway_selector).await?.items;
     let with_gateway: BTreeSet<String> = gateways.into_iter().filter_map(|pod| pod.spec?.node_name).collect();
     let (workers, primaries) = (cluster.workers().await?, cluster.primaries().await?);
     let with_primary = primaries.iter().filter_map(|pod| workers.get(pod));

@@ -29,7 +29,7 @@ use crate::harness::wait::eventually;
 /// Timeout for each change.
 pub(super) const LIMIT: Duration = Duration::from_mins(4);
 /// Timeout for a reply, and for kube-proxy to pick up a Service.
-const ANSWER: Duration = Duration::from_secs(20);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A cluster that is, or will be, exposed to external clients.
 pub(super) struct ExposedCluster<'a> {
@@ -102,7 +102,7 @@ impl<'a> ExposedCluster<'a> {
     }
 
     /// Returns the seed endpoint from `status.endpoints`, which clients connect to first.
-    pub(super) async fn first_contact(&self) -> Result<Endpoint> {
+    pub(super) async fn seed_endpoint(&self) -> Result<Endpoint> {
         let endpoints = self.status().await?.endpoints;
         let [endpoint] = endpoints.as_slice() else { bail!("status.endpoints is {endpoints:?}") };
         let endpoint = Endpoint::read(endpoint, "").with_context(|| format!("{endpoint} has no port"))?;
@@ -131,11 +131,11 @@ impl<'a> ExposedCluster<'a> {
     /// Checks that the external client has no route to any Pod, discovers every member from the seed
     /// endpoint, reaches the right node under each hostname, and must authenticate there.
     pub(super) async fn ensure_reachable(&self) -> Result<()> {
-        let (pods, first) = (self.cluster.addresses().await?, self.first_contact().await?);
+        let (pods, first) = (self.cluster.addresses().await?, self.seed_endpoint().await?);
         // `CLUSTER SLOTS` omits a replica until gossip reports a nonzero replication offset for it.
-        let listed = eventually("the first contact to list every member", ANSWER, async || {
+        let listed = eventually("the first contact to list every member", REPLY_TIMEOUT, async || {
             let mut node = self.client.open(&first, self.cluster.login.clone(), PATIENCE).await?;
-            let slots = node.call(&["CLUSTER", "SLOTS"], ANSWER).await?;
+            let slots = node.call(&["CLUSTER", "SLOTS"], REPLY_TIMEOUT).await?;
             let listed = endpoints_in(&SlotMap::read(&slots, "").map_err(anyhow::Error::msg)?);
             ensure!(listed.len() == pods.len(), "{first} lists {listed:?}, and there are {:?}", pods.keys());
             Ok(listed)
@@ -148,18 +148,18 @@ impl<'a> ExposedCluster<'a> {
                 endpoint.host.ends_with(DOMAIN) && routes.pod_behind(&endpoint.host) == Some(address.ip())
             });
             let endpoint = endpoint.with_context(|| format!("{first} lists {listed:?}, without {pod}"))?;
-            self.ensure_leads_to(endpoint, address).await?;
+            self.ensure_routes_to(endpoint, address).await?;
         }
         self.client.ensure_all_verified()
     }
 
-    async fn ensure_leads_to(&self, endpoint: &Endpoint, pod: SocketAddr) -> Result<()> {
-        let wanted = Server::at(&self.cluster, pod).await?.call(&["CLUSTER", "MYID"]).await?;
-        let mut node = self.client.open(endpoint, self.cluster.login.clone(), ANSWER).await?;
-        let found = node.call(&["CLUSTER", "MYID"], ANSWER).await?;
-        ensure!(found == wanted, "{endpoint} leads to the node {found:?} instead of {wanted:?}");
-        let mut stranger = self.client.open(endpoint, Credentials::default(), ANSWER).await?;
-        let reply = stranger.call(&["PING"], ANSWER).await?;
+    async fn ensure_routes_to(&self, endpoint: &Endpoint, pod: SocketAddr) -> Result<()> {
+        let expected = Server::at(&self.cluster, pod).await?.call(&["CLUSTER", "MYID"]).await?;
+        let mut node = self.client.open(endpoint, self.cluster.login.clone(), REPLY_TIMEOUT).await?;
+        let found = node.call(&["CLUSTER", "MYID"], REPLY_TIMEOUT).await?;
+        ensure!(found == expected, "{endpoint} leads to the node {found:?} instead of {expected:?}");
+        let mut anonymous = self.client.open(endpoint, Credentials::default(), REPLY_TIMEOUT).await?;
+        let reply = anonymous.call(&["PING"], REPLY_TIMEOUT).await?;
         ensure!(
             reply.error().is_some_and(|e| e.starts_with("NOAUTH")),
             "{endpoint} needs no login: {reply:?}"
@@ -169,7 +169,7 @@ impl<'a> ExposedCluster<'a> {
 }
 
 /// Checks that neither the status nor any node announces an external endpoint.
-pub(super) async fn ensure_inside_only(cluster: &Cluster) -> Result<()> {
+pub(super) async fn ensure_internal_only(cluster: &Cluster) -> Result<()> {
     let endpoints = cluster.get().await?.status.unwrap_or_default().endpoints;
     ensure!(endpoints.is_empty(), "status.endpoints is {endpoints:?}");
     for (pod, address) in cluster.addresses().await? {

@@ -36,7 +36,7 @@ async fn run(context: &TestContext) -> Result<()> {
     wait_for_gateway(context, &namespace).await?;
     exposed.ensure_reachable().await?;
 
-    let (first, login) = (exposed.first_contact().await?, exposed.cluster.login.clone());
+    let (first, login) = (exposed.seed_endpoint().await?, exposed.cluster.login.clone());
     let mut applications = Vec::new();
     for (library, program) in &programs {
         let mut shell = exposed.network.command("sh")?;

@@ -12,8 +12,8 @@ use ledger::resp::{Connection, Endpoint};
 use serde_json::json;
 
 use super::changes::{Change, VALKEY_8};
-use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_inside_only};
-use super::loads::{ExternalLoad, InsideLoad};
+use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_internal_only};
+use super::loads::{ExternalLoad, InternalLoad};
 use super::sample::{DOMAIN, GATEWAY, NAME, apply_gateway, wait_for_gateway};
 use crate::harness::context::TestContext;
 use crate::harness::environment::worker_connector;
@@ -29,7 +29,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Timeout for connecting and for each reply.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 async fn run(context: &TestContext) -> Result<()> {
     let mut exposed = ExposedCluster::prepare(context).await?;
@@ -37,28 +37,28 @@ async fn run(context: &TestContext) -> Result<()> {
     let _balancers = apply_gateway(context, &namespace, &exposed.zone).await?;
     exposed.pki.issue(&context.client, exposed.pki.first()).await?;
     exposed.apply(json!({ "image": VALKEY_8, "networking": { "external": null } })).await?;
-    refuse_open_clusters(context, &namespace).await?;
+    ensure_authentication_required(context, &namespace).await?;
     exposed.settled().await?;
     wait_for_gateway(context, &namespace).await?;
 
     switch_on(&mut exposed).await?;
     let load = ExternalLoad::start(&exposed).await?;
-    ensure_other_names_end_at_the_gateway(&exposed).await?;
-    load.through(&Change::ALL, &mut exposed).await?;
+    ensure_gateway_rejects_unknown_hosts(&exposed).await?;
+    load.run_changes(&Change::ALL, &mut exposed).await?;
     load.during("another port", move_to_port_443(&mut exposed)).await?;
-    load.during("Services of Pods", add_services_of_pods(&mut exposed)).await?;
-    load.judge(&exposed).await?;
+    load.during("Services of Pods", add_per_node_services(&mut exposed)).await?;
+    load.verify(&exposed).await?;
 
-    let load = InsideLoad::start(&exposed).await?;
+    let load = InternalLoad::start(&exposed).await?;
     exposed.change(json!({ "networking": { "external": null, "perNodeServices": null } })).await?;
-    ensure_inside_only(&exposed.cluster).await?;
+    ensure_internal_only(&exposed.cluster).await?;
     exposed.ensure_no_service_is_exposed().await?;
-    load.judge(&exposed, "switched off").await
+    load.verify(&exposed, "switched off").await
 }
 
 /// Checks that exposing a cluster without authentication is rejected: by the API server without TLS,
 /// and by the operator with TLS.
-async fn refuse_open_clusters(context: &TestContext, namespace: &str) -> Result<()> {
+async fn ensure_authentication_required(context: &TestContext, namespace: &str) -> Result<()> {
     let mut open = Cluster::existing(context.kubernetes(), &context.client, namespace, "open");
     let mut networking = serde_json::Map::new();
     networking.insert("discovery".to_owned(), json!({ "preferredEndpointType": "Hostname" }));
@@ -86,16 +86,16 @@ async fn refuse_open_clusters(context: &TestContext, namespace: &str) -> Result<
 
 /// Waits until the status reports the rejection, and checks that no external endpoint is announced.
 async fn ensure_refused(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
-    let said = cluster.says(reason, LIMIT, |cr| {
+    let reported = cluster.says(reason, LIMIT, |cr| {
         cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
     });
-    said.await?;
-    ensure_inside_only(cluster).await
+    reported.await?;
+    ensure_internal_only(cluster).await
 }
 
 /// Enables external access, which takes effect only once the certificate covers the external hostnames.
 async fn switch_on(exposed: &mut ExposedCluster<'_>) -> Result<()> {
-    let load = InsideLoad::start(exposed).await?;
+    let load = InternalLoad::start(exposed).await?;
     exposed.apply(json!({ "networking": { "external": { "mode": "SNI", "domain": DOMAIN } } })).await?;
     ensure_refused(&exposed.cluster, "CertificateRefused", &format!("*.{DOMAIN}")).await?;
     exposed.certify_domain().await?;
@@ -108,15 +108,15 @@ async fn switch_on(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     exposed.ensure_reachable().await?;
     exposed.settled().await?;
     exposed.ensure_no_service_is_exposed().await?;
-    load.judge(exposed, "switched on").await
+    load.verify(exposed, "switched on").await
 }
 
 /// Checks that unknown hostnames are rejected. The wildcard certificate covers them, so the rejection
 /// must come from the gateway.
-async fn ensure_other_names_end_at_the_gateway(exposed: &ExposedCluster<'_>) -> Result<()> {
+async fn ensure_gateway_rejects_unknown_hosts(exposed: &ExposedCluster<'_>) -> Result<()> {
     for label in ["other", "valkey-open-0-0", "valkey-edge-9-9"] {
         let endpoint = Endpoint { host: format!("{label}.{DOMAIN}"), port: CLIENT_PORT };
-        let opened = exposed.client.open(&endpoint, exposed.cluster.login.clone(), PATIENCE).await;
+        let opened = exposed.client.open(&endpoint, exposed.cluster.login.clone(), TIMEOUT).await;
         ensure!(opened.is_err(), "the gateway passes {endpoint} to a node");
     }
     Ok(())
@@ -128,13 +128,13 @@ async fn move_to_port_443(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let namespace = &exposed.cluster.namespace;
     exposed.context.kubectl(&["patch", "service", GATEWAY, "-n", namespace, "-p", &port.to_string()]).await?;
     exposed.change(json!({ "networking": { "external": { "port": 443 } } })).await?;
-    let first = exposed.first_contact().await?;
+    let first = exposed.seed_endpoint().await?;
     ensure!(first.port == 443, "status.endpoints has {first}");
     Ok(())
 }
 
 /// Enables the per-node Services that Gateway API routes need, and checks that each routes to its node.
-async fn add_services_of_pods(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+async fn add_per_node_services(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     exposed.change(json!({ "networking": { "perNodeServices": {} } })).await?;
     let (cluster, services) = (&exposed.cluster, exposed.services().await?);
     let sandbox = exposed.context.sandbox("connects to Services from a worker")?;
@@ -149,11 +149,11 @@ async fn add_services_of_pods(exposed: &mut ExposedCluster<'_>) -> Result<()> {
             SocketAddr::new(ip.with_context(|| format!("{pod} has no Service"))?.parse()?, CLIENT_PORT);
         exposed.client.ensure_no_route(service).await?;
         let opened = eventually("the Service of a Pod to answer", LIMIT, async || {
-            Ok(Connection::open(&access, service, PATIENCE).await?)
+            Ok(Connection::open(&access, service, TIMEOUT).await?)
         });
         let found = opened.await?.call(&["CLUSTER", "MYID"], REPLY).await?;
-        let wanted = Server::at(cluster, address).await?.call(&["CLUSTER", "MYID"]).await?;
-        ensure!(found == wanted, "the Service of {pod} leads to another Pod");
+        let expected = Server::at(cluster, address).await?.call(&["CLUSTER", "MYID"]).await?;
+        ensure!(found == expected, "the Service of {pod} leads to another Pod");
     }
     Ok(())
 }

@@ -8,8 +8,8 @@ use futures::FutureExt;
 use serde_json::json;
 
 use super::changes::{Change, VALKEY_8};
-use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_inside_only};
-use super::loads::{ExternalLoad, InsideLoad};
+use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_internal_only};
+use super::loads::{ExternalLoad, InternalLoad};
 use super::sample::DOMAIN;
 use crate::harness::context::TestContext;
 use crate::harness::external::balancers::{Balancers, address_of};
@@ -26,7 +26,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const DELAY: Duration = Duration::from_secs(3);
 /// How long to verify that the operator keeps waiting. If it did not wait, it would act within a second
 /// or two.
-const WATCHED: Duration = Duration::from_secs(10);
+const WATCH_DURATION: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(250);
 /// The number of Services for three shards with one replica each, including the seed Service.
 const SERVICES: usize = 10;
@@ -43,28 +43,28 @@ async fn run(context: &TestContext) -> Result<()> {
 
     // The address quota is exhausted, and none of these changes needs a new address.
     let load = ExternalLoad::start(&exposed).await?;
-    load.through(&[Change::HandOver, Change::Drain, Change::Upgrade], &mut exposed).await?;
+    load.run_changes(&[Change::HandOver, Change::Drain, Change::Upgrade], &mut exposed).await?;
     load.during("scale-out", scale_out(&mut exposed, &balancers)).await?;
     load.during("scale-in", scale_in(&mut exposed)).await?;
-    load.judge(&exposed).await?;
+    load.verify(&exposed).await?;
 
-    let load = InsideLoad::start(&exposed).await?;
+    let load = InternalLoad::start(&exposed).await?;
     exposed.change(json!({ "networking": { "external": null } })).await?;
-    ensure_inside_only(&exposed.cluster).await?;
+    ensure_internal_only(&exposed.cluster).await?;
     exposed.ensure_no_service_is_exposed().await?;
-    load.judge(&exposed, "switched off").await
+    load.verify(&exposed, "switched off").await
 }
 
 /// Enables external access with enough quota for only half of the Services, then raises the quota.
 async fn switch_on(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> Result<()> {
-    let load = InsideLoad::start(exposed).await?;
+    let load = InternalLoad::start(exposed).await?;
     balancers.set_quota(SERVICES / 2);
     let external = json!({ "mode": "LoadBalancer", "domain": DOMAIN,
         "serviceAnnotations": { "example.com/scheme": "internal" }, "loadBalancerSourceRanges": [CLIENTS] });
     exposed.apply(json!({ "networking": { "external": external } })).await?;
     wait_for_addresses(exposed, SERVICES / 2, SERVICES).await?;
-    throughout(async || ensure_inside_only(&exposed.cluster).await).await?;
-    ensure_says_that_it_waits(exposed).await?;
+    check_repeatedly(async || ensure_internal_only(&exposed.cluster).await).await?;
+    ensure_reports_waiting(exposed).await?;
     balancers.set_quota(SERVICES);
     exposed.settled().await?;
     for (name, service) in exposed.services().await? {
@@ -75,7 +75,7 @@ async fn switch_on(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> R
             "{name}: {scheme:?}, {ranges:?}"
         );
     }
-    load.judge(exposed, "switched on").await
+    load.verify(exposed, "switched on").await
 }
 
 /// Adds a shard, which gets slots only when its Services have addresses.
@@ -88,13 +88,13 @@ async fn scale_out(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> R
         Ok(())
     })
     .await?;
-    throughout(async || {
+    check_repeatedly(async || {
         let owners = exposed.cluster.check().await?.shards().len();
         ensure!(owners == 3, "{owners} shards own slots, although the new one has no address");
-        exposed.first_contact().await.map(drop)
+        exposed.seed_endpoint().await.map(drop)
     })
     .await?;
-    ensure_says_that_it_waits(exposed).await?;
+    ensure_reports_waiting(exposed).await?;
     balancers.set_quota(SERVICES + 3);
     exposed.settled().await
 }
@@ -118,7 +118,7 @@ async fn wait_for_addresses(exposed: &ExposedCluster<'_>, addresses: usize, serv
     .await
 }
 
-async fn ensure_says_that_it_waits(exposed: &ExposedCluster<'_>) -> Result<()> {
+async fn ensure_reports_waiting(exposed: &ExposedCluster<'_>) -> Result<()> {
     let status = exposed.status().await?;
     let is_ready = status.conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True");
     let named = status.waiting.iter().find(|step| step.message.contains("address to be assigned to Service"));
@@ -127,10 +127,10 @@ async fn ensure_says_that_it_waits(exposed: &ExposedCluster<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Runs `check` repeatedly for [`WATCHED`].
-async fn throughout(mut check: impl AsyncFnMut() -> Result<()>) -> Result<()> {
+/// Runs `check` repeatedly for [`WATCH_DURATION`].
+async fn check_repeatedly(mut check: impl AsyncFnMut() -> Result<()>) -> Result<()> {
     let began = Instant::now();
-    while began.elapsed() < WATCHED {
+    while began.elapsed() < WATCH_DURATION {
         check().await?;
         tokio::time::sleep(PAUSE).await;
     }

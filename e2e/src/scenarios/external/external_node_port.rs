@@ -10,8 +10,8 @@ use sandbox::IpFamily;
 use serde_json::json;
 
 use super::changes::Change;
-use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_inside_only};
-use super::loads::{ExternalLoad, InsideLoad};
+use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_internal_only};
+use super::loads::{ExternalLoad, InternalLoad};
 use super::sample::{DOMAIN, NAME};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
@@ -40,8 +40,8 @@ async fn in_plain_text(context: &TestContext) -> Result<()> {
     exposed.change(json!({ "networking": networking })).await?;
     context.say("without TLS:");
     let load = ExternalLoad::start(&exposed).await?;
-    load.through(&[Change::HandOver, Change::ScaleOut], &mut exposed).await?;
-    load.judge(&exposed).await
+    load.run_changes(&[Change::HandOver, Change::ScaleOut], &mut exposed).await?;
+    load.verify(&exposed).await
 }
 
 fn point_domain_at_workers(exposed: &ExposedCluster<'_>) -> Result<()> {
@@ -63,18 +63,18 @@ async fn with_tls(context: &TestContext) -> Result<()> {
     let off = json!({ "networking": { "external": null, "discovery": null, "allowedClients": null } });
     exposed.change(off.clone()).await?;
 
-    let load = InsideLoad::start(&exposed).await?;
+    let load = InternalLoad::start(&exposed).await?;
     let on = json!({ "discovery": { "preferredEndpointType": "Hostname" },
         "external": { "mode": "NodePort", "domain": DOMAIN } });
     exposed.change(json!({ "networking": on })).await?;
-    load.judge(&exposed, "switched on").await?;
+    load.verify(&exposed, "switched on").await?;
 
     let before = node_ports(&exposed).await?;
     ensure!(before.len() == 10, "3 shards need 9 Services and one for the first contact: {before:?}");
     let load = ExternalLoad::start(&exposed).await?;
-    load.through(&Change::ALL, &mut exposed).await?;
+    load.run_changes(&Change::ALL, &mut exposed).await?;
     load.during("backup", back_up_to_volume(&mut exposed)).await?;
-    load.judge(&exposed).await?;
+    load.verify(&exposed).await?;
     delete_service_of_primary(&exposed).await?;
     let after = node_ports(&exposed).await?;
     let are_kept = before.iter().all(|(name, port)| after.get(name) == Some(port));
@@ -82,11 +82,11 @@ async fn with_tls(context: &TestContext) -> Result<()> {
     let probed = plugin.run(&["probe", NAME, "--user", "app", "--for", "1s"])?;
     ensure!(probed.contains("  0 lost  "), "{probed}");
 
-    let load = InsideLoad::start(&exposed).await?;
+    let load = InternalLoad::start(&exposed).await?;
     exposed.change(off).await?;
-    ensure_inside_only(&exposed.cluster).await?;
+    ensure_internal_only(&exposed.cluster).await?;
     exposed.ensure_no_service_is_exposed().await?;
-    load.judge(&exposed, "switched off").await
+    load.verify(&exposed, "switched off").await
 }
 
 /// Returns the node port of each Service.

@@ -10,7 +10,7 @@ use futures::FutureExt;
 use ledger::resp::{Connection, Credentials};
 use serde_json::{Value, json};
 
-use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_inside_only};
+use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_internal_only};
 use super::sample::{DOMAIN, NAME, sample_spec};
 use crate::harness::context::TestContext;
 use crate::harness::external::balancers::Balancers;
@@ -25,20 +25,20 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Timeout for connecting and for each reply.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
     let mut exposed = ExposedCluster::prepare(context).await?;
     exposed.certify_domain().await?;
-    create_beside_a_foreign_service(&mut exposed).await?;
+    create_with_service_conflict(&mut exposed).await?;
     let _balancers =
         Balancers::start(&context.client, &exposed.cluster.namespace, &exposed.zone, Duration::ZERO);
-    change_the_mode(&mut exposed).await?;
-    ask_for_an_uncertified_domain(&mut exposed).await?;
-    withdraw_with_the_password(&mut exposed).await
+    change_mode(&mut exposed).await?;
+    request_uncertified_domain(&mut exposed).await?;
+    remove_access_and_password(&mut exposed).await
 }
 
-async fn create_beside_a_foreign_service(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+async fn create_with_service_conflict(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let taken = format!("valkey-{NAME}-0-1");
     kubectl(exposed, &["create", "service", "clusterip", &taken, "--tcp=80"]).await?;
     let networking = json!({ "allowedClients": null, "external": { "mode": "NodePort" } });
@@ -52,8 +52,8 @@ async fn create_beside_a_foreign_service(exposed: &mut ExposedCluster<'_>) -> Re
     ensure_services(exposed, "NodePort", 4).await
 }
 
-async fn change_the_mode(exposed: &mut ExposedCluster<'_>) -> Result<()> {
-    let node_port = exposed.first_contact().await?.port;
+async fn change_mode(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+    let node_port = exposed.seed_endpoint().await?.port;
     let with = |mode: &str, annotations: Value, ranges: Value| {
         json!({ "networking": { "external":
             { "mode": mode, "serviceAnnotations": annotations, "loadBalancerSourceRanges": ranges } } })
@@ -68,23 +68,23 @@ async fn change_the_mode(exposed: &mut ExposedCluster<'_>) -> Result<()> {
 
     exposed.change(with("NodePort", Value::Null, Value::Null)).await?;
     ensure_services(exposed, "NodePort", 4).await?;
-    let now = exposed.first_contact().await?.port;
+    let now = exposed.seed_endpoint().await?.port;
     ensure!(now == node_port, "the first contact has moved from port {node_port} to {now}");
     Ok(())
 }
 
-async fn ask_for_an_uncertified_domain(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+async fn request_uncertified_domain(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let with = |domain: &str| json!({ "networking": { "external": { "domain": domain } } });
     exposed.apply(with("other.example.com")).await?;
     wait_for_reason(&exposed.cluster, "CertificateRefused", "*.other.example.com").await?;
     // Fails unless the endpoint still has the previous domain.
-    exposed.first_contact().await?;
+    exposed.seed_endpoint().await?;
     exposed.change(with(DOMAIN)).await
 }
 
 /// Checks that nodes require a login until the last external Service is gone. A finalizer delays one
 /// Service's deletion, as load balancer controllers do for minutes.
-async fn withdraw_with_the_password(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+async fn remove_access_and_password(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let held = format!("valkey-{NAME}-external");
     let namespace = exposed.cluster.namespace.clone();
     let service = ["service", &held, "-n", &namespace];
@@ -102,7 +102,7 @@ async fn withdraw_with_the_password(exposed: &mut ExposedCluster<'_>) -> Result<
         Ok(())
     })
     .await?;
-    ensure_inside_only(&exposed.cluster).await?;
+    ensure_internal_only(&exposed.cluster).await?;
     // A Pod that starts now must also require a login.
     exposed.apply(json!({ "replicas": 2 })).await?;
     exposed.cluster.whole(1, 2, LIMIT).await?;
@@ -120,19 +120,19 @@ async fn kubectl(exposed: &ExposedCluster<'_>, words: &[&str]) -> Result<String>
 }
 
 async fn wait_for_reason(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
-    let said = cluster.says(reason, LIMIT, |cr| {
+    let reported = cluster.says(reason, LIMIT, |cr| {
         cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
     });
-    said.await.map(drop)
+    reported.await.map(drop)
 }
 
 async fn service_types(exposed: &ExposedCluster<'_>) -> Result<Vec<String>> {
     Ok(exposed.services().await?.into_values().filter_map(|service| service.spec?.type_).collect())
 }
 
-async fn ensure_services(exposed: &ExposedCluster<'_>, wanted: &str, count: usize) -> Result<()> {
+async fn ensure_services(exposed: &ExposedCluster<'_>, expected: &str, count: usize) -> Result<()> {
     let types = service_types(exposed).await?;
-    ensure!(types == vec![wanted; count], "{count} Services should have the type {wanted}: {types:?}");
+    ensure!(types == vec![expected; count], "{count} Services should have the type {expected}: {types:?}");
     Ok(())
 }
 
@@ -140,7 +140,7 @@ async fn ensure_services(exposed: &ExposedCluster<'_>, wanted: &str, count: usiz
 async fn ensure_open_nodes(cluster: &Cluster, count: usize) -> Result<()> {
     let (access, mut open) = (cluster.open_access().with_login(Credentials::default()), BTreeSet::new());
     for (pod, address) in cluster.addresses().await? {
-        let reply = Connection::open(&access, address, PATIENCE).await?.call(&["PING"], PATIENCE).await?;
+        let reply = Connection::open(&access, address, TIMEOUT).await?.call(&["PING"], TIMEOUT).await?;
         open.extend(reply.error().is_none().then_some(pod));
     }
     ensure!(open.len() == count, "{count} nodes should need no login, and these do not: {open:?}");

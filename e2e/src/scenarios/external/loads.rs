@@ -21,7 +21,7 @@ use crate::harness::valkey_cluster::CLIENT_PORT;
 /// The write checker's maximum rate, in writes per second per connection.
 const FULL_RATE: f64 = 1000.0;
 /// The manual tells applications to retry for this long. After a longer gap they would fail.
-const LONGEST_GAP: Duration = Duration::from_secs(5);
+const MAX_GAP: Duration = Duration::from_secs(5);
 
 /// An external write checker that knows only `status.endpoints`.
 pub(super) struct ExternalLoad(WriteCheckerHandle);
@@ -30,7 +30,7 @@ impl ExternalLoad {
     pub(super) async fn start(exposed: &ExposedCluster<'_>) -> Result<Self> {
         exposed.ensure_reachable().await?;
         let rate = if exposed.context.shares_machine { SHARED_RATE } else { FULL_RATE };
-        Ok(Self(exposed.client.start_writing(&exposed.first_contact().await?, rate).await?))
+        Ok(Self(exposed.client.start_writing(&exposed.seed_endpoint().await?, rate).await?))
     }
 
     /// Runs `work` and waits for writes to resume. Its write gaps are reported under `name`.
@@ -41,7 +41,11 @@ impl ExternalLoad {
     }
 
     /// Makes these changes, one after the other.
-    pub(super) async fn through(&self, changes: &[Change], exposed: &mut ExposedCluster<'_>) -> Result<()> {
+    pub(super) async fn run_changes(
+        &self,
+        changes: &[Change],
+        exposed: &mut ExposedCluster<'_>,
+    ) -> Result<()> {
         for change in changes {
             self.during(change.name(), change.make(exposed)).await?;
         }
@@ -49,7 +53,7 @@ impl ExternalLoad {
     }
 
     /// Stops the load, prints its statistics, and checks that no acknowledged write was lost.
-    pub(super) async fn judge(self, exposed: &ExposedCluster<'_>) -> Result<()> {
+    pub(super) async fn verify(self, exposed: &ExposedCluster<'_>) -> Result<()> {
         let (context, report) = (exposed.context, self.0.stop().await?);
         let ends = report.marks.iter().skip(1).map(|mark| mark.at_ms).chain([report.duration_ms]);
         for (mark, end) in report.marks.iter().zip(ends) {
@@ -66,21 +70,21 @@ impl ExternalLoad {
             ensure!(acked > 0 && totals.unread == 0, "{kind} has proven nothing: {}", report.summary());
         }
         ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
-        ensure!(report.longest_gap() < LONGEST_GAP, "a gap is too long: {}", report.summary());
+        ensure!(report.longest_gap() < MAX_GAP, "a gap is too long: {}", report.summary());
         exposed.ensure_reachable().await
     }
 }
 
 /// A write checker inside Kubernetes. It resolves external hostnames to internal addresses, like a
 /// rewrite rule in the cluster DNS.
-pub(super) struct InsideLoad {
+pub(super) struct InternalLoad {
     load: Load,
     pods: BTreeSet<String>,
     /// Invalid announced endpoints that combine an internal host with an external port.
     mixed: Arc<Mutex<BTreeSet<String>>>,
 }
 
-impl InsideLoad {
+impl InternalLoad {
     pub(super) async fn start(exposed: &ExposedCluster<'_>) -> Result<Self> {
         let mut cluster = exposed.cluster.clone();
         let (routes, mixed) = (cluster.routes().await?, Arc::<Mutex<BTreeSet<String>>>::default());
@@ -100,9 +104,9 @@ impl InsideLoad {
 
     /// Stops the load, and checks that no write was lost, no Pod was replaced, and every announced
     /// endpoint was valid.
-    pub(super) async fn judge(self, exposed: &ExposedCluster<'_>, what: &str) -> Result<()> {
+    pub(super) async fn verify(self, exposed: &ExposedCluster<'_>, what: &str) -> Result<()> {
         let report = self.load.kept(exposed.context, &format!("inside, {what}"), 2).await?;
-        ensure!(report.longest_gap() < LONGEST_GAP, "{what}: a gap is too long: {}", report.summary());
+        ensure!(report.longest_gap() < MAX_GAP, "{what}: a gap is too long: {}", report.summary());
         ensure!(unmoved_pods(exposed).await?.is_subset(&self.pods), "{what}: Pods were replaced");
         let mixed = lock(&self.mixed);
         ensure!(mixed.is_empty(), "{what}: nodes referred clients to {mixed:?}, where nothing listens");

@@ -35,7 +35,7 @@ async fn run(context: &TestContext) -> Result<()> {
     context.sandbox("takes nearly all seats of the API server")?;
     remove(&context.client).await?;
     let leader = operator_install::leader_pod(&context.client).await?;
-    let lived = async {
+    let result = async {
         limit_to_one_seat(&context.client).await?;
         let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
         let took = cluster.ready(cluster.applied, LIMIT).await?;
@@ -47,9 +47,9 @@ async fn run(context: &TestContext) -> Result<()> {
         ensure!(now == leader, "{now} leads instead of {leader}");
         Ok(())
     };
-    let lived = lived.await;
+    let result = result.await;
     remove(&context.client).await?;
-    lived
+    result
 }
 
 /// Limits the operator to one concurrent request, with no queuing.
@@ -97,8 +97,8 @@ async fn remove(client: &Client) -> Result<()> {
 async fn rejected_requests(context: &TestContext) -> Result<u64> {
     let page = context.kubectl(&["get", "--raw", "/metrics"]).await?;
     let level = format!("priority_level=\"{ONE_SEAT}\"");
-    let of_operator = page.lines().filter(|line| line.starts_with(REJECTED) && line.contains(&level));
-    let values = of_operator.map(|line| {
+    let samples = page.lines().filter(|line| line.starts_with(REJECTED) && line.contains(&level));
+    let values = samples.map(|line| {
         let value = line.rsplit(' ').next().context("a sample without value")?;
         Ok(value.parse::<f64>()?)
     });

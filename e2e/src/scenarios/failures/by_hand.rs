@@ -23,7 +23,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// Timeout for creating or restarting a cluster.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for the operator to detect a change. It is shorter than the idle reconciliation interval.
-const SEEN: Duration = Duration::from_secs(25);
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(25);
 
 async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 2 })).await?;
@@ -40,10 +40,10 @@ async fn run(context: &TestContext) -> Result<()> {
 
 /// Waits until the status has this reason, with these words in its message.
 async fn wait_for_reason(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
-    let is_said = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
+    let is_reported = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
     };
-    cluster.says(reason, SEEN, is_said).await.map(drop)
+    cluster.says(reason, DETECTION_TIMEOUT, is_reported).await.map(drop)
 }
 
 async fn healthy(cluster: &Cluster) -> Result<()> {
@@ -53,7 +53,7 @@ async fn healthy(cluster: &Cluster) -> Result<()> {
 /// Waits for a warning with this reason.
 async fn wait_for_warning(context: &TestContext, cluster: &Cluster, reason: &str) -> Result<()> {
     let selector = format!("--field-selector=type=Warning,reason={reason}");
-    eventually(reason, SEEN, async || {
+    eventually(reason, DETECTION_TIMEOUT, async || {
         let events = context.kubectl(&["get", "events", "-n", &cluster.namespace, &selector]).await?;
         ensure!(events.contains(reason), "there is no such event");
         Ok(())
@@ -91,7 +91,8 @@ async fn slots(context: &TestContext, cluster: &Cluster) -> Result<()> {
     first.call(&["SET", &kept, "kept"]).await?;
     first.call(&["CLUSTER", "DELSLOTSRANGE", "0", "99"]).await?;
     let value =
-        eventually("the slots to be served", SEEN, async || first.call(&["GET", &kept]).await).await?;
+        eventually("the slots to be served", DETECTION_TIMEOUT, async || first.call(&["GET", &kept]).await)
+            .await?;
     ensure!(value.text() == Some("kept"), "the key has become {value:?}");
     wait_for_warning(context, cluster, "SlotsRestored").await?;
     healthy(cluster).await?;
@@ -111,11 +112,11 @@ async fn too_few_replicas(cluster: &Cluster) -> Result<()> {
 async fn loss(cluster: &Cluster) -> Result<()> {
     let reply = Server::primary(cluster, 1).await?.attempt(&["SHUTDOWN", "NOSAVE", "NOW"]).await;
     ensure!(reply.is_err(), "the server replies {reply:?}");
-    let has_trace = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
+    let records_loss = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         let healthy = cr.status.as_ref().filter(|status| status.reason == "ClusterHealthy");
         healthy.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.slots == "8192-16383")
     };
-    cluster.says("a healthy status with the loss", LIMIT, has_trace).await.map(drop)
+    cluster.says("a healthy status with the loss", LIMIT, records_loss).await.map(drop)
 }
 
 /// Replaces all members while the `default` user's password Secret is missing.
