@@ -19,8 +19,8 @@ use crate::plan::analysis::addresses::host_names;
 use crate::plan::analysis::addresses::{external, reach};
 use crate::view::{ClusterView, Member};
 
-/// How long a node keeps announcing an address that it does not hold, in milliseconds. A deleted
-/// Service is created again within that time.
+/// How long a node keeps announcing an address that it no longer holds, in milliseconds. This is long
+/// enough for a deleted Service to be recreated.
 const ORPHANED_MS: i64 = 3_000;
 
 pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
@@ -47,13 +47,13 @@ pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether the node announces an address that it does not hold. It keeps the name that goes with it.
+/// Whether the node announces an address that it does not hold. Its hostname is then left unchanged.
 fn is_orphaned(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     node.announced_ip().is_some() && addresses::announced_by(v, member).is_none()
 }
 
-/// Returns the step that changes the address of the node, together with the name and the port that
-/// belong to it.
+/// Returns the step that changes the node's announced address, along with the matching hostname and
+/// port.
 fn address_step(
     v: &ClusterView<'_>,
     names: &WantedEndpoints<'_>,
@@ -84,7 +84,8 @@ fn address_step(
     Some(if is_routine { Proposal { why: Reason::Capacity, ..step } } else { step })
 }
 
-/// Makes nodes refer clients to host names or to addresses, and reports how many are left.
+/// Switches redirects between hostnames and IP addresses, and reports how many nodes have yet to
+/// switch.
 fn switch_endpoint_type(v: &ClusterView<'_>, names: &WantedEndpoints<'_>, plan: &mut Plan) {
     let by_name = names.are_names();
     let (to, noun) = if by_name { (BY_NAME, "hostnames") } else { (BY_ADDRESS, "addresses") };
@@ -107,8 +108,8 @@ fn switch_endpoint_type(v: &ClusterView<'_>, names: &WantedEndpoints<'_>, plan: 
     plan.wait(None, Stage::SwitchingEndpoints, message);
 }
 
-/// Returns the step that changes those of these settings that differ. A setting that the node does
-/// not show is left out.
+/// Returns a step that applies the settings whose values differ on the node. Settings that the node
+/// does not report are skipped.
 fn configure_step<'k>(
     v: &ClusterView<'_>,
     member: &Member<'_>,

@@ -1,9 +1,11 @@
 //! Disconnects clients that need to reconnect to another node.
 //!
-//! A demoted primary disconnects its clients once, because its sharded subscriptions have silently stopped
-//! and it no longer publishes `expired` events. A node that a Service used to route to disconnects them if
-//! they expect a primary behind that Service. It does so when the new route works for the operator, once more after
-//! `minReachableSeconds` for the sake of idle clients, and then for as long as it keeps rejecting commands.
+//! A demoted primary disconnects its clients once, because its sharded subscriptions have silently
+//! stopped and it no longer publishes `expired` events.
+//!
+//! When a Service that should point to a primary is rerouted, its previous backend also disconnects its
+//! clients: first when the new route works for the operator, again after `minReachableSeconds` to catch
+//! idle clients, and then for as long as it keeps rejecting commands.
 
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::history::{PATIENCE_MS, Visit};
@@ -14,7 +16,7 @@ use crate::plan::analysis::addresses::connections::{
 };
 use crate::view::{ClusterView, Member};
 
-/// The shortest time between two attempts to move stuck clients, in milliseconds.
+/// The minimum interval between attempts to disconnect stuck clients, in milliseconds.
 const SHORTEST_BACKOFF_MS: i64 = 500;
 
 pub(crate) fn close_misled_connections(v: &ClusterView<'_>) -> Plan {
@@ -46,19 +48,20 @@ pub(crate) fn close_misled_connections(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Returns the clients to disconnect because the node has rejected commands since it last did so.
+/// Returns which clients to disconnect, if the node has rejected commands since the last disconnect.
 fn stuck_clients(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Clients> {
     let (now, past) = (v.snapshot.now, &v.snapshot.history.clients);
     let rejected_after = past.activity.get(&node.id)?.rejected_after?;
     let services = misleading_services(v, member, node);
     let left_at = services.iter().map(|(_, at)| *at).max()?;
-    // Most clients of a primary are where they belong.
+    // A primary gets the maximum backoff, because most of its clients are connected to the right node.
     let backoff_ms = if node.slots().is_empty() {
         (now.since(left_at) / 8).clamp(SHORTEST_BACKOFF_MS, PATIENCE_MS)
     } else {
         PATIENCE_MS
     };
-    // A rejection right after the last attempt may come from a client that has moved on since.
+    // A command rejected right after the last attempt may come from a client that has since
+    // reconnected.
     if has_closed_after(v, &node.id, rejected_after.plus_ms(-backoff_ms)) {
         return None;
     }

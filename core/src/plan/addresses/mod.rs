@@ -1,4 +1,4 @@
-//! Rules that give the nodes their addresses, and keep clients connected to the right ones.
+//! Rules that assign addresses to nodes and keep clients connected to the right nodes.
 
 pub(crate) mod announcements;
 pub(crate) mod connections;

@@ -1,4 +1,4 @@
-//! Reports the addresses and hostnames that do not work, or not yet.
+//! Reports addresses and hostnames that are broken or still pending.
 
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::probes::Verdict;
@@ -20,7 +20,8 @@ pub(crate) fn report_address_problems(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// The node keeps announcing such an address, because the fault may affect only the operator's worker.
+/// Describes a Service that does not route to its node. The node keeps announcing the address, because
+/// the fault may affect only the operator's worker.
 fn broken_route(v: &ClusterView<'_>) -> Option<String> {
     if !addresses::are_wanted(v) {
         return None;
@@ -69,7 +70,7 @@ fn unresolved_name(v: &ClusterView<'_>) -> Option<String> {
     ))
 }
 
-/// Reports the members that are on their way to an address, or get none.
+/// Reports members that are still switching addresses or have timed out waiting for a stable address.
 fn report_unsettled_members(v: &ClusterView<'_>, plan: &mut Plan) {
     if !addresses::are_routed(v) {
         return;

@@ -1,7 +1,7 @@
-//! Ends the refusal of standalone clients that a planned failover has begun.
+//! Readmits standalone clients on nodes that started rejecting them during a planned failover.
 //!
-//! A primary admits them again at once, which also repairs a failover that an operator has left halfway. A demoted
-//! node waits until they have stopped trying, since it would redirect them.
+//! A primary readmits them immediately, which also cleans up after an interrupted failover. A demoted
+//! node would redirect them, so it waits until they stop connecting.
 
 use crate::model::addresses::history::WATCH_MS;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};

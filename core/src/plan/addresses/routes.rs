@@ -30,7 +30,7 @@ pub(crate) fn route_services(v: &ClusterView<'_>) -> Plan {
         for shard in shards {
             route_shard(v, shard, &listed, &mut plan);
         }
-        // Clients wait for a repair, and nobody for the first address of a node.
+        // Repairs go first: clients are waiting for them, but not for a node's first address.
         plan.steps.sort_by_key(|proposal| proposal.why != Reason::Repair);
     } else {
         let routed = shards.into_iter().flat_map(|shard| addresses::of_shard(v, shard));
@@ -43,7 +43,7 @@ pub(crate) fn route_services(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Corrects `publishNotReadyAddresses`, except where a new route does so anyway.
+/// Updates `publishNotReadyAddresses`, except on Services where a planned route change already does.
 fn follow_readiness(v: &ClusterView<'_>, plan: &mut Plan) {
     let (cluster, kubernetes) = (&v.snapshot.desired.key.name, &v.snapshot.kubernetes);
     for (&target, state) in &kubernetes.services {
@@ -72,7 +72,8 @@ fn as_holder(member: &Member<'_>) -> Option<Holder> {
     Some(Holder { node: member.node()?.id.clone(), pod_ip: member.pod.ip? })
 }
 
-/// Points the primary Service at the primary. It stays withdrawn during a failover for standalone clients.
+/// Points the primary Service at the primary. Its route is not restored while the primary rejects
+/// standalone clients for a planned failover.
 fn route_to_primary(v: &ClusterView<'_>) -> Option<Proposal> {
     let target = ServiceTarget::Primary;
     let service = v.snapshot.kubernetes.service(target)?;
@@ -84,7 +85,7 @@ fn route_to_primary(v: &ClusterView<'_>) -> Option<Proposal> {
     (route != service.route).then(|| route_step(v, target, route, Reason::Repair, "it follows the primary"))
 }
 
-/// Returns the stable addresses that some node gives to clients.
+/// Returns the stable addresses that any node advertises to clients.
 fn listed_addresses(v: &ClusterView<'_>) -> BTreeSet<IpAddr> {
     let lists = v.peer_lists().iter().filter(|list| list.holders.iter().any(|(m, _)| m.takes_part()));
     let listed = lists.flat_map(|list| list.lines().filter_map(|(_, peer)| peer.announced));
@@ -124,8 +125,8 @@ fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, pla
     }
 }
 
-/// Returns the holder of the address, unless that has moved on or is forgotten. Two nodes must never
-/// be listed with one address, and the record must last as long as the node is listed with it.
+/// Returns the address's holder, unless that node has switched addresses or been forgotten. Two nodes
+/// must never be listed at the same address, so the holder is kept while any node lists the address.
 fn remaining_holder(v: &ClusterView<'_>, address: &Address<'_>, listed: &BTreeSet<IpAddr>) -> Option<Holder> {
     let holder = address.holder()?;
     let is_needed = match v.by_id(&holder.node) {
@@ -135,8 +136,8 @@ fn remaining_holder(v: &ClusterView<'_>, address: &Address<'_>, listed: &BTreeSe
     (is_needed || listed.contains(&address.ip)).then(|| holder.clone())
 }
 
-/// Returns the members that may take an address. Those that have one go first, so that a usual
-/// address passes to the member that has replaced its holder.
+/// Returns the members that may claim an address. Members that already hold one go first, so that a
+/// regular address passes from its previous holder to that holder's replacement.
 fn claimants<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     if !addresses::are_needed(v, shard) {
         return Vec::new();
@@ -152,8 +153,8 @@ fn claimants<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>
 
 /// Returns the free address that the member should take.
 ///
-/// A member that is added to a shard begins with the spare. The usual addresses, which clients
-/// know, therefore never lead to a node that has not joined or has no data.
+/// A new member starts on the spare address. The regular addresses, which clients already know,
+/// therefore never route to a node that has not joined or has no data.
 fn better_address<'f, 'a>(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -176,13 +177,13 @@ fn better_address<'f, 'a>(
     })
 }
 
-/// Whether the member is the primary of its shard, or in sync with it.
+/// Whether the member is its shard's primary or an in-sync replica.
 fn has_data(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let primary = v.primary(member.pod.shard).map(|(primary, _)| primary);
     primary.into_iter().chain(v.synced_replicas(member.pod.shard)).any(|m| m.pod.uid == member.pod.uid)
 }
 
-/// Whether clients may be led to the member: it runs, and is not about to end.
+/// Whether clients may be routed to the member: it is running and not about to exit.
 fn serves(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     match member.observed {
         Observed::Reported(_) => !is_departing(member),
@@ -194,7 +195,7 @@ fn serves(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     }
 }
 
-/// Returns the Pod that the address is to select: that of its holder, or else one that serves.
+/// Returns the Pod that the address should route to: its holder's Pod, or else another serving Pod.
 fn destination(v: &ClusterView<'_>, address: &Address<'_>, holder: Option<&Holder>) -> (Shard, u16) {
     let present = address.route.map_or((address.shard, address.index), |route| route.to);
     let members = v.members(address.shard);
@@ -213,16 +214,16 @@ fn destination(v: &ClusterView<'_>, address: &Address<'_>, holder: Option<&Holde
         .map_or(present, |member| member.pod.place())
 }
 
-/// Returns the member that will take this usual address as soon as it is free. Clients that connect
-/// meanwhile are then at the right node already.
+/// Returns the member that will claim this regular address once it is free. Routing there early means
+/// that new connections already reach the right node.
 fn heir<'v, 'a>(v: &'v ClusterView<'a>, address: &Address<'_>) -> Option<&'v Member<'a>> {
     v.staying(address.shard).find(|m| {
         addresses::is_at_spare(v, m) && addresses::fit(v, m, address.index) == Fit::Lasting && has_data(v, m)
     })
 }
 
-/// Returns the member for an address of a shard without slots. It is a replica if possible, which
-/// can close its connections without disturbing a writer when the shard comes back.
+/// Returns a fallback backend for an address whose shard has no slots. A replica is preferred, because
+/// it can disconnect its clients without disturbing writers if the shard gets slots again.
 fn member_of_other_shard<'v, 'a>(
     v: &'v ClusterView<'a>,
     shard: Shard,

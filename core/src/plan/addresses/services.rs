@@ -15,8 +15,9 @@ use crate::resources::addresses::external::has_external_services;
 use crate::resources::addresses::services::service_name;
 use crate::view::ClusterView;
 
-/// How long a deleted Service waits for its former address before it takes another one, in
-/// milliseconds. The API server usually releases it within milliseconds, and later when it is busy.
+/// How long to retry recreating a deleted Service with its previous address before accepting a new one,
+/// in milliseconds. The API server usually releases the address within milliseconds, but takes longer
+/// under load.
 const RELEASE_MS: i64 = 30_000;
 
 pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
@@ -37,7 +38,7 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     }
     if let Some(wanted) = &wanted {
         write_services(v, wanted, &mut plan);
-        // The rule for routes waits for stable addresses, and does so for a limited time.
+        // Stable addresses are waited for separately, with a timeout.
         if wanted.kind.is_external() || !addresses::are_wanted(v) {
             wait_for_addresses(v, wanted, &mut plan);
         }
@@ -72,7 +73,7 @@ fn write_services(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut Plan)
     }
 }
 
-/// Creates the Service, or corrects it, and reports one that belongs to somebody else.
+/// Creates or updates the Service, or reports a conflict if it has a different owner.
 fn write_service(
     v: &ClusterView<'_>,
     target: ServiceTarget,
@@ -113,7 +114,7 @@ fn differs(service: &PresentService, kind: ServiceKind) -> bool {
     (service.kind != kind || !service.is_current) && !service.terminating
 }
 
-/// Returns the route that a Service begins with, if the operator is to route it.
+/// Returns a Service's initial route, or `None` if the operator does not route it.
 fn first_route(v: &ClusterView<'_>, target: ServiceTarget) -> Option<Route> {
     let to = match target {
         ServiceTarget::AnyMember => None,
@@ -123,7 +124,7 @@ fn first_route(v: &ClusterView<'_>, target: ServiceTarget) -> Option<Route> {
     to.map(|to| Route { to, holder: None })
 }
 
-/// Returns the port that clients know for this target. A Service that was deleted gets it again.
+/// Returns the port that clients know for this target, so that a recreated Service can reuse it.
 fn announced_port(v: &ClusterView<'_>, target: ServiceTarget, route: Option<&Route>) -> Option<u16> {
     let port = match target {
         ServiceTarget::AnyMember => v.snapshot.recorded.external_port,
@@ -149,15 +150,15 @@ fn wait_for_addresses(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut P
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    // A member that joins an exposed cluster is not complete without it.
+    // A member joining an exposed cluster counts as being added until its Service has an address.
     let is_awaited =
         |(m, node)| external::external_endpoint(v, node).is_none() && !external::is_reached(v, m);
     let stage = if v.responding().any(is_awaited) { Stage::AddingPods } else { Stage::SwitchingEndpoints };
     plan.wait(None, stage, format!("Waiting for an address to be assigned to Service {name}{more}"));
 }
 
-/// Deletes the Services that are not wanted. A stable address stays, since a client may know no
-/// other one, but it gives up its node port and its load balancer.
+/// Deletes Services that are no longer needed. A stable address is kept, since it may be the only
+/// address that a client knows, but loses its node port and load balancer.
 fn remove_needless_services(v: &ClusterView<'_>, plan: &mut Plan) {
     let (wanted, are_routed) = (services::wanted_targets(v), addresses::are_routed(v));
     for (target, state) in

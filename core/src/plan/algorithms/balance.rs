@@ -12,7 +12,7 @@ use crate::model::memory_budget::percent_of;
 /// worth the moves.
 const WORTHWHILE_PERCENT: u64 = 90;
 
-/// A stricter threshold, for a gain that beats the one above by more than the noise in the load.
+/// A stricter threshold, which differs from [`WORTHWHILE_PERCENT`] by more than the measurement noise.
 const CLEARLY_WORTHWHILE_PERCENT: u64 = 85;
 
 /// A shard that has been above the tolerance for a whole window.
@@ -45,8 +45,8 @@ pub fn imbalance(facts: &LoadFacts) -> Option<Imbalance> {
     Some(Imbalance { shard, remedy: remedy(facts, WORTHWHILE_PERCENT) })
 }
 
-/// Returns the remedy, counting only a clear gain. A report that no round would help stays until there is
-/// such a gain, so a borderline one causes no status writes.
+/// Returns the remedy, counting only a clear gain. The status keeps reporting that no round would help
+/// until the gain is clear, so a borderline gain causes no status writes.
 pub fn clear_remedy(facts: &LoadFacts) -> Remedy {
     remedy(facts, CLEARLY_WORTHWHILE_PERCENT)
 }
@@ -74,8 +74,9 @@ pub fn imbalance_lingers(facts: &LoadFacts) -> bool {
             .is_some_and(|(shard, load)| load >= facts.floor / 2 && is_above(shard))
 }
 
-/// Returns the layout for a round, or `None` unless it takes a tenth of the load off the busiest shard. No
-/// shard ends up as busy as that one was, and a second round with the same weights moves nothing.
+/// Returns the layout for a round, or `None` unless it takes a tenth of the load off the busiest shard.
+/// Every shard ends up below the previous peak load, and a second round with the same weights moves
+/// nothing.
 pub fn round_layout(facts: &LoadFacts) -> Option<Layout> {
     improved(facts, &Draft { layout: facts.owners.clone(), room: facts.room.clone() }, WORTHWHILE_PERCENT)
 }
@@ -86,7 +87,8 @@ pub fn scaled_layout(facts: &LoadFacts, shards: u16) -> Layout {
     let room_of = |shard| (shard, facts.room.get(&shard).copied().unwrap_or(facts.room_of_new_shard));
     let mut room: BTreeMap<Shard, u64> = (0..shards).map(Shard).map(room_of).collect();
     let mut moves = balancing_moves(&facts.owners, shards);
-    // Shards that leave must give their slots, and new ones get some. Other moves need room.
+    // Moves that drain a removed shard or fill a new shard are mandatory. Other moves must fit in
+    // memory.
     let is_optional = |m: &SlotMove| m.from.0 < shards && facts.owners.contains_key(&m.to);
     moves.sort_by_key(is_optional);
     moves.retain(|m| {

@@ -1,12 +1,12 @@
 //! Chooses one location per shard to spread the shards as evenly as possible across workers and zones.
 //!
-//! The choice is a minimum-cost flow: the n-th shard on a worker costs 2n − 1, so that the total is
-//! the sum of the squared loads. Zones are counted in the same way. Cycles of negative cost are
-//! removed from the existing choice until none is left.
+//! This is a minimum-cost flow problem: the n-th shard on a worker costs 2n − 1, so the total is the
+//! sum of the squared loads. Zones are counted the same way. Starting from the current assignment,
+//! negative-cost cycles are cancelled until none remain.
 //!
-//! The result is exact: max − min ≤ 1 over workers and over zones whenever any choice reaches both,
-//! and as few shards as possible change. `core/tests/planner/initial_primaries.rs` compares it with
-//! an exhaustive search.
+//! The result is optimal: max − min ≤ 1 across workers and across zones whenever any assignment
+//! achieves both, and as few shards as possible move. `core/tests/planner/initial_primaries.rs`
+//! compares it with an exhaustive search.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,18 +24,18 @@ pub struct Location<'a> {
 /// Which shard counts to balance.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BalanceScope {
-    /// Whether the numbers per worker are balanced.
+    /// Whether to balance across workers.
     pub workers: bool,
-    /// Whether the numbers per zone are balanced.
+    /// Whether to balance across zones.
     pub zones: bool,
 }
 
-/// Weights of the costs: workers come before zones, and both before the number of changes. Loads
-/// are at most 1000, so that the sums do not overlap.
+/// Cost weights: worker balance outranks zone balance, which outranks the number of moves. Loads are at
+/// most 1000, so a lower-priority cost never outweighs a higher-priority one.
 const WORKER: i64 = 1 << 40;
 const ZONE: i64 = 1 << 20;
 
-/// Returns the index of the chosen location of each shard. `now` is the existing choice.
+/// Returns the index of each shard's chosen location. `now` is the current assignment.
 pub fn even_out(
     choices: &BTreeMap<Shard, Vec<Location<'_>>>,
     now: &BTreeMap<Shard, usize>,
@@ -93,7 +93,7 @@ impl<'c, 'a> Flow<'c, 'a> {
         self.workers.len() + self.zones.len() + 1
     }
 
-    /// Adds the edges for one shard more, and for one less, at each worker and zone.
+    /// Adds the edges that increment and decrement the shard count of each worker and zone.
     fn add_load_edges(&self, edges: &mut Vec<Edge>) {
         let (mut on, mut within) = (BTreeMap::<&str, i64>::new(), BTreeMap::<&str, i64>::new());
         for location in self.chosen.iter().filter_map(|(s, i)| self.location(*s, *i)) {
@@ -142,8 +142,8 @@ impl<'c, 'a> Flow<'c, 'a> {
         edges
     }
 
-    /// Finds a cycle of negative cost with the Bellman–Ford algorithm. Each cycle of predecessors
-    /// has negative cost; the search for one follows each round.
+    /// Finds a negative-cost cycle with the Bellman–Ford algorithm. Any cycle in the predecessor graph
+    /// has negative cost, so that graph is checked after each round.
     fn negative_cycle(&self) -> Option<Vec<Move>> {
         let edges = self.edges();
         let mut cost = vec![0_i64; self.vertex_count()];
@@ -169,7 +169,7 @@ impl<'c, 'a> Flow<'c, 'a> {
     }
 }
 
-/// Returns the moves along a cycle of predecessors, if there is one.
+/// Returns the moves along a cycle in the predecessor graph, if there is one.
 fn predecessor_cycle(previous: &[Option<usize>], edges: &[Edge]) -> Option<Vec<Move>> {
     let before = |node: usize| previous.get(node).copied().flatten().and_then(|e| edges.get(e));
     let mut visited: Vec<Option<usize>> = vec![None; previous.len()];
@@ -200,7 +200,7 @@ pub fn spread_evenly(
     choices: &BTreeMap<Shard, Vec<Location<'_>>>,
     scope: BalanceScope,
 ) -> BTreeMap<Shard, usize> {
-    // Start from a choice that is good already, which leaves little to improve.
+    // Start from a greedy assignment, which leaves little to improve.
     let mut loads: BTreeMap<&str, usize> = BTreeMap::new();
     let mut chosen: BTreeMap<Shard, usize> = BTreeMap::new();
     for (shard, options) in choices {

@@ -10,8 +10,8 @@ use crate::model::{Shard, Slots};
 /// Returns a layout for the shards of `room` with slot counts as equal as their memory allows. `bytes`
 /// returns a slot's size.
 ///
-/// Shards that leave give all their slots away, and each new shard gets at least one. The result
-/// may therefore still not fit, and needs the check of [`Room::shortage`].
+/// Removed shards give up all their slots, and each new shard gets at least one. The result may
+/// therefore still not fit, so check it with [`Room::shortage`].
 pub fn fitted_layout(owners: &Layout, room: &Room, bytes: impl Fn(u16) -> u64) -> Layout {
     let mut left: BTreeMap<Shard, u64> =
         (0..room.shards).map(Shard).map(|s| (s, room.bytes_that_fit(s))).collect();
@@ -27,7 +27,7 @@ pub fn fitted_layout(owners: &Layout, room: &Room, bytes: impl Fn(u16) -> u64) -
             moves.extend((!run.is_empty()).then_some(SlotMove { from, to, slots: run }));
             let roomiest = left.iter().rev().max_by_key(|(_, bytes)| **bytes).filter(|_| must_leave);
             let Some((next, _)) = roomiest else { break };
-            // Once no shard has room for the next slot, the rest stays together.
+            // Once every shard is full, the remaining slots all go to one shard.
             least = if left.values().all(|bytes| *bytes == 0) { usize::MAX } else { 1 };
             to = *next;
         }
@@ -35,8 +35,8 @@ pub fn fitted_layout(owners: &Layout, room: &Room, bytes: impl Fn(u16) -> u64) -
     layout_after(owners, &moves)
 }
 
-/// Returns the first slots that fit into `room` bytes, but at least `least` of them, and deducts
-/// their size.
+/// Returns the leading slots that fit into `room` bytes, but no fewer than `least`, and deducts their
+/// size from `room`.
 fn take_run(slots: &Slots, least: usize, room: &mut u64, bytes: impl Fn(u16) -> u64) -> Slots {
     let fits = |(before, slot): &(usize, u16)| {
         let size = bytes(*slot);

@@ -10,45 +10,45 @@ use crate::model::memory_budget::{MemoryBudget, percent_of};
 use crate::model::transfer::{Division, NodeMemory, Task};
 use crate::model::{Shard, Slots};
 
-/// How full a shard may be, in percent, before a better layout is worth a second Pod. The sizes are
-/// estimates. A remedy aims at this level, too.
+/// How full a shard may be, in percent, before a better layout justifies running a second Pod. It
+/// leaves headroom because sizes are estimates. Suggested remedies target the same level.
 const COMFORTABLE_PERCENT: u64 = 75;
 
 /// A layout counts as equally good if its fullest shard is at most this percentage of the other layout's.
 const AS_GOOD_PERCENT: u64 = 105;
 
-/// How many large slots are placed individually. The first number whose layout fits into a
-/// [`Division`] is used, and the last one always does.
+/// How many large slots to place individually. The counts are tried in order until the layout can be
+/// encoded as a [`Division`], which always works with the last count.
 const HEAVY_SLOTS: [usize; 3] = [256, 64, 0];
 
-/// The highest value of `spec.shards`.
+/// The maximum value of `spec.shards`.
 const MOST_SHARDS: usize = 1000;
 
 const MIB: u64 = 1 << 20;
 
-/// The data of a backup or of an imported server.
+/// The data sizes in a backup or import source.
 #[derive(Clone, Debug, Default)]
 pub struct SourceData {
     /// The memory that the keys of each slot need, in bytes.
     pub bytes: PerSlot,
-    /// The slots of each shard of the source.
+    /// The slots of each source shard.
     pub shards: Vec<Slots>,
     /// The size of the largest value, in bytes; 0 if it is not known.
     pub largest_value: u64,
 }
 
-/// What a Pod does about the layout.
+/// The loading Pod's decision about the layout.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LayoutChoice {
-    /// It loads the shards as they are.
+    /// Load the data into the current layout.
     Keep,
-    /// It empties the shards and ends, so that the operator moves the slots.
+    /// Empty the shards and exit, so that the operator can move the slots.
     Change(Division),
-    /// It fails without touching a key.
+    /// Fail without modifying any keys.
     TooLarge(TooLarge),
 }
 
-/// Data that fits into no layout, and two remedies, each of which suffices. Sizes are in bytes.
+/// Describes data that does not fit in any layout, with two alternative remedies. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TooLarge {
     /// The size of the fullest shard in the best layout.
@@ -57,7 +57,7 @@ pub struct TooLarge {
     pub room: u64,
     /// The size of the largest value, if loading it is what exceeds the memory limit.
     pub large_value: Option<u64>,
-    /// The first remedy: the new memory limit, unless the present one suffices.
+    /// The first remedy: a higher memory limit, or `None` if the current limit is enough.
     pub limit: Option<u64>,
     /// Part of the first remedy: the new `maxmemory`, if `spec.config` sets one that is too low.
     pub maxmemory: Option<u64>,
@@ -65,10 +65,10 @@ pub struct TooLarge {
     pub more_shards: Option<usize>,
 }
 
-/// Decides on the layout for the slots of the task. `present` has the slots of each primary that
-/// owns some of them, and `maxmemory` is the lowest setting among these, or 0 if none has a limit.
+/// Chooses the layout for the task's slots. `present` lists those slots by owning primary. `maxmemory`
+/// is the lowest setting among these primaries, or 0 if none has a limit.
 ///
-/// The new layout does not depend on the present one, so the next Pod keeps it.
+/// The new layout does not depend on the current layout, so the next Pod keeps it.
 pub fn choose_layout(task: &Task, present: &[Slots], maxmemory: u64, data: &SourceData) -> LayoutChoice {
     let fit = Fit { slots: &task.slots, memory: task.memory, maxmemory, data };
     let may_stay = task.reshard_to.is_none() && fit.holds(present, 100);
@@ -83,7 +83,7 @@ pub fn choose_layout(task: &Task, present: &[Slots], maxmemory: u64, data: &Sour
     division.map_or_else(|| LayoutChoice::TooLarge(fit.remedies(&best)), LayoutChoice::Change)
 }
 
-/// The data, and the memory of a shard that it has to fit into.
+/// The source data and the per-shard memory that it must fit into.
 struct Fit<'a> {
     slots: &'a Slots,
     memory: Option<NodeMemory>,
@@ -112,7 +112,7 @@ impl Fit<'_> {
         self.room().into_iter().chain(while_loading).min()
     }
 
-    /// Whether no shard is fuller than this share of its capacity.
+    /// Whether every shard stays within this percentage of its capacity.
     fn holds(&self, parts: &[Slots], percent: u64) -> bool {
         let layout: Layout = (0..).map(Shard).zip(parts.iter().cloned()).collect();
         let capacity = self.capacity().map(|capacity| percent_of(capacity, percent));
@@ -148,7 +148,7 @@ impl Fit<'_> {
         let (needed, room) = (self.largest_part(best), self.room().unwrap_or(0));
         let wanted = needed.saturating_mul(100) / COMFORTABLE_PERCENT;
         let limit = MemoryBudget::limit_for(wanted).max(wanted.saturating_add(self.loading_bytes()));
-        // The operator gives a closed member more than its usual share, unless the spec has a value.
+        // The operator raises a closed member's `maxmemory` above the default, unless the spec sets it.
         let is_from_spec =
             self.maxmemory > 0 && self.memory.is_none_or(|memory| self.maxmemory <= memory.data);
         TooLarge {
@@ -161,7 +161,7 @@ impl Fit<'_> {
         }
     }
 
-    /// Returns a higher number of shards that holds the data, if there is one.
+    /// Returns a higher shard count that would fit the data, if there is one.
     fn enough_shards(&self, present: usize) -> Option<usize> {
         let (capacity, bytes) = (self.capacity()?, &self.data.bytes);
         let largest_slot =

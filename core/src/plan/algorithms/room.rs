@@ -21,17 +21,18 @@ const FULL_PERCENT: u64 = 95;
 pub struct Shortage {
     /// The shard.
     pub shard: Shard,
-    /// The room that the keys need.
+    /// The memory that the incoming keys need.
     pub needed: u64,
-    /// The room that it has under `maxmemory`.
+    /// The shard's free memory under `maxmemory`.
     pub free: u64,
 }
 
 /// Returns the first shard whose slots in this layout are larger than its capacity. Every change of
 /// the slot layout goes through this check: scaling, balancing, restores and refills.
 ///
-/// `size` returns the bytes in a set of slots. `capacity` returns the bytes that a shard may hold,
-/// after any margin of the caller, or `None` if it has no limit. The shortage has these two figures.
+/// `size` returns the bytes in a set of slots. `capacity` returns the bytes that a shard may hold after
+/// the caller's safety margin, or `None` if it has no limit. The returned shortage contains both
+/// values.
 pub fn first_shortage(
     layout: &Layout,
     size: impl Fn(&Slots) -> u64,
@@ -43,28 +44,27 @@ pub fn first_shortage(
     })
 }
 
-/// The memory that a running cluster has for a new layout.
+/// The memory available for a new layout in a running cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Room {
-    /// The memory of the primary of each shard. Shards that are missing here, and those without
-    /// `maxmemory`, are not checked.
+    /// The memory usage of each shard's primary. Shards without an entry or without `maxmemory` are not
+    /// checked.
     pub memory: BTreeMap<Shard, Memory>,
-    /// The number of shards of the new layout.
+    /// The new layout's shard count.
     pub shards: u16,
-    /// Whether that is fewer than now.
+    /// Whether the shard count decreases.
     pub is_scale_in: bool,
     /// Whether slots move only because `spec.balance` was removed.
     pub ends_balance: bool,
 }
 
 impl Room {
-    /// Returns the first shard that could not hold the slots which these moves bring. `bytes`
-    /// returns the size of a move. What a shard gives away does not count as room, so that the moves
-    /// fit in any order.
+    /// Returns the first shard that cannot hold its incoming slots. `bytes` returns the size of a move.
+    /// Outgoing slots do not count as free memory, so the moves fit in any order.
     pub fn shortage(&self, moves: &[SlotMove], bytes: impl Fn(&SlotMove) -> u64) -> Option<Shortage> {
         let may_evict = self.may_evict();
         let mut arriving = Layout::new();
-        // By the first slot of each move.
+        // The bytes needed by each move, keyed by its first slot.
         let mut needs: BTreeMap<u16, u64> = BTreeMap::new();
         for m in moves {
             let ends = self.memory.get(&m.from).zip(self.memory.get(&m.to));
@@ -88,9 +88,10 @@ impl Room {
         first_shortage(&arriving, size, |shard| free_bytes(self.memory.get(&shard)?, may_evict))
     }
 
-    /// Returns how many bytes a new layout may bring to a shard, with the full margin.
+    /// Returns how many bytes may move to a shard, applying the full safety margin.
     pub fn bytes_that_fit(&self, shard: Shard) -> u64 {
-        // A shard without a node yet is like an empty one of the smallest size.
+        // A shard that has no node yet is assumed to be empty and to have the cluster's lowest
+        // `maxmemory`.
         let limit = || self.memory.values().map(|memory| memory.limit).filter(|limit| *limit > 0).min();
         let unknown = || Memory { limit: limit().unwrap_or(0), ..Memory::default() };
         let memory = self.memory.get(&shard).copied().unwrap_or_else(unknown);
@@ -117,18 +118,18 @@ pub fn bytes_in_slots(data: u64, some: &Slots, all: &Slots) -> u64 {
     data.saturating_mul(u64::from(some.len())) / u64::from(all.len()).max(1)
 }
 
-/// Whether the target can take this many bytes of the source, evicting keys if it may.
+/// Whether the target can accept this many bytes from the source, evicting keys if its policy allows.
 pub fn can_take(target: &Memory, bytes: u64, source: &Memory) -> bool {
     free_bytes(target, true).is_none_or(|free| free >= unevictable_bytes(bytes, source, target))
 }
 
-/// Whether the target may have to evict keys while this many bytes arrive.
+/// Whether the target may have to evict keys to receive this many bytes.
 pub fn may_evict_for(target: &Memory, bytes: u64) -> bool {
     is_cache(target)
         && target.used.saturating_add(percent_of(bytes, ROOM_PERCENT)) > percent_of(target.limit, 90)
 }
 
-/// Returns the part of these bytes of the source that the target may not evict.
+/// Returns how many of the incoming bytes the target's policy does not allow it to evict.
 fn unevictable_bytes(bytes: u64, source: &Memory, target: &Memory) -> u64 {
     match (target.is_volatile, target.evicts) {
         (true, _) => percent_of(bytes, 100 - u64::from(source.expiring_percent.min(100))),
@@ -141,7 +142,7 @@ fn is_cache(node: &Memory) -> bool {
     node.limit > 0 && (node.evicts || node.is_volatile)
 }
 
-/// Returns the room of a node, after it has evicted all that it can if `may_evict`; `None` without
+/// Returns a node's free memory, including all evictable data if `may_evict`. Returns `None` without
 /// `maxmemory`.
 fn free_bytes(node: &Memory, may_evict: bool) -> Option<u64> {
     let evictable = if may_evict { node.data - unevictable_bytes(node.data, node, node) } else { 0 };

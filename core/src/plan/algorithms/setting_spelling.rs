@@ -4,8 +4,8 @@ use crate::resources::quantity;
 
 /// Returns a corrected spelling of `value`, or `None` if no better one is known.
 ///
-/// `shown` is the value that the node reports, and `why` is its error message. A percentage is
-/// taken of `limit`, the memory limit in bytes.
+/// `shown` is the value that the node reports, and `why` is its error message. Percentages are relative
+/// to `limit`, the memory limit in bytes.
 pub fn corrected_spelling(value: &str, shown: &str, why: &str, limit: Option<u64>) -> Option<String> {
     let value = value.trim();
     let better = if ["yes", "no"].contains(&shown) {
@@ -31,7 +31,7 @@ fn yes_or_no(value: &str) -> Option<&'static str> {
     }
 }
 
-/// Parses a size with a unit of Kubernetes or Valkey, or with a fraction, into bytes.
+/// Parses a size into bytes. Accepts fractions, and both Kubernetes and Valkey units.
 fn parse_size(text: &str) -> Option<u64> {
     let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit: i128 = match text.strip_prefix(number)?.to_ascii_lowercase().as_str() {
@@ -58,7 +58,7 @@ fn format_size(bytes: u64) -> String {
 mod tests {
     use super::*;
 
-    /// The error messages are those of Valkey 8.0.1, 8.1.1 and 9.1.2.
+    /// The error messages come from Valkey 8.0.1, 8.1.1 and 9.1.2.
     #[test]
     fn common_spellings_are_understood() {
         let (memory, integer) =

@@ -20,7 +20,7 @@ struct Part {
     bytes: u64,
 }
 
-/// Returns `count` parts with even numbers of consecutive slots.
+/// Splits the slots into `count` consecutive parts of nearly equal length.
 pub(super) fn spread_by_count(slots: &Slots, count: usize) -> Vec<Slots> {
     let (all, mut left) = (usize::from(slots.len()), slots.iter());
     let end = |part: usize| all * part / count;
@@ -29,8 +29,8 @@ pub(super) fn spread_by_count(slots: &Slots, count: usize) -> Vec<Slots> {
 
 /// Returns `count` parts of about the same size, each with at least one slot if there are enough.
 ///
-/// Up to `most_heavy` large slots are placed individually, which fragments the ranges. With 0, the
-/// parts follow one another.
+/// Up to `most_heavy` large slots are placed individually, which fragments the ranges. With 0, each
+/// part is contiguous.
 pub(super) fn spread_by_size(bytes: &PerSlot, slots: &Slots, count: usize, most_heavy: usize) -> Vec<Slots> {
     let least = bytes.sum(slots) / HEAVY_SHARE / count.max(1) as u64;
     let heavy = bytes.ranked(slots).into_iter().take(most_heavy).filter(|(_, size)| *size > least);
@@ -48,7 +48,7 @@ fn long_gaps(bytes: &PerSlot, slots: &Slots) -> Slots {
     Slots::from_ranges(empty.ranges().iter().copied().filter(|gap: &SlotRange| gap.len() >= SHORTEST_GAP))
 }
 
-/// Gives each slot, the largest first, to the smallest part, and then swaps slots while that shrinks
+/// Assigns each slot to the smallest part, largest slot first, then swaps slots as long as that shrinks
 /// the largest part.
 fn place_heavy_slots(bytes: &PerSlot, heavy: &[u16], count: usize) -> Vec<Part> {
     let mut parts = vec![Part::default(); count];
@@ -67,8 +67,8 @@ fn place_heavy_slots(bytes: &PerSlot, heavy: &[u16], count: usize) -> Vec<Part> 
     parts
 }
 
-/// Makes the swap with another part after which the larger of the two is smallest. Returns `None`
-/// if no swap helps.
+/// Swaps a slot between the first part and another part, choosing the swap that minimizes the larger of
+/// the two. Returns `None` if no swap helps.
 fn shrink_first_part(bytes: &PerSlot, parts: &mut [Part]) -> Option<()> {
     let (first, others) = parts.split_first_mut()?;
     let (mut best, mut lowest) = (None, first.bytes);
@@ -89,9 +89,9 @@ fn shrink_first_part(bytes: &PerSlot, parts: &mut [Part]) -> Option<()> {
     Some(())
 }
 
-/// Fills one part after another with consecutive slots, up to the lowest level that takes them all.
+/// Fills the parts in order with consecutive slots, using the lowest fill level at which all slots fit.
 fn place_light_slots(bytes: &PerSlot, light: &[u16], parts: &mut [Part]) {
-    /// The search ends within this fraction of the level.
+    /// The binary search stops at a relative error of `1 / PRECISION`.
     const PRECISION: u64 = 1000;
     parts.sort_by_key(|part| part.slots.is_empty());
     let sizes: Vec<u64> = light.iter().map(|slot| bytes.of(*slot)).collect();
@@ -107,8 +107,8 @@ fn place_light_slots(bytes: &PerSlot, light: &[u16], parts: &mut [Part]) {
     }
 }
 
-/// Returns how many of these slots each part takes up to this level; `None` if some are left over.
-/// One slot is kept back for each later part that has none.
+/// Returns how many slots each part takes when filled to `level` bytes, or `None` if slots are left
+/// over. One slot is reserved for each later part that is still empty.
 fn run_lengths(sizes: &[u64], parts: &[Part], level: u64) -> Option<Vec<usize>> {
     let mut without_slots = parts.iter().filter(|part| part.slots.is_empty()).count();
     let (mut left, mut lengths) = (sizes, Vec::with_capacity(parts.len()));

@@ -20,8 +20,7 @@ pub struct SlotMove {
     pub slots: Slots,
 }
 
-/// Returns the moves after which the shards below `wanted` own all slots evenly and the others own
-/// none.
+/// Returns the moves that spread all slots evenly across the first `wanted` shards.
 ///
 /// Shards that are not listed own nothing. The result is empty if `wanted` is 0.
 pub fn balancing_moves(owners: &BTreeMap<Shard, Slots>, wanted: u16) -> Vec<SlotMove> {
@@ -38,7 +37,7 @@ pub fn balancing_moves(owners: &BTreeMap<Shard, Slots>, wanted: u16) -> Vec<Slot
     assignment.into_moves()
 }
 
-/// Returns the moves that lead from these owners to the layout.
+/// Returns the moves that turn `owners` into `layout`.
 pub fn moves_between(owners: &Layout, layout: &Layout) -> Vec<SlotMove> {
     let mut moves = Vec::new();
     for (from, slots) in owners {
@@ -64,7 +63,7 @@ pub fn layout_after(owners: &Layout, moves: &[SlotMove]) -> Layout {
     layout
 }
 
-/// Returns how many slots each wanted shard owns in the end.
+/// Returns the final slot count of each desired shard.
 fn final_sizes(owners: &BTreeMap<Shard, Slots>, wanted: u16) -> BTreeMap<Shard, u16> {
     let total: u16 = owners.values().map(Slots::len).sum();
     let have = |shard: &Shard| owners.get(shard).map_or(0, Slots::len);
@@ -74,7 +73,7 @@ fn final_sizes(owners: &BTreeMap<Shard, Slots>, wanted: u16) -> BTreeMap<Shard, 
     order.into_iter().enumerate().map(|(i, s)| (s, total / wanted + u16::from(i < larger))).collect()
 }
 
-/// The owner of each slot, the moves so far, and what each shard still has to give or to receive.
+/// The owner of each slot, the moves so far, and each shard's remaining surplus or deficit.
 struct SlotAssignment<'a> {
     owner: Vec<Option<Shard>>,
     /// The ranges of each shard before the first move.
@@ -123,8 +122,7 @@ impl<'a> SlotAssignment<'a> {
         true
     }
 
-    /// Gives each shard the slots next to its own first, so that its ranges grow instead of
-    /// multiplying.
+    /// Assigns adjacent slots first, so that a shard's ranges grow instead of fragmenting.
     fn extend_ranges(&mut self) {
         for to in self.deficit.keys().copied().collect::<Vec<_>>() {
             for slot in self.slots_of(to) {
@@ -136,7 +134,7 @@ impl<'a> SlotAssignment<'a> {
         }
     }
 
-    /// Moves one slot after another, until one already belongs to the shard or cannot be moved.
+    /// Moves slots in order, stopping at the first that the shard already owns or that cannot move.
     fn grow(&mut self, to: Shard, slots: impl Iterator<Item = u16>) {
         for slot in slots {
             if self.owner.get(usize::from(slot)) == Some(&Some(to)) || !self.move_slot(slot, to) {
@@ -154,8 +152,7 @@ impl<'a> SlotAssignment<'a> {
         all.iter().filter(still).collect()
     }
 
-    /// Moves the remaining surplus, from the highest slot of each shard down, to the first shard
-    /// that has too few.
+    /// Moves each shard's remaining surplus, highest slot first, to the first shard with a deficit.
     fn assign_rest(&mut self) {
         let mut takers: Vec<Shard> = self.deficit.keys().rev().copied().collect();
         for from in self.surplus.keys().copied().collect::<Vec<_>>() {

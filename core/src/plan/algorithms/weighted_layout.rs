@@ -10,14 +10,16 @@ use crate::model::balance::{Layout, LoadFacts, PerSlot, part_of};
 use crate::model::memory_budget::percent_of;
 use crate::model::{SLOTS, Shard, SlotRange, Slots};
 
-/// The load down to which a shard gives slots away, in percent of the mean or of the heaviest slot.
-/// It is well below the lowest tolerance, because weights predict the load only roughly.
+/// The target load for a busy shard, as a percentage of the mean load or of the heaviest slot,
+/// whichever is higher. It is well below the lowest tolerance, because weights predict the load only
+/// roughly.
 const GOAL_PERCENT: u64 = 105;
 
 /// The minimum weight of a slot that is moved individually, as a percentage of the mean shard load.
 const HEAVY_PERCENT: u64 = 1;
 
-/// The maximum weight of such a slot, as a percentage of the load gap between source and target.
+/// The maximum weight of an individually moved slot, as a percentage of the load gap between source and
+/// target.
 const GAP_PERCENT: u64 = 75;
 
 /// The minimum weight of a run, as a percentage of the weight of the same number of average slots. A lighter
@@ -31,7 +33,7 @@ pub(super) struct Draft {
     pub(super) room: BTreeMap<Shard, u64>,
 }
 
-/// Returns the draft after its busy shards have given away what they can.
+/// Returns the draft after moving as much excess load as possible off its busy shards.
 pub(super) fn even_out_load(facts: &LoadFacts, draft: &Draft) -> Draft {
     let mut shards = Shards::new(facts, draft);
     shards.close_gaps();
@@ -39,7 +41,8 @@ pub(super) fn even_out_load(facts: &LoadFacts, draft: &Draft) -> Draft {
     let goal = percent_of(shards.mean.max(heaviest), GOAL_PERCENT);
     let mut exhausted = BTreeSet::new();
     while let Some((load, from)) = shards.busiest_except(&exhausted).filter(|(load, _)| *load > goal) {
-        // A run that takes its target above the goal makes that one pass other slots on.
+        // Prefer a run that keeps the target within the goal, or the target would have to shed slots in
+        // turn.
         let within_goal = shards.next_move(from, load, |other| (load - goal).min(goal.saturating_sub(other)));
         match within_goal.or_else(|| shards.next_move(from, load, |_| load - goal)) {
             Some((to, slots)) => shards.move_slots(&slots, from, to),
@@ -68,7 +71,7 @@ struct Shards<'f> {
     /// The owner of each slot.
     owners: Vec<Option<Shard>>,
     states: BTreeMap<Shard, ShardState>,
-    /// The room of each shard, in the order of their loads.
+    /// Each shard's free memory, ordered by load.
     by_load: BTreeMap<(u64, Shard), u64>,
 }
 
@@ -100,8 +103,8 @@ impl<'f> Shards<'f> {
         Self { facts, mean, total: load.mean(1), owners, states, by_load }
     }
 
-    /// Returns single light slots to the shard that has both their neighbours. They were hot once,
-    /// and would split the ranges further with each round.
+    /// Moves each isolated light slot back to the shard that owns both its neighbours. These slots used
+    /// to be hot, and leaving them would fragment the ranges further with each round.
     fn close_gaps(&mut self) {
         for slot in 1..SLOTS - 1 {
             let owner = |slot: u16| self.owners.get(usize::from(slot)).copied().flatten();
@@ -121,8 +124,8 @@ impl<'f> Shards<'f> {
         self.by_load.keys().rev().find(|(_, shard)| !shards.contains(shard)).copied()
     }
 
-    /// Returns the least busy shard that can take slots from this one, along with those slots. `longest_run`
-    /// returns the maximum weight of a run for a target with a given load.
+    /// Returns the least busy shard that can take slots from `from`, along with those slots.
+    /// `longest_run` returns the maximum weight of a run for a target with a given load.
     fn next_move(
         &self,
         from: Shard,
@@ -133,7 +136,8 @@ impl<'f> Shards<'f> {
         let mut most_room = None;
         self.by_load.iter().take_while(|((other, _), _)| *other < load).find_map(|((other, to), room)| {
             let (gap, room) = (load - other, *room);
-            // What an idler shard could not take, this one can take only with more room.
+            // The less busy shards could not take any slots, so only try a shard that has more free
+            // memory.
             if most_room >= Some(room) {
                 return None;
             }
@@ -192,7 +196,7 @@ impl<'f> Shards<'f> {
             source.slots -= slots.len();
             source.load = source.load.saturating_sub(weight);
         });
-        // The source gets no room by it, so that the moves fit in any order.
+        // The source is not credited with the freed memory, so the moves fit in any order.
         self.change(to, |target| {
             target.slots += slots.len();
             target.load = target.load.saturating_add(weight);
