@@ -26,15 +26,15 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     if last.run.failures == 0 && s.rewind_without_backup().is_some() {
         return Some((s.now, FOR_JOURNAL));
     }
-    // Only a manifest can tell a later restore of the release.
+    // A later restore can learn of the release only from a new backup's manifest.
     if last.run.failures == 0 && !last.held.is_disjoint(&settings.keep.released) {
         return Some((s.now, "a held backup was released"));
     }
     let planned = next_planned_backup(&s.desired, last);
-    // One that is due anyway also serves the journal.
+    // A backup that is already due also satisfies the journal's request.
     let for_journal = next_for_journal(s, last).filter(|_| planned.is_none_or(|(at, _)| at > s.now));
     let planned = for_journal.into_iter().chain(planned).min()?;
-    // Otherwise one wrong clock would stop the schedule until its time has come.
+    // Otherwise a timestamp from a wrong clock would suspend the schedule until that time.
     Some(if last.started.since(s.now) > SKEW_MS {
         (s.now, "the last backup has a timestamp in the future")
     } else {
@@ -42,8 +42,8 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     })
 }
 
-/// After a backup, the next one waits for as long as that backup took. Otherwise, storage that cannot keep up
-/// with the writes would cause back-to-back forks.
+/// Returns when a backup requested by the journal is due. It is delayed by the duration of the previous
+/// backup. Otherwise, storage that cannot keep up with the writes would cause back-to-back forks.
 fn next_for_journal(s: &Snapshot, last: &BackupRecord) -> Option<(Moment, &'static str)> {
     let report =
         journal_report(s).filter(|report| report.wants_backup.is_some() && last.run.failures == 0)?;
@@ -51,7 +51,7 @@ fn next_for_journal(s: &Snapshot, last: &BackupRecord) -> Option<(Moment, &'stat
     Some((last.run.ended.plus_ms(rest_ms.clamp(0, 10 * UNSEEN_MS)), FOR_JOURNAL))
 }
 
-/// Returns when the schedule or a failure calls for the backup after this one, and why.
+/// Returns when the next scheduled backup or retry is due, and why.
 pub(crate) fn next_planned_backup(desired: &Desired, last: &BackupRecord) -> Option<(Moment, &'static str)> {
     let schedule = desired.backup.as_ref()?.schedule.as_ref();
     let again = last.run.repeated_at(desired.generation).map(|at| (at, "the last backup failed"));
@@ -59,8 +59,8 @@ pub(crate) fn next_planned_backup(desired: &Desired, last: &BackupRecord) -> Opt
     again.into_iter().chain(scheduled.map(|at| (at, "it is scheduled"))).min()
 }
 
-/// Returns the storage whose backups a cluster verifies, and the settings of that Pod: those of
-/// `spec.backup`, or else those of `spec.restore`.
+/// Returns the storage and Pod settings for backup verification, taken from `spec.backup` or else
+/// `spec.restore`.
 pub fn verified_storage(desired: &Desired) -> Option<(&Storage, &PodSettings)> {
     match (&desired.backup, &desired.restore) {
         (Some(backup), _) => Some((&backup.storage, &backup.pod)),

@@ -13,14 +13,14 @@ use crate::view::ClusterView;
 
 /// The closed shards with their current and desired slots.
 pub(crate) struct ClosedLayout {
-    /// The slots of each closed shard that has some.
+    /// The current slots of each closed shard that owns any.
     pub(crate) owners: Layout,
-    /// The shards that are to be loaded.
+    /// The shards that will receive data.
     pub(crate) receivers: BTreeSet<Shard>,
 }
 
 impl ClosedLayout {
-    /// Returns `None` while a closed shard with slots has no primary that replies.
+    /// Returns `None` while any closed shard with slots has no responsive primary.
     pub(crate) fn new(v: &ClusterView<'_>) -> Option<Self> {
         let (desired, closed) = (&v.snapshot.desired, closed_shards(v));
         let with_slots = closed.iter().copied().filter(|shard| has_slots(v, *shard));
@@ -38,19 +38,20 @@ impl ClosedLayout {
         Some(Self { owners, receivers })
     }
 
-    /// Returns the number of shards that are to be loaded, unless exactly these have slots.
+    /// Returns the number of receiving shards, or `None` if they already match the slot owners.
     pub(crate) fn reshard_to(&self) -> Option<u16> {
         u16::try_from(self.receivers.len()).ok().filter(|_| !self.owners.keys().eq(&self.receivers))
     }
 
-    /// Whether the layout is for these shards and their slots. It is not after a change of
-    /// `spec.shards`, or after the loss of another shard.
+    /// Whether the layout covers exactly these shards and slots. Changing `spec.shards` or losing
+    /// another shard invalidates it.
     pub(crate) fn can_reach(&self, layout: &Layout) -> bool {
         layout.keys().eq(&self.receivers) && all_slots(layout) == all_slots(&self.owners)
     }
 
-    /// Gives each part to the shard that has most of its slots already. So two shards never wait for
-    /// each other's last slot. Returns an empty layout if there is not one part for each shard.
+    /// Assigns each part to the shard that already owns most of its slots, so that two shards never
+    /// wait for each other's last slot. Returns an empty layout unless there is exactly one part per
+    /// shard.
     pub(crate) fn assign(&self, parts: &[Slots]) -> Layout {
         let mut layout = Layout::new();
         if parts.len() != self.receivers.len() {
@@ -74,13 +75,13 @@ impl ClosedLayout {
     }
 }
 
-/// Returns the slots of all shards of a layout.
+/// Returns all slots in a layout.
 pub(crate) fn all_slots(layout: &Layout) -> Slots {
     Slots::from_ranges(layout.values().flat_map(Slots::ranges).copied())
 }
 
-/// Returns the new shards that join a refill after it has failed, so that raising `spec.shards` gives
-/// it more memory. They need no members yet.
+/// Returns the new shards to add to a failed refill, so that raising `spec.shards` gives the retry more
+/// memory. Their members need not exist yet.
 pub(crate) fn shards_joining_refill(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let s = v.snapshot;
     let failed = s.recorded.restore.as_ref().filter(|record| {

@@ -1,14 +1,15 @@
 //! Closed shards: clients cannot access any keys until a restore, import or refill has loaded the data.
 //!
-//! The status records which shards are closed. A restore starts by emptying its shards, so an outdated record
-//! must never close a shard that clients have since written to. The nodes are therefore authoritative: the
-//! restore user is disabled before any other user regains key access, and a shard with a node in that state
-//! is open. So is a shard that serves keys that did not come from a restore. Replacement Pods never had the
-//! restore user, but their readiness gate shows that a new cluster has been opened.
+//! The status records which shards are closed. A restore starts by emptying its shards, so an outdated
+//! record must never close a shard that clients have since written to. The nodes are therefore
+//! authoritative. The restore user is disabled before any other user regains key access, so a shard is
+//! open if that user is disabled on any of its nodes. It is also open if it serves keys that did not
+//! come from a restore. Replacement Pods never had the restore user, but their readiness gate shows
+//! that a new cluster has been opened.
 //!
-//! The exception is a shard that lacks confirmed writes. Its in-sync set, which is only written conditionally,
-//! closes it until its nodes show that they are closed. The record of a rewind, which is
-//! also written conditionally, closes all shards.
+//! There are two exceptions, both recorded with conditional status writes. A shard that is missing
+//! confirmed writes counts as closed based on its in-sync set, until its nodes confirm that they are
+//! closed. A rewind record closes all shards.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +24,8 @@ use crate::model::{Fingerprint, NodeReport, Shard, Slots};
 use crate::resources::system_users::RESTORE_USER;
 use crate::view::{ClusterView, Member};
 
-/// Returns whether the user of a restore may log in to the node; `None` if it never could.
+/// Returns whether the restore user is enabled on the node, or `None` if the node does not report that
+/// user.
 pub(crate) fn admits_restore(node: &NodeReport) -> Option<bool> {
     node.users.as_ref()?.get(RESTORE_USER).map(|line| is_on(line))
 }
@@ -34,7 +36,7 @@ pub fn closed_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     if v.snapshot.is_loading_rewind() {
         return v.shards().map(|(shard, _)| shard).collect();
     }
-    // Before the formation, no user can have written.
+    // No client can have written before formation.
     let opened = v.responding().filter(|(_, node)| admits_restore(node) == Some(false));
     let opened = opened.filter(|(member, node)| !is_excluded_copy(v, member, node));
     let opened = opened.filter(|_| v.snapshot.recorded.formation_started);
@@ -51,12 +53,13 @@ pub fn closed_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     }
 }
 
-/// Whether the shard is to be closed although it has keys.
+/// Whether the shard is being closed even though it has keys.
 pub(crate) fn is_closing(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.snapshot.recorded.in_sync.get(&shard).is_some_and(|set| set.recovery() == Some(Recovery::Closing))
 }
 
-/// Whether the node may have been away while its shard was closed, so that its users prove nothing.
+/// Whether the node may have been unreachable when its shard was closed, in which case its ACL does not
+/// show whether the shard is open.
 fn is_excluded_copy(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let Some(set) = v.snapshot.recorded.in_sync.get(&member.pod.shard) else { return false };
     let leads = v.primary(member.pod.shard).is_some_and(|(_, primary)| primary.id == node.id);
@@ -69,15 +72,15 @@ pub(crate) fn has_lost_its_status(v: &ClusterView<'_>) -> bool {
         && (was_in_service(v) || v.shards().any(|(shard, _)| has_user_keys(v, shard)))
 }
 
-/// Whether a member has ever been Ready. The readiness gate of a Pod is not written before that, and
-/// is known whether or not its node replies.
+/// Whether any member has ever been Ready. A Pod's readiness gate is unset until then, and can be read
+/// even if its node is unresponsive.
 fn was_in_service(v: &ClusterView<'_>) -> bool {
     v.all_members().any(|member| member.pod.gate.is_some())
 }
 
-/// Whether the slots of the shard have keys, on a node that is not closed. That may be a primary
-/// that was given up and has come back, or one that got the slots by hand. While no primary replies,
-/// the replicas that are in service count instead.
+/// Whether the shard's slot owner has keys and is not closed. It may be a primary that returned after
+/// being given up, or a node that was assigned the slots manually. If no primary responds, the
+/// in-service replicas are checked instead.
 fn has_user_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
     let has_primary = v.primary(shard).is_some();
     let counts = |member: &&Member<'_>| {
@@ -92,27 +95,27 @@ fn has_user_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
         && holders().all(|node| node.users.is_some() && admits_restore(node) != Some(true))
 }
 
-/// Whether no node of the shard has slots or keys, or was opened before, so that a refill may empty
-/// it.
+/// Whether a refill may empty the shard: none of its nodes has slots or keys, or has been opened
+/// before.
 pub(crate) fn is_unused_shard(v: &ClusterView<'_>, shard: Shard) -> bool {
     let mut nodes = v.members(shard).iter().filter_map(Member::node);
     nodes.all(|node| node.slots().is_empty() && node.keys == 0 && admits_restore(node) != Some(false))
 }
 
-/// What is to be loaded into the closed shards.
+/// The data to load into the closed shards.
 pub struct WantedLoad<'a> {
     /// Where the data comes from.
     pub work: Work,
-    /// Whether an import is to follow its source, so that the shards stay closed.
+    /// Whether an import should follow its source, which keeps the shards closed.
     pub follow: Follow,
-    /// The Pod that loads it.
+    /// The settings for the loading Pod.
     pub pod: &'a PodSettings,
     /// A fingerprint of every setting whose change invalidates a running load.
     pub settings: Fingerprint,
 }
 
-/// Returns what the spec wants in the closed shards; `None` if there are none, or if it wants
-/// nothing any more.
+/// Returns the data to load into the closed shards, or `None` if no shard is closed or the spec no
+/// longer requests a load.
 pub fn wanted_load<'a>(v: &ClusterView<'a>) -> Option<WantedLoad<'a>> {
     let (desired, record) = (&v.snapshot.desired, v.snapshot.recorded.restore.as_ref()?);
     let (work, pod, target) = match record.reason {
@@ -136,7 +139,8 @@ pub fn wanted_load<'a>(v: &ClusterView<'a>) -> Option<WantedLoad<'a>> {
                 Work::Restore { storage, choice, may_be_missing: known.is_none() },
                 &backup.pod,
                 match v.snapshot.rewind() {
-                    // The Pod of an earlier rewind to the same time proves nothing.
+                    // Include the request, so that a Pod from an earlier rewind to the same time does
+                    // not match.
                     Some(rewind) if v.snapshot.is_loading_rewind() => {
                         format!("{:?} {}", record.shards, rewind.request)
                     }
@@ -151,8 +155,8 @@ pub fn wanted_load<'a>(v: &ClusterView<'a>) -> Option<WantedLoad<'a>> {
     Some(WantedLoad { work, follow, pod, settings })
 }
 
-/// Returns the slots of the closed shards, and the fingerprint of their primaries. `None` while one
-/// of them has no primary that replies.
+/// Returns the closed shards' slots and a fingerprint of their primaries, or `None` while any of these
+/// shards has no responsive primary.
 pub(crate) fn closed_owners(v: &ClusterView<'_>) -> Option<(Slots, Fingerprint)> {
     let with_slots = closed_shards(v).into_iter().filter(|shard| has_slots(v, *shard));
     let owners =

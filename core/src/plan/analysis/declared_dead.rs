@@ -15,7 +15,7 @@ use crate::view::{ClusterView, Member};
 pub enum DeathConfirmation {
     /// The node is confirmed dead.
     Believed,
-    /// Something contradicts the declaration: the reason, and what to do instead.
+    /// The node may still be alive. The message explains why, and what to do instead.
     Refused(String),
     /// No node lists this id.
     Unknown,
@@ -40,7 +40,7 @@ pub(crate) fn is_confirmed_dead(v: &ClusterView<'_>, id: &NodeId) -> bool {
     v.snapshot.requests.declared_dead.contains(id) && evidence_of_life(v, id).is_none()
 }
 
-/// Returns what contradicts the death of this node.
+/// Describes the evidence that this node may still be alive, if any.
 fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
     let node = short_id(id);
     if let Some(m) = v.by_id(id) {
@@ -67,11 +67,11 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
     None
 }
 
-/// The price of giving up a member that may be the last copy.
+/// Message fragment that warns about giving up a member that may be the last copy.
 pub(crate) const DATA_IS_GIVEN_UP: &str = " and lose any data that only it holds";
 
-/// Returns how a user gives up a member that does not respond. `price` says what is lost by that.
-/// A worker that is Ready is never tainted for one server, which may only be paused.
+/// Returns instructions for giving up an unresponsive member. `price` describes what would be lost.
+/// They never suggest tainting a Ready worker because of a single server, which may only be paused.
 pub(crate) fn give_up_advice(v: &ClusterView<'_>, member: &Member<'_>, price: &str) -> String {
     if let Some(worker) = v.snapshot.worker_of(member.pod).filter(|worker| worker.is_given_up()) {
         return taint_advice(&worker.name, price);
@@ -88,7 +88,7 @@ pub(crate) fn give_up_advice(v: &ClusterView<'_>, member: &Member<'_>, price: &s
     )
 }
 
-/// Returns how a user declares every process on a worker dead.
+/// Returns instructions for declaring every process on a worker dead.
 pub(crate) fn taint_advice(worker: &WorkerName, price: &str) -> String {
     format!(
         "bring worker {worker} or its network back; only if it is permanently down, declare it dead{price}: kubectl taint node {worker} \
@@ -96,8 +96,8 @@ pub(crate) fn taint_advice(worker: &WorkerName, price: &str) -> String {
     )
 }
 
-/// Returns the command that declares these nodes dead. Ids that are declared already, and are still
-/// listed, stay in it.
+/// Returns the command that declares these nodes dead. It preserves previously declared IDs that peers
+/// still list.
 pub(crate) fn declare_dead_command(v: &ClusterView<'_>, ids: &[&NodeId]) -> String {
     let so_far = v
         .snapshot
@@ -115,7 +115,7 @@ pub(crate) fn declare_dead_command(v: &ClusterView<'_>, ids: &[&NodeId]) -> Stri
     )
 }
 
-/// Returns the member at this address whose node does not reply; of several, the youngest one.
+/// Returns the newest unresponsive member at this address.
 pub(crate) fn silent_member_at<'v, 'a>(v: &'v ClusterView<'a>, ip: IpAddr) -> Option<&'v Member<'a>> {
     let here = v.members_at(ip).iter().filter(|m| m.node().is_none() && *m.observed != Observed::NotProbed);
     let ended = v.members_at(ip).iter().filter(|m| matches!(m.pod.phase, Phase::Finished { .. }));

@@ -7,7 +7,7 @@ use crate::model::Shard;
 use crate::plan::analysis::{members, shards};
 use crate::view::ClusterView;
 
-/// Returns the shards that use the budget now.
+/// Returns the shards that currently count against the budget.
 pub(crate) fn disrupted_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let wanted = v.shards().map(|(shard, _)| shard).filter(|s| v.snapshot.desired.wants(*s));
     wanted.filter(|s| shards::has_slots(v, *s) && is_impaired(v, *s)).collect()
@@ -23,8 +23,8 @@ fn is_impaired(v: &ClusterView<'_>, shard: Shard) -> bool {
         || remaining.count() != desired.copies()
 }
 
-/// Returns the shards that lack nothing and wait for a replacement that no worker accepts. The
-/// draining of a worker continues without them.
+/// Returns the fully replicated shards that are waiting for an unschedulable replacement. They do not
+/// hold up a worker drain for other shards.
 pub(crate) fn shards_waiting_for_worker(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let desired = &v.snapshot.desired;
     let waits = |shard: Shard| {

@@ -5,8 +5,8 @@
 //! only to a replica that will win:
 //!
 //! - It is in sync, and knows the partly migrated slots of the primary.
-//! - A majority of the slot owners, and every slot owner that replies, lists it as a replica of
-//!   this primary.
+//! - A majority of the slot owners, including every responsive one, lists it as a replica of this
+//!   primary.
 //! - It has working links to and from a majority of the slot owners, because it requests each vote
 //!   only once.
 //!
@@ -39,18 +39,18 @@ pub(crate) fn failover_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) 
     found
 }
 
-/// Returns the same replicas, followed by those that clients cannot reach yet, or whose search
-/// indexes are incomplete. For a primary that is about to end, one of them is better than none.
+/// Returns the [`failover_candidates`], followed by replicas that clients cannot reach yet or whose
+/// search indexes are incomplete. If the primary is about to exit, such a replica is better than none.
 pub(crate) fn last_resort_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let Some((_, primary)) = v.primary(shard) else { return Vec::new() };
-    // A hand-over would cancel a running slot migration, which would have to start again.
+    // A planned failover would cancel a running slot migration, which would have to start over.
     if is_migrating_slots(v, shard) {
         return Vec::new();
     }
     electable_replicas(v, v.synced_replicas(shard), primary)
 }
 
-/// Returns those of these replicas in sync that would win against this primary, the best first.
+/// Filters the given in-sync replicas down to those that can take over from this primary, best first.
 pub(crate) fn electable_replicas<'v, 'a>(
     v: &'v ClusterView<'a>,
     replicas: impl IntoIterator<Item = &'v Member<'a>>,
@@ -97,14 +97,14 @@ pub(crate) fn has_stalled_link(m: &Member<'_>) -> bool {
     m.link().is_some_and(|(_, link)| link.is_stalled())
 }
 
-/// Whether the candidate can win an election against this primary.
+/// Whether the candidate can win an election to replace this primary.
 ///
-/// All slot owners that reply, and a majority of all, must list it as a replica of this primary.
-/// The candidate and the primary must be connected to each other.
+/// A majority of the slot owners, including every responsive one, must list it as a replica of this
+/// primary. The candidate and the primary must be connected to each other.
 ///
-/// It must also be connected to a majority of the slot owners in both directions. The request and
-/// the vote each use the link of their sender and are lost if that does not exist yet. A node that
-/// is known by gossip gets its link after 0.1 s (`clusterSendFailoverAuth`, `clusterCron`).
+/// It must also be connected to a majority of the slot owners in both directions. Vote requests and
+/// votes use the sender's outbound link, and are dropped if that link does not exist yet. A link to a
+/// node discovered through gossip is opened after 0.1 s (`clusterSendFailoverAuth`, `clusterCron`).
 fn can_win_election(v: &ClusterView<'_>, candidate: &NodeReport, primary: &NodeReport) -> bool {
     let connected = is_reached_replica_of(primary.peers.get(&candidate.id), primary)
         && candidate.peers.get(&primary.id).is_some_and(Peer::is_reached);
@@ -112,7 +112,7 @@ fn can_win_election(v: &ClusterView<'_>, candidate: &NodeReport, primary: &NodeR
         return false;
     }
     let (lists, id) = (v.peer_lists(), &candidate.id);
-    // `None` if a slot owner that replies does not list it as a replica of this primary.
+    // `None` if a responsive slot owner does not list it as a replica of this primary.
     let Some(listed_by) = lists.count_if_all_owners(id, |line| is_replica_of(line, primary)) else {
         return false;
     };
@@ -127,7 +127,7 @@ fn can_win_election(v: &ClusterView<'_>, candidate: &NodeReport, primary: &NodeR
         && votes_returning + podless_vote >= majority
 }
 
-/// Whether the line lists a replica of this primary that has not failed.
+/// Whether the peer entry is a replica of this primary and is not marked as failed.
 fn is_replica_of(line: Option<&Peer>, primary: &NodeReport) -> bool {
     line.is_some_and(|peer| !peer.failed && peer.replica_of.as_ref() == Some(&primary.id))
 }

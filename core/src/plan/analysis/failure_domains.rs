@@ -10,25 +10,25 @@ use super::missing_primaries::{MissingPrimary, election_quorum, may_hold_copy, m
 use crate::model::{NodeReport, Peer, WorkerName, Zone};
 use crate::view::{ClusterView, Member};
 
-/// A zone if the workers are in several, and otherwise a worker.
+/// A failure domain: a zone if the workers span several zones, otherwise a worker.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Domain<'a> {
     Zone(&'a Zone),
     Worker(&'a WorkerName),
 }
 
-/// What the loss of the domain with the most primaries would leave.
+/// How many primaries would survive the loss of the domain that hosts the most.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Spread {
     /// A majority of the primaries.
     Wide,
     /// Exactly half of them, so that neither side of a partition can elect a replica.
     Halved,
-    /// A minority, so that only the lost side of a partition can.
+    /// A minority, so that only the lost side of a partition can elect replicas.
     Concentrated,
 }
 
-/// The failure domains of a cluster, and its primaries that are missing and may still run.
+/// A cluster's failure domains, and the missing primaries that may still be running.
 pub(crate) struct FailureDomains<'v, 'a> {
     view: &'v ClusterView<'a>,
     has_zones: bool,
@@ -63,12 +63,12 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         }
     }
 
-    /// Returns the domain of a member that has a worker.
+    /// Returns the member's domain, or `None` if its Pod is not scheduled.
     pub(crate) fn of(&self, member: &Member<'a>) -> Option<Domain<'a>> {
         member.pod.worker.as_ref().map(|worker| self.of_worker(worker))
     }
 
-    /// Returns the domain of a node that does not reply, if its worker is known.
+    /// Returns an unresponsive node's domain, if its worker is known.
     pub(crate) fn of_missing(&self, node: &MissingPrimary<'_, 'a>) -> Option<Domain<'a>> {
         node.worker(self.view).map(|worker| self.of_worker(worker))
     }
@@ -110,7 +110,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         reached >= election_quorum(self.view) && domains.len() >= 2
     }
 
-    /// Returns the primaries that are missing and may still run.
+    /// Returns the missing primaries that may still be running.
     pub(crate) fn missing(&self) -> &[MissingPrimary<'v, 'a>] {
         &self.missing
     }
@@ -126,8 +126,9 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         self.missing.len() >= election_quorum(self.view) || self.may_have_elected_majority()
     }
 
-    /// With `Safe`, whether the unreachable nodes may be a majority through elections that this side has missed. A
-    /// primary that is dead now may have voted in them, or have been replaced by one.
+    /// With `Safe`, whether the unreachable nodes may have become a majority through elections that the
+    /// operator did not see. A primary that is now dead may have voted or been replaced in those
+    /// elections.
     fn may_have_elected_majority(&self) -> bool {
         let (v, quorum) = (self.view, election_quorum(self.view));
         let had_majority =
@@ -148,7 +149,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
                 return None;
             }
         }
-        // A replica that they elect in another domain would make their majority a wide one.
+        // If they elected a replica in another domain, their majority would span two domains.
         if self.can_elect_behind_cut()
             && self.view.all_members().any(|m| may_hold_copy(self.view, m) && self.of(m) != Some(domain))
         {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use crate::model::{Version, known_faults};
 use crate::view::{ClusterView, Member};
 
-/// Returns the known faults of each version that runs. A setting counts if any node has it, so that
-/// the message stays the same while new nodes get theirs.
+/// Returns the known bugs in each running version. A setting applies if any node has it, so that the
+/// message stays stable while new nodes are being configured.
 pub(crate) fn running_faults(v: &ClusterView<'_>) -> Vec<String> {
     let versions: BTreeSet<Version> = v.responding().map(|(_, node)| node.version).collect();
     let setting =
@@ -18,10 +18,10 @@ pub(crate) fn running_faults(v: &ClusterView<'_>) -> Vec<String> {
     of_valkey.chain(of_search.map(str::to_owned)).collect()
 }
 
-/// Returns the known faults between the versions that hold data and the version that takes it over.
+/// Returns the known bugs in upgrading from the versions that hold data to the desired version.
 pub(crate) fn upgrade_faults(v: &ClusterView<'_>) -> Option<String> {
     let now: BTreeSet<Version> = v.responding().filter(|(_, n)| n.keys > 0).map(|(_, n)| n.version).collect();
-    // For a tag without a version, the first Pod of this revision shows it.
+    // If the image tag has no version, use the version reported by the first Pod of this revision.
     let made = |(m, _): &(&Member<'_>, _)| m.pod.revision == v.snapshot.revision;
     let next = known_faults::version_of_image(&v.snapshot.desired.template.image)
         .or_else(|| Some(v.responding().find(made)?.1.version))?;

@@ -1,5 +1,5 @@
 //! Which nodes need a fence, how many replicas it requires, and whether a lost primary's fence will
-//! close.
+//! trip.
 
 use super::failure_domains::FailureDomains;
 use super::missing_primaries::{
@@ -12,21 +12,21 @@ use crate::view::{ClusterView, Member};
 
 /// The other copies of a member's shard.
 pub(crate) struct Rivals {
-    /// The number of those that reply and are in sync.
+    /// The number of responsive, in-sync copies.
     pub linked: u64,
-    /// The number of those that do not reply, and may be promoted across a partition.
+    /// The number of unresponsive copies that may be promoted on the other side of a partition.
     pub silent: u64,
-    /// The number of linked ones in the failure domain of the member.
+    /// The number of `linked` copies in the member's failure domain.
     linked_in_domain: u64,
     /// For a replica, the number of members in its failure domain that are not in sync yet. They would
-    /// sync with it after its election across a partition.
+    /// sync from it if it were elected on the other side of a partition.
     pub joining: u64,
-    /// Whether one is on another worker, so that a partition can come between them.
+    /// Whether any copy is on another worker, so that a partition could separate it from the member.
     is_apart: bool,
 }
 
 impl Rivals {
-    /// Finds the rivals of a member whose shard has a primary that replies.
+    /// Counts the other copies of the member's shard. All counts are 0 without a responsive primary.
     pub(crate) fn of<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>, member: &Member<'a>) -> Self {
         let mut rivals = Self { linked: 0, silent: 0, linked_in_domain: 0, joining: 0, is_apart: false };
         let Some((leader, primary)) = v.primary(member.pod.shard) else { return rivals };
@@ -55,8 +55,8 @@ impl Rivals {
         rivals
     }
 
-    /// Returns how many replicas the fence asks for: one more than would be lost together with the
-    /// member, but no more than it has. `None` if it needs no fence.
+    /// Returns how many replicas the fence requires: one more than share the member's failure domain,
+    /// capped at the number of other copies. Returns `None` if no fence is needed.
     pub(crate) fn needed_replicas(&self) -> Option<u64> {
         if !self.is_apart {
             return None;
@@ -65,16 +65,15 @@ impl Rivals {
     }
 }
 
-/// Whether an unresponsive replica may be promoted although its Pod does not show that: it was in sync
-/// and is leaving, or this process is cut off from the API server and does not know the newest Pods.
+/// Whether an unresponsive replica may be promoted even though its Pod suggests otherwise: it was in
+/// sync and is leaving, or this process cannot reach the API server and has not seen the newest Pods.
 fn may_be_promoted<'a>(v: &ClusterView<'a>, replica: &'a NodeId, primary: &NodeReport) -> bool {
     let was_in_sync = v.snapshot.history.synced_with(replica, &primary.id).is_some();
     (was_in_sync || !may_hold_fences(v.snapshot))
         && evidence_about(v, replica, Slots::none()).proof_of_death(v).is_none()
 }
 
-/// Whether the member is this primary, or acknowledges its writes. One that is about to leave counts,
-/// too.
+/// Whether the member is this primary or acknowledges its writes, even if the member is about to leave.
 pub(crate) fn is_linked(member: &Member<'_>, primary: &NodeReport) -> bool {
     let Some(node) = member.node() else { return false };
     let follows = member.link().is_some_and(|(of, link)| *of == primary.id && link.in_sync());
@@ -82,8 +81,8 @@ pub(crate) fn is_linked(member: &Member<'_>, primary: &NodeReport) -> bool {
     node.id == primary.id || (follows && is_online && !node.loading)
 }
 
-/// Whether the replicas that are in sync with the shard's primary also get its replies on the cluster bus. Their
-/// replication links alone stay up for many seconds after a partition.
+/// Whether all in-sync replicas also reach the shard's primary on the cluster bus. Replication links
+/// are not enough, because they appear up for many seconds into a partition.
 pub(crate) fn is_followed(v: &ClusterView<'_>, shard: Shard) -> bool {
     let Some((_, primary)) = v.primary(shard) else { return false };
     let linked = v.replicas_of(&primary.id).iter().filter(|replica| is_linked(replica, primary));
@@ -92,18 +91,18 @@ pub(crate) fn is_followed(v: &ClusterView<'_>, shard: Shard) -> bool {
         .all(|replica| replica.peers.get(&primary.id).is_some_and(Peer::is_reached))
 }
 
-/// Whether this process may keep a node serving whose rivals it cannot see. No other process can
-/// get the Lease before the fences that it renews have closed.
+/// Whether this process may renew the fence of a node whose other copies are unreachable. If so, no
+/// other process can acquire the Lease before the renewed fences trip.
 pub fn may_hold_fences(s: &Snapshot) -> bool {
     s.leadership == LeadershipState::Leader && s.api_silence_ms <= HOLD_MS
 }
 
-/// Whether the node has the settings of a closed fence, and not those of the spec.
+/// Whether the node has a tripped fence's settings instead of the spec's.
 pub(crate) fn is_closed(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     shows_closed_fence(v.snapshot, node)
 }
 
-/// Whether any responding node has such settings.
+/// Whether any responsive node has a tripped fence.
 pub fn has_tripped_fence(s: &Snapshot) -> bool {
     s.valkey.nodes.values().filter_map(Observed::reported).any(|node| shows_closed_fence(s, node))
 }
@@ -114,9 +113,9 @@ fn shows_closed_fence(s: &Snapshot, node: &NodeReport) -> bool {
     shown != open && shown == open.closed(shown.replicas.max(1))
 }
 
-/// Whether the fence of a lost primary refuses writes within
-/// [`FENCED_AFTER_MS`](crate::model::fence::FENCED_AFTER_MS): it was armed, and it asks for more
-/// replicas than can still follow that primary. `successor` is the replica that is to take over.
+/// Whether a lost primary's fence will reject writes within
+/// [`FENCED_AFTER_MS`](crate::model::fence::FENCED_AFTER_MS): it was armed, and it requires more
+/// replicas than can still be connected to that primary. `successor` is the replica to promote.
 pub(crate) fn will_be_fenced<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
@@ -126,14 +125,15 @@ pub(crate) fn will_be_fenced<'a>(
     was_linked(v, successor, primary.id) && has_effective_fence(v, domains, primary)
 }
 
-/// Whether a lost primary's fence was armed, and allowed for every replica that may still follow it.
+/// Whether a lost primary's fence was armed and accounts for every replica that may still be connected
+/// to it.
 fn has_effective_fence<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
     primary: &MissingPrimary<'_, 'a>,
 ) -> bool {
     let Some(member) = primary.pod.filter(|member| was_armed(v, member)) else { return false };
-    // The fence has allowed for the replicas in the domain of the primary, and for no others.
+    // The fence only accounts for replicas in the primary's failure domain.
     let mut allowed_for = Vec::new();
     for replica in possibly_alive_replicas(v, primary) {
         let silent = evidence_about(v, replica, Slots::none());
@@ -143,7 +143,8 @@ fn has_effective_fence<'a>(
         allowed_for.push(silent.address);
     }
     for other in v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid) {
-        // A member that has joined the cluster may have started to sync without this side knowing.
+        // A member that has joined the cluster may have started syncing on the other side of the
+        // partition.
         let may_follow = may_hold_copy(v, other) || (may_run_unseen(v, other) && is_listed(v, other));
         if may_follow && !allowed_for.contains(&other.pod.ip) {
             return false;
@@ -158,10 +159,12 @@ fn was_linked(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeId) -> bool {
     history.synced_with(replica, primary).is_some() && !history.copies.unlinked_since.contains_key(replica)
 }
 
-/// Whether every node of a lost majority that could serve beside a primary on this side has a fence.
+/// Whether every node in an unreachable majority is fenced if it could accept writes concurrently with
+/// a reachable primary.
 ///
-/// One takeover may restore the majority here, after which Valkey replaces the other lost primaries by
-/// itself. Fences are missing for a moment after a change of roles, and too low while a replica joins.
+/// A single takeover may restore the majority on the operator's side, after which Valkey replaces the
+/// other lost primaries automatically. Fences are briefly missing after a role change, and require too
+/// few replicas while a replica joins.
 pub(crate) fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
     for primary in domains.missing() {
         let has_successor = primary.replicas.iter().any(|replica| may_succeed(v, replica, primary));
@@ -184,12 +187,12 @@ fn may_succeed(v: &ClusterView<'_>, replica: &Member<'_>, primary: &MissingPrima
     (replica.is_in_service() || was_in_sync) && !replica.is_stale()
 }
 
-/// Whether the fence of a lost member was being renewed when it last replied.
+/// Whether a lost member's fence was being renewed when the member last responded.
 fn was_armed(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     v.snapshot.history.last_contacts.get(&member.pod.uid).is_some_and(|contact| contact.was_armed)
 }
 
-/// Whether the node timeout of the node is suspended, so that it serves without a majority.
+/// Whether `cluster-node-timeout` is suspended on the node, so that it serves without a majority.
 pub(crate) fn has_suspended_timeout(node: &NodeReport) -> bool {
     node.config.get(NODE_TIMEOUT).is_some_and(|ms| ms.parse() == Ok(SUSPENDED_TIMEOUT_MS))
 }

@@ -10,18 +10,18 @@ pub(crate) fn member_budget(m: &Member<'_>, desired: &Desired) -> Option<MemoryB
     m.pod.memory_limit.map(|limit| MemoryBudget::new(limit, &desired.config))
 }
 
-/// Whether the full syncs of this member wait for the operator. During the formation there is no
-/// data to protect.
+/// Whether this member's full syncs wait for the operator's approval. They do not during formation,
+/// when there is no data to protect.
 pub(crate) fn are_syncs_gated(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.snapshot.recorded.formation_complete && m.pod.memory_limit.is_some()
 }
 
-/// Returns the guard of this member, if one runs.
+/// Returns the member's fork guard, if it is running.
 pub(crate) fn running_guard(v: &ClusterView<'_>, m: &Member<'_>) -> Option<GuardState> {
     v.snapshot.history.guards.get(&m.pod.uid).copied().filter(|guard| guard.is_running)
 }
 
-/// Returns how many seconds the next full sync of this primary waits because earlier ones failed.
+/// Returns the backoff before this primary's next full sync after earlier failures, in seconds.
 pub(crate) fn sync_delay_s(v: &ClusterView<'_>, primary: &NodeReport) -> u32 {
     v.snapshot.history.copies.attempts.get(&primary.id).map_or(0, SyncAttempts::delay_s)
 }
@@ -37,7 +37,7 @@ pub(crate) fn cannot_sync_beside_keys(replica: &Member<'_>, primary: &NodeReport
     own.keys > 0 && !(fits && own.modules.allow_sync_beside_keys())
 }
 
-/// Whether the replica waits for the next fork of its primary, and must not get it.
+/// Whether the replica is waiting for its primary's next fork but must not receive a full sync.
 pub(crate) fn blocks_next_sync(replica: &Member<'_>, primary: &NodeReport, desired: &Desired) -> bool {
     let waits = replica.pod.ip.is_some_and(|ip| primary.syncs.is_due_for(ip))
         && replica.link().is_none_or(|(_, link)| !link.up)
@@ -45,8 +45,8 @@ pub(crate) fn blocks_next_sync(replica: &Member<'_>, primary: &NodeReport, desir
     waits && (replica.is_stale() || cannot_sync_beside_keys(replica, primary, desired))
 }
 
-/// Returns how many seconds a full sync of the largest shard takes at the measured rate, if that is
-/// longer than a terminating Pod serves.
+/// Returns how many seconds a full sync of the largest shard takes at the measured rate, if that
+/// exceeds the time for which a terminating Pod keeps serving.
 pub fn sync_beyond_grace_s(v: &ClusterView<'_>) -> Option<u64> {
     let sizes = v.shards().filter_map(|(shard, _)| v.primary(shard)?.1.memory).map(|memory| memory.data);
     let seconds = v.snapshot.history.copies.measured?.ms_for(sizes.max()?)? / 1000;

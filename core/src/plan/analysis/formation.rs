@@ -4,18 +4,18 @@ use crate::model::{NodeReport, Observed, Peer, Phase, Role, valkey_config};
 use crate::view::peer_lists::PeerList;
 use crate::view::{ClusterView, Member};
 
-/// Milliseconds after which a Pod that has not started no longer delays the others.
+/// How long formation waits for a Pod to start before continuing without it, in milliseconds.
 pub(crate) const PATIENCE_MS: i64 = 10_000;
 
-/// Returns the nodes that take part in the formation: they reply and are to stay.
+/// Returns the nodes that take part in formation: responsive nodes that are not being removed.
 pub(crate) fn forming_nodes<'a, 'v>(
     v: &'v ClusterView<'a>,
 ) -> impl Iterator<Item = (&'v Member<'a>, &'a NodeReport)> {
     v.responding().filter(|(m, _)| m.is_staying() && v.snapshot.desired.wants(m.pod.shard))
 }
 
-/// Whether every shard has all its Pods and a node that replies, and each Pod either replies or
-/// visibly cannot start.
+/// Whether every shard has all its Pods and at least one responsive node, and each Pod either responds
+/// or is known to be unable to start.
 pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     if v.snapshot.recorded.formation_complete {
         return false;
@@ -23,11 +23,10 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     let started = |m: &Member<'_>| {
         let cannot_start = m.pod.phase == Phase::Pending
             && (m.pod.problem.is_some() || v.snapshot.now.since(m.pod.created) > PATIENCE_MS);
-        // A replica that loads its data has got further than this already.
+        // A replica that is loading a full sync is already past this stage.
         m.node().is_some_and(|n| !n.loading || m.link().is_some()) || cannot_start
     };
-    // A shard that is no longer wanted may have been given slots, and an unreachable member may own
-    // them.
+    // A shard removed from the spec may already have slots, and an unreachable member may own them.
     let unreachable = |m: &Member<'_>| m.pod.phase == Phase::Running && m.node().is_none();
     if v.all_members().any(|m| m.is_staying() && !v.snapshot.desired.wants(m.pod.shard) && unreachable(m)) {
         return false;
@@ -43,8 +42,8 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     })
 }
 
-/// Returns a stopping member that does not reply and may own the slots that no node lists. It may
-/// do so as long as it runs on a worker that is not given up.
+/// Returns an unresponsive, stopping member that may own the slots with no known owner. That remains
+/// possible while it is running on a worker that has not been given up.
 pub(crate) fn silent_stopping_member<'a, 'v>(v: &'v ClusterView<'a>) -> Option<&'v Member<'a>> {
     if !v.snapshot.recorded.formation_started || v.owned_slots().is_all() {
         return None;
@@ -70,29 +69,28 @@ pub(crate) fn may_meet(v: &ClusterView<'_>) -> bool {
 /// themselves, and all nodes report the cluster as ok and are back on the final node timeout.
 pub fn is_complete(v: &ClusterView<'_>) -> bool {
     let members: Vec<_> = v.responding().filter(|(m, _)| m.is_staying() && !m.is_prestarted()).collect();
-    // A member that does not reply now may still run with the low node-timeout.
+    // An unresponsive member may still have the short node timeout used during formation.
     let unreachable = |m: &Member<'_>| m.is_staying() && m.pod.phase == Phase::Running && m.node().is_none();
     v.snapshot.recorded.formation_started
         && (v.snapshot.recorded.formation_complete || !v.all_members().any(unreachable))
         && v.owned_slots().is_all()
         && !v.snapshot.valkey.podless_nodes.values().filter_map(Observed::reported).any(|n| !has_final_timeout(v, n))
         && members.iter().all(|(_, n)| n.state_ok)
-        // Members that are about to leave still lead and replicate.
+        // This includes departing members, which still act as primaries and replicas.
         && v.responding().all(|(_, n)| has_final_timeout(v, n))
         && members.iter().all(|(_, n)| is_listed_by_all(v, n))
 }
 
-/// Whether all members that stay list this node as it reports itself.
+/// Whether every staying member lists this node with the role and slots that it reports.
 pub(crate) fn is_listed_by_all(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let stays = |list: &&PeerList<'_>| list.holders.iter().any(|(m, _)| m.is_staying() && !m.is_prestarted());
-    // The list of a single node has no entry for that node. A list that several nodes share has an
-    // entry for every node.
+    // A peer list held by a single node has no entry for that node. A list shared by several nodes has
+    // an entry for every node.
     let own = |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
     v.peer_lists().iter().filter(stays).all(|list| own(list) || lists_as_reported(list, node))
 }
 
-/// Whether the list has the node by its id, with the slots that it reports or as a replica of the
-/// primary that it reports.
+/// Whether the peer list's entry for the node matches the slots or the primary that the node reports.
 pub(crate) fn lists_as_reported(list: &PeerList<'_>, node: &NodeReport) -> bool {
     let role = |p: &Peer| match &node.role {
         Role::Primary { slots } => p.replica_of.is_none() && p.slots == *slots,

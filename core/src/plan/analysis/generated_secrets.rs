@@ -1,11 +1,13 @@
-//! Tells a Secret that is yet to be generated from one that was deleted while applications use its password.
+//! Distinguishes a Secret that has not been generated yet from one that was deleted while applications
+//! still use its password.
 
 use std::collections::BTreeMap;
 
 use crate::model::Snapshot;
 use crate::model::generated_secret::GeneratedSecret;
 
-/// Whether the annotation has changed since a Secret last saw it. Removing it requests nothing.
+/// Whether the rotation annotation differs from `last`, the value last applied to a Secret. Removing
+/// the annotation does not trigger a rotation.
 pub(crate) fn is_rotation_requested(s: &Snapshot, last: &str) -> bool {
     !s.requests.password_rotation.is_empty() && s.requests.password_rotation != last
 }

@@ -1,13 +1,13 @@
 //! Shards that are given up because none of their copies has been reachable for
 //! `spec.failoverPolicy.giveUpShardAfterSeconds`.
 //!
-//! The operator may be cut off itself, so it needs a second witness: the other primaries, or
-//! Kubernetes if none of them replies.
+//! The operator itself may be partitioned, so it needs a second witness: the other primaries, or
+//! Kubernetes if none of them responds.
 
 use crate::model::{LeadershipState, Observed, ProbeFailure, Snapshot, Worker};
 use crate::view::{ClusterView, Member};
 
-/// Whether the member does not reply, and its shard is given up.
+/// Whether the member is unresponsive and its shard has been given up.
 pub(crate) fn is_given_up(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let Some(patience_ms) = patience_ms(v.snapshot) else { return false };
     if !times_out(member) || v.primary(member.pod.shard).is_some() {
@@ -43,7 +43,7 @@ fn times_out(member: &Member<'_>) -> bool {
     *member.observed == Observed::Unreachable(ProbeFailure::Timeout)
 }
 
-/// Whether the member has been unreachable for this long, and not only for the operator.
+/// Whether the member has been unreachable for this long, as confirmed by a second witness.
 fn is_lost_for(v: &ClusterView<'_>, member: &Member<'_>, patience_ms: i64) -> bool {
     let s = v.snapshot;
     let Some(since) = s.history.unreachable_since.get(&member.pod.uid) else { return false };

@@ -1,4 +1,4 @@
-//! What the recorded in-sync sets say about promotions.
+//! Determines from the recorded in-sync sets which replicas may be promoted.
 
 use super::closed_shards::admits_restore;
 use super::journal::journal_report;
@@ -9,7 +9,7 @@ use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
 use crate::model::{NodeId, NodeReport, NodeStep, Role, Shard, Slots, Snapshot, Step};
 use crate::view::ClusterView;
 
-/// Returns the recorded set of a shard, unless the spec no longer asks for one.
+/// Returns a shard's recorded in-sync set, unless the spec no longer uses in-sync sets.
 pub(crate) fn recorded_set(s: &Snapshot, shard: Shard) -> Option<&InSyncSet> {
     s.recorded.in_sync.get(&shard).filter(|_| s.desired.records_in_sync_sets())
 }
@@ -19,20 +19,20 @@ pub(crate) fn set_of<'a>(v: &ClusterView<'a>, primary: &MissingPrimary<'_, '_>) 
     recorded_set(v.snapshot, primary.shard()?)
 }
 
-/// Whether the operator may promote this replica of a missing primary. Without a record, as right after an upgrade
-/// of the operator, it is judged like any replica of a cluster that keeps none.
+/// Whether the operator may promote this replica of a missing primary. If no set is recorded, for
+/// example right after an operator upgrade, no replica is excluded.
 pub(crate) fn may_promote(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'_, '_>,
     replica: &NodeReport,
 ) -> bool {
     let Some(set) = set_of(v, primary) else { return true };
-    // While the shard is in doubt, all its copies lack the same writes as their primary.
+    // While recovery is pending, every copy is missing the same writes as its primary.
     set.members.contains_key(&replica.id) && (set.is_in_doubt() || missing_branch(v, set, replica).is_none())
 }
 
-/// Whether none of this primary's replicas may be promoted, although some have been in use. Unused ones are left to
-/// the rules for lost shards.
+/// Whether none of this primary's replicas may be promoted, although some have been in use. If all are
+/// unused, the lost-shard rules apply instead.
 pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
     let replicas = || primary.replicas.iter().filter_map(|member| member.node());
     let is_closing = set_of(v, primary).is_some_and(InSyncSet::is_in_doubt);
@@ -40,8 +40,9 @@ pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &MissingP
     replicas().any(was_used) && !replicas().any(|node| may_promote(v, primary, node))
 }
 
-/// Returns the unresponsive node that has, or may have, replaced the shard's responding primary. That one returns
-/// from a partition believing that it is still the primary, and only the operator knows otherwise.
+/// Returns the unresponsive node that has, or may have, replaced the shard's responsive primary. After
+/// a partition, the old primary still believes that it owns the slots, and only the operator knows
+/// otherwise.
 pub(crate) fn unseen_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<&'a NodeId> {
     let (set, (_, responding)) = (recorded_set(v.snapshot, shard)?, v.primary(shard)?);
     let mut successors = set.successor.iter().chain(v.snapshot.history.unrecorded_successors.get(&shard));
@@ -52,7 +53,7 @@ pub(crate) fn unseen_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<
     if is_older && is_unaccounted_for(v, set, &set.primary) { Some(&set.primary) } else { None }
 }
 
-/// Returns the confirmed branch of which the node lacks writes, according to the journal.
+/// Returns the journal branch with confirmed writes that the node is missing.
 pub(crate) fn missing_branch<'a>(
     v: &ClusterView<'a>,
     set: &InSyncSet,
@@ -87,14 +88,15 @@ pub(crate) fn is_unaccounted_for<'a>(v: &ClusterView<'a>, set: &InSyncSet, id: &
     }
 }
 
-/// Whether a replica was told to take over, and may have done so unseen.
+/// Whether a replica was told to take over and became unresponsive before the result was observed.
 pub(crate) fn has_unseen_successor<'a>(v: &ClusterView<'a>, set: &'a InSyncSet) -> bool {
     set.successor.as_ref().is_some_and(|successor| is_unaccounted_for(v, set, successor))
 }
 
-/// Returns the conditional write that must succeed immediately before this step. A takeover without votes first names
-/// its replica in the record. That fails if the plan was made from an outdated record, and keeps any operator process
-/// from letting the old primary go on without that replica afterwards.
+/// Returns the conditional status write that must succeed immediately before this step. A takeover
+/// without an election first records its replica as the successor. The write fails if the plan was
+/// based on an outdated record. It also stops any operator process from later letting the old primary
+/// continue without that replica.
 ///
 /// `Fast` skips this after a crash, so that the failover does not wait for the API server.
 pub fn claim_before(s: &Snapshot, step: &Step) -> Option<SetChanges> {

@@ -6,8 +6,8 @@ use crate::model::{Shard, SpreadMode};
 use crate::plan::algorithms::even_spread::{BalanceScope, Location, spread_evenly};
 use crate::view::{ClusterView, Member};
 
-/// Returns the first primary of each wanted shard that has a node that replies. Slot owners keep
-/// their role. A replica, whose primary died during the formation, cannot be given slots.
+/// Returns the initial primary of each desired shard that has a responsive node. Slot owners keep their
+/// role. Replicas, whose primary may have died during formation, cannot be assigned slots.
 pub(crate) fn initial_primaries<'v, 'a>(v: &'v ClusterView<'a>) -> BTreeMap<Shard, &'v Member<'a>> {
     let mut choices: BTreeMap<Shard, Vec<&Member<'a>>> = BTreeMap::new();
     for shard in v.snapshot.desired.shards() {
@@ -28,14 +28,14 @@ pub(crate) fn initial_primaries<'v, 'a>(v: &'v ClusterView<'a>) -> BTreeMap<Shar
         .collect()
 }
 
-/// Returns whether the spec wants the primaries to be even over workers and over zones.
+/// Returns whether the spec spreads primaries across workers and across zones.
 pub(crate) fn balance_scope(v: &ClusterView<'_>) -> BalanceScope {
     let s = &v.snapshot.desired.template.scheduling;
     let even = |mode: SpreadMode| mode != SpreadMode::Disabled;
     BalanceScope { workers: even(s.node.primaries), zones: even(s.zone.primaries) }
 }
 
-/// Returns where the member runs. A member without a worker counts as alone on its own worker.
+/// Returns the member's location. An unscheduled member is treated as having a worker to itself.
 pub(crate) fn location_of<'a>(v: &ClusterView<'a>, m: &Member<'a>) -> Location<'a> {
     let at = m.pod.worker.as_ref();
     let zone = at.and_then(|w| v.snapshot.kubernetes.workers.get(w)).and_then(|w| w.zone.as_ref());

@@ -10,7 +10,7 @@ use crate::view::{ClusterView, Member};
 /// How long other work waits for a new journal Pod, in milliseconds.
 const PATIENCE_MS: i64 = 60_000;
 
-/// Returns `spec.backup` if it asks for a journal.
+/// Returns `spec.backup` if continuous backup is enabled.
 pub fn journal_settings(s: &Snapshot) -> Option<&BackupSettings> {
     s.desired.backup.as_ref().filter(|backup| backup.journal_interval_ms.is_some())
 }
@@ -28,14 +28,15 @@ pub(crate) fn journal_essentials(s: &Snapshot, settings: &BackupSettings) -> Fin
     fingerprint_of(&(storage_with_keys(s, settings), &settings.pod, settings.journal_interval_ms, process))
 }
 
-/// Identifies the storage in the spec and the present version of its keys. The kubelet takes a minute or more to
-/// update a mounted Secret, during which a running Pod would encrypt with a key that may be gone.
+/// Identifies the storage in the spec and the current version of its encryption keys. The kubelet takes
+/// a minute or more to update a mounted Secret, during which a running Pod would encrypt with a key
+/// that may have been removed.
 pub(crate) fn storage_with_keys(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
     fingerprint_of(&(&settings.storage, &s.secrets.backup_keys_version))
 }
 
-/// Identifies the storage whose journal may confirm writes. While a refill would still read the previous one, or
-/// stop at the time of a rewind, the result matches no Pod.
+/// Identifies the storage whose journal may confirm writes. The result matches no Pod while a refill
+/// would still read the previous storage or stop at a rewind's target time.
 pub(crate) fn confirming_storage(s: &Snapshot) -> Fingerprint {
     match journal_settings(s) {
         Some(settings) if !is_changing_storage(s) && s.rewind_without_backup().is_none() => {
@@ -45,13 +46,13 @@ pub(crate) fn confirming_storage(s: &Snapshot) -> Fingerprint {
     }
 }
 
-/// Whether a refill would read another storage than the one in the spec.
+/// Whether a refill would read from a different storage than the spec names.
 pub(crate) fn is_changing_storage(s: &Snapshot) -> bool {
     let (Some(known), Some(settings)) = (&s.recorded.refill_from, &s.desired.backup) else { return false };
     known.storage != settings.storage
 }
 
-/// Whether a Pod of the journal was started with other [essentials](journal_essentials).
+/// Whether a journal Pod was started with an outdated [fingerprint](journal_essentials).
 pub(crate) fn has_outdated_journal(s: &Snapshot) -> bool {
     let Some(essentials) = journal_settings(s).map(|settings| journal_essentials(s, settings)) else {
         return false;
@@ -60,7 +61,7 @@ pub(crate) fn has_outdated_journal(s: &Snapshot) -> bool {
     tasks.any(|task| task.order.settings != essentials)
 }
 
-/// Whether the Pod of the journal may log in to the node.
+/// Whether the journal user is enabled on the node.
 pub(crate) fn admits_journal(node: &NodeReport) -> bool {
     node.users.as_ref().and_then(|users| users.get(JOURNAL_USER)).is_some_and(|line| is_on(line))
 }
@@ -84,8 +85,8 @@ pub(crate) fn is_journal_starting(v: &ClusterView<'_>) -> bool {
         && journal_report(s).is_none_or(|report| !report.has_begun && report.problem.is_none())
 }
 
-/// Whether the primary of a new shard should get its reader before its first slots. Otherwise their writes
-/// could not be restored until the next backup.
+/// Whether a new shard's primary must wait for the journal to follow it before receiving slots.
+/// Otherwise writes to those slots could not be restored until the next backup.
 pub(crate) fn awaits_reader(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
     let s = v.snapshot;
     let Some(node) = primary.node().filter(|node| node.slots().is_empty()) else { return false };

@@ -12,11 +12,11 @@ use crate::plan::analysis::shards::{
 use crate::plan::analysis::slot_sizes::{bytes_of_slots, most_bytes_in};
 use crate::view::ClusterView;
 
-/// Returns the room of the cluster for a layout with so many shards.
+/// Returns the memory available for a layout with the given shard count.
 pub(crate) fn room_for(v: &ClusterView<'_>, shards: u16) -> Room {
     let s = v.snapshot;
     let is_scale_in = shards < count_shards_with_slots(v) && !s.desired.purge;
-    // A scale-in ends in the deletion of Pods, so it does not begin on a guess.
+    // A scale-in deletes Pods, so a shard with unknown memory usage is assumed to be full.
     let full = Memory { limit: 1, used: 1, ..Memory::default() };
     let memory = |shard: Shard| match primary_or_designated(v, shard) {
         Some((_, node)) => node.memory,
@@ -31,7 +31,7 @@ pub(crate) fn room_for(v: &ClusterView<'_>, shards: u16) -> Room {
     }
 }
 
-/// Returns the first shard that could not hold the slots which these moves bring.
+/// Returns the first shard that cannot hold its incoming slots.
 pub(crate) fn shortage(v: &ClusterView<'_>, room: &Room, moves: &[SlotMove]) -> Option<Shortage> {
     room.shortage(moves, |m| v.primary(m.from).map_or(0, |(_, node)| most_bytes_in(v, node, &m.slots)))
 }
@@ -47,8 +47,8 @@ pub(crate) fn layout_by_sizes(v: &ClusterView<'_>, room: &Room, owners: &Layout)
     fitted_layout(owners, room, |slot| bytes.of(slot))
 }
 
-/// Returns how many shards there should be: as many as the spec asks for, or as many as there are
-/// while fewer could not hold the data.
+/// Returns the target shard count: `spec.shards`, or the current count while the data would not fit in
+/// fewer shards.
 pub(crate) fn wanted_shards(v: &ClusterView<'_>) -> u16 {
     match scale_in_shortage(v) {
         Some(_) => count_shards_with_slots(v).max(v.snapshot.desired.shards),
@@ -56,8 +56,8 @@ pub(crate) fn wanted_shards(v: &ClusterView<'_>) -> u16 {
     }
 }
 
-/// Returns why the number of shards cannot be reduced: a remaining shard has no room for its part
-/// of the data.
+/// Returns the shortage that blocks a scale-in: a remaining shard has no room for its share of the
+/// data.
 pub(crate) fn scale_in_shortage(v: &ClusterView<'_>) -> Option<Shortage> {
     let wanted = v.snapshot.desired.shards;
     if v.snapshot.desired.purge || count_shards_with_slots(v) <= wanted {
@@ -72,18 +72,18 @@ pub(crate) fn scale_in_shortage(v: &ClusterView<'_>) -> Option<Shortage> {
     shortage(v, &room, &moves)
 }
 
-/// Returns the slots of the primaries that reply.
+/// Returns the slots of each responsive primary.
 fn present_owners(v: &ClusterView<'_>) -> Layout {
     let (mut owners, mut taken) = (Layout::new(), Slots::none());
     for (shard, (_, node)) in v.shards().filter_map(|(shard, _)| Some((shard, v.primary(shard)?))) {
-        // Both ends report the slots of a migration that has just ended.
+        // Right after a migration, both source and target may report its slots.
         owners.insert(shard, node.slots().minus(&taken));
         taken = taken.or(node.slots());
     }
     owners
 }
 
-/// Returns the report of a scale-in that does not fit.
+/// Returns the problem to report when a scale-in does not fit in memory.
 pub(crate) fn scale_in_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked {
     let (wanted, served) = (v.snapshot.desired.shards, count_shards_with_slots(v));
     if primary_or_designated(v, shortage.shard).is_none() {
@@ -97,7 +97,7 @@ pub(crate) fn scale_in_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Block
     refusal(v, &format!("spec.shards {wanted}"), shortage, &remedy)
 }
 
-/// Returns the report of any other layout that does not fit.
+/// Returns the problem to report when any other layout change does not fit in memory.
 pub(crate) fn layout_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked {
     let (what, remedy) = match (balance_record(v), &v.snapshot.recorded.balance) {
         (Some(_), _) => {

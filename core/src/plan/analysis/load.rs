@@ -15,8 +15,8 @@ const TRAFFIC_FLOOR: u64 = 10_000_000;
 /// instead.
 const MEMORY_FLOOR: u64 = 256 << 20;
 
-/// Returns the facts; `None` without `spec.balance`, without weights, or while slots change their
-/// owner.
+/// Returns the inputs for balancing, or `None` without `spec.balance`, without load measurements, or
+/// while slot ownership is changing.
 pub fn load_facts(v: &ClusterView<'_>) -> Option<LoadFacts> {
     let settings = v.snapshot.desired.balance?;
     let load = v.snapshot.valkey.load.latest.as_deref().filter(|load| load.by == settings.by)?;
@@ -45,7 +45,7 @@ pub fn load_facts(v: &ClusterView<'_>) -> Option<LoadFacts> {
     })
 }
 
-/// Returns how much of a core the main thread can use, in thousandths.
+/// Returns the CPU available to the main thread, in millicores.
 fn usable_millicores(v: &ClusterView<'_>) -> u64 {
     let limit = v.snapshot.desired.template.resources.limits.as_ref().and_then(|limits| limits.get("cpu"));
     let limit = limit.and_then(|limit| u64::try_from(parse_thousandths(&limit.0)?).ok());

@@ -8,18 +8,17 @@ use crate::plan::analysis::slot_ownership;
 use crate::plan::analysis::users::UserRules;
 use crate::view::{ClusterView, Member};
 
-/// The largest shard, in bytes, whose members on a lost worker are replaced early. Its full sync takes a few
-/// seconds at most.
+/// The maximum size of a shard whose members on a lost worker are replaced early, in bytes. Its full
+/// sync takes a few seconds at most.
 const SMALL_SHARD_BYTES: u64 = 256 << 20;
 
-/// How long such a member has to be unreachable, in milliseconds.
+/// How long a small shard's member must be unreachable before it is replaced early, in milliseconds.
 const SMALL_SHARD_PATIENCE_MS: i64 = 1000;
 
 /// How long backups yield to a member that a quota or the scheduler rejects, in milliseconds.
 const ROOM_PATIENCE_MS: i64 = 60_000;
 
-/// Returns the copies that a shard has or will have: members that stay, and are neither missing nor
-/// stale.
+/// Returns a shard's current and future copies: staying members that are neither missing nor stale.
 pub(crate) fn expected_members<'v, 'a>(
     v: &'v ClusterView<'a>,
     shard: Shard,
@@ -27,14 +26,13 @@ pub(crate) fn expected_members<'v, 'a>(
     v.staying(shard).filter(|m| !m.is_stale() && !is_missing(v, m))
 }
 
-/// Whether the member is stale, or retired without slots. It counts as removed: what follows its
-/// removal need not wait for it.
+/// Whether the member is stale, or retired without slots. It counts as already removed, so later steps
+/// need not wait for its deletion.
 pub(crate) fn is_leaving(m: &Member<'_>) -> bool {
     m.is_stale() || is_retired(m)
 }
 
-/// Whether the node owns no slots and is excluded from elections, as is one that is marked as
-/// stale.
+/// Whether the node owns no slots and is excluded from elections. This includes nodes marked as stale.
 pub(crate) fn is_retired(m: &Member<'_>) -> bool {
     m.node().is_some_and(|n| n.is_retiring() && n.slots().is_empty())
 }
@@ -51,9 +49,9 @@ fn is_left_behind(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.pod.terminating && v.snapshot.is_unacknowledged(m.pod) && !v.is_alive(m)
 }
 
-/// Whether the member needs a replacement because it is unreachable, both for this operator and for
-/// the majority of the slot owners. That takes long, unless its worker is lost and a needless full
-/// sync would cost little.
+/// Whether the member needs a replacement because neither the operator nor a majority of the slot
+/// owners can reach it. The timeout is long, unless its worker is lost and an unnecessary full sync
+/// would be cheap.
 pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let has_no_reply = *m.observed == Observed::Unreachable(ProbeFailure::Timeout);
     if !(has_no_reply && v.snapshot.recorded.formation_complete && m.pod.phase == Phase::Running) {
@@ -96,8 +94,8 @@ pub(crate) fn is_silent(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         && v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) >= UNREACHABLE_MS
 }
 
-/// Whether slots may still be on their way to or from the member. The partly migrated slots of a
-/// replica are those of its primary, and do not count when that has no Pod.
+/// Whether slots may still be migrating to or from the member. A replica mirrors its primary's partly
+/// migrated slots, so they are ignored if that primary has no Pod.
 pub(crate) fn has_migrating_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let without_primary = m.link().is_some_and(|(of, _)| v.by_id(of).is_none());
     !without_primary && m.node().is_some_and(NodeReport::is_moving_slots)
@@ -109,7 +107,7 @@ pub(crate) fn replicates_no_slot_owner(v: &ClusterView<'_>, role: &Role) -> bool
     !link.up && !link.syncing && v.by_id(primary).is_none() && v.listed_slots(primary).is_empty()
 }
 
-/// Whether the data of the member is of no use any more.
+/// Whether the member's data is no longer needed.
 pub(crate) fn holds_obsolete_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Some(node) = m.node() else { return false };
     if !v.snapshot.recorded.formation_complete || node.keys == 0 || node.loading || node.is_isolated() {
@@ -128,7 +126,7 @@ pub(crate) fn holds_obsolete_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 }
 
 /// Whether a primary has no slots, and its shard has another owner or was removed. Otherwise it may
-/// hold all that is left of the shard, or be about to get its first slots.
+/// hold the shard's only remaining data, or be about to get its first slots.
 fn is_left_over_primary(v: &ClusterView<'_>, shard: Shard, node: &NodeReport) -> bool {
     // Imports do not count here: those slots now go to the shard's current owner.
     if !node.slots().is_empty() || node.is_exporting_slots() {
@@ -171,7 +169,7 @@ pub(crate) fn reason_to_recreate(v: &ClusterView<'_>, m: &Member<'_>) -> Option<
     Some(reason)
 }
 
-/// Returns whether the member serves as it should, or else what is wrong.
+/// Checks that the member is fit to serve clients, and returns the reason if it is not.
 pub(crate) fn check_serving(
     v: &ClusterView<'_>,
     user_rules: &UserRules<'_, '_>,

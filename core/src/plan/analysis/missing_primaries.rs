@@ -16,40 +16,40 @@ use crate::model::{
 use crate::plan::analysis::declared_dead::silent_member_at;
 use crate::view::{ClusterView, Member};
 
-/// How a node fails to reply to the operator.
+/// The result of the operator's attempt to reach a missing node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Reachability {
-    /// Nothing listens at its address, another process does, or its container has ended.
+    /// The connection is refused, another process has its address, or its container has exited.
     Refused,
-    /// There was no reply in time: the process, its worker or the network is stuck.
+    /// The probe timed out: the process, its worker or the network is stuck.
     TimedOut,
-    /// It replies although it has no Pod.
+    /// The node responds although it has no Pod.
     Responding,
     /// Any other failure, which proves nothing.
     Unknown,
 }
 
-/// A node that others list as a slot owner and that does not reply.
+/// An unresponsive node that its peers list as a slot owner.
 #[derive(Debug)]
 pub(crate) struct MissingPrimary<'v, 'a> {
     pub id: &'a NodeId,
-    /// The address that is listed for it.
+    /// Its address according to its peers.
     pub address: Option<IpAddr>,
-    /// The slots that are listed for it.
+    /// Its slots according to its peers.
     pub slots: Slots,
     pub reachability: Reachability,
     /// The Pod at its address, if there is one.
     pub pod: Option<&'v Member<'a>>,
-    /// The members that reply and replicate from it.
+    /// Its responsive replicas.
     pub replicas: Vec<&'v Member<'a>>,
 }
 
-/// Returns the slot owners that do not reply, sorted by id.
+/// Returns the unresponsive slot owners, sorted by ID.
 pub(crate) fn missing_primaries<'v, 'a>(v: &'v ClusterView<'a>) -> Vec<MissingPrimary<'v, 'a>> {
     v.missing_slot_owners().iter().map(|(id, slots)| evidence_about(v, id, slots.clone())).collect()
 }
 
-/// Returns the evidence about an id that no replying member has.
+/// Returns the evidence about a node ID that does not belong to any responsive member.
 pub(crate) fn evidence_about<'v, 'a>(
     v: &'v ClusterView<'a>,
     id: &'a NodeId,
@@ -98,7 +98,7 @@ fn reachability_of(
         (Some(Member { observed: Observed::Unreachable(why), .. }), _)
         | (None, Some(Observed::Unreachable(why))) => *why,
         (_, Some(Observed::Reported(_))) => return Reachability::Responding,
-        // Nodes clear the address of an id when another node replies there.
+        // Peers clear a node's address when a different node responds there.
         (None, None) if address.is_none() => return Reachability::Refused,
         _ => return Reachability::Unknown,
     };
@@ -106,8 +106,8 @@ fn reachability_of(
         ProbeFailure::Refused if pod.is_none() && has_unidentified_member(v) => Reachability::TimedOut,
         ProbeFailure::Refused if may_be_behind_firewall(v, id, pod) => Reachability::TimedOut,
         ProbeFailure::Refused => Reachability::Refused,
-        // At the address of a deleted Pod there may be another server, which refuses the passwords
-        // of this cluster.
+        // A deleted Pod's address may have been reused by another server, which rejects this cluster's
+        // passwords.
         ProbeFailure::Timeout | ProbeFailure::Auth => Reachability::TimedOut,
         ProbeFailure::Reset | ProbeFailure::Busy | ProbeFailure::TooManyClients | ProbeFailure::Garbled => {
             Reachability::Unknown
@@ -115,8 +115,9 @@ fn reachability_of(
     }
 }
 
-/// With `Safe`, a refused connection counts as silence, because firewalls refuse connections too. Once the Pod is
-/// deleted, no exit will be reported, and a primary only gets the time to stop accepting writes.
+/// With `Safe`, a refused connection is treated as a timeout, because firewalls refuse connections too.
+/// Once the Pod is deleted, no exit will be reported, so this only applies until a partitioned primary
+/// would have stopped accepting writes.
 fn may_be_behind_firewall(v: &ClusterView<'_>, id: &NodeId, pod: Option<&Member<'_>>) -> bool {
     let s = v.snapshot;
     if !s.desired.failover.is_safe {
@@ -134,13 +135,13 @@ fn has_unidentified_member(v: &ClusterView<'_>) -> bool {
     v.all_members().any(|member| may_hold_copy(v, member) && !is_listed(v, member))
 }
 
-/// Whether a node that replies lists one at the address of this member.
+/// Whether any responsive node lists a peer at this member's address.
 pub(crate) fn is_listed(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     member.pod.ip.is_some_and(|ip| v.peer_lists().has_address(ip))
 }
 
 impl<'a> MissingPrimary<'_, 'a> {
-    /// Whether a node that replies, other than `except`, is not connected to it or does not list
+    /// Whether a responsive node other than `except` is disconnected from this primary or does not list
     /// it.
     pub(crate) fn is_lost_by_a_peer(&self, v: &ClusterView<'_>, except: Option<&NodeId>) -> bool {
         for list in v.peer_lists().iter() {
@@ -165,9 +166,9 @@ impl<'a> MissingPrimary<'_, 'a> {
         v.peer_lists().count_owners_if(self.id, suspects) >= election_quorum(v)
     }
 
-    /// Whether its host acknowledges nothing to the operator, and all its replicas and the majority
-    /// of the slot owners wait for its reply, too. Neither is enough alone: the operator may be cut
-    /// off itself, and the nodes also wait for a primary that is only busy.
+    /// Whether its host does not acknowledge the operator's packets, and neither its replicas nor a
+    /// majority of the slot owners can reach it. Both are required: the operator itself may be
+    /// partitioned, and peers also get no reply from a primary that is merely busy.
     pub(crate) fn is_host_unreachable(&self, v: &ClusterView<'_>) -> bool {
         let waits = |p: Option<&Peer>| p.is_some_and(|p| !p.is_reached());
         self.pod.is_some_and(|m| v.snapshot.is_unacknowledged(m.pod))
@@ -186,8 +187,9 @@ impl<'a> MissingPrimary<'_, 'a> {
         if lost { Some(DeathEvidence::Refused) } else { None }
     }
 
-    /// Returns the proof on which its data may be given up. With a journal, refused connections are not enough
-    /// while it has a Pod: without an in-sync replica, its writes are still confirmed behind a firewall.
+    /// Returns proof that is strong enough to give up this primary's data. With a journal, refused
+    /// connections are not enough while its Pod exists: if it has no in-sync replica, its writes can
+    /// still be confirmed behind a firewall.
     pub(crate) fn proof_of_loss(&self, v: &ClusterView<'_>) -> Option<DeathEvidence> {
         if v.snapshot.desired.has_journal() && self.pod.is_some() {
             self.external_proof(v)
@@ -234,7 +236,8 @@ impl<'a> MissingPrimary<'_, 'a> {
     }
 }
 
-/// Returns what Kubernetes proves about the process in this Pod, or what the spec assumes.
+/// Returns evidence that this Pod's process is dead, from Kubernetes or from the spec's give-up
+/// timeout.
 pub(crate) fn proof_for_member(v: &ClusterView<'_>, m: &Member<'_>) -> Option<DeathEvidence> {
     if matches!(m.pod.phase, Phase::Finished { .. }) {
         return Some(DeathEvidence::ContainerExited);
@@ -246,7 +249,7 @@ pub(crate) fn proof_for_member(v: &ClusterView<'_>, m: &Member<'_>) -> Option<De
     if given_up::is_given_up(v, m) { Some(DeathEvidence::GivenUp) } else { None }
 }
 
-/// Returns what Kubernetes proves about every process on this worker.
+/// Returns evidence from Kubernetes that every process on this worker is dead.
 pub(super) fn proof_for_worker(v: &ClusterView<'_>, worker: &WorkerName) -> Option<DeathEvidence> {
     match v.snapshot.kubernetes.workers.get(worker) {
         None => Some(DeathEvidence::WorkerRemoved),
@@ -267,8 +270,7 @@ pub(crate) fn count_votes(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeI
     count_votes_if(v, replica, primary, |_| true)
 }
 
-/// Whether too few slot owners would vote for the replica because it has an outdated configuration
-/// epoch of its primary.
+/// Whether the replica would lose an election because it has an outdated config epoch for its primary.
 ///
 /// Newer versions of Valkey correct the epoch when they refuse the vote. Older ones, 8.0.1 among
 /// them, never do, and there is no other way to correct it (valkey-io/valkey#2178).
@@ -284,7 +286,7 @@ fn count_votes_if(
     grants: impl Fn(&Peer) -> bool,
 ) -> usize {
     let mut votes = 0;
-    // Neither of the two votes itself: the replica owns no slots, and the primary does not reply.
+    // Neither the replica, which owns no slots, nor the unresponsive primary votes.
     for list in v.peer_lists().iter() {
         let Some(listed) = list.line(replica) else { continue };
         let knows_replica = !listed.handshake && listed.replica_of.as_ref() == Some(primary);
@@ -295,7 +297,7 @@ fn count_votes_if(
     votes
 }
 
-/// Whether the replica holds no data of its primary: it never completed a sync, or the shard was
+/// Whether the replica has none of its primary's data: it never completed a sync, or the shard was
 /// empty.
 pub(crate) fn has_no_data(m: &Member<'_>) -> bool {
     let Some(node) = m.node() else { return false };
@@ -303,8 +305,8 @@ pub(crate) fn has_no_data(m: &Member<'_>) -> bool {
     is_disconnected && !node.loading && node.keys == 0
 }
 
-/// Returns the ids that are listed as replicas of this primary, do not reply, and are not proven
-/// dead. Each may hold a copy.
+/// Returns the IDs of this primary's unresponsive replicas that are not proven dead. Each may hold a
+/// copy.
 pub(crate) fn possibly_alive_replicas<'v, 'a>(
     v: &'v ClusterView<'a>,
     primary: &'v MissingPrimary<'_, '_>,
@@ -312,7 +314,7 @@ pub(crate) fn possibly_alive_replicas<'v, 'a>(
     v.silent_copies(primary.id).filter(|id| evidence_about(v, id, Slots::none()).proof_of_death(v).is_none())
 }
 
-/// Returns another member of its shard that [may have the last copy](may_have_last_copy).
+/// Returns another member of the primary's shard that [may have the last copy](may_have_last_copy).
 pub(crate) fn silent_member_with_copy<'v, 'a>(
     v: &'v ClusterView<'a>,
     primary: &MissingPrimary<'_, '_>,
@@ -321,7 +323,8 @@ pub(crate) fn silent_member_with_copy<'v, 'a>(
     others.find(|m| may_have_last_copy(v, m))
 }
 
-/// Whether its shard must not be given up, because the member has served it and [may still have data](may_have_data).
+/// Whether the member has been in service and [may still have data](may_have_data), so that its shard
+/// must not be given up.
 pub(crate) fn may_have_last_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     has_served(m) && may_have_data(v, m)
 }
@@ -330,14 +333,14 @@ fn has_served(m: &Member<'_>) -> bool {
     m.is_in_service() || m.pod.is_labelled_primary()
 }
 
-/// Whether the member has served its shard, and neither replies nor is proven dead. It may hold a copy
-/// whatever the lists say: nodes that have joined after it stopped responding never learn its role or
-/// its slots.
+/// Whether the member has been in service, is unresponsive and is not proven dead. It may hold a copy
+/// regardless of the peer lists, because nodes that joined after it stopped responding never learn its
+/// role or slots.
 pub(crate) fn may_hold_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     has_served(m) && may_run_unseen(v, m)
 }
 
-/// Whether the member neither replies nor is proven dead.
+/// Whether the member is unresponsive but not proven dead.
 pub(crate) fn may_run_unseen(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Observed::Unreachable(failure) = m.observed else { return false };
     (*failure != ProbeFailure::Refused || v.snapshot.desired.failover.is_safe)

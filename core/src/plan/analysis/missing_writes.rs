@@ -10,10 +10,11 @@ use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
 use crate::model::{Moment, NodeId, NodeReport, Shard, Slots, Snapshot};
 use crate::view::{ClusterView, Member};
 
-/// The milliseconds of service after which a stale primary's own writes are only discarded at the user's request.
+/// How long a stale primary may serve before discarding its writes requires the user's consent, in
+/// milliseconds.
 const LONG_SERVICE_MS: i64 = 30_000;
 
-/// Returns the time of the pass as the status stores it.
+/// Truncates a time to whole seconds, the precision of the status.
 pub(crate) fn whole_seconds(now: Moment) -> Moment {
     Moment(now.0 - now.0.rem_euclid(1000))
 }
@@ -51,8 +52,8 @@ pub(crate) fn judge_primary<'a>(
     Some(updated_record(s, set, branch, recovery))
 }
 
-/// Returns the record of missing writes for a shard whose primary is dead, and whose best replica is not in sync.
-/// `None` while the journal or the user has to be waited for.
+/// Returns the record of missing writes for a shard whose primary is dead and whose best replica is out
+/// of sync. Returns `None` while waiting for the journal or the user.
 pub(crate) fn judge_last_replica<'a>(
     v: &ClusterView<'a>,
     shard: Shard,
@@ -70,7 +71,7 @@ pub(crate) fn judge_last_replica<'a>(
     } else if can_refill(s) && (branch.is_some() || closed_shards(v).contains(&shard)) {
         Recovery::Closing
     } else if has_all_confirmed_writes(s, set, replica) || is_given_up(s) {
-        // It may have much more than a journal that was interrupted.
+        // The replica may have much more data than an interrupted journal.
         Recovery::Accepted
     } else {
         return None;
@@ -78,7 +79,7 @@ pub(crate) fn judge_last_replica<'a>(
     Some(updated_record(s, set, branch, recovery))
 }
 
-/// Continues the record of a loss that is still in doubt, or begins a new one.
+/// Updates the record of an unresolved loss, or starts a new record.
 fn updated_record(
     s: &Snapshot,
     set: &InSyncSet,
@@ -105,7 +106,8 @@ fn can_refill(s: &Snapshot) -> bool {
     s.desired.refills_lost_shards() && !s.desired.paused
 }
 
-/// `giveUpShardAfterSeconds` is the user's consent to losing all keys, and so also to losing some.
+/// Whether `giveUpShardAfterSeconds` has elapsed. Setting it accepts the loss of all keys, and
+/// therefore also a partial loss.
 fn is_given_up(s: &Snapshot) -> bool {
     match (s.desired.failover.give_up_after_ms, s.history.primary_missing_since) {
         (Some(limit), Some(since)) => s.now.since(since) >= limit,
@@ -154,8 +156,9 @@ pub(crate) fn has_closed_acl(users: &UserRules<'_, '_>, node: &NodeReport) -> bo
     admits_restore(node) == Some(true) && !admits_journal(node) && users.has_all_users(node)
 }
 
-/// Returns the other end of a key-by-key migration, if it has died without a copy. Only the journal has all keys
-/// of the open slots then, so this shard needs a refill before they are closed.
+/// Returns the other node in a key-by-key migration, if it died without leaving a copy. Only the
+/// journal then has all keys in the partly migrated slots, so this shard needs a refill before their
+/// migration state is cleared.
 pub(crate) fn lost_migration_partner<'a>(
     v: &ClusterView<'a>,
     shard: Shard,

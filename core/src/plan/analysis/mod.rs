@@ -1,4 +1,4 @@
-//! Answers to questions about the cluster, shared by the rules, the limits and the report. Nothing here
+//! Read-only queries about the cluster, shared by the rules, the limits and the report. Nothing here
 //! builds a step or changes a plan.
 
 pub mod addresses;

@@ -18,25 +18,26 @@ pub(crate) fn must_end_on_write_error(v: &ClusterView<'_>, m: &Member<'_>, node:
     (v.lacks_a_module(node) && (is_set || !m.is_stale())) || (is_set && is_any_silent())
 }
 
-/// Whether no member of the shard would skip the writes of another one, whichever of them leads.
+/// Whether every member could replicate from any other member of the shard without skipping writes.
 pub(crate) fn can_all_replicate(v: &ClusterView<'_>, shard: Shard) -> bool {
     let mut nodes = v.members(shard).iter().filter(|m| !m.is_stale()).filter_map(Member::node);
     nodes.all(|node| !v.lacks_a_module(node) || node.ends_on_write_error())
 }
 
-/// Whether the member is still filling its search indexes. valkey-search 1.0 does that after each full
-/// sync, because it does not save tag and numeric indexes. Queries miss keys meanwhile.
+/// Whether the member is still building its search indexes. valkey-search 1.0 rebuilds them after each
+/// full sync, because it does not save tag and numeric indexes. Queries miss keys until it finishes.
 pub(crate) fn is_indexing(m: &Member<'_>) -> bool {
     m.node().is_some_and(|node| node.modules.is_indexing)
 }
 
-/// Returns what a hand-over in this shard waits for, if a replica is filling its search indexes.
+/// Returns the wait message for a planned failover, if a replica in this shard is building its search
+/// indexes.
 pub(crate) fn indexing_wait(v: &ClusterView<'_>, shard: Shard) -> Option<String> {
     let replica = v.synced_replicas(shard).iter().find(|m| is_indexing(m))?;
     Some(format!("Waiting for {} to build its search indexes", replica.pod.name))
 }
 
-/// Returns the problem of a new Pod that has failed while it lacked a module of its primary.
+/// Returns the problem to report for a new Pod that failed while missing one of its primary's modules.
 pub(crate) fn missing_module_problem(v: &ClusterView<'_>, failed: &Member<'_>) -> Option<Blocked> {
     let shard = failed.pod.shard;
     let (primary, node) = v.primary(shard).filter(|(_, node)| !node.modules.is_empty())?;

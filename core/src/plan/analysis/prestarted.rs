@@ -8,8 +8,8 @@ use crate::plan::analysis::members::expected_members;
 use crate::plan::analysis::replacement_backoff::first_failing_shard;
 use crate::view::{ClusterView, Member};
 
-/// How long a Pod may wait for its turn, in milliseconds. It bounds how long it holds room and
-/// delays other shards.
+/// How long a prestarted Pod may wait for its turn, in milliseconds. This limits how long it reserves
+/// capacity and delays other shards.
 pub(crate) const LONGEST_WAIT_MS: i64 = 60_000;
 
 /// How long prestarting is suspended after a prestarted Pod is rejected or discarded, in milliseconds.
@@ -20,20 +20,20 @@ pub(crate) fn lacks_capacity(v: &ClusterView<'_>) -> bool {
     v.snapshot.history.prestart_given_up.is_some_and(|at| v.snapshot.now.since(at) < PAUSE_MS)
 }
 
-/// Returns the prestarted Pods of a shard, in the order of their turns.
+/// Returns a shard's prestarted Pods in the order in which they will join.
 pub(crate) fn prestarted_in<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let mut found: Vec<_> = v.members(shard).iter().filter(|m| m.is_prestarted()).collect();
     found.sort_by_key(|m| (m.pod.created, m.pod.index));
     found
 }
 
-/// Returns how many more members have to join the shard until none is outdated.
+/// Returns how many more replacements the shard needs to be fully up to date.
 pub(crate) fn replacements_left(v: &ClusterView<'_>, shard: Shard) -> usize {
     let current = v.staying(shard).filter(|m| v.replacement_reason(m).is_none()).count();
     if v.snapshot.desired.wants(shard) { v.snapshot.desired.copies().saturating_sub(current) } else { 0 }
 }
 
-/// Returns why the cluster must have no prestarted Pods now.
+/// Returns the reason to discard all prestarted Pods, if any.
 pub(crate) fn reason_against_all(v: &ClusterView<'_>) -> Option<&'static str> {
     let desired = &v.snapshot.desired;
     let mut staying = v.all_members().filter(|m| m.is_staying());
@@ -50,7 +50,7 @@ pub(crate) fn reason_against_all(v: &ClusterView<'_>) -> Option<&'static str> {
     }
 }
 
-/// Returns why this prestarted Pod is of no use.
+/// Returns the reason to discard this prestarted Pod, if any.
 pub(crate) fn reason_against(v: &ClusterView<'_>, m: &Member<'_>) -> Option<&'static str> {
     if m.pod.is_unschedulable() {
         return Some("no worker has capacity for it before its turn");
@@ -58,8 +58,8 @@ pub(crate) fn reason_against(v: &ClusterView<'_>, m: &Member<'_>) -> Option<&'st
     (v.snapshot.now.since(m.pod.created) > LONGEST_WAIT_MS).then_some("it timed out waiting for its turn")
 }
 
-/// Whether this prestarted Pod can join now. Its address must not be listed for a former node, as
-/// for every node that gets replication enabled.
+/// Whether this prestarted Pod can join now. As with any node, replication cannot be enabled while
+/// peers list a previous node at its address.
 pub(crate) fn can_join(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.node().is_some_and(|node| !node.loading)
         && v.replacement_reason(m).is_none()

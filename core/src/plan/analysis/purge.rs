@@ -5,8 +5,8 @@ use super::shards::has_slots;
 use crate::model::{DataLayout, Phase};
 use crate::view::{ClusterView, Member};
 
-/// Whether the keys still have to be purged. Before that, nothing is moved or replaced for the
-/// change.
+/// Whether the keys still have to be purged. Until they are, the spec change moves no slots and
+/// replaces no Pods.
 pub fn is_purge_pending(v: &ClusterView<'_>) -> bool {
     let desired = &v.snapshot.desired;
     let differs = v.snapshot.recorded.shape.as_ref().is_some_and(|was| {
@@ -16,17 +16,17 @@ pub fn is_purge_pending(v: &ClusterView<'_>) -> bool {
     desired.purge
         && v.snapshot.recorded.formation_complete
         && !desired.deleting
-        // A restore waits for the wanted layout, and begins with empty shards itself.
+        // A restore needs no purge: it waits for the desired layout and starts with empty shards.
         && v.snapshot.recorded.restore.is_none()
         && differs
         && !has_wanted_layout(v)
 }
 
-/// Whether the keys were purged for the present spec, so that replacing one shard after another
-/// would protect nothing.
+/// Whether the keys were purged for the current spec, so that there is no need to update one shard at a
+/// time.
 ///
-/// If no member has an older revision, no purge was made for new Pods: the recorded layout belongs to a
-/// settled cluster, whose Pods can be outdated for other reasons.
+/// If no member has an older revision, there was no purge for a rolling update. The recorded layout
+/// then just describes the steady state, in which Pods can be outdated for other reasons.
 pub(crate) fn was_purged(v: &ClusterView<'_>) -> bool {
     let has_earlier_revision = |m: &Member<'_>| needs_purge(v, m) && m.pod.revision != v.snapshot.revision;
     v.snapshot.desired.purge
@@ -34,7 +34,7 @@ pub(crate) fn was_purged(v: &ClusterView<'_>) -> bool {
         && v.all_members().any(has_earlier_revision)
 }
 
-/// Returns the layout to record after this pass, meaning the one that the data is distributed for.
+/// Returns the layout to record after this pass, which is the layout that the data currently follows.
 pub fn layout_to_record(v: &ClusterView<'_>) -> Option<DataLayout> {
     if v.snapshot.recorded.formation_complete && has_wanted_layout(v) {
         Some(wanted_layout(v))
@@ -47,7 +47,7 @@ pub(crate) fn wanted_layout(v: &ClusterView<'_>) -> DataLayout {
     DataLayout { shards: v.snapshot.desired.shards, revision: v.snapshot.revision.clone() }
 }
 
-/// Whether exactly the wanted shards have slots, and no rolling update is left to do.
+/// Whether exactly the desired shards have slots and no rolling update is pending.
 pub(crate) fn has_wanted_layout(v: &ClusterView<'_>) -> bool {
     v.shards().all(|(shard, _)| has_slots(v, shard) == v.snapshot.desired.wants(shard))
         && v.snapshot.recorded.shards_with_slots.iter().all(|shard| v.snapshot.desired.wants(*shard))

@@ -18,22 +18,22 @@ use crate::view::{ClusterView, Member};
 /// A node that was in service counts as failed if it exits within this many milliseconds of its start.
 const QUICK_MS: i64 = 10_000;
 
-/// The same for a node that was never in service or was killed, in milliseconds. The cause is its
-/// data or its load, and the next Pod inherits both.
+/// Like [`QUICK_MS`], for a node that was killed or never entered service. The cause is then its data
+/// or load, and the next Pod inherits both.
 const EARLY_MS: i64 = 600_000;
 
-/// The delay after the second failure in a row, in milliseconds. It doubles with each further one.
-/// There is no delay after the first failure.
+/// The delay after the second consecutive failure, in milliseconds. It doubles with each further
+/// failure. There is no delay after the first failure.
 const PAUSE_MS: i64 = 1_000;
 
-/// The same delay if no copy is missing, or if each attempt costs the primary a full sync, in
-/// milliseconds. It is the first backoff of the kubelet.
+/// Replaces [`PAUSE_MS`] if no copy is missing or each attempt costs the primary a full sync, in
+/// milliseconds. It matches the kubelet's initial backoff.
 const LONG_PAUSE_MS: i64 = 10_000;
 
 /// The maximum delay, in milliseconds. It matches the kubelet's maximum container backoff.
 const LONGEST_MS: i64 = 300_000;
 
-/// Returns how a Pod failed, as a part of a message.
+/// Returns a message fragment that describes how the Pod failed.
 pub(crate) fn failure_description(m: &Member<'_>) -> &'static str {
     match m.pod.phase {
         _ if m.pod.killed => "was killed shortly after starting",
@@ -42,8 +42,8 @@ pub(crate) fn failure_description(m: &Member<'_>) -> &'static str {
     }
 }
 
-/// Returns the number of failures in a row, including the end of this Pod, or 0 if it did not fail.
-/// A Pod of an earlier spec proves nothing about the present one.
+/// Returns the number of consecutive failures including this Pod's, or 0 if it did not fail. Pods from
+/// an earlier revision are ignored, since they say nothing about the current spec.
 pub(crate) fn failures_in_a_row(v: &ClusterView<'_>, m: &Member<'_>) -> u16 {
     let Phase::Finished { ran_ms, .. } = m.pod.phase else { return 0 };
     let bound = if m.is_in_service() && !m.pod.killed { QUICK_MS } else { EARLY_MS };
@@ -51,12 +51,12 @@ pub(crate) fn failures_in_a_row(v: &ClusterView<'_>, m: &Member<'_>) -> u16 {
     if failed { m.pod.failures.saturating_add(1) } else { 0 }
 }
 
-/// Returns the number of failures in a row before the next Pod of the shard.
+/// Returns the consecutive failure count that the shard's next Pod inherits.
 pub(crate) fn failures_before_next_pod(v: &ClusterView<'_>, shard: Shard) -> u16 {
     v.members(shard).iter().map(|m| failures_in_a_row(v, m)).max().unwrap_or(0)
 }
 
-/// Returns how many milliseconds after the end of this Pod the next one is created.
+/// Returns the backoff between this Pod's exit and the next Pod's creation, in milliseconds.
 pub(crate) fn pause_ms(v: &ClusterView<'_>, m: &Member<'_>) -> i64 {
     let failures = failures_in_a_row(v, m);
     if failures < 2 {
@@ -68,28 +68,27 @@ pub(crate) fn pause_ms(v: &ClusterView<'_>, m: &Member<'_>) -> i64 {
     doubled_delay(first, u32::from(failures - 2), LONGEST_MS)
 }
 
-/// Whether the next Pod still has to wait after the end of this one.
+/// Whether the backoff after this Pod's exit is still running.
 pub(crate) fn delays_next_pod(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Phase::Finished { at, .. } = m.pod.phase else { return false };
     v.snapshot.now.since(at) < pause_ms(v, m)
 }
 
-/// Returns the member that was created after this ended Pod.
+/// Returns the newest up-to-date member created since this exited Pod.
 pub(crate) fn replacement_of<'v, 'a>(v: &'v ClusterView<'a>, m: &Member<'_>) -> Option<&'v Member<'a>> {
     v.staying(m.pod.shard)
         .filter(|next| v.replacement_reason(next).is_none() && next.pod.created >= m.pod.created)
         .max_by_key(|next| next.pod.created)
 }
 
-/// Whether no other Pod of its shard has failed after it.
+/// Whether this Pod is its shard's most recent failure.
 pub(crate) fn is_last_failure(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let rank = |m: &Member<'_>| (failures_in_a_row(v, m), m.pod.created, m.pod.index);
     v.members(m.pod.shard).iter().all(|other| rank(other) <= rank(m))
 }
 
-/// Whether the Pod is kept to explain the failures of its shard. It failed last, and its
-/// replacement does not exist yet. From the second failure on, or if it lacked a module, it is kept
-/// until the replacement is in service.
+/// Whether the Pod is kept for diagnosis: it is the shard's most recent failure and has no replacement
+/// yet. After repeated failures or a missing module, it is kept until the replacement is in service.
 pub(crate) fn is_kept_for_diagnosis(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let failures = failures_in_a_row(v, m);
     if failures == 0 || !is_last_failure(v, m) {
@@ -101,14 +100,13 @@ pub(crate) fn is_kept_for_diagnosis(v: &ClusterView<'_>, m: &Member<'_>) -> bool
     }
 }
 
-/// Returns the first shard with a failed Pod. A change of the spec is tried only there until a new
-/// Pod is in service.
+/// Returns the first shard with a failed Pod. A spec change is confined to that shard until a new Pod
+/// is in service.
 pub(crate) fn first_failing_shard(v: &ClusterView<'_>) -> Option<Shard> {
     v.all_members().find(|m| !m.pod.terminating && failures_in_a_row(v, m) > 0).map(|m| m.pod.shard)
 }
 
-/// Whether the worker of this Pod has killed it for lack of memory, or evicted it. Another worker
-/// may have more memory.
+/// Whether the Pod was `OOMKilled` or evicted. Another worker may have more memory.
 pub(crate) fn was_squeezed_out(m: &Member<'_>) -> bool {
     let ended = matches!(m.pod.phase, Phase::Finished { .. });
     ended && m.pod.problem.as_ref().is_some_and(|t| matches!(t.reason.as_str(), "OOMKilled" | "Evicted"))

@@ -8,20 +8,20 @@ use crate::view::{ClusterView, Member};
 /// The progress of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum HandOverProgress {
-    /// It can never be done: the reason, and what to write instead.
+    /// The request is invalid. The message explains why, and how to fix the annotation.
     Refused(String),
-    /// It is not recorded in the status yet.
+    /// The request is not recorded in the status yet.
     New {
         /// The current primary.
         leads: PodName,
     },
-    /// It is still to be done: what it waits for.
+    /// The failover is pending. The message says what it is waiting for.
     Pending(String),
-    /// It was done.
+    /// The failover has completed.
     Done(String),
 }
 
-/// Returns the shard that the request is about. The user decides which member leads it.
+/// Returns the shard that the request targets. Its primary is the user's choice.
 pub(crate) fn requested_shard(v: &ClusterView<'_>) -> Option<Shard> {
     requested_target(v, v.snapshot.requests.hand_over.as_ref()?).ok().map(|(shard, _)| shard)
 }
@@ -65,7 +65,7 @@ fn progress_of(v: &ClusterView<'_>, request: &HandOverRequest) -> HandOverProgre
     ))
 }
 
-/// Returns the replica that the request asks for, if it can take over now.
+/// Returns the requested replica, if it can take over now.
 pub(crate) fn requested_successor<'v, 'a>(v: &'v ClusterView<'a>) -> Option<&'v Member<'a>> {
     let (shard, named) = requested_target(v, v.snapshot.requests.hand_over.as_ref()?).ok()?;
     let mut candidates = failover_candidates(v, shard).into_iter();
@@ -82,7 +82,7 @@ pub(crate) fn is_done(request: &HandOverRequest, primary: &Member<'_>, to: Optio
     }
 }
 
-/// The shard, and the member that should lead it if the annotation names one.
+/// The shard, and the member to promote if the annotation names one.
 pub(crate) type RequestedTarget<'v, 'a> = (Shard, Option<&'v Member<'a>>);
 
 pub(crate) fn requested_target<'v, 'a>(

@@ -1,4 +1,4 @@
-//! The facts that let a rewind advance.
+//! The preconditions for each phase of a rewind.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ use crate::model::transfer::{RewindPhase, RewindRecord, RewindRequest, Work, fin
 use crate::model::{Fingerprint, Moment, Snapshot};
 use crate::view::{ClusterView, Member};
 
-/// Returns the request in an annotation if it is new, or `None` if it is the recorded one.
+/// Parses the rewind annotation. Returns `None` if the request is already recorded.
 ///
 /// # Errors
-/// Why the annotation is ignored.
+/// Returns the reason if the annotation must be ignored.
 pub fn new_request(
     annotation: &str,
     uid: &str,
@@ -36,7 +36,7 @@ pub fn new_request(
     }
 }
 
-/// Returns the journal's report if a restore would lead to the current data.
+/// Returns the journal's report if a restore would reproduce the current data.
 fn healthy_journal(s: &Snapshot) -> Option<&JournalReport> {
     if s.rewind_without_backup().is_some() || is_changing_storage(s) {
         return None;
@@ -44,14 +44,14 @@ fn healthy_journal(s: &Snapshot) -> Option<&JournalReport> {
     journal_report(s).filter(|report| report.is_whole && report.problem.is_none())
 }
 
-/// Returns what keeps a rewind to this time from going ahead now.
+/// Returns what currently blocks a rewind to this time.
 pub(crate) fn obstacle(v: &ClusterView<'_>, to: Moment) -> Option<&'static str> {
     let s = v.snapshot;
     let serves_all = v.owned_slots().is_all() && s.recorded.restore.is_none();
     if !serves_all || s.recorded.in_sync.values().any(InSyncSet::is_in_doubt) {
         return Some("a shard is being repaired");
     }
-    // Such a node could not be closed, and would go on serving the discarded data.
+    // An unresponsive node cannot be closed, and would keep serving the discarded data.
     if v.all_members().any(|member| may_hold_copy(v, member)) {
         return Some("a node is not responding");
     }
@@ -97,7 +97,7 @@ pub(crate) fn closed_offsets(v: &ClusterView<'_>) -> Option<BTreeMap<String, u64
     Some(ends.map(|end| (end.id.clone(), end.offset)).collect())
 }
 
-/// Returns a time whose restore has every write up to these offsets.
+/// Returns a restore time that includes every write up to these offsets.
 pub(crate) fn time_covering(s: &Snapshot, offsets: &BTreeMap<String, u64>) -> Option<Moment> {
     let report = healthy_journal(s)?;
     let is_stored = offsets.iter().all(|(id, offset)| report.restorable.get(id) >= Some(offset));

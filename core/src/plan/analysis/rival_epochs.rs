@@ -1,4 +1,5 @@
-//! The config epochs that nodes across a partition may reach after their primaries were replaced.
+//! The config epochs that nodes on the other side of a partition may reach after the operator has
+//! replaced their primaries.
 //!
 //! A partitioned majority elects replicas to replace the remaining primaries, and the target of an atomic
 //! slot migration takes a new epoch without a vote. When the partition heals, such a node wins if its epoch
@@ -13,8 +14,8 @@ use crate::view::{ClusterView, Member};
 /// Extra epochs that the other side may use beyond one per primary, for example in failed elections.
 const SPARE_EPOCHS: u64 = 4;
 
-/// Returns the highest epoch that a node across a partition may have, unless all primaries are above
-/// it.
+/// Returns the highest epoch that a partitioned node may have, or `None` if all primaries already
+/// exceed it.
 pub(crate) fn epoch_to_exceed(v: &ClusterView<'_>) -> Option<u64> {
     let before = v.snapshot.history.epoch_before_loss?;
     let (lost, kept): (Vec<Shard>, Vec<Shard>) =
@@ -25,7 +26,7 @@ pub(crate) fn epoch_to_exceed(v: &ClusterView<'_>) -> Option<u64> {
     }
     let has_cut_off_replica = kept.iter().flat_map(|shard| v.members(*shard)).any(|m| may_hold_copy(v, m));
     let may_elect = lost.len() >= election_quorum(v) && has_cut_off_replica;
-    // A primary gets a higher epoch only by outbidding another one.
+    // A primary can only bump its epoch past another primary's, so at least two must respond.
     let may_import = v.snapshot.history.was_migrating_at_loss && v.responding_owners().count() >= 2;
     if !may_elect && !may_import {
         return None;

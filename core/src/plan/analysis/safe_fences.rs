@@ -1,8 +1,9 @@
-//! The fences of `Safe`: which nodes need a standing `min-replicas-to-write`, and when a lost primary is known to
-//! reject writes.
+//! Fencing in `Safe` mode: which nodes need a permanent `min-replicas-to-write`, and when a lost
+//! primary is known to reject writes.
 //!
-//! A primary that is cut off from the majority stops by itself after the node timeout. Only nodes for which that
-//! rule fails get a fence, so a cluster that is spread widely enough never needs the operator to accept writes.
+//! A primary that is partitioned from the majority stops serving after the node timeout. Only nodes
+//! without that protection get a fence, so a cluster that is spread widely enough can accept writes
+//! without the operator.
 
 use super::failure_domains::FailureDomains;
 use super::fences::has_suspended_timeout;
@@ -16,7 +17,8 @@ use crate::model::step::StopEvidence;
 use crate::model::{NodeId, Shard, Slots, Snapshot};
 use crate::view::{ClusterView, Member};
 
-/// Returns how many replicas an in-sync member should need to accept writes. `others` are the rest of its set.
+/// Returns how many replicas an in-sync member should require to accept writes. `others` are the other
+/// members of its in-sync set.
 pub(crate) fn wanted_fence<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
@@ -27,7 +29,8 @@ pub(crate) fn wanted_fence<'a>(
     if !v.snapshot.desired.failover.is_safe || !is_apart || !could_serve_in_isolation(v, domains, member) {
         return 0;
     }
-    // One more than would be cut off together with it. Extra members of a rolling update are about to leave.
+    // Require one more replica than shares its failure domain. Cap that at `spec.replicas`, because a
+    // rolling update's extra members are about to leave.
     let in_domain = others.iter().filter(|other| domains.of(other) == domains.of(member)).count();
     let needed = u16::try_from((in_domain + 1).min(others.len())).unwrap_or(u16::MAX);
     needed.min(v.snapshot.desired.replicas)
@@ -54,7 +57,8 @@ pub(crate) fn recorded_fence(s: &Snapshot, member: &Member<'_>) -> u16 {
     set.id_of(member.pod).map_or(0, |id| set.fence_of(id))
 }
 
-/// Whether the node timeout is not what keeps this primary from serving beside a promoted replica.
+/// Whether this primary is protected from split brain even without the node timeout: it is fenced, or
+/// has no replica that could be promoted.
 pub(crate) fn is_safe_without_timeout(s: &Snapshot, primary: &Member<'_>) -> bool {
     recorded_fence(s, primary) > 0
         || recorded_set(s, primary.pod.shard).is_some_and(|set| set.members.len() == 1)
@@ -70,7 +74,7 @@ pub(crate) fn how_it_stops<'a>(
     let is_fenced = if domains.is_majority_missing() {
         is_lost_majority_fenced(v, domains)
     } else if fence_of(v, primary) == 0 {
-        // A node timeout is only suspended behind a fence.
+        // The node timeout applies, because it is only ever suspended on fenced nodes.
         return Some((StopEvidence::Minority, s.desired.minority_stops_after_ms()));
     } else {
         lacks_replicas(v, primary)
@@ -83,7 +87,8 @@ pub(crate) fn how_it_stops<'a>(
     if is_fenced { Some((StopEvidence::Fence, FENCED_AFTER_MS + delay_ms)) } else { None }
 }
 
-/// Returns for how many more milliseconds a primary that the majority cannot reach may accept writes.
+/// Returns how much longer a primary that is partitioned from the majority may accept writes, in
+/// milliseconds.
 pub(crate) fn remaining_in_minority_ms(s: &Snapshot, primary: &NodeId) -> Option<i64> {
     Some(s.desired.minority_stops_after_ms() - s.now.since(*s.history.outnumbered_since.get(primary)?))
 }
@@ -93,7 +98,7 @@ fn fence_of(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> u16 {
     set.map_or(0, |set| set.fence_of(primary.id))
 }
 
-/// Whether the primary's fence needs more replicas than can be with it.
+/// Whether the primary's fence requires more replicas than can be on its side of the partition.
 pub(crate) fn lacks_replicas<'a>(v: &ClusterView<'a>, primary: &MissingPrimary<'_, 'a>) -> bool {
     let Some(shard) = primary.shard() else { return false };
     let with_pods = v
@@ -118,21 +123,23 @@ fn count_forgotten(v: &ClusterView<'_>, shard: Shard) -> usize {
     forgotten.count()
 }
 
-/// A member that has joined the cluster may have synced without this side knowing.
+/// Whether the member may be replicating on the other side of a partition. Any member that has joined
+/// the cluster may have synced there unobserved.
 fn may_follow_unseen(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     may_hold_copy(v, member) || (may_run_unseen(v, member) && is_listed(v, member))
 }
 
-/// Whether an unreachable majority may still be serving. Replacing even a dead primary could then give this side a
-/// majority of its own.
+/// Whether an unreachable majority may still be serving. Replacing even a dead primary could then
+/// create a second majority on the operator's side.
 pub(crate) fn may_have_rival_majority<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
     v.snapshot.desired.failover.is_safe
         && domains.can_elect_behind_cut()
         && !is_lost_majority_fenced(v, domains)
 }
 
-/// Whether no node of a lost majority can serve beside a primary on this side. One takeover may restore the
-/// majority here, after which Valkey replaces the other lost primaries by itself.
+/// Whether no node in an unreachable majority can accept writes concurrently with a reachable primary.
+/// A single takeover may restore the majority on the operator's side, after which Valkey replaces the
+/// other lost primaries automatically.
 fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
     if domains.missing().iter().any(|primary| !primary.replicas.is_empty() && !lacks_replicas(v, primary)) {
         return false;

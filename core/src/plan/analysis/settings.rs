@@ -22,13 +22,13 @@ use crate::plan::algorithms::setting_spelling::corrected_spelling;
 use crate::resources::{quantity, start_settings, valkey_conf};
 use crate::view::{ClusterView, Member};
 
-/// What is to be done about one setting of the spec on one node.
+/// The action needed to apply a setting from the spec to a node.
 pub(crate) enum SettingChange {
-    /// Nothing: it is in effect.
+    /// The setting is already in effect.
     InEffect,
     /// Set it to this value.
     Set(String),
-    /// It cannot be set, for this reason, until a user corrects it. The node keeps its present
+    /// The setting is rejected for this reason until the user corrects it. The node keeps its current
     /// value.
     Refused(String),
 }
@@ -83,7 +83,7 @@ pub(crate) fn setting_change(
     SettingChange::Refused(format!("Valkey {} rejects {key} {value:?}: {words}; {advice}", node.version))
 }
 
-/// The number of characters of an error message of Valkey that are reported.
+/// The maximum number of characters quoted from a Valkey error message.
 const REPORTED_CHARACTERS: usize = 400;
 
 /// Whether the setting is in the configuration file that nodes start with.
@@ -97,8 +97,8 @@ fn lower_memory_limit(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64> {
     [member.pod.memory_limit, valkey_conf::memory_limit(&v.snapshot.desired)].into_iter().flatten().min()
 }
 
-/// Returns why this `maxmemory` cannot be set: a node that may keep more data than its memory limit
-/// is killed. No limit at all (0) is allowed, as a decision of the user.
+/// Returns why this `maxmemory` is rejected: a value above the memory limit would get the node
+/// `OOMKilled`. Unlimited (0) is accepted as a deliberate choice.
 fn maxmemory_refusal(v: &ClusterView<'_>, member: &Member<'_>, key: &str, value: &str) -> Option<String> {
     let limit = lower_memory_limit(v, member).filter(|_| key == MAXMEMORY)?;
     let most = setting_values::parse_bytes(value).filter(|most| *most > limit)?;
@@ -109,14 +109,14 @@ fn maxmemory_refusal(v: &ClusterView<'_>, member: &Member<'_>, key: &str, value:
     ))
 }
 
-/// Whether the member is a replica that has no keys yet. It must refuse reads, because it would say
-/// that existing keys do not exist.
+/// Whether the member is a replica that has no keys yet. It must reject reads, because it would report
+/// existing keys as missing.
 fn lacks_data(member: &Member<'_>) -> bool {
     member.link().is_some_and(|(_, link)| !link.in_sync()) && member.node().is_some_and(|node| node.keys == 0)
 }
 
-/// Returns the setting that keeps a replica from answering before its first sync, or the default
-/// after it. `None` if the spec decides.
+/// Returns the value for [`SERVE_STALE_DATA`]: `no` before a replica's first sync, and the default
+/// afterwards. Returns `None` to leave the setting to the spec.
 pub(crate) fn stale_data_setting(v: &ClusterView<'_>, member: &Member<'_>) -> Option<&'static str> {
     if lacks_data(member) {
         return Some("no");
@@ -125,8 +125,8 @@ pub(crate) fn stale_data_setting(v: &ClusterView<'_>, member: &Member<'_>) -> Op
     (has_data && !v.snapshot.desired.config.contains_key(SERVE_STALE_DATA)).then_some("yes")
 }
 
-/// Returns the settings that keep a node within its memory and without files, except those that the
-/// spec sets instead.
+/// Returns the settings that keep a node diskless and within its memory limit, except those that the
+/// spec overrides.
 pub(crate) fn memory_settings(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -162,11 +162,11 @@ pub(crate) fn memory_settings(
     all
 }
 
-/// Returns the settings that differ between a closed and an open member, except those that the spec
-/// sets instead.
+/// Returns the settings that differ between closed and open members, except those that the spec
+/// overrides.
 ///
-/// A closed member may use the memory of its clients for data. Otherwise the backup of a full node
-/// would not fit beside the buffers of the restore.
+/// A closed member may use its client buffer budget for data. Otherwise a full node's backup would not
+/// fit alongside the restore's buffers.
 pub(crate) fn restore_settings(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -179,7 +179,7 @@ pub(crate) fn restore_settings(
         let imports = is_closed
             && recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create)
             && desired.restore.as_ref().is_some_and(|restore| matches!(restore.work, Work::Import(_)));
-        // The Pod of a restore switches it on by itself if it finds a journal to replay.
+        // A restore Pod enables import mode itself if it finds a journal to replay.
         if imports || !is_closed {
             all.insert(IMPORT_MODE.to_owned(), if imports { "yes" } else { "no" }.to_owned());
         }
@@ -197,8 +197,9 @@ pub(crate) fn restore_settings(
     all
 }
 
-/// Returns the `maxmemory` of a closed member whose spec sets one, if a journal may be replayed into it. A
-/// node evicts nothing meanwhile, so the data of a full cache needs room beside the buffers of the replay.
+/// Returns a raised `maxmemory` for a closed member if the spec sets `maxmemory` and a journal may be
+/// replayed. Nodes do not evict during a replay, so a full cache needs extra room for the replay
+/// buffers.
 fn maxmemory_for_replay(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64> {
     let s = v.snapshot;
     let own = setting_values::parse_bytes(setting_values::without_quotes(s.desired.config.get(MAXMEMORY)?))?;
@@ -232,8 +233,8 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
     }
 }
 
-/// Whether `maxmemory` follows the memory limit. A value of the spec that cannot be set changes
-/// nothing, unless the present value is too high.
+/// Whether `maxmemory` is derived from the memory limit. If the spec's value is rejected, the current
+/// value is kept unless it is too high.
 fn maxmemory_follows_limit(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, limit: u64) -> bool {
     let Some(asked) =
         v.snapshot.desired.config.get(MAXMEMORY).map(|value| setting_values::without_quotes(value))
@@ -246,7 +247,7 @@ fn maxmemory_follows_limit(v: &ClusterView<'_>, member: &Member<'_>, node: &Node
     waits_for_smaller_member(v, member) || (!is_taken && !now.is_some_and(|now| (1..=limit).contains(&now)))
 }
 
-/// Whether the spec's `maxmemory` fits this member, but not another one of its shard.
+/// Whether the spec's `maxmemory` fits this member but exceeds another shard member's memory limit.
 fn waits_for_smaller_member(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let Some(asked) = v.snapshot.desired.config.get(MAXMEMORY) else { return false };
     let Some(asked) = setting_values::parse_bytes(setting_values::without_quotes(asked)) else {

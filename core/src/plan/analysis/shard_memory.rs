@@ -1,5 +1,5 @@
-//! Keeps a shard's data within its smallest member. Replicas ignore `maxmemory`, so one with a lower memory limit
-//! than its primary is `OOMKilled` instead of rejecting writes.
+//! Limits a shard's data to what its smallest member can hold. Replicas ignore `maxmemory`, so a
+//! replica with a lower memory limit than its primary is `OOMKilled` instead of rejecting writes.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use crate::model::valkey_config::{BACKLOG, MAXMEMORY};
 use crate::model::{NodeReport, Shard};
 use crate::view::{ClusterView, Member};
 
-/// Returns the lowest memory limit of the shard's members, in bytes. One that is leaving counts for as long as it
-/// replicates.
+/// Returns the lowest memory limit among the shard's members, in bytes. A departing member counts as
+/// long as it is replicating.
 pub(crate) fn smallest_limit(v: &ClusterView<'_>, shard: Shard) -> Option<u64> {
     let holds_data =
         |member: &&Member<'_>| member.link().is_some() || (member.is_staying() && !is_leaving(member));
@@ -36,7 +36,7 @@ pub(crate) fn largest_backlog(v: &ClusterView<'_>, shard: Shard) -> u64 {
 /// can be promoted at any time.
 pub(crate) fn default_maxmemory(v: &ClusterView<'_>, member: &Member<'_>, limit: u64) -> u64 {
     let shard = member.pod.shard;
-    // Lowering it below the data would evict keys or stop writes.
+    // Lowering `maxmemory` below the data size would evict keys or block writes.
     let mut most = match overfull_member(v, shard).and_then(present_maxmemory) {
         Some(present) => present,
         None => data_share(smallest_limit(v, shard).unwrap_or(limit)),
@@ -48,7 +48,7 @@ pub(crate) fn default_maxmemory(v: &ClusterView<'_>, member: &Member<'_>, limit:
     most.min(data_share(limit))
 }
 
-/// Returns a member that already holds more than the smallest one of its shard is sized for.
+/// Returns a member that already holds more data than the shard's smallest member is sized for.
 pub(crate) fn overfull_member<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Option<&'v Member<'a>> {
     let room = data_share(smallest_limit(v, shard)?);
     let overfull = v.members(shard).iter().filter(|member| {

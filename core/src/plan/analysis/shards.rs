@@ -16,14 +16,14 @@ pub(crate) fn duplicate_owners<'v, 'a>(
     owners.filter(move |(_, n)| !n.slots().is_empty() && Some(&n.id) != leader)
 }
 
-/// Whether another node claims some slots of this one, or is listed with them.
+/// Whether another node claims or is listed with any of this node's slots.
 pub(crate) fn has_disputed_slots(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     v.responding_owners().any(|other| other.id != node.id && other.slots().overlaps(node.slots()))
         || v.peer_lists().lines().any(|(id, peer)| *id != node.id && peer.slots.overlaps(node.slots()))
 }
 
-/// Whether this shard of the formed cluster has slots. If every slot has an owner that replies, a
-/// shard without an owner has none.
+/// Whether the shard has slots in a formed cluster. The status is only consulted while some slots have
+/// no responsive owner.
 pub(crate) fn has_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
     let recorded = || {
         if v.snapshot.recorded.shards_with_slots.is_empty() {
@@ -40,7 +40,7 @@ pub(crate) fn has_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
 pub(crate) fn count_shards_with_slots(v: &ClusterView<'_>) -> u16 {
     let owners = v.responding().filter(|(_, n)| !n.slots().is_empty());
     let seen = owners.map(|(m, _)| m.pod.shard.0.saturating_add(1)).max().unwrap_or(0);
-    // Nothing is observed and nothing is recorded: only the spec is left.
+    // Fall back to the spec if no shards are observed or recorded.
     match seen.max(v.snapshot.recorded.shards_with_slots.last().map_or(0, |s| s.0.saturating_add(1))) {
         0 => v.snapshot.desired.shards,
         have => have,
@@ -57,27 +57,26 @@ pub(crate) fn recorded_layout<'a>(v: &ClusterView<'a>, shards: u16) -> Option<&'
     balance_record(v).map(|record| &record.layout).filter(|layout| layout.len() == usize::from(shards))
 }
 
-/// Whether slots move to this number of shards only after the status has a layout for it.
+/// Whether slot migration must wait until the status has a layout for this shard count.
 pub(crate) fn awaits_layout_for(v: &ClusterView<'_>, shards: u16) -> bool {
     let keeps_layout = |is_automatic| is_automatic || balance_record(v).is_some();
     v.snapshot.desired.balance.is_some_and(|settings| keeps_layout(settings.is_automatic))
         && recorded_layout(v, shards).is_none()
 }
 
-/// Returns the moves from these owners to the recorded layout for this number of shards, or else to
-/// even numbers of slots.
+/// Returns the moves from `owners` to the recorded layout for this shard count, or else to equal slot
+/// counts.
 pub(crate) fn moves_for_shards(v: &ClusterView<'_>, owners: &Layout, shards: u16) -> Vec<SlotMove> {
     recorded_layout(v, shards)
         .map_or_else(|| balancing_moves(owners, shards), |layout| moves_between(owners, layout))
 }
 
-/// Returns the slots that no node owns and for which none lists an owner.
+/// Returns the slots that no node claims and no peer list assigns.
 pub(crate) fn orphaned_slots(v: &ClusterView<'_>) -> Slots {
     Slots::all().minus(v.owned_slots()).minus(&v.peer_lists().all_slots())
 }
 
-/// Whether the cluster is formed and should have this shard, which has no slots yet or no slots any
-/// more.
+/// Whether the cluster is formed and this shard is in the spec but currently has no slots.
 pub(crate) fn is_new_shard(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.snapshot.recorded.formation_complete && v.snapshot.desired.wants(shard) && !has_slots(v, shard)
 }
@@ -98,11 +97,11 @@ pub(crate) fn primary_or_designated<'v, 'a>(
     })
 }
 
-/// Whether other shards were given all slots during the formation. This shard gets its own slots
-/// when the formation is complete.
+/// Whether formation has already assigned all slots to other shards. This shard gets its slots once
+/// formation completes.
 ///
-/// Until then its members form a shard all the same: a replica of a primary that died would keep
-/// the nodes from ever agreeing on the cluster.
+/// Its members are still attached to a primary in the meantime, because a replica of a dead primary
+/// would prevent the nodes from ever agreeing on the topology.
 pub(crate) fn is_late_shard(v: &ClusterView<'_>, shard: Shard) -> bool {
     !v.snapshot.recorded.formation_complete
         && v.snapshot.recorded.formation_started
@@ -110,10 +109,11 @@ pub(crate) fn is_late_shard(v: &ClusterView<'_>, shard: Shard) -> bool {
         && v.owned_slots().is_all()
 }
 
-/// Returns the member that will own the slots of the shard: the one that already has replicas, or
-/// else the one that spreads the primaries evenly over the workers.
+/// Returns the member that will own the shard's slots: the member that already has replicas, or else
+/// the choice that spreads primaries evenly across workers.
 pub(crate) fn designated_primary<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Option<&'v Member<'a>> {
-    // Otherwise a typo such as `shards: 1000` would slow down every pass, and failovers with it.
+    // Return early, or a typo such as `shards: 1000` would slow down every reconciliation and delay
+    // failovers.
     if v.members(shard).is_empty() {
         return None;
     }

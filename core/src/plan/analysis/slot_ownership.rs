@@ -13,10 +13,11 @@ use crate::plan::analysis::shards::{self, count_shards_with_slots, has_slots};
 use crate::plan::analysis::slot_sizes::{awaits_sizes, bytes_in};
 use crate::view::{ClusterView, Member};
 
-/// Whether slots are on their way to or from a member of this shard. A hand-over would end the slot
-/// migration: its slots stay where they were, and all of it is repeated (measured).
+/// Whether slots are migrating to or from this shard. A planned failover would cancel the migration:
+/// the slots stay on the source, and the migration starts over (measured).
 ///
-/// Partly migrated slots that have stalled do not count. Replicas know them, and take them over.
+/// Stalled key-by-key migrations do not count, because a promoted replica inherits the partly migrated
+/// slots.
 pub fn is_migrating_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
     let has_stalled = v.snapshot.history.stalls.involve(shard);
     let advances = |node: &NodeReport| node.runs_slot_migration() || (node.is_moving_slots() && !has_stalled);
@@ -25,9 +26,9 @@ pub fn is_migrating_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
 
 /// Returns the slots of each shard when all running migrations have ended.
 ///
-/// A shard whose owner does not reply keeps the slots that the status lists for it, and shares those
-/// that nobody is known to own. The others are balanced around it. The result is `None` while slots change their owner: the nodes are queried
-/// one after another, so that their reports do not match then.
+/// A shard with an unresponsive owner keeps the slots recorded in the status, plus a share of the slots
+/// with no known owner. The other shards are balanced around it. Returns `None` while ownership is
+/// changing, because the nodes are queried at different times and their reports are then inconsistent.
 pub(crate) fn owners_after_migration(v: &ClusterView<'_>) -> Option<BTreeMap<Shard, Slots>> {
     let mut out: BTreeMap<Shard, Slots> = BTreeMap::new();
     let mut claims: u32 = 0;
@@ -95,20 +96,18 @@ fn first_slots(slots: &Slots, count: u16) -> Slots {
     }))
 }
 
-/// Whether the target can read the keys of the source. Versions before 9.0 refuse the keys of newer
-/// ones, which have another format (measured: `MIGRATE` from 9.1.2 to 8.1.1). The other direction
-/// works.
+/// Whether the target can read the source's keys. Versions before 9.0 reject keys from newer versions,
+/// which use a different format (measured: `MIGRATE` from 9.1.2 to 8.1.1). The other direction works.
 pub(crate) fn can_import_from(target: &NodeReport, source: &NodeReport) -> bool {
     source.version < SLOT_MIGRATION_SINCE || target.version >= SLOT_MIGRATION_SINCE
 }
 
-/// Whether the target has the version and the modules for all keys that the source may have.
+/// Whether the target's version and modules support every key that the source may have.
 pub(crate) fn can_read_all_keys(target: &NodeReport, source: &NodeReport) -> bool {
     can_import_from(target, source) && target.modules.first_missing(&source.modules).is_none()
 }
 
-/// Whether the shard must give its slots away, but some slot owners of the spec could not read its
-/// keys.
+/// Whether the shard is being removed, but a remaining primary cannot read its keys.
 pub(crate) fn has_unreadable_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
     let Some((_, node)) = v.primary(shard) else { return false };
     !v.snapshot.desired.wants(shard) && wanted_primaries(v).any(|there| !can_read_all_keys(there, node))
@@ -119,14 +118,14 @@ pub(crate) fn is_too_old(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     wanted_primaries(v).any(|owner| !can_read_all_keys(node, owner))
 }
 
-/// Returns the primaries of the shards of the spec.
+/// Returns the primaries of the desired shards.
 pub(crate) fn wanted_primaries<'v, 'a>(
     v: &'v ClusterView<'a>,
 ) -> impl Iterator<Item = &'a NodeReport> + use<'v, 'a> {
     v.snapshot.desired.shards().filter_map(|shard| v.primary(shard)).map(|(_, node)| node)
 }
 
-/// Returns how many slots are not where they should be yet, including those on their way.
+/// Returns how many slots have yet to move, including migrations in progress.
 pub fn slots_left(v: &ClusterView<'_>) -> u16 {
     let wanted = wanted_moves(v);
     let open: u16 = running_migrations(v).iter().map(|(_, _, s)| s.len()).sum();
@@ -140,13 +139,13 @@ pub fn bytes_left(v: &ClusterView<'_>) -> u64 {
     open.chain(wanted).filter_map(|(from, slots)| Some(bytes_in(v, v.primary(from)?.1, &slots))).sum()
 }
 
-/// Returns all slot moves that are needed. There are none if their layout does not fit.
+/// Returns all required slot moves, or none if the resulting layout would not fit in memory.
 pub(crate) fn wanted_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
     checked_moves(v).unwrap_or_default()
 }
 
-/// Returns the moves to the wanted layout, except those from and to shards with two slot owners,
-/// which are merged first. There are none while keys have to be purged or shards are closed.
+/// Returns the moves to the desired layout. Shards with two slot owners are skipped until the owners
+/// are merged. Returns no moves while a purge is pending or shards are closed.
 ///
 /// A recorded layout skips moves that no longer fit, unless they empty a shard that is being removed or give
 /// a shard its first slots. Until a layout is recorded and the sizes are measured, nothing is checked and
@@ -175,7 +174,7 @@ pub(crate) fn checked_moves(v: &ClusterView<'_>) -> Result<Vec<SlotMove>, Shorta
     Ok(moves)
 }
 
-/// Whether each shard of the spec, and no other, owns an even share of the slots.
+/// Whether the slots are spread evenly across exactly the desired shards.
 pub(crate) fn has_even_numbers(v: &ClusterView<'_>) -> bool {
     let is_even = |owners: Layout| balancing_moves(&owners, v.snapshot.desired.shards).is_empty();
     v.owned_slots().is_all()
@@ -183,8 +182,8 @@ pub(crate) fn has_even_numbers(v: &ClusterView<'_>) -> bool {
         && owners_after_migration(v).is_some_and(is_even)
 }
 
-/// Keeps one slot on each shard below `wanted` that is to give all its slots away, until it has
-/// received others. Without slots its primary would lose its vote.
+/// Trims the moves so that each of the first `wanted` shards keeps one slot until it has received
+/// others. A primary without slots would lose its vote.
 fn leave_a_slot(moves: &mut Vec<SlotMove>, owners: &Layout, wanted: u16) {
     let mut left: BTreeMap<Shard, u16> = owners.iter().map(|(shard, slots)| (*shard, slots.len())).collect();
     for m in moves.iter_mut().filter(|m| m.from.0 < wanted) {
@@ -195,17 +194,17 @@ fn leave_a_slot(moves: &mut Vec<SlotMove>, owners: &Layout, wanted: u16) {
     moves.retain(|m| !m.slots.is_empty());
 }
 
-/// Whether slots may move only after the status has a layout for the wanted number of shards.
+/// Whether slot migration must wait until the status has a layout for the desired shard count.
 pub(crate) fn awaits_layout(v: &ClusterView<'_>) -> bool {
     v.snapshot.desired.balance.is_some()
         && shards::awaits_layout_for(v, wanted_shards(v))
         && (shards::balance_record(v).is_some() || !wanted_moves(v).is_empty())
 }
 
-/// Returns those of the [`wanted_moves`] that may begin now.
+/// Returns the [`wanted_moves`] that may start now.
 ///
-/// A layout can make one shard both a source and a target. It is only one of them at a time,
-/// because no guard paces what arrives during its fork.
+/// A layout can make a shard both a source and a target. It never acts as both at once, because the
+/// fork guard does not throttle incoming migrations.
 pub(crate) fn next_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
     if awaits_layout(v) || awaits_sizes(v) {
         return Vec::new();

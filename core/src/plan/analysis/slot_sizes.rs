@@ -50,8 +50,8 @@ pub(crate) fn migration_bytes<'m, 'a: 'm>(
     budgets.map(|budget| budget.migration).min().unwrap_or(without_limit).min(bytes_worth_a_fork(data))
 }
 
-/// Like [`migration_bytes`], for a source that has the target to itself. It may use the shares of
-/// other sources in the replica buffer of the target, unless the longer fork would delay its writers.
+/// Like [`migration_bytes`], for the target's only source. It may use the target's entire replica
+/// buffer, unless the longer fork would delay the source's writers.
 pub(crate) fn only_migration_bytes<'a>(v: &ClusterView<'_>, source: &Member<'a>, target: &Member<'a>) -> u64 {
     let Some((node, there)) = source.node().zip(target.node()) else { return 0 };
     let usual = migration_bytes(v, [source, target], data_of(node));
@@ -61,8 +61,8 @@ pub(crate) fn only_migration_bytes<'a>(v: &ClusterView<'_>, source: &Member<'a>,
     if is_unpaced && has_room(there, node, larger) { larger } else { usual }
 }
 
-/// Returns the estimated bytes in some slots of a node: their measured share of the data that it has
-/// now.
+/// Estimates the bytes in some of a node's slots by applying their measured share to its current data
+/// size.
 pub(crate) fn bytes_in(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots) -> u64 {
     let measured = &v.snapshot.valkey.sizes.latest.bytes;
     match measured.sum(node.slots()) {
@@ -71,12 +71,13 @@ pub(crate) fn bytes_in(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots) ->
     }
 }
 
-/// Like [`bytes_in`], but slots that are not measured may have all the data of their node.
+/// Like [`bytes_in`], but assumes the worst case for unmeasured slots: they hold all of the node's
+/// data.
 pub(crate) fn most_bytes_in(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots) -> u64 {
     if v.snapshot.valkey.sizes.latest.covers(node) { bytes_in(v, node, slots) } else { data_of(node) }
 }
 
-/// Returns the estimated bytes of each slot whose owner replies.
+/// Estimates the size of each slot that has a responsive owner, in bytes.
 pub(crate) fn bytes_of_slots(v: &ClusterView<'_>) -> PerSlot {
     let (measured, mut bytes) = (&v.snapshot.valkey.sizes.latest.bytes, PerSlot::default());
     for (_, node) in v.shards().filter_map(|(shard, _)| v.primary(shard)) {
@@ -93,8 +94,7 @@ fn shares_of(measured: &PerSlot, node: &NodeReport) -> (impl Fn(u16) -> u64, u64
     (move |slot| if sum == 0 { 1 } else { measured.of(slot) }, all)
 }
 
-/// Returns the first of these slots of a node that make a migration of this many bytes; at least
-/// one.
+/// Returns the leading slots that fit in a migration of `bytes`, and always at least one slot.
 pub(crate) fn first_slots_within(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots, bytes: u64) -> Slots {
     let sizes = &v.snapshot.valkey.sizes.latest;
     let within = |most: u64, amount: u64, measured: &PerSlot| {
@@ -108,13 +108,13 @@ pub(crate) fn first_slots_within(v: &ClusterView<'_>, node: &NodeReport, slots: 
     slots.iter().take(count.max(1)).collect()
 }
 
-/// Whether the target can take this many bytes of the source now. Clients may have filled it since
-/// the change began.
+/// Whether the target can currently accept this many bytes from the source. Clients may have filled it
+/// since the layout change began.
 pub(crate) fn has_room(target: &NodeReport, source: &NodeReport, bytes: u64) -> bool {
     source.memory.zip(target.memory).is_none_or(|(here, there)| can_take(&there, bytes, &here))
 }
 
-/// Returns the bytes of the keys and values of a node; 0 if it does not report them.
+/// Returns the size of a node's keys and values in bytes, or 0 if it is not reported.
 pub(crate) fn data_of(node: &NodeReport) -> u64 {
     node.memory.map_or(0, |memory| memory.data)
 }

@@ -14,14 +14,14 @@ use crate::view::{ClusterView, Member};
 /// How long a previous primary must go without redirecting a client before it may exit, in milliseconds.
 const QUIET_MS: i64 = 5_000;
 
-/// How long it goes on redirecting at most, in milliseconds. Lettuce reads the topology at most
-/// every 30 s (`adaptiveRefreshTriggersTimeout`).
+/// The maximum time that a previous primary keeps redirecting, in milliseconds. Lettuce refreshes the
+/// topology at most every 30 s (`adaptiveRefreshTriggersTimeout`).
 const LONGEST_REDIRECTING_MS: i64 = 35_000;
 
-/// How long a departing node must go without new clients once some have arrived late, in milliseconds.
+/// How long a departing node must go without new clients after a late connection, in milliseconds.
 const NO_ARRIVALS_MS: i64 = 2_500;
 
-/// Returns the primary that clients expect behind this Service, once it leads there.
+/// Returns the primary that clients expect behind this Service, once the Service routes to it.
 pub(crate) fn primary_behind<'v, 'a>(
     v: &'v ClusterView<'a>,
     target: ServiceTarget,
@@ -36,7 +36,7 @@ pub(crate) fn primary_behind<'v, 'a>(
     primary.map(|(member, _)| member).filter(|member| member.pod.place() == route.to)
 }
 
-/// Returns the Services that lead to the node or have led to it.
+/// Returns the Services that route to the node or used to.
 pub(crate) fn visits<'a>(
     v: &ClusterView<'a>,
     node: &NodeId,
@@ -44,12 +44,14 @@ pub(crate) fn visits<'a>(
     v.snapshot.history.clients.visits.get(node).into_iter().flatten().map(|(target, visit)| (*target, *visit))
 }
 
-/// Returns the time by which the other workers should have a route that has worked for the operator since `ended`.
+/// Returns when a new route should have propagated to all workers, given that it started working for
+/// the operator at `ended`.
 pub(crate) fn expected_everywhere(v: &ClusterView<'_>, ended: Moment) -> Moment {
     ended.plus_ms(v.snapshot.desired.access.min_reachable_ms.min(PATIENCE_MS))
 }
 
-/// Returns the Services whose clients may be stuck on this member, and when each has left it.
+/// Returns the Services whose clients may be stuck on this member, each with the time its route
+/// changed.
 ///
 /// A stable address only counts for a while, because some cluster clients cause redirects indefinitely.
 pub(crate) fn misleading_services(
@@ -84,13 +86,13 @@ pub fn is_watching_clients(s: &Snapshot) -> bool {
     past.activity.keys().filter_map(|node| past.visits.get(node)).any(|visits| visits.values().any(is_recent))
 }
 
-/// Whether the node has closed the connections of its clients after this moment.
+/// Whether the node has disconnected its clients since `moment`.
 pub(crate) fn has_closed_after(v: &ClusterView<'_>, node: &NodeId, moment: Moment) -> bool {
     v.snapshot.history.clients.closed_at.get(node).is_some_and(|at| *at > moment)
 }
 
-/// Whether a worker may still send new connections to this member, although another one can take
-/// them. Once its Pod is gone, such a connection would hang until the client's timeout.
+/// Whether a worker may still route new connections to this member although another member can serve
+/// them. Once its Pod is gone, such a connection would hang until the client times out.
 pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let (s, shard) = (v.snapshot, member.pod.shard);
     let has_other = if has_slots(v, shard) {
@@ -110,7 +112,7 @@ pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node:
     node.slots().is_empty() && has_other && visits(v, &node.id).any(is_in_use)
 }
 
-/// Whether clients still arrive at a node that its Services have left.
+/// Whether clients still connect to a node after its Services were rerouted.
 pub(crate) fn has_arrivals(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let used_after =
         v.snapshot.history.clients.activity.get(&node.id).and_then(|activity| activity.used_after);

@@ -13,18 +13,18 @@ use crate::resources::addresses::services;
 use crate::resources::labels;
 use crate::view::{ClusterView, Member};
 
-/// The names and ports that nodes are to announce.
+/// The hostnames and ports that nodes should announce.
 pub(crate) struct WantedEndpoints<'a> {
     internal: InsideNames,
     external: Option<ExternalNames<'a>>,
 }
 
-/// The host names of nodes that have no external name.
+/// The hostnames for nodes without an external name.
 enum InsideNames {
-    /// Host names that end with this domain.
+    /// Hostnames in this domain.
     InDomain(String),
-    /// Nodes keep their current names, because DNS or their certificates may not cover others. A node without a
-    /// name gets one in this domain, because clients are redirected to hostnames.
+    /// Nodes keep their current names, because DNS or their certificates may not cover the new names. A
+    /// node without a name gets one in this domain, because clients are redirected to hostnames.
     Kept(String),
     /// No hostnames.
     Without,
@@ -49,18 +49,18 @@ impl<'a> WantedEndpoints<'a> {
         Self { external: ExternalNames::wanted(v), ..wanted }
     }
 
-    /// Whether clients are to be referred to host names.
+    /// Whether clients should be redirected to hostnames.
     pub(crate) fn are_names(&self) -> bool {
         matches!(self.internal, InsideNames::InDomain(_) | InsideNames::Kept(_))
     }
 
-    /// Returns what this node is to announce, with an empty host for no name; `None` if it stays as
-    /// it is.
+    /// Returns the endpoint that this node should announce, or `None` to leave it unchanged. An empty
+    /// host means no hostname.
     pub(crate) fn of(&self, v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Endpoint> {
         self.with_service(v, member, node, external::target_of(v, member))
     }
 
-    /// Returns the same for a node that clients reach through this Service, or through none.
+    /// Like [`Self::of`], but assumes that clients reach the node through the Service `target`, if any.
     pub(crate) fn with_service(
         &self,
         v: &ClusterView<'_>,
@@ -122,7 +122,8 @@ fn first_label(v: &ClusterView<'_>, member: &Member<'_>, target: Option<ServiceT
     }
 }
 
-/// TLS clients see a plaintext node listed with its separate TLS port, so that port also matches.
+/// Whether the endpoints match. TLS clients see a plaintext node listed with its separate TLS port, so
+/// that port also matches.
 fn is_same(wanted: &Endpoint, shown: &Endpoint) -> bool {
     wanted.host == shown.host
         && (wanted.port == shown.port || (wanted.port, shown.port) == (CLIENT_PORT, SEPARATE_TLS_PORT))

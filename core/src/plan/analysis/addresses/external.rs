@@ -15,17 +15,17 @@ use crate::resources::addresses::external::{
 use crate::resources::addresses::services::external_name;
 use crate::view::{ClusterView, Member};
 
-/// Why the cluster does not get the external access of its spec.
+/// Why the external access in the spec cannot be applied.
 pub(crate) enum Obstacle {
-    /// A user has to correct something.
+    /// The user must fix a problem.
     Refused(BlockReason, String),
-    /// A user has to correct something, which another rule reports.
+    /// The user must fix a problem that another rule reports.
     Reported,
-    /// It resolves automatically.
+    /// A temporary condition that resolves automatically.
     Pending(String),
 }
 
-/// Returns the name and port of the node if they are for external clients.
+/// Returns the node's announced endpoint if it is external.
 pub(crate) fn external_endpoint(v: &ClusterView<'_>, node: &NodeReport) -> Option<Endpoint> {
     node.endpoint().filter(|endpoint| is_external_name(&v.snapshot.desired.key, &endpoint.host))
 }
@@ -36,7 +36,7 @@ pub(crate) fn is_in_use(v: &ClusterView<'_>) -> bool {
         && v.responding().any(|(_, node)| external_endpoint(v, node).is_some())
 }
 
-/// Whether external clients, if there are any, reach this member.
+/// Whether external clients can reach this member. Always true without external access.
 pub(crate) fn is_reached(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     if !is_in_use(v) {
         return true;
@@ -47,7 +47,7 @@ pub(crate) fn is_reached(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     }
 }
 
-/// Whether a node of this version would send clients to the wrong ports of the other nodes.
+/// Whether a node of this version would ignore its peers' announced ports when redirecting clients.
 pub(crate) fn ignores_ports(v: &ClusterView<'_>, version: Version) -> bool {
     version < CLIENT_PORTS_SINCE && v.snapshot.desired.access.external.is_some() && are_ports_in_use(v)
 }
@@ -70,7 +70,7 @@ pub(crate) fn port_of(v: &ClusterView<'_>, external: &External, target: ServiceT
     service.port.filter(|_| Some(service.kind) == external.mode.service_kind())
 }
 
-/// Returns what a user has to correct before the cluster gets the external access of its spec.
+/// Returns the problem that the user must fix before external access can be applied.
 pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
     let desired = &v.snapshot.desired;
     if desired.is_open() || desired.access.hold == Some(Hold::SpecIsOpen) {
@@ -92,7 +92,7 @@ pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstac
     (certificates.wanted.is_err() || certificates.without_names.is_some()).then_some(Obstacle::Reported)
 }
 
-/// Whether a node or the image is too old for the ports of this mode.
+/// Whether a node or the image is too old to announce the ports that this mode needs.
 fn is_too_old(v: &ClusterView<'_>, external: &External) -> bool {
     let of_image = known_faults::version_of_image(&v.snapshot.desired.template.image);
     let mut versions = v.responding().map(|(_, node)| node.version).chain(of_image);
@@ -116,8 +116,8 @@ pub(crate) fn open_node(v: &ClusterView<'_>) -> Option<Obstacle> {
     })
 }
 
-/// Returns why a cluster that is not exposed yet must not be. Every node has to show that it
-/// requires authentication, and later ones have to start that way.
+/// Returns what prevents exposing the cluster for the first time. Every node must be seen to require
+/// authentication, and new Pods must require it at startup.
 pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
     if let Some(obstacle) = refusal(v, external).or_else(|| open_node(v)) {
         return Some(obstacle);
@@ -152,25 +152,25 @@ fn can_begin(v: &ClusterView<'_>, external: &External) -> bool {
         && targets.chain([ServiceTarget::AnyMember]).all(|target| port_of(v, external, target).is_some())
 }
 
-/// Whether every node uses a certificate with the external names of the spec, or none at all.
+/// Whether every node's certificate covers the external names in the spec. Always true without TLS.
 fn is_certified(v: &ClusterView<'_>) -> bool {
     let certificates = v.snapshot.secrets.certificates.as_ref();
     certificates.is_none_or(|c| c.without_external_names.is_none()) && host_names::are_certified(v)
 }
 
-/// The external names that nodes are to have. A node never loses its own while the spec has
-/// `external`: that would lock out the clients.
+/// The external names that nodes should announce. A node never loses its external name while the spec
+/// has `external`, because that would lock out clients.
 pub(crate) struct ExternalNames<'a> {
     pub(crate) external: &'a External,
     domain: String,
-    /// Whether the spec has a change that the nodes cannot follow. They keep what they announce.
+    /// Whether a spec change cannot be applied yet, so the nodes keep their current endpoints.
     pub(crate) is_frozen: bool,
-    /// Whether the nodes stay at the usual port because some are too old for another.
+    /// Whether the nodes keep the default port because some are too old to announce another.
     keeps_usual_port: bool,
 }
 
 impl<'a> ExternalNames<'a> {
-    /// Returns `None` if the nodes are to have their internal names.
+    /// Returns `None` if the nodes should announce their internal names.
     pub(crate) fn wanted(v: &ClusterView<'a>) -> Option<Self> {
         let external = v.snapshot.desired.access.external.as_ref()?;
         let domain_of = |node| Some(external_endpoint(v, node)?.host.split_once('.')?.1.to_owned());
@@ -200,8 +200,8 @@ impl<'a> ExternalNames<'a> {
         port_of(v, self.external, target) == Some(announced.port)
     }
 
-    /// Returns what this node is to announce with the Service `target`; `None` while nothing leads
-    /// to it from outside.
+    /// Returns the endpoint that this node should announce for the Service `target`, or `None` while it
+    /// is not externally reachable.
     pub(crate) fn endpoint_of(
         &self,
         v: &ClusterView<'_>,

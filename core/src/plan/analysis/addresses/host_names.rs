@@ -10,10 +10,10 @@ use crate::resources::addresses::external::is_external_name;
 use crate::view::peer_lists::PeerList;
 use crate::view::{ClusterView, Member};
 
-/// Whether nodes are to refer clients to host names: the spec asks for it, DNS has a name of its
-/// own for every member, and with TLS all certificates contain the names.
+/// Whether nodes should redirect clients to hostnames: the spec enables them, every member has a unique
+/// DNS name, and any TLS certificates cover the names.
 ///
-/// Once host names are in use, a problem with a certificate does not end that.
+/// Once hostnames are in use, a certificate problem does not disable them.
 pub(crate) fn are_wanted(v: &ClusterView<'_>) -> bool {
     let has_name = |m: &Member<'_>| m.pod.has_host_name || matches!(m.pod.phase, Phase::Finished { .. });
     v.snapshot.desired.host_names.is_some()
@@ -22,12 +22,12 @@ pub(crate) fn are_wanted(v: &ClusterView<'_>) -> bool {
             || (is_domain_usable(v) && !v.all_members().any(|m| addresses::has_ambiguous_name(v, m))))
 }
 
-/// Whether both DNS and the certificates know the domain in the spec.
+/// Whether the domain in the spec resolves and is covered by the certificates.
 pub(crate) fn is_domain_usable(v: &ClusterView<'_>) -> bool {
     are_certified(v) && domain_verdict(v) == Verdict::Works
 }
 
-/// Returns whether DNS knows `spec.networking.clusterDomain`.
+/// Returns whether `spec.networking.clusterDomain` resolves.
 pub(crate) fn domain_verdict(v: &ClusterView<'_>) -> Verdict {
     v.snapshot
         .history
@@ -42,12 +42,12 @@ pub(crate) fn name_verdict(v: &ClusterView<'_>, target: ServiceTarget) -> Verdic
     v.snapshot.history.clients.probes.verdict(&Probe::Name(shard, index))
 }
 
-/// Whether some node refers clients to host names.
+/// Whether any node redirects clients to hostnames.
 pub(crate) fn are_in_use(v: &ClusterView<'_>) -> bool {
     v.responding().any(|(_, n)| n.refers_to_names())
 }
 
-/// Returns the common domain of the internal names that clients are referred to now.
+/// Returns the domain of the internal hostnames that clients are currently redirected to.
 pub(crate) fn domain_in_use<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
     let domain = |(_, n): (&Member<'a>, &'a NodeReport)| {
         let name = n.config.get(HOST_NAME).filter(|name| !is_external_name(&v.snapshot.desired.key, name))?;
@@ -56,7 +56,7 @@ pub(crate) fn domain_in_use<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
     v.responding().filter(|(_, n)| n.refers_to_names()).find_map(domain)
 }
 
-/// Whether every node uses a certificate that contains the host names of the spec.
+/// Whether every node's certificate covers the hostnames in the spec.
 pub(crate) fn are_certified(v: &ClusterView<'_>) -> bool {
     let Some(certificates) = v.snapshot.secrets.certificates.as_ref() else { return true };
     let published = certificates.published.as_ref().map(|g| &g.current);
@@ -66,8 +66,8 @@ pub(crate) fn are_certified(v: &ClusterView<'_>) -> bool {
         && nodes_with_old_certificates(v) == 0
 }
 
-/// Whether the member has to be switched from addresses to host names (`wanted`), or back. A new
-/// node has to join first.
+/// Whether the member must switch from IP addresses to hostnames (if `wanted` is true) or back. A new
+/// node must join the cluster first.
 pub(crate) fn needs_switch(v: &ClusterView<'_>, wanted: bool, m: &Member<'_>, n: &NodeReport) -> bool {
     v.snapshot.recorded.formation_complete
         && n.config.contains_key(ENDPOINT_TYPE)
@@ -75,14 +75,14 @@ pub(crate) fn needs_switch(v: &ClusterView<'_>, wanted: bool, m: &Member<'_>, n:
         && !m.is_unused()
 }
 
-/// Counts the members that have to be switched from addresses to host names, or back.
+/// Counts the members that must switch between IP addresses and hostnames.
 pub(crate) fn count_members_to_switch(v: &ClusterView<'_>) -> usize {
     let wanted = are_wanted(v);
     v.responding().filter(|(m, n)| needs_switch(v, wanted, m, n)).count()
 }
 
-/// Whether this list has a name for every node of the cluster. A node that has failed counts only
-/// if it replies to the operator.
+/// Whether this peer list has a hostname for every node. Nodes marked as failed are ignored unless they
+/// respond to the operator.
 pub(crate) fn has_all_names(v: &ClusterView<'_>, list: &PeerList<'_>) -> bool {
     let itself = |n: &NodeReport| matches!(list.holders.as_slice(), [(_, only)] if only.id == n.id);
     let has = |n: &NodeReport| list.line(&n.id).is_some_and(|p| p.endpoint.is_some() && !p.handshake);
@@ -90,8 +90,8 @@ pub(crate) fn has_all_names(v: &ClusterView<'_>, list: &PeerList<'_>) -> bool {
         && v.responding().filter(|(m, _)| !m.is_unused()).all(|(_, n)| itself(n) || has(n))
 }
 
-/// Whether clients can be referred to this node: every other node that refers clients to host names
-/// lists its name.
+/// Whether clients can be redirected to this node: every peer that redirects by hostname knows its
+/// name.
 pub(crate) fn is_known_by_name(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let itself = |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
     let asks = |list: &&PeerList<'_>| !itself(list) && list.holders.iter().any(|(_, n)| n.refers_to_names());

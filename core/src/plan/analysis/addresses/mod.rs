@@ -1,8 +1,8 @@
 //! A shard's stable addresses: which member holds each one, and which one suits a member best. See
 //! docs/contribute/design/stable-addresses.md.
 //!
-//! Indexes up to `replicas` are the usual addresses, which a settled shard announces. The next index is the
-//! spare, used by a member that is being added.
+//! Indexes up to `replicas` are the regular addresses, which a shard announces in steady state. The
+//! next index is the spare, used by a member that is being added.
 
 pub mod connections;
 pub(crate) mod endpoints;
@@ -21,13 +21,13 @@ use crate::model::history::DNS_CACHE_MS;
 use crate::model::{NodeReport, Phase, Shard};
 use crate::view::{ClusterView, Member};
 
-/// The Service of a node, with its cluster IP.
+/// A per-node Service and its cluster IP.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Address<'a> {
     pub(crate) shard: Shard,
     pub(crate) index: u16,
     pub(crate) ip: IpAddr,
-    /// `None` for a Service that still selects the Pod of its name.
+    /// `None` if the Service still selects the Pod with the same name.
     pub(crate) route: Option<&'a Route>,
 }
 
@@ -52,15 +52,15 @@ impl Address<'_> {
 /// How well an address suits a member. Smaller is better.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Fit {
-    /// The member can keep it for good.
+    /// The member can keep the address permanently.
     Lasting,
-    /// It serves until a lasting one is free.
+    /// The member can use the address until a permanent one is free.
     Interim,
-    /// It has the name of another Pod that needs it.
+    /// The address is named after another Pod, which needs it.
     Reserved,
 }
 
-/// Whether the nodes are to announce stable addresses.
+/// Whether the nodes should announce stable addresses.
 pub(crate) fn are_wanted(v: &ClusterView<'_>) -> bool {
     v.snapshot.desired.access.has_stable_addresses()
 }
@@ -96,7 +96,7 @@ pub(crate) fn best_held<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<
     held.min_by_key(|address| (fit(v, member, address.index), Some(address.ip) != announced))
 }
 
-/// Returns the address that the member is to announce.
+/// Returns the address that the member should announce.
 pub(crate) fn wanted_for<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<Address<'a>> {
     best_held(v, member).filter(|_| are_needed(v, member.pod.shard))
 }
@@ -137,12 +137,12 @@ pub(crate) fn fit(v: &ClusterView<'_>, member: &Member<'_>, index: u16) -> Fit {
     }
 }
 
-/// Whether the member announces an address that most clients do not know.
+/// Whether the member announces a temporary address, which most clients do not know.
 pub(crate) fn is_at_spare(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     announced_by(v, member).is_some_and(|address| fit(v, member, address.index) != Fit::Lasting)
 }
 
-/// Whether DNS would have two nodes under the name of the member's address.
+/// Whether the hostname of the member's address would resolve to two nodes.
 pub(crate) fn has_ambiguous_name(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     announced_by(v, member).is_some_and(|address| fit(v, member, address.index) == Fit::Reserved)
 }

@@ -1,4 +1,4 @@
-//! Which addresses, hostnames and clients an observation must look at.
+//! Selects the addresses and hostnames to probe, and the nodes whose client activity to sample.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,9 @@ use crate::resources::addresses::name_slices;
 use crate::resources::labels;
 use crate::view::ClusterView;
 
-/// Updates what the snapshot's history tracks, and returns the probes that are due. The observation then records
-/// their results there, and a sample for each node in `activity`. Only the leader needs either.
+/// Updates the probes and nodes tracked in the snapshot's history, and returns the probes that are due.
+/// The observer then records the probe results in the history, plus a sample for each node in
+/// `activity`. Only the leader probes and samples.
 pub fn select_probes(s: &mut Snapshot) -> Vec<Probe> {
     let (mut probes, mut watched) = (BTreeSet::new(), BTreeSet::new());
     if s.leadership == LeadershipState::Leader {
@@ -47,7 +48,8 @@ fn routes(v: &ClusterView<'_>) -> Vec<Probe> {
     probes.collect()
 }
 
-/// External names are left out, because they may only resolve outside Kubernetes.
+/// Returns the DNS probes. External names are skipped, because they may only resolve outside
+/// Kubernetes.
 fn names(s: &Snapshot) -> Vec<Probe> {
     let (Some(domain), None) = (&s.desired.host_names, &s.desired.access.external) else { return Vec::new() };
     let mut probes = vec![Probe::Domain(domain.clone())];

@@ -7,7 +7,7 @@ use crate::plan::analysis::addresses::{self, Address, Fit};
 use crate::plan::analysis::members::is_retired;
 use crate::view::{ClusterView, Member};
 
-/// Returns for how many milliseconds the node has lacked the stable address that it is to announce.
+/// Returns how long the node has been waiting for its stable address, in milliseconds.
 pub(crate) fn unsettled_ms(v: &ClusterView<'_>, node: &NodeReport) -> i64 {
     let since = v.snapshot.history.clients.unsettled_since.get(&node.id);
     since.map_or(0, |since| v.snapshot.now.since(*since))
@@ -21,7 +21,7 @@ pub(crate) fn is_overdue(v: &ClusterView<'_>, node: &NodeReport) -> bool {
         && progress_at.is_none_or(|at| v.snapshot.now.since(at) >= PATIENCE_MS)
 }
 
-/// Returns for how many milliseconds the node has announced what it does now.
+/// Returns how long the node has been announcing its current address and endpoint, in milliseconds.
 fn announced_ms(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> i64 {
     match v.snapshot.history.clients.announced.get(&node.id) {
         Some(known) if known.ip == node.announced_ip() && known.endpoint == node.endpoint() => {
@@ -32,7 +32,7 @@ fn announced_ms(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> 
     }
 }
 
-/// Whether all other nodes give clients the address that this one announces, or should by now.
+/// Whether the node's announced address has propagated to all its peers, or has had enough time to.
 pub(crate) fn is_address_known(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     v.peer_lists().lines_about(&node.id).all(|line| line.handshake || line.announced == node.announced_ip())
         || announced_ms(v, member, node) >= PATIENCE_MS
@@ -47,8 +47,8 @@ pub(crate) fn has_stable_address(v: &ClusterView<'_>, member: &Member<'_>) -> bo
     }
 }
 
-/// Whether the member is about to exchange the spare address for a usual one. Some libraries refuse
-/// a redirect to an address that they have not seen before.
+/// Whether the member is about to move from the spare address to a regular one. Some client libraries
+/// reject a redirect to an address that they have not seen before.
 fn awaits_usual_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let is_passed_on = |address: Address<'_>| match address.holder().and_then(|holder| v.by_id(&holder.node))
     {
@@ -63,8 +63,8 @@ fn awaits_usual_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeRep
         && usual.any(is_passed_on)
 }
 
-/// Whether the member may get slots or take over: clients inside and outside reach it, and have
-/// been able to for `spec.networking.minReachableSeconds`.
+/// Whether the member may receive slots or be promoted: internal and external clients have been able to
+/// reach it for `spec.networking.minReachableSeconds`.
 pub(crate) fn can_take_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let is_early = |node: &NodeReport| {
         let uses_service = node.announced_ip().is_some() || external::external_endpoint(v, node).is_some();

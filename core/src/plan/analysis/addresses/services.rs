@@ -10,21 +10,23 @@ use crate::resources::addresses::external::has_external_services;
 use crate::resources::addresses::services::usual_targets;
 use crate::view::ClusterView;
 
-/// How many Services a pass looks up, writes or deletes. A failover must not wait for thousands.
+/// The maximum number of Services to look up, write or delete per reconciliation, so that a failover
+/// never waits behind thousands of requests.
 pub const MOST_IN_A_PASS: usize = 16;
 
-/// The Services that the cluster is to have now.
+/// The Services that should currently exist.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WantedServices {
-    /// Their type.
+    /// The Service type.
     pub kind: ServiceKind,
-    /// Where they lead.
+    /// The target of each Service.
     pub targets: BTreeSet<ServiceTarget>,
-    /// Whether existing ones stay as they are, because the nodes cannot follow the spec.
+    /// Whether existing Services are left unchanged because the spec cannot be applied to the nodes
+    /// yet.
     pub is_frozen: bool,
 }
 
-/// Returns the wanted Services; `None` if the cluster is to have none.
+/// Returns the desired Services, or `None` if the cluster needs none.
 ///
 /// Services for replacement Pod names are created in advance, so a rolling update never waits for a load
 /// balancer. A Pod with any other name has a Service while it exists, unless a stable address can route to
@@ -44,13 +46,13 @@ pub fn wanted_services(v: &ClusterView<'_>) -> Option<WantedServices> {
     Some(WantedServices { kind, targets: targets.collect(), is_frozen })
 }
 
-/// Returns all Services that the cluster is to have now, that of the primary included.
+/// Returns the targets of all desired Services, including the primary Service.
 pub fn wanted_targets(v: &ClusterView<'_>) -> BTreeSet<ServiceTarget> {
     let primary = v.snapshot.desired.access.has_primary_service.then_some(ServiceTarget::Primary);
     wanted_services(v).into_iter().flat_map(|wanted| wanted.targets).chain(primary).collect()
 }
 
-/// Returns the type of the Services that are to expose the cluster now.
+/// Returns the Service type that should currently expose the cluster.
 fn external_kind(v: &ClusterView<'_>, is_frozen: bool) -> Option<ServiceKind> {
     let external = v.snapshot.desired.access.external.as_ref()?;
     if is_frozen {
@@ -61,7 +63,7 @@ fn external_kind(v: &ClusterView<'_>, is_frozen: bool) -> Option<ServiceKind> {
     external.mode.service_kind().filter(|_| is_exposed() || external::first_obstacle(v, external).is_none())
 }
 
-/// Whether external clients reach the nodes through the Services, or a gateway may.
+/// Whether the Services may carry external traffic, directly or through a gateway.
 pub(crate) fn carry_clients(v: &ClusterView<'_>) -> bool {
     (v.snapshot.desired.access.has_node_services || has_external_services(&v.snapshot.kubernetes))
         && external::is_in_use(v)
