@@ -1,4 +1,4 @@
-//! The certificates that the nodes load, and the intermediate states of a change of certificates.
+//! The certificates that the nodes load, and the intermediate states of a certificate rotation.
 //!
 //! In every state all nodes trust each other. This module handles only hashes; certificates and
 //! keys stay in the modules that read and write them.
@@ -7,29 +7,29 @@ use std::collections::BTreeSet;
 
 use super::ids::{Fingerprint, Moment};
 
-/// Setting with the path of the CA file.
+/// Setting for the CA file path.
 pub const CA_FILE: &str = "tls-ca-cert-file";
-/// Setting with the path of the certificate.
+/// Setting for the certificate path.
 pub const CERT_FILE: &str = "tls-cert-file";
-/// Setting with the path of the private key.
+/// Setting for the private key path.
 pub const KEY_FILE: &str = "tls-key-file";
-/// Setting that defines whether clients have to present a certificate.
+/// Setting that controls whether clients must present a certificate.
 pub const AUTH_CLIENTS: &str = "tls-auth-clients";
-/// Setting that defines which part of its certificate logs a client in (Valkey 9.0 and later).
+/// Setting that selects the certificate field used as the client's username (Valkey 9.0 and later).
 pub const AUTH_CLIENTS_USER: &str = "tls-auth-clients-user";
 /// Settings that show which certificates a node uses.
 pub const SETTINGS: [&str; 5] = [CA_FILE, CERT_FILE, KEY_FILE, AUTH_CLIENTS, AUTH_CLIENTS_USER];
 
-/// What client certificates are good for, besides a connection.
+/// Client certificate authentication settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClientCertificates {
-    /// Whether a certificate logs its client in.
+    /// Whether and how a certificate authenticates the client as a user.
     pub login: CertificateLogin,
-    /// Further CAs that may sign client certificates.
+    /// Additional CAs that may sign client certificates.
     pub authorities: Vec<AuthoritySource>,
 }
 
-/// Which part of a client certificate names the user that it logs in.
+/// The client certificate field that holds the username.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum CertificateLogin {
     /// None: clients log in with a password.
@@ -37,18 +37,18 @@ pub enum CertificateLogin {
     Off,
     /// The common name.
     CommonName,
-    /// A URI of the subject alternative names.
+    /// A URI in the subject alternative names.
     Uri,
 }
 
-/// Where the certificates of CAs are.
+/// A reference to a CA bundle.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AuthoritySource {
-    /// Name of a Secret or of a `ConfigMap` in the namespace of the cluster.
+    /// Name of a Secret or `ConfigMap` in the cluster's namespace.
     pub name: String,
-    /// Whether it is a `ConfigMap`.
+    /// Whether `name` refers to a `ConfigMap`.
     pub is_config_map: bool,
-    /// Key with the certificates.
+    /// The key that holds the certificates.
     pub key: String,
 }
 
@@ -57,7 +57,7 @@ pub struct AuthoritySource {
 pub struct CertificateSet {
     /// Hashes of the CAs.
     pub authorities: BTreeSet<Fingerprint>,
-    /// Hash of the certificate with its chain.
+    /// Hash of the leaf certificate and its chain.
     pub leaf: Fingerprint,
 }
 
@@ -73,28 +73,29 @@ pub struct PublishedCertificates {
 /// The certificates of a cluster with TLS.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificates {
-    /// The content of the Secret that the spec names, validated; or why it cannot be used, as a
-    /// sentence.
+    /// The validated contents of the Secret named in the spec, or a message explaining why it is
+    /// unusable.
     pub wanted: Result<CertificateSet, String>,
-    /// Which host names the wanted certificate lacks although the spec asks for them, as a
-    /// sentence. It can be published, but clients cannot be referred to these names.
+    /// A message listing the hostnames that the spec requires but the desired certificate does not
+    /// cover. The certificate can still be published, but clients cannot be redirected to these
+    /// hostnames.
     pub without_names: Option<String>,
-    /// The same for the names of `spec.networking.external`.
+    /// Like `without_names`, for the hostnames in `spec.networking.external`.
     pub without_external_names: Option<String>,
     /// The certificates that are published to the nodes; `None` before the first publication.
     pub published: Option<PublishedCertificates>,
-    /// Whether the Secret that the Pods mount has to be written again with the same content: it was
-    /// deleted, or it has a label of an earlier release.
+    /// Whether the mounted Secret must be rewritten with the same contents, because it was deleted or
+    /// has a label from an earlier release.
     pub missing: bool,
-    /// When the first certificate expires: the published one, or one that it is verified with.
+    /// The earliest expiry time in the published certificate's chain of trust.
     pub expires: Option<Moment>,
 }
 
 impl PublishedCertificates {
-    /// Returns the next state on the way to the wanted certificates, and the reason.
+    /// Returns the next state in the rotation to the desired certificates, and the reason for it.
     ///
-    /// Publish it only when every node uses the present state. Any two consecutive states trust
-    /// each other, so nodes can reconnect in any order during the change.
+    /// Publish it only once every node uses the current state. Any two consecutive states trust each
+    /// other, so nodes can reconnect in any order during the rotation.
     pub fn next_state(&self, wanted: &CertificateSet) -> Option<(PublishedCertificates, &'static str)> {
         let now = &self.current;
         let step = |authorities: &BTreeSet<Fingerprint>, leaf: &Fingerprint| PublishedCertificates {
@@ -136,7 +137,7 @@ mod tests {
         }
     }
 
-    /// Returns all states between two sets of certificates, without the first one.
+    /// Returns every state in the rotation, excluding the initial state.
     fn transition(from: CertificateSet, to: &CertificateSet) -> Vec<CertificateSet> {
         let mut given = PublishedCertificates { current: from, previous: None };
         let mut states = Vec::new();

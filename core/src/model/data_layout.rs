@@ -1,13 +1,11 @@
-//! The layout that the data of a cluster was last distributed for: number of shards and revision of
-//! the Pods.
+//! The shard count and Pod revision for which a cluster's data was last distributed.
 
 use std::fmt;
 use std::str::FromStr;
 
 use super::ids::Revision;
 
-/// Number of shards and revision of the Pods. Data is distributed again only when one of them
-/// changes.
+/// A shard count and Pod revision. Data is only redistributed when either changes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct DataLayout {
     /// Number of shards.

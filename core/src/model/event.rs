@@ -5,12 +5,12 @@ use crate::model::{PodName, PodUid};
 /// A Kubernetes event about the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventNote {
-    /// Type of the event: Warning if true, otherwise Normal.
+    /// Whether the event type is Warning rather than Normal.
     pub warning: bool,
     /// Reason: one `CamelCase` word.
     pub reason: String,
-    /// Text of the event, one sentence.
+    /// The event message, as a single sentence.
     pub note: String,
-    /// The Pod that the event is about, if it is about one that exists.
+    /// The related Pod, if it exists.
     pub pod: Option<(PodName, PodUid)>,
 }

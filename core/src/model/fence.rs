@@ -1,10 +1,12 @@
-//! The fence: a primary that hears from neither the operator nor its replicas refuses writes.
+//! Fencing: a primary that loses contact with both the operator and its replicas rejects writes.
 //!
-//! With `Safe`, a fence is a standing `min-replicas-to-write` that the [in-sync set](super::in_sync) records.
+//! With `Safe`, the fence is a permanent `min-replicas-to-write` setting, recorded in the [in-sync
+//! set](super::in_sync).
 //!
-//! With `Fast`, the leading operator keeps commands waiting on the node that set `min-replicas-to-write`, and
-//! replaces them before they run. That *arms* the fence. When they run, it is *closed*, which stops
-//! the writes only if replicas are missing, too. See `docs/contribute/design/fencing.md`.
+//! With `Fast`, the operator's leader *arms* the fence by queueing commands that set
+//! `min-replicas-to-write` on a blocked connection, and keeps replacing them before they run. If they
+//! do run, the fence *trips*, which stops writes only if the replicas are unreachable too. See
+//! `docs/contribute/design/fencing.md`.
 
 use std::collections::BTreeMap;
 
@@ -13,42 +15,44 @@ use super::ids::{Moment, NodeId};
 use super::setting_values::without_quotes;
 use super::writes::{MAX_LAG, MIN_REPLICAS};
 
-/// Milliseconds between two renewals of a fence.
+/// The fence renewal interval, in milliseconds.
 pub const RENEWAL_MS: u64 = 1_500;
 
-/// Milliseconds after its last renewal at which a fence closes.
+/// How long after its last renewal a fence trips, in milliseconds.
 pub const CLOSES_AFTER_MS: u64 = 3_000;
 
-/// The part of [`CLOSES_AFTER_MS`] that is a second wait. A node that was busy during the first one
-/// uses it to read the renewal and the acknowledgements of its replicas.
+/// [`CLOSES_AFTER_MS`] is split into two waits, and this is the length of the second. It gives a node
+/// that was busy during the first wait time to read the renewal and its replicas' acknowledgements.
 pub const LAST_WAIT_MS: u64 = 500;
 
-/// Seconds without an acknowledgement after which a closed fence no longer counts a replica.
-/// Replicas acknowledge once a second, so that 1 would also exclude healthy ones.
+/// A tripped fence stops counting a replica after this many seconds without an acknowledgement.
+/// Replicas acknowledge once per second, so a value of 1 would also exclude healthy replicas.
 pub const LAG_S: u64 = 2;
 
-/// Milliseconds after the loss of a primary by which its fence refuses writes. Valkey counts the lag
-/// in whole seconds, and once a second (`refreshGoodReplicasCount` of Valkey 8.0 to 9.1).
+/// The maximum time from losing a primary until its fence rejects writes, in milliseconds. Valkey
+/// measures lag in whole seconds and checks it once per second (`refreshGoodReplicasCount` in Valkey
+/// 8.0 to 9.1).
 pub const FENCED_AFTER_MS: i64 = (LAG_S.cast_signed() + 2) * 1000;
 
-/// Milliseconds by which a journal Pod can delay that. It counts as a replica, and stops acknowledging this long
-/// after the real ones.
+/// How much a journal Pod can add to [`FENCED_AFTER_MS`], in milliseconds. The Pod counts as a replica,
+/// and stops acknowledging this long after the real replicas do.
 pub const JOURNAL_DELAY_MS: i64 = 2_000;
 
-/// The longest write pause on a replica whose primary is about to find itself in a minority, in milliseconds. It
-/// also delays replication if that primary returns, so it begins late.
+/// The longest write pause on a replica whose primary is about to detect that it is in a minority, in
+/// milliseconds. The pause starts late, because it also delays replication if the primary returns.
 pub const LONGEST_HOLD_MS: i64 = 4_500;
 
-/// For how many milliseconds after a renewal of its Lease the leader renews fences. That allows one
-/// failed renewal. The fences then close long before another process can get the Lease.
+/// How long the leader keeps renewing fences after it last renewed its Lease, in milliseconds. This
+/// tolerates one failed Lease renewal, and the fences still trip long before another process can
+/// acquire the Lease.
 pub const HOLD_MS: i64 = 4_500;
 
-/// The lowest node timeout for `spec.failoverPolicy.mode: Safe`, in milliseconds. With less, Valkey could
-/// elect a replica before the fence of its primary has closed.
+/// The minimum node timeout for `spec.failoverPolicy.mode: Safe`, in milliseconds. With a shorter
+/// timeout, Valkey could elect a replica before the old primary's fence has tripped.
 pub const SAFE_NODE_TIMEOUT_MS: u32 = 5_000;
 
-/// The node timeout of nodes that serve without a majority of the primaries: a week, in
-/// milliseconds. They then suspect no node, and so do not report the cluster as down.
+/// The node timeout used to keep serving without a majority of primaries: one week, in milliseconds.
+/// Nodes then never suspect a peer, so they do not report the cluster as down.
 pub const SUSPENDED_TIMEOUT_MS: u32 = 604_800_000;
 
 /// The replicas that a primary needs to accept writes.
@@ -61,10 +65,11 @@ pub struct WriteCondition {
 }
 
 impl WriteCondition {
-    /// The defaults of Valkey.
+    /// Valkey's defaults.
     const DEFAULT: Self = Self { replicas: 0, lag_s: 10 };
 
-    /// Returns the condition of an open fence: that of `spec.config`, or else Valkey's default.
+    /// Returns the condition that applies until the fence trips, taken from `spec.config` or Valkey's
+    /// defaults.
     pub fn of_spec(desired: &Desired) -> Self {
         Self {
             replicas: number_in(&desired.config, MIN_REPLICAS).unwrap_or(Self::DEFAULT.replicas),
@@ -72,13 +77,13 @@ impl WriteCondition {
         }
     }
 
-    /// Returns the condition in the settings of a node, if it was read.
+    /// Extracts the condition from a node's settings, if they include it.
     pub fn in_settings(config: &BTreeMap<String, String>) -> Option<Self> {
         Some(Self { replicas: number_in(config, MIN_REPLICAS)?, lag_s: number_in(config, MAX_LAG)? })
     }
 
-    /// Returns the condition of a closed fence that needs this many replicas. It is never weaker
-    /// than this one.
+    /// Returns the condition for a tripped fence that requires `replicas` replicas. It is never weaker
+    /// than `self`.
     #[must_use]
     pub fn closed(self, replicas: u64) -> Self {
         if self.lag_s == 0 {
@@ -95,8 +100,8 @@ impl WriteCondition {
     }
 }
 
-/// Whether the fence applies this key instead of the rule for `spec.config`. A value that Valkey
-/// will refuse is left to that rule, which reports it.
+/// Whether this setting is managed by the fence rather than by the `spec.config` rule. Invalid values
+/// are left to that rule, which reports Valkey's error.
 pub fn is_setting_of_fence(desired: &Desired, key: &str) -> bool {
     [MIN_REPLICAS, MAX_LAG].contains(&key)
         && (!desired.config.contains_key(key) || number_in(&desired.config, key).is_some())
@@ -107,40 +112,41 @@ fn number_in(config: &BTreeMap<String, String>, key: &str) -> Option<u64> {
     u64::try_from(number).ok()
 }
 
-/// The commands that wait on a node.
+/// Parameters for the fence commands queued on a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fence {
-    /// The condition of the spec.
+    /// The normal condition, from the spec.
     pub open: WriteCondition,
-    /// The condition that they set.
+    /// The condition that is set when the fence trips.
     pub closed: WriteCondition,
-    /// Milliseconds after which a closed fence opens by itself; `None` if only an operator opens it.
+    /// How long until a tripped fence resets by itself, in milliseconds; `None` if only an operator
+    /// resets it.
     pub expires_after_ms: Option<u64>,
-    /// For a replica, a slot of its primary. A replica refuses `WAIT`, and waits for a key instead.
+    /// On a replica, one of its primary's slots. Replicas reject `WAIT`, so the connection blocks on a
+    /// key in this slot instead.
     pub replicated_slot: Option<u16>,
 }
 
-/// What this process does with the fence of a node. The fence of a node without an order is
-/// disarmed.
+/// What this process should do with a node's fence. Without an order, the fence is disarmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FenceOrder {
-    /// Arms the fence and renews it. A renewal that comes late also opens it.
+    /// Arms the fence and keeps renewing it. A late renewal also resets it.
     Arm(Fence),
-    /// Neither renews nor disarms the fence, so that it closes.
+    /// Lets the fence trip by neither renewing nor disarming it.
     LetClose,
 }
 
-/// What the monitor of a node read last, before it lost its connection.
+/// The last state that a node's monitor read before it lost its connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LastContact {
-    /// Whether an operator was renewing the fence of the node.
+    /// Whether an operator was renewing the node's fence.
     pub was_armed: bool,
-    /// The number of changes to its keys so far (`rdb_changes_since_last_save`).
+    /// The node's key change counter (`rdb_changes_since_last_save`).
     pub changes: u64,
 }
 
-/// Primary → since when its worker is lost: for the operator or for Kubernetes, and for all nodes
-/// that reply.
+/// When each primary's worker was lost, meaning that all responsive nodes and either the operator or
+/// Kubernetes have lost contact with it.
 pub type LostPrimaries = BTreeMap<NodeId, Moment>;
 
 #[cfg(test)]

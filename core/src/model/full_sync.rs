@@ -1,5 +1,5 @@
-//! Full syncs: what a primary reports about them, the state of the guard of its forks, and what
-//! earlier passes have seen of them.
+//! Full syncs: what a primary reports about them, the state of its fork guard, and their history across
+//! reconciliations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,21 +11,21 @@ use super::pacing::GuardFailure;
 /// What a primary reports about the full syncs that it serves.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FullSyncs {
-    /// Addresses of the connections that wait for a fork, or receive from the running one; `None`
-    /// stands for a client on the Unix socket.
+    /// Addresses of the connections that are waiting for a fork or receiving data from the current
+    /// fork. `None` is a client on the Unix socket.
     pub receivers: BTreeSet<Option<IpAddr>>,
-    /// Whether a child process runs, for any purpose.
+    /// Whether a child process is running, for any purpose.
     pub is_forked: bool,
-    /// Number of forks since the start (`total_forks`).
+    /// Number of forks since startup (`total_forks`).
     pub forks: u64,
-    /// Number of full syncs that were requested since the start (`sync_full`).
+    /// Number of full syncs requested since startup (`sync_full`).
     pub requested: u64,
-    /// Number of connections that were closed because their output exceeded its limit.
+    /// Number of connections closed for exceeding their output buffer limit.
     pub overflows: u64,
 }
 
 impl FullSyncs {
-    /// Whether the node at this address waits for a fork that has not begun.
+    /// Whether the node at this address is waiting for a fork to start.
     pub fn is_due_for(&self, ip: IpAddr) -> bool {
         !self.is_forked && self.receivers.contains(&Some(ip))
     }
@@ -45,8 +45,8 @@ pub enum SyncPermission {
     GuardOnly,
     /// Allows one full sync.
     AllowOne {
-        /// Replicas that must not receive it. One fork serves all waiting replicas, so the permission
-        /// is withdrawn if one of these is waiting.
+        /// Replicas that must not receive the sync. One fork serves all waiting replicas, so the
+        /// permission is withdrawn if an excluded replica is waiting.
         excluded: BTreeSet<IpAddr>,
     },
 }
@@ -58,51 +58,53 @@ impl SyncPermission {
     }
 }
 
-/// The state of the guard that paces the writers of a primary while it forks.
+/// The state of a primary's fork guard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GuardState {
-    /// The shard of the primary.
+    /// The primary's shard.
     pub shard: Shard,
-    /// Whether the guard still runs.
+    /// Whether the guard is still running.
     pub is_running: bool,
     /// Whether the next full sync may fork.
     pub allows_sync: bool,
-    /// Whether it has delayed writers.
+    /// Whether the guard has delayed any writes.
     pub slows_writers: bool,
-    /// Why its fork did not complete.
+    /// Why the fork did not complete.
     pub failure: Option<GuardFailure>,
 }
 
-/// What earlier passes have seen of the copies of the data.
+/// Replication state observed in earlier reconciliations.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CopyHistory {
-    /// Primary → the full syncs that were requested from it.
+    /// The full syncs requested from each primary.
     pub attempts: BTreeMap<NodeId, SyncAttempts>,
-    /// Slot owners that did not reply. One that comes back as a replica was deposed while it ran.
+    /// Unresponsive slot owners. If such a node returns as a replica, it was deposed by a failover
+    /// while still running.
     pub silent_owners: BTreeSet<NodeId>,
-    /// The slot owners that did reply, as they were last seen.
+    /// The last observed state of each responsive slot owner.
     pub leading: BTreeMap<NodeId, LeadingNode>,
-    /// Replicas that were last seen outside of `silent_owners`. A role label that still calls one
-    /// of them deposed is outdated.
+    /// Replicas that were not in `silent_owners` when last seen. A role label that still marks such a
+    /// replica as deposed is outdated.
     pub sound_replicas: BTreeSet<NodeId>,
-    /// Replica that was in sync → since when its primary runs without it.
+    /// When each previously in-sync replica lost its link to a primary that kept running.
     pub unlinked_since: BTreeMap<NodeId, Moment>,
-    /// Replicas that are known to lack writes of their primary.
+    /// Replicas that are known to be missing writes from their primary.
     pub behind: BTreeSet<NodeId>,
-    /// Replica → when its primary was first seen forked for it.
+    /// When the fork for each replica's full sync was first seen.
     pub copying_since: BTreeMap<NodeId, Moment>,
-    /// The last full sync that completed, or a running one that is slower already.
+    /// The last completed full sync, or a sync in progress that is already slower.
     pub measured: Option<MeasuredSync>,
 }
 
-/// What tells a failover from a hand-over, when a slot owner is next seen as a replica.
+/// The state needed to tell a planned failover from an unplanned one when a slot owner reappears as a
+/// replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LeadingNode {
-    /// The id of its replication stream.
+    /// The replication ID.
     pub stream: String,
-    /// How often it has been asked to hand over.
+    /// The number of planned failover requests that the node has received.
     pub hand_overs: u64,
-    /// When that number last changed, as long as that hand-over may still be running.
+    /// When `hand_overs` last changed, if that planned failover may still be in progress.
     pub asked_at: Option<Moment>,
 }
 
@@ -113,25 +115,25 @@ pub struct SyncAttempts {
     pub requested: u64,
     /// [`FullSyncs::overflows`] before the first failure.
     pub overflows: u64,
-    /// The other nodes that were seen in its shard.
+    /// The other nodes seen in the primary's shard.
     pub members: BTreeSet<NodeId>,
-    /// Number of first syncs that new members have yet to request.
+    /// Number of initial syncs that new members have yet to request.
     pub expected: u64,
-    /// How often further syncs were requested: after one that failed, or by replicas that fell
-    /// behind. Requests without a fork between them count once.
+    /// Number of repeat syncs, requested after a failed sync or by replicas that fell behind. Requests
+    /// with no fork in between count once.
     pub failures: u32,
-    /// Time of the last of them.
+    /// Time of the last failure.
     pub failed_at: Moment,
     /// [`FullSyncs::forks`] at that time.
     pub forks: u64,
 }
 
 impl SyncAttempts {
-    /// Number of failures from which syncs are delayed and reported.
+    /// The number of failures at which backoff and reporting start.
     pub const REPEATED: u32 = 2;
-    /// First delay, in seconds. It doubles with each further failure.
+    /// The initial backoff, in seconds. It doubles with each failure.
     const FIRST_DELAY_S: u32 = 2;
-    /// Longest delay, in seconds.
+    /// The maximum backoff, in seconds.
     const LONGEST_DELAY_S: u32 = 60;
 
     /// Returns how many seconds the next sync waits after the last failure: 2, 4 … 60.
@@ -148,13 +150,13 @@ impl SyncAttempts {
 pub struct MeasuredSync {
     /// Size of the data, in bytes.
     pub bytes: u64,
-    /// Its duration, in milliseconds.
+    /// The duration, in milliseconds.
     pub ms: u64,
 }
 
 impl MeasuredSync {
-    /// Returns how many milliseconds a sync of this many bytes takes at the same rate. `None` for
-    /// more than four times the measured size: the time of a small sync is mostly its start.
+    /// Estimates how many milliseconds it takes to sync `bytes` at the same rate. Returns `None` beyond
+    /// four times the measured size, because startup overhead dominates a small sync.
     pub fn ms_for(self, bytes: u64) -> Option<u64> {
         if bytes / 4 > self.bytes {
             return None;

@@ -1,5 +1,4 @@
-//! Function libraries of the slot owners, and the state that each library should have where they
-//! differ.
+//! Tracks the function libraries on the slot owners, and picks the version to keep where they differ.
 //!
 //! Clients load or delete a library on one primary after another. The last state that all slot
 //! owners had in common is kept in the status, so that it survives a restart of the operator. If a
@@ -11,10 +10,10 @@ use sha2::{Digest as _, Sha256};
 
 use super::ids::NodeId;
 
-/// The first 16 hexadecimal digits of the SHA-256 of a library's source text.
+/// The first 16 hex digits of the SHA-256 hash of a library's source code.
 pub type LibraryDigest = String;
 
-/// Name of a library → digest of its source text.
+/// Source code digests by library name.
 pub type Libraries = BTreeMap<String, LibraryDigest>;
 
 /// Number of bytes of the SHA-256 that are kept.
@@ -31,8 +30,8 @@ pub fn library_digest(code: &[u8]) -> LibraryDigest {
 pub struct NodeLibraries {
     /// The libraries that are loaded.
     pub libraries: Libraries,
-    /// Whether a deletion of libraries was observed on this node. If not, a missing library was
-    /// never loaded there: the process is new and received its slots without the libraries.
+    /// Whether a library deletion was observed on this node. If not, a missing library was never loaded
+    /// there: the node is new and received its slots without the libraries.
     pub deleted: bool,
 }
 
@@ -41,22 +40,22 @@ pub struct NodeLibraries {
 pub struct Functions {
     /// The last state that all slot owners had in common.
     pub agreed: Libraries,
-    /// Present libraries of each slot owner. Empty if the nodes were not asked in this pass;
-    /// nothing follows from it then.
+    /// Each slot owner's current libraries. Empty if the nodes were not queried in this pass, in which
+    /// case no conclusions are drawn.
     pub by_node: BTreeMap<NodeId, NodeLibraries>,
-    /// Whether nothing has changed for long enough that no client can still be updating the
+    /// Whether the libraries have been stable for so long that no client can still be updating the
     /// primaries.
     pub settled: bool,
 }
 
-/// The state that a library should have on every slot owner, where their states differ.
+/// The desired state of a library on which the slot owners disagree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Newest<'a> {
     /// The library with this digest.
     Is(&'a LibraryDigest),
     /// The library was deleted.
     Deleted,
-    /// The library was changed in more than one way. The user has to decide which state is correct.
+    /// The library has conflicting changes. The user must decide which version is correct.
     Unclear,
 }
 
@@ -112,8 +111,8 @@ impl Functions {
 mod tests {
     use super::*;
 
-    /// Builds libraries from `name=state`: the common state, and that of each slot owner. A `-`
-    /// means that libraries were deleted on it.
+    /// Builds the common state and each slot owner's libraries from `name=state` pairs. A `-` marks a
+    /// node on which a deletion was observed.
     fn functions(agreed: &str, on: &[&str]) -> Functions {
         let read = |text: &str| -> Libraries {
             let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));

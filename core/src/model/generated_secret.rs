@@ -1,31 +1,31 @@
-//! A Secret in which the operator generates a user's password.
+//! Secrets that hold operator-generated user passwords.
 
 use std::fmt;
 
 use super::acl::Digest;
 
-/// What is under the name of such a Secret.
+/// The observed state of a generated Secret.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum GeneratedSecret {
-    /// Nothing.
+    /// The Secret does not exist.
     Missing,
-    /// A Secret that was not generated for this user.
+    /// A Secret with this name exists, but was not generated for this user.
     Foreign,
     /// The user's Secret.
     Present {
-        /// The last rotation request that it has seen; empty if there was none.
+        /// The last rotation request that was handled; empty if there was none.
         rotation: String,
-        /// The password that is waiting for all nodes to accept it.
+        /// The new password, pending until all nodes accept it.
         next: Option<Digest>,
         /// Whether its address, CA or owner has to be updated.
         is_outdated: bool,
     },
 }
 
-/// A write to such a Secret. Each one also updates the connection details.
+/// A write to a generated Secret. Every write also updates the connection details.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SecretChange {
-    /// Creates it with a new password.
+    /// Creates the Secret with a new password.
     Create,
     /// Keeps the passwords.
     Refresh,

@@ -1,13 +1,13 @@
-//! A hand-over that a user requests with an annotation.
+//! Planned failovers requested through an annotation.
 
 use super::ids::PodName;
 
-/// A hand-over that a user requests with an annotation.
+/// A user's request for a planned failover.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HandOverRequest {
-    /// Value of the annotation: the Pod that should become primary, or the number of a shard.
+    /// The annotation value: the Pod to promote, or a shard index.
     pub wanted: String,
-    /// Primary at the time when the request was recorded in the status; `None` before that.
+    /// The primary when the request was recorded in the status; `None` until then.
     pub from: Option<PodName>,
     /// Whether the status records the request as done.
     pub done: bool,

@@ -5,14 +5,15 @@ use super::setting_names::main_name;
 use super::setting_values::{buffer_limits, parse_bytes, without_quotes};
 use super::valkey_config::{BUFFER_LIMITS, CLIENT_MEMORY};
 
-/// The smallest limit for a connection's buffers, in bytes. It holds `CLUSTER NODES` of the largest cluster.
+/// The minimum connection buffer limit, in bytes. It fits the `CLUSTER NODES` reply of the largest
+/// supported cluster.
 const SMALLEST_BUFFER: u64 = 1 << 20;
 /// Connections for two operator Pods, a fence, a fork guard and a backup.
 const OWN_CONNECTIONS: usize = 12;
 /// The lowest `repl-timeout` in seconds. A primary pings its replicas every 2 s.
 const SHORTEST_REPLICATION_TIMEOUT_S: u64 = 3;
 
-/// Returns why the operator does not apply this entry of `spec.config`, and what to write instead.
+/// Returns an error message with a suggested fix if this `spec.config` entry must not be applied.
 pub fn refusal(desired: &Desired, key: &str, value: &str) -> Option<String> {
     if let Some(name) = main_name(key) {
         return Some(format!(
@@ -42,8 +43,8 @@ pub fn refusal(desired: &Desired, key: &str, value: &str) -> Option<String> {
     Some(format!("{key} {value:?} would disconnect the operator or other nodes; use at least {least}"))
 }
 
-/// Returns the connections that a node needs without any client, while one member is being replaced. Valkey counts
-/// two for each other node, and a syncing replica has two more.
+/// Returns how many connections a node needs for internal use while one member is being replaced.
+/// Valkey counts two per peer, and a syncing replica uses two more.
 fn fewest_clients(desired: &Desired) -> u64 {
     (2 * (desired.members() + desired.copies()) + OWN_CONNECTIONS) as u64
 }

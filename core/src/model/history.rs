@@ -1,4 +1,4 @@
-//! Observations of earlier passes, kept in memory only.
+//! Observations from earlier reconciliations, kept in memory only.
 //!
 //! A missing entry usually only delays an action. A replica that is not known to have been in sync is
 //! left to Valkey's own election, and a member that has only just become unreachable gets more
@@ -20,159 +20,162 @@ use super::spec_source::TemplateFallback;
 use super::stalls::Stalls;
 use super::step::{FailoverBasis, NodeStep, Step, StepKind};
 
-/// How long a forced failover may run without being visible, in milliseconds. A second attempt
-/// restarts the election. On 8.0 the replica replies OK and continues the first one.
+/// How long a forced failover may take to become visible, in milliseconds. A second attempt would
+/// restart the election, except on 8.0, where the replica replies OK and continues the first attempt.
 pub const FORCED_FAILOVER_MS: i64 = 1000;
 
-/// How long a hand-over may run without being visible, in milliseconds.
+/// How long a planned failover may take to become visible, in milliseconds.
 pub const HAND_OVER_MS: i64 = 5_000;
 
-/// How long a member has to be unreachable before it is given up, in milliseconds. An interruption
-/// of ten seconds must not cost a large shard a full sync.
+/// How long a member must be unreachable before the operator gives up on it, in milliseconds. A
+/// ten-second outage must not force a large shard into a full sync.
 pub const UNREACHABLE_MS: i64 = 12_000;
 
-/// How long clients may use the address of a Pod that is gone, in milliseconds: up to 30 s in
-/// CoreDNS as kubeadm installs it (`ttl 30`, `cache 30`), and up to 30 s in a Java client after
-/// that.
+/// How long DNS caches may keep a deleted Pod's address, in milliseconds: up to 30 s in CoreDNS with
+/// kubeadm's defaults (`ttl 30`, `cache 30`), plus up to 30 s in a Java client.
 pub const DNS_CACHE_MS: i64 = 60_000;
 
 /// Earlier observations of one cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ObservationHistory {
-    /// Replica → the primary that it was last seen in sync with. Kept while it replicates from the
-    /// same one.
+    /// The primary that each replica was last seen in sync with. Kept until the replica switches
+    /// primaries.
     pub synced: BTreeMap<NodeId, SyncRecord>,
-    /// Hand-overs and forced failovers that were started recently. A running one is not visible to
-    /// the operator.
+    /// Recently started planned and forced failovers. The operator cannot observe them while they are
+    /// in progress.
     pub role_changes: Vec<RoleChange>,
-    /// Node → the worker of its process, kept while another node lists it. If a worker is removed
-    /// or tainted, its Pods are deleted, and this is the only record of where the process ran.
+    /// Each node's worker, kept while any peer lists the node. Removing or tainting a worker deletes
+    /// its Pods, which leaves this as the only record of where the node ran.
     pub worker_of_node: BTreeMap<NodeId, WorkerName>,
-    /// Replica with an older minor version than its primary → since when the two are not in sync.
+    /// For replicas on an older minor version than their primary, when they were first seen out of
+    /// sync.
     pub version_behind_primary_since: BTreeMap<NodeId, Moment>,
-    /// Pod → since when its node is unreachable.
+    /// When each Pod's node became unreachable.
     pub unreachable_since: BTreeMap<PodUid, Moment>,
-    /// Pod → since when its node loads the data of its primary. The node may be unreachable in that
-    /// time.
+    /// When each Pod's node started loading its primary's data. It may be unreachable while loading.
     pub loading: BTreeMap<PodUid, Moment>,
-    /// Pod → since when its node lists other nodes and reports the cluster as down.
+    /// When each Pod's node started reporting the cluster as down. Nodes without peers are excluded.
     pub cluster_down_since: BTreeMap<PodUid, Moment>,
     /// Pods whose nodes reply slowly while most others do not.
     pub slow: BTreeSet<PodUid>,
-    /// Pods whose hosts have stopped acknowledging the operator's packets. The kernel of a busy
-    /// node still does, so their workers are lost or cut off, at least from the operator.
+    /// Pods whose hosts have stopped acknowledging the operator's TCP packets. The kernel acknowledges
+    /// them even if Valkey is busy, so these workers are down or partitioned from the operator.
     pub unacknowledged: BTreeSet<PodUid>,
-    /// Pod → what its monitor read last, while that has no connection.
+    /// The last reading from each Pod whose monitor is disconnected.
     pub last_contacts: BTreeMap<PodUid, LastContact>,
     /// The primaries on lost workers.
     pub lost_primaries: LostPrimaries,
-    /// With `Safe`: primary → since when a majority of the slot owners may have lost it, counting those that do
-    /// not respond.
+    /// With `Safe`: when each primary may have lost contact with a majority of the slot owners,
+    /// counting unresponsive owners as having lost contact.
     pub contested_since: BTreeMap<NodeId, Moment>,
-    /// With `Safe`: primary → since when at least half of the slot owners are known to have lost it.
+    /// With `Safe`: when each primary was confirmed to have lost contact with at least half of the slot
+    /// owners.
     pub outnumbered_since: BTreeMap<NodeId, Moment>,
-    /// Shard → when its recorded primary was last missing, and no other node had its slots yet.
+    /// When each shard was last seen with its recorded primary missing and no other node serving its
+    /// slots.
     pub unserved_at: BTreeMap<Shard, Moment>,
-    /// Shard → the replica that this process told to take over, until the in-sync set shows the outcome, or
-    /// another node does if there is no set. After a crash, `Fast` does not record it beforehand.
+    /// The replica that this process told to take over each shard. Kept until the outcome shows in the
+    /// in-sync set or, without a set, on another node. When a primary crashes, `Fast` does not record
+    /// the successor in advance.
     pub unrecorded_successors: BTreeMap<Shard, NodeId>,
-    /// Worker → when a Pod on it was last unresponsive, if that was recently.
+    /// Workers that recently had an unresponsive Pod, and when.
     pub unresponsive_workers: BTreeMap<WorkerName, Moment>,
-    /// The highest config epoch when a primary was last lost, until all former primaries reply or are
-    /// gone.
+    /// The highest config epoch when a primary was last lost. Kept until all former primaries respond
+    /// or are gone.
     pub epoch_before_loss: Option<u64>,
-    /// Whether an atomic slot migration may have been running at that loss.
+    /// Whether an atomic slot migration may have been running when that primary was lost.
     pub was_migrating_at_loss: bool,
     /// When an atomic slot migration was last started, or seen running.
     pub migrating_at: Option<Moment>,
-    /// Nodes that may have accepted writes unseen, and the writes that they returned with.
+    /// Nodes that may have accepted writes while unreachable, and the lost writes found when they
+    /// returned.
     pub losses: LossHistory,
-    /// Pods whose nodes refuse writes because their memory is full.
+    /// Pods whose nodes reject writes because their memory is full.
     pub full: BTreeSet<PodUid>,
-    /// Since when slots are listed for a node that does not reply.
+    /// When slots were first seen assigned to an unresponsive node.
     pub primary_missing_since: Option<Moment>,
-    /// Since when slots have no owner although all nodes reply.
+    /// When slots were first seen without an owner even though all nodes respond.
     pub slots_unowned_since: Option<Moment>,
-    /// Whether the plans get anywhere.
+    /// Tracks whether reconciliation is making progress.
     pub progress: Progress,
     /// Changes that keep being undone.
     pub repeats: Repeats,
-    /// Workers that the scheduler did not give to a member that was to move there.
+    /// Workers that a member could not move to because its Pod was not scheduled there.
     pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
-    /// When a prestarted Pod was last refused, unschedulable, or ending before it was in service.
+    /// When a prestarted Pod was last rejected, unschedulable, or terminated before entering service.
     pub prestart_given_up: Option<Moment>,
-    /// The latest series of refusals of a member's Pod by a quota.
+    /// The latest series of quota rejections for member Pods.
     pub quota_refusals: Option<QuotaRefusals>,
     /// Whether repairs use the previous Pod template.
     pub template_fallback: TemplateFallback,
-    /// Pod name → when a Pod last had it. Clients may still have its address in a DNS cache.
+    /// When each Pod name was last in use. Clients may still have its address in a DNS cache.
     pub pod_names: BTreeMap<PodName, Moment>,
     /// Failed and measured syncs, deposed primaries, and replicas that lack writes.
     pub copies: CopyHistory,
-    /// Addresses, and the connections of clients.
+    /// Announced addresses and client connections.
     pub clients: ClientHistory,
     /// Key-by-key migrations that keep failing.
     pub stalls: Stalls,
-    /// Pod → the guard of its forks, running or recently ended.
+    /// Each Pod's running or recently finished fork guard.
     pub guards: BTreeMap<PodUid, GuardState>,
-    /// Nodes that were on a worker when it was lost, until they are known to have ended.
+    /// Nodes whose worker was lost, kept until they are known to have exited.
     pub departed: BTreeMap<NodeId, DepartedNode>,
 }
 
-/// A node on a lost worker. It may still run when the worker returns, although its Pod is deleted
-/// and no other node lists it.
+/// A node on a lost worker. It may still be running when the worker returns, even though its Pod is
+/// deleted and no peer lists it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DepartedNode {
-    /// Its address.
+    /// The node's Pod IP.
     pub ip: IpAddr,
-    /// Its worker.
+    /// The lost worker.
     pub worker: WorkerName,
-    /// When its worker was seen to be back.
+    /// When the worker was seen again.
     pub worker_back_at: Option<Moment>,
 }
 
-/// A worker that the scheduler did not give to a member that was to move there, because something
-/// else needs its room.
+/// Backoff state for a worker that a member could not move to, because other workloads need its
+/// capacity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RefusedWorker {
-    /// Creation time of the last Pod that was to run there.
+    /// Creation time of the last Pod intended for this worker.
     pub since: Moment,
-    /// How many such Pods there were in a row, at least 1.
+    /// The number of consecutive failed attempts, at least 1.
     pub times: u32,
 }
 
 impl RefusedWorker {
-    /// How long the worker is not tried again after the first refusal, in milliseconds. The time
-    /// doubles with each further one: an attempt costs a Pod that starts and ends.
+    /// The initial backoff, in milliseconds. It doubles with each failure, because every attempt starts
+    /// and stops a Pod.
     const FIRST_MS: i64 = 600_000;
-    /// The longest such time, in milliseconds: 640 minutes, from the seventh refusal on.
+    /// The maximum backoff, in milliseconds: 640 minutes, reached at the seventh failure.
     const LONGEST_MS: i64 = 64 * Self::FIRST_MS;
-    /// How long no other worker is tried after the first refusal, in milliseconds.
+    /// The initial backoff for moves to any other worker, in milliseconds.
     const CLUSTER_PAUSE_MS: i64 = 60_000;
 
     fn pause_ms(&self) -> i64 {
         doubled_delay(Self::FIRST_MS, self.times.saturating_sub(1), Self::LONGEST_MS)
     }
 
-    /// Whether the refusal still counts. It does for as long again as the worker is avoided, so
-    /// that the next refusal is recognised as a further one.
+    /// Whether to keep this record. It is kept for twice the backoff, so that the next failure counts
+    /// as consecutive.
     pub fn is_remembered(&self, now: Moment) -> bool {
         now < self.since.plus_ms(2 * self.pause_ms())
     }
 }
 
-/// A hand-over or forced failover that was started.
+/// A planned or forced failover that was started.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RoleChange {
     /// Time of the last attempt.
     pub at: Moment,
     /// Time of the first attempt.
     pub since: Moment,
-    /// The shard that changes its primary.
+    /// The shard that is failing over.
     pub shard: Shard,
     /// The replica that becomes primary.
     pub new_primary: NodeId,
-    /// The dead primary that a forced failover replaces; `None` for a hand-over.
+    /// The dead primary that a forced failover replaces; `None` for a planned failover.
     pub dead: Option<NodeId>,
 }
 
@@ -185,23 +188,23 @@ pub struct SyncRecord {
     pub offset: u64,
 }
 
-/// A series of refusals of new Pods by a `ResourceQuota`.
+/// A series of Pod creations rejected by a `ResourceQuota`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuotaRefusals {
-    /// The first refusal.
+    /// The first rejection.
     pub first: Moment,
-    /// The latest refusal.
+    /// The latest rejection.
     pub last: Moment,
 }
 
 impl QuotaRefusals {
-    /// A refusal after a gap of this many milliseconds begins a new series. A refused Pod is
-    /// requested again at least every 30 s.
+    /// A rejection after a gap of this many milliseconds starts a new series. Pod creation is retried
+    /// at least every 30 s.
     const GAP_MS: i64 = 120_000;
 }
 
 impl ObservationHistory {
-    /// Records whether the API server has refused the Pod of a member.
+    /// Records whether the API server rejected a member Pod.
     fn record_creation(&mut self, outcome: &Outcome, now: Moment) {
         self.template_fallback.was_rejected = matches!(outcome, Outcome::Failed(_));
         match outcome {
@@ -217,8 +220,8 @@ impl ObservationHistory {
 
     /// Records the outcome of a step.
     ///
-    /// A failed hand-over counts as started, because it may run although its reply was lost. A
-    /// hand-over of another shard at the same time would take votes from it, and both could fail.
+    /// A planned failover counts as started even if the step failed, because only the reply may have
+    /// been lost. A concurrent failover in another shard would compete for votes, and both could fail.
     pub fn record_outcome(&mut self, step: &Step, outcome: &Outcome, now: Moment) {
         if step.is_prestart() && matches!(outcome, Outcome::Failed(_)) {
             self.prestart_given_up = Some(now);
@@ -257,7 +260,8 @@ impl ObservationHistory {
             | NodeStep::ForceFailover { on, by: FailoverBasis::WithoutData(_), .. },
         ) = step
         {
-            // The whole shard is reported as lost, which a report of its last writes would hide.
+            // The whole shard is reported as lost. Suppress the lost-writes report, which would obscure
+            // that.
             let members = self.losses.absent.values_mut().filter(|absence| absence.shard == on.shard);
             members.for_each(|absence| absence.is_compared = true);
         }
@@ -292,15 +296,14 @@ impl ObservationHistory {
         });
     }
 
-    /// Returns the dead primaries whose failover was forced so recently that its election may still
-    /// run.
+    /// Returns the dead primaries whose forced failover is so recent that the election may still be
+    /// running.
     pub fn just_forced(&self, now: Moment) -> impl Iterator<Item = &NodeId> {
         let recent = self.role_changes.iter().filter(move |c| now < c.at.plus_ms(FORCED_FAILOVER_MS));
         recent.filter_map(|c| c.dead.as_ref())
     }
 
-    /// Records that the scheduler did not give this worker to a Pod that was created for it at this
-    /// time.
+    /// Records that a Pod intended for `worker` and created at `created` was not scheduled there.
     pub fn record_refusal(&mut self, worker: &WorkerName, created: Moment) {
         let first = RefusedWorker { since: created, times: 1 };
         let known = self.refused_workers.entry(worker.clone()).or_insert(first);
@@ -309,13 +312,13 @@ impl ObservationHistory {
         }
     }
 
-    /// Whether members should not move to this worker now, because the scheduler refused it.
+    /// Whether moves to this worker are in backoff after a scheduling failure.
     pub fn is_refused(&self, worker: &WorkerName, now: Moment) -> bool {
         self.refused_workers.get(worker).is_some_and(|r| now < r.since.plus_ms(r.pause_ms()))
     }
 
-    /// Whether no member should move now, because the scheduler has refused a move. The pause
-    /// doubles with each refusal that is remembered, of whichever worker.
+    /// Whether all moves are in backoff after a scheduling failure. The backoff doubles with each
+    /// recorded failure on any worker.
     pub fn rests_after_refusal(&self, now: Moment) -> bool {
         let refusals = self.refused_workers.values();
         let further = refusals.clone().map(|refused| refused.times).sum::<u32>().saturating_sub(1);
@@ -328,7 +331,7 @@ impl ObservationHistory {
         self.change_for(dead).map(|c| c.at)
     }
 
-    /// Returns when the first of the repeated failovers was forced for this dead primary.
+    /// Returns when a failover was first forced for this dead primary.
     pub fn forced_since(&self, dead: &NodeId) -> Option<Moment> {
         self.change_for(dead).map(|c| c.since)
     }
@@ -337,9 +340,8 @@ impl ObservationHistory {
         self.role_changes.iter().find(|c| c.dead.as_ref() == Some(dead))
     }
 
-    /// Returns the hand-overs that may still be running. The reports of the nodes lag behind, and a
-    /// second hand-over in the same election would take votes from the first, so that both could
-    /// fail.
+    /// Returns the planned failovers that may still be in progress. Node reports lag behind, and a
+    /// second failover in the same election would compete for votes, so both could fail.
     pub fn handing_over(&self, now: Moment) -> impl Iterator<Item = &RoleChange> {
         self.role_changes.iter().filter(move |c| c.dead.is_none() && now < c.at.plus_ms(HAND_OVER_MS))
     }
@@ -355,7 +357,7 @@ impl ObservationHistory {
         self.pod_names.get(name).is_some_and(|last| now.since(*last) < DNS_CACHE_MS)
     }
 
-    /// Returns for how many milliseconds the node of this Pod has been unreachable.
+    /// Returns how long this Pod's node has been unreachable, in milliseconds.
     pub fn silent_for_ms(&self, uid: &PodUid, now: Moment) -> i64 {
         self.unreachable_since.get(uid).map_or(0, |since| now.since(*since))
     }

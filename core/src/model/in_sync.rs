@@ -1,8 +1,8 @@
 //! The in-sync set of a shard: the members that may be promoted, as recorded in `status.inSync`.
 //!
-//! The nodes always demand at least what the record says. A change therefore tightens the nodes first, then
-//! writes the record conditionally, and relaxes the nodes last. It is safe to stop after any of these. See
-//! `docs/contribute/design/in-sync.md`.
+//! The fences on the nodes are always at least as strict as the record says. A change therefore first
+//! raises fences, then writes the record conditionally, and finally lowers fences. It can safely be
+//! interrupted after any step. See `docs/contribute/design/in-sync.md`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,34 +10,35 @@ use std::net::IpAddr;
 use super::ids::{Moment, NodeId, PodName, Shard};
 use super::pod::Pod;
 
-/// The sets of all shards. Only clusters with `Safe` or a continuous backup have any.
+/// The in-sync set of each shard. Empty unless the cluster uses `Safe` or continuous backup.
 pub type InSyncSets = BTreeMap<Shard, InSyncSet>;
 
 /// The members of a shard that have every confirmed write.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct InSyncSet {
-    /// The primary that they follow.
+    /// The shard's primary.
     pub primary: NodeId,
-    /// Its config epoch when it was recorded. The primaries that it replaced have lower ones.
+    /// The primary's config epoch when it was recorded. Its predecessors have lower epochs.
     pub epoch: u64,
-    /// When it was recorded, in whole seconds.
+    /// When the primary was recorded, in whole seconds.
     pub since: Moment,
     /// The primary and its in-sync replicas.
     pub members: BTreeMap<NodeId, InSyncMember>,
-    /// The replica that is taking over. No fence of the shard is lowered until its outcome is known.
+    /// The replica that is taking over. No fence in the shard is lowered until the outcome is known.
     pub successor: Option<NodeId>,
-    /// The last time that the shard's data lacked writes.
+    /// The most recent case of missing writes in this shard.
     pub loss: Option<MissingWrites>,
 }
 
 /// A member of an in-sync set.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct InSyncMember {
-    /// Its Pod.
+    /// The Pod name.
     pub pod: PodName,
-    /// Its Pod IP.
+    /// The Pod IP.
     pub ip: IpAddr,
-    /// The number of replicas without which it rejects writes (`min-replicas-to-write`); 0 if it has no fence.
+    /// How many replicas the member needs to accept writes (`min-replicas-to-write`); 0 if it has no
+    /// fence.
     pub fence: u16,
 }
 
@@ -46,13 +47,13 @@ pub struct InSyncMember {
 pub struct MissingWrites {
     /// When this was noticed, in whole seconds.
     pub since: Moment,
-    /// The replication id of the journal's branch that has them, if it is known.
+    /// The replication ID of the journal branch that contains the writes, if known.
     pub branch: Option<String>,
-    /// What is done about them.
+    /// The recovery state.
     pub recovery: Recovery,
 }
 
-/// What is done about missing writes.
+/// How missing writes are being handled.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Recovery {
     /// The user has to choose between the primary's data and the journal's.
@@ -61,7 +62,7 @@ pub enum Recovery {
     Closing,
     /// The shard was closed, and opens only after its refill.
     Refill,
-    /// The shard continues without them.
+    /// The shard continues without the missing writes.
     Accepted,
 }
 
@@ -77,17 +78,18 @@ impl InSyncSet {
         members.find(|(_, member)| member.pod == pod.name && Some(member.ip) == pod.ip).map(|(id, _)| id)
     }
 
-    /// Returns the state of the last loss.
+    /// Returns the recovery state of the most recent loss.
     pub fn recovery(&self) -> Option<Recovery> {
         self.loss.as_ref().map(|loss| loss.recovery)
     }
 
-    /// Whether the shard's present data may still be replaced by the journal's.
+    /// Whether the shard's current data may still be replaced from the journal.
     pub fn is_in_doubt(&self) -> bool {
         matches!(self.recovery(), Some(Recovery::Undecided | Recovery::Closing))
     }
 
-    /// Returns the confirmed branch that the shard's primary need not descend from.
+    /// Returns the journal branch whose loss has been resolved, so that the primary's history no longer
+    /// has to include it.
     pub fn waived(&self) -> Option<&String> {
         if self.is_in_doubt() { None } else { self.loss.as_ref()?.branch.as_ref() }
     }

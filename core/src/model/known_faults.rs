@@ -1,8 +1,8 @@
-//! Known bugs of Valkey: those of a running version, and those that lose data or crash nodes when a
-//! cluster changes its version.
+//! Known Valkey bugs, both in running versions and in upgrades or downgrades that can lose data or
+//! crash nodes.
 //!
-//! Whether a cluster is affected depends on its keys and its clients, which the operator does not
-//! know. Therefore each bug causes a warning and blocks no change.
+//! Whether a cluster is affected depends on its data and clients, which the operator cannot know. These
+//! bugs therefore only produce warnings and never block a change.
 
 use super::ids::Version;
 use super::modules::BUNDLE;
@@ -10,35 +10,35 @@ use super::modules::BUNDLE;
 /// A bug that can occur when a cluster changes from one version to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fault {
-    /// Versions before the change that are affected.
+    /// The affected source versions.
     from: Range,
-    /// Versions after the change that are affected.
+    /// The affected target versions.
     to: Range,
     /// What happens, and what to do about it.
     pub warning: &'static str,
 }
 
-/// Versions from the first (included) to the second (excluded).
+/// A half-open range of versions.
 type Range = (Version, Version);
 
 const FIRST: Version = Version::new(0, 0, 0);
 const LAST: Version = Version::new(u16::MAX, u16::MAX, u16::MAX);
-/// First version that stores the lengths 16383, 2097151 and 268435455 in one byte less.
+/// The first version that encodes the lengths 16383, 2097151 and 268435455 with one byte fewer.
 const SHORTER_LENGTHS: Version = Version::new(9, 1, 0);
-/// First version in which that is mended, by its release notes.
+/// The first version that fixes the length encoding incompatibility, according to its release notes.
 const LENGTHS_MENDED: Version = Version::new(9, 1, 3);
 
-/// A bug of a running version.
+/// A bug in a running version.
 struct RunningFault {
-    /// The first mended release of each affected line.
+    /// The first fixed release in each affected release line.
     mended: &'static [Version],
-    /// A setting without which the bug does not occur, and the value that switches it off.
+    /// The setting that enables the bug, and the value that turns it off.
     needs: Option<(&'static str, &'static str)>,
-    /// What happens, after the words "Valkey 1.2.3".
+    /// The effect, worded to follow "Valkey 1.2.3" in a message.
     effect: &'static str,
 }
 
-/// The bugs of running versions, by the release notes of the mended versions.
+/// Bugs in running versions, taken from the release notes of their fixes.
 const RUNNING_FAULTS: [RunningFault; 3] = [
     RunningFault {
         mended: &[
@@ -72,19 +72,19 @@ const STATISTICS_CRASH: RunningFault = RunningFault {
 };
 
 impl RunningFault {
-    /// Returns the release that mends it, if this version has it.
+    /// Returns the release with the fix if `version` is affected.
     fn mended_in(&self, version: Version) -> Option<Version> {
         self.mended.iter().copied().find(|mended| mended.line() == version.line() && version < *mended)
     }
 }
 
-/// Returns the first release without the crash, if the statistics of slots crash this version.
+/// Returns the release with the fix if slot statistics crash this version.
 pub fn statistics_crash_until(version: Version) -> Option<Version> {
     STATISTICS_CRASH.mended_in(version)
 }
 
-/// Returns a warning about the bugs of a running version, with the release that mends all known
-/// ones. `setting` returns the value of a setting on the node, if it is known.
+/// Returns a warning about the known bugs in a running version, naming the release that fixes them all.
+/// `setting` looks up a setting's value on the node, if known.
 pub fn running_version_warning<'a>(
     version: Version,
     setting: impl Fn(&str) -> Option<&'a str>,
@@ -99,10 +99,11 @@ pub fn running_version_warning<'a>(
     Some(format!("Valkey {version} {effects}: set spec.image to an image with Valkey {newest} or newer"))
 }
 
-/// valkey-search 1.2.1 as `INFO modules` shows it: one byte for each number (`ValkeyVersion` in its sources).
+/// valkey-search 1.2.1 as `INFO modules` encodes it, with one byte per component (`ValkeyVersion` in
+/// the module's source).
 const SEARCH_WITH_DEADLOCK: u32 = 0x01_02_01;
 
-/// Returns a warning about the bugs of this version of valkey-search (its issue 1260).
+/// Returns a warning if this valkey-search version has a known deadlock (upstream issue 1260).
 pub fn search_warning(version: u32) -> Option<&'static str> {
     (version == SEARCH_WITH_DEADLOCK).then_some(
         "valkey-search 1.2.1 can hang forever if FT.SEARCH arrives during a full sync or backup, after \
@@ -110,7 +111,7 @@ pub fn search_warning(version: u32) -> Option<&'static str> {
     )
 }
 
-/// The bugs of a change of the version.
+/// Bugs triggered by an upgrade or downgrade.
 const FAULTS: [Fault; 3] = [
     // https://github.com/valkey-io/valkey/pull/3601, measured with Valkey 8.1.1 and 9.1.2.
     Fault {
@@ -140,19 +141,19 @@ pub fn upgrade_faults_between(from: Version, to: Version) -> impl Iterator<Item 
     FAULTS.iter().filter(move |f| from != to && within(f.from, from) && within(f.to, to))
 }
 
-/// Returns the version in the tag of an image, such as `9.1.2-alpine`. `9.1` stands for its newest
-/// patch release, and so does every tag of `valkey-bundle`, which counts its patch releases apart
-/// (bundle 9.0.3 has Valkey 9.0.4). `None` for a digest or any other tag.
+/// Parses the version from an image tag such as `9.1.2-alpine`. A tag like `9.1` means the newest patch
+/// release. So does any `valkey-bundle` tag, because the bundle numbers its patch releases
+/// independently (bundle 9.0.3 contains Valkey 9.0.4). Returns `None` for a digest or any other tag.
 pub fn version_of_image(image: &str) -> Option<Version> {
     version_of_tag(image, u16::MAX - 1)
 }
 
-/// Returns the oldest version that the tag of an image can stand for: 9.0.0 for `9`.
+/// Returns the oldest version that an image tag can refer to, such as 9.0.0 for `9`.
 pub fn oldest_version_of_image(image: &str) -> Option<Version> {
     version_of_tag(image, 0)
 }
 
-/// `missing` stands for each number that the tag leaves out.
+/// Parses an image tag, substituting `missing` for omitted version components.
 fn version_of_tag(image: &str, missing: u16) -> Option<Version> {
     let name = image.split('@').next()?.rsplit('/').next()?;
     let (repository, tag) = name.split_once(':')?;

@@ -1,14 +1,14 @@
-//! Whether this operator process is the one that may act.
+//! The leader election state, which determines whether this operator process may act.
 
 /// Role of this process in the leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum LeadershipState {
-    /// It holds the lease.
+    /// This process holds the Lease.
     #[default]
     Leader,
-    /// It held the lease, and no other process is known to hold it. Usually the API server is not
-    /// reachable.
+    /// This process held the Lease, and no other process is known to have acquired it. Usually the API
+    /// server is unreachable.
     LeaseExpired,
-    /// It has never held the lease.
+    /// This process has never held the Lease.
     Standby,
 }

@@ -1,4 +1,5 @@
-//! Writes that a former primary accepted while it was cut off, and that its successor lacks.
+//! Detects writes that a former primary accepted during a network partition and that never reached its
+//! successor.
 
 use std::collections::BTreeMap;
 
@@ -7,28 +8,28 @@ use serde::{Deserialize, Serialize};
 use super::ids::{Moment, NodeId, PodName, Shard};
 use super::slots::Slots;
 
-/// The most bytes that a cut-off primary adds to its replication stream without a write: a `PING`
-/// of 14 bytes every 2 s until `repl-timeout`, and a `REPLCONF GETACK` of 37 bytes for each `WAIT`
-/// of its fence.
+/// The maximum number of bytes that an idle, partitioned primary adds to its replication stream: a
+/// 14-byte `PING` every 2 s until `repl-timeout`, and a 37-byte `REPLCONF GETACK` for each `WAIT` from
+/// its fence.
 const HEARTBEAT_BYTES: u64 = 11 * 14 + 8 * 37;
 
-/// A place in a replication stream.
+/// A position in a replication stream.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StreamPosition {
     /// The replication id. A replica gets a new one when it is promoted.
     pub id: String,
-    /// The bytes of the stream so far.
+    /// The replication offset, in bytes.
     pub offset: u64,
 }
 
 /// What a node reports about the writes that it has applied.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct WriteHistory {
-    /// The end of its replication stream.
+    /// The current end of the node's replication stream.
     pub end: StreamPosition,
-    /// Where that stream has left an earlier one. A full sync clears this.
+    /// Where the stream branched off from the previous stream. A full sync clears this.
     pub branch: Option<StreamPosition>,
-    /// The number of changes to its keys so far.
+    /// The node's key change counter.
     pub changes: u64,
 }
 
@@ -37,13 +38,14 @@ pub struct WriteHistory {
 pub enum Extent {
     /// The successor lacks this many bytes of the replication stream.
     Bytes(u64),
-    /// The node has changed keys, and it cannot be told whether its successor has them all.
+    /// The node changed keys, but there is no way to tell whether its successor received all the
+    /// changes.
     Unknown,
 }
 
 impl WriteHistory {
-    /// Returns the writes of this former primary that the present one lacks. `changes_before` is
-    /// its number of changes when it fell silent, if that is known.
+    /// Returns the extent of this former primary's writes that `successor` is missing. `changes_before`
+    /// is its change counter when it became unresponsive, if known.
     pub fn lost_for(&self, successor: &Self, changes_before: Option<u64>) -> Option<Extent> {
         let has_written = self.changes != changes_before.unwrap_or(0);
         match self.bytes_beyond(successor) {
@@ -53,13 +55,14 @@ impl WriteHistory {
         }
     }
 
-    /// Whether this node was promoted, and the other one is still the primary that it left.
+    /// Whether this node was promoted while `other`, its former primary, is still on the original
+    /// stream.
     pub fn has_branched_from(&self, other: &Self) -> bool {
         self.branch.as_ref().is_some_and(|branch| branch.id == other.end.id)
     }
 
-    /// Returns how many bytes this stream has beyond the part that it shares with the other one;
-    /// `None` if a full sync or a further failover has removed the evidence.
+    /// Returns how many bytes this stream has past the point where it diverged from `other`, or `None`
+    /// if a full sync or another failover has erased that information.
     fn bytes_beyond(&self, other: &Self) -> Option<u64> {
         if let Some(own) = &self.branch
             && own.id == other.end.id
@@ -70,46 +73,47 @@ impl WriteHistory {
         if theirs.id == self.end.id {
             return Some(self.end.offset.saturating_sub(theirs.offset));
         }
-        // A partial sync is granted only to a node that has nothing beyond the branch.
+        // A node is only granted a partial sync if it has no writes past the branch point.
         let has_continued =
             self.end.id == other.end.id && self.branch.as_ref().is_some_and(|own| own.id == theirs.id);
         has_continued.then_some(0)
     }
 }
 
-/// What earlier passes have seen of nodes that may have accepted writes unseen.
+/// Tracks nodes that may have accepted writes while unreachable.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LossHistory {
-    /// The members that fell silent, until they are back in their shards.
+    /// Members that became unresponsive, kept until they rejoin their shards.
     pub absent: BTreeMap<NodeId, Absence>,
-    /// The losses of the last minutes.
+    /// Losses detected in the last few minutes.
     pub found: Vec<LostWrites>,
 }
 
-/// A member that fell silent.
+/// A member that became unresponsive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Absence {
-    /// Its Pod, unless that was deleted before this process started.
+    /// The member's Pod, unless it was deleted before this process started.
     pub pod: Option<PodName>,
-    /// Its shard.
+    /// The member's shard.
     pub shard: Shard,
-    /// Whether it was the primary then.
+    /// Whether the member was the primary when it became unresponsive.
     pub was_primary: bool,
-    /// The slots that it owned then. They may have moved to other shards since.
+    /// The slots that it owned at that time. They may since have moved to other shards.
     pub slots: Slots,
-    /// Its number of changes to keys then, if that is known.
+    /// Its key change counter at that time, if known.
     pub changes: Option<u64>,
-    /// Its writes, if it has returned while no primary of its shard replied. It may end before one does.
+    /// Its write history, saved if it returned while the shard had no responsive primary to compare
+    /// with. The member may exit before a primary responds.
     pub uncompared: Option<WriteHistory>,
-    /// Whether it has returned, and its writes were compared with those of the primary.
+    /// Whether the member has returned and its writes have been compared with the primary's.
     pub is_compared: bool,
     /// Whether another node was last seen as the shard's primary.
     pub was_replaced: bool,
 }
 
 impl Absence {
-    /// Compares the writes that a former primary has returned with, until a loss is found. `slots`
-    /// are those that the two nodes own now.
+    /// Compares a returning primary's writes with its successor's, reporting a loss at most once.
+    /// `slots` are the slots that the two nodes currently own.
     pub fn compare(
         &mut self,
         own: &WriteHistory,
@@ -120,7 +124,7 @@ impl Absence {
         self.conclude(own.lost_for(successor, self.changes)?, slots, at)
     }
 
-    /// Returns the loss of a former primary, unless one was found before.
+    /// Records and returns the former primary's lost writes, unless they were already reported.
     pub fn conclude(&mut self, extent: Extent, slots: &Slots, at: Moment) -> Option<LostWrites> {
         if self.is_compared {
             return None;
@@ -136,14 +140,14 @@ impl Absence {
     }
 }
 
-/// The writes that a former primary has returned with.
+/// Unreplicated writes found on a former primary when it returned.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LostWrites {
-    /// When they were found.
+    /// When the loss was detected.
     pub at: Moment,
-    /// The Pod of the former primary, if it is known.
+    /// The former primary's Pod, if known.
     pub pod: Option<PodName>,
-    /// Its shard.
+    /// The affected shard.
     pub shard: Shard,
     /// The slots of the shard.
     pub slots: Slots,

@@ -1,37 +1,36 @@
-//! The division of a Pod's memory limit: data, buffers, slot migrations and the reserve for a fork.
+//! Splits a Pod's memory limit between data, buffers, slot migrations and a fork reserve.
 
 use std::collections::BTreeMap;
 
 use super::setting_values::{buffer_limits, parse_bytes, without_quotes};
 use super::valkey_config::{BACKLOG, BUFFER_LIMITS, CLIENT_MEMORY, MAXMEMORY, UNCOUNTED_REPLIES};
 
-/// Share of the limit for `maxmemory`, in percent. It must never decrease: running caches would evict
-/// keys, and stores would refuse writes.
+/// The percentage of the limit used for `maxmemory`. Never lower it, or running clusters would evict
+/// keys or reject writes.
 pub const DATA_PERCENT: u64 = 65;
-/// Replication backlog without a memory limit, in bytes.
+/// The replication backlog size when there is no memory limit, in bytes.
 pub const USUAL_BACKLOG: u64 = 64 << 20;
-/// Divisor of the limit for the backlog, and for the data of one slot migration.
+/// The limit is divided by this to size the backlog and each slot migration.
 const SMALL_SHARE: u64 = 32;
-/// Number of slot migrations that the replica buffer of their target holds.
+/// How many slot migrations must fit in the target's replica buffer.
 pub const MIGRATIONS_IN_BUFFER: u64 = 3;
-/// Smallest backlog, in bytes.
+/// The minimum backlog size, in bytes.
 const SMALLEST_BACKLOG: u64 = 1 << 20;
-/// Memory of a server without data that the kernel cannot reclaim, in bytes (Valkey 8.0.1 to 9.1.2
-/// have 4 to 8 MB).
+/// The unreclaimable memory of an empty server, in bytes (4 to 8 MB on Valkey 8.0.1 to 9.1.2).
 const EMPTY_SERVER: u64 = 8 << 20;
-/// Fragmentation that is allowed for, in percent of the data.
+/// The allowance for fragmentation, as a percentage of the data.
 const FRAGMENTATION_PERCENT: u64 = 5;
-/// Share of the spare memory for the replica buffer, in percent.
+/// The percentage of spare memory used for the replica buffer.
 const REPLICA_PERCENT: u64 = 45;
-/// Share of the spare memory for the buffers of clients, in percent. The rest is for a fork.
+/// The percentage of spare memory used for client buffers. The remainder is reserved for forks.
 const CLIENT_PERCENT: u64 = 30;
-/// Valkey's own limits for the output of clients that are no replicas.
+/// Valkey's default output buffer limits for non-replica clients.
 const OTHER_CLASSES: [(&str, &str); 2] = [("normal", "0 0 0"), ("pubsub", "33554432 8388608 60")];
 
-/// What a node may use of the memory limit of its container. All sizes are in bytes.
+/// How a node's container memory limit is allocated. All sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryBudget {
-    /// The limit of the container.
+    /// The container's memory limit.
     pub limit: u64,
     /// `maxmemory`: keys, values and the backlog.
     pub data: u64,
@@ -39,25 +38,28 @@ pub struct MemoryBudget {
     pub backlog: u64,
     /// The server itself, and fragmentation.
     pub server: u64,
-    /// Writes that replicas have not read yet; all replicas share them. A replica that is further
+    /// The shared buffer for writes that replicas have not read yet. A replica that falls further
     /// behind is disconnected.
     pub replica_buffer: u64,
-    /// `maxmemory-clients`: the buffers of all clients. Beyond it the largest are disconnected.
+    /// `maxmemory-clients`: the total for all client buffers. When it is exceeded, the clients with the
+    /// largest buffers are disconnected.
     pub client_buffers: u64,
-    /// The data that one slot migration moves. It passes through the replica buffer of the target.
+    /// The amount of data per slot migration. It passes through the target's replica buffer.
     pub migration: u64,
 }
 
 impl MemoryBudget {
-    /// Divides a limit. Values in `config` (`spec.config`) win; one that means "unlimited" counts
-    /// as the whole limit, and a `maxmemory` above the limit is ignored, because it is never set.
+    /// Computes the budget for a memory limit. Values in `config` (`spec.config`) take precedence. An
+    /// "unlimited" value counts as the whole limit, and a `maxmemory` above the limit is ignored
+    /// because it is never applied.
     pub fn new(limit: u64, config: &BTreeMap<String, String>) -> Self {
         let given_data = match setting(config, MAXMEMORY).and_then(parse_bytes) {
             Some(size) if size <= limit => Some(size_or_limit(size, limit)),
             _ => None,
         };
         let share = (limit / SMALL_SHARE).max(SMALLEST_BACKLOG);
-        // A backlog above the usual one is added to `maxmemory`, so that it displaces no keys.
+        // Any backlog beyond `USUAL_BACKLOG` is added to `maxmemory`, so that it does not displace
+        // keys.
         let default_backlog = if given_data.is_some() { share.min(USUAL_BACKLOG) } else { share };
         let default_data = percent_of(limit, DATA_PERCENT) + share.saturating_sub(USUAL_BACKLOG);
         let data = given_data.unwrap_or(default_data);
@@ -83,16 +85,16 @@ impl MemoryBudget {
         }
     }
 
-    /// Returns what the node may use without a fork. Only values of `spec.config` can raise it
-    /// above the limit.
+    /// Returns the node's maximum memory usage without a fork. Only `spec.config` overrides can push
+    /// this above the limit.
     pub fn committed(&self) -> u64 {
         [self.server, self.replica_buffer, self.client_buffers]
             .into_iter()
             .fold(self.data, u64::saturating_add)
     }
 
-    /// Returns what is left for the pages that a fork copies while all buffers are full. A fork
-    /// also gets what data and buffers leave unused.
+    /// Returns the memory left for a fork's copy-on-write pages when all buffers are full. A fork can
+    /// also use any memory that data and buffers leave free.
     pub fn fork_reserve(&self) -> u64 {
         self.limit.saturating_sub(self.committed())
     }
@@ -129,13 +131,13 @@ impl MemoryBudget {
         settings
     }
 
-    /// Returns the lowest limit whose share for data is at least this size.
+    /// Returns the lowest memory limit that leaves room for `data` bytes of data.
     pub fn limit_for(data: u64) -> u64 {
         data / DATA_PERCENT * 100 + (data % DATA_PERCENT * 100).div_ceil(DATA_PERCENT)
     }
 }
 
-/// Returns a share of a size, rounded down.
+/// Returns `percent` percent of `size`, rounded down.
 pub fn percent_of(size: u64, percent: u64) -> u64 {
     (size / 100).saturating_mul(percent).saturating_add(size % 100 * percent / 100)
 }
@@ -153,7 +155,7 @@ fn server_overhead(limit: u64, data: u64) -> u64 {
     EMPTY_SERVER.min(limit / 8) + percent_of(data, FRAGMENTATION_PERCENT)
 }
 
-/// Returns what is left for buffers and a fork.
+/// Returns the memory left for buffers and a fork.
 fn spare_memory(limit: u64, data: u64) -> u64 {
     limit.saturating_sub(data).saturating_sub(server_overhead(limit, data))
 }
@@ -166,7 +168,7 @@ fn client_memory(value: &str, data: u64) -> Option<u64> {
     }
 }
 
-/// Returns the hard limit for replicas in a value of `client-output-buffer-limit`.
+/// Extracts the replica hard limit from a `client-output-buffer-limit` value.
 fn replica_limit(value: &str) -> Option<u64> {
     buffer_limits(value).get("replica")?.first()?.parse().ok()
 }

@@ -1,5 +1,5 @@
-//! Data types of the operator: the wanted state, the observed state, and the steps between the two.
-//! No input or output.
+//! The operator's data types: the desired state, the observed state, and the steps that reconcile them.
+//! This module performs no I/O.
 
 pub mod acl;
 pub mod addresses;

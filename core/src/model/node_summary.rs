@@ -1,13 +1,13 @@
 //! Summary of a node's own state in a few hundred bytes, and how the rest of its report is
 //! inferred.
 //!
-//! In a large cluster, a node does not send its list of all other nodes in every pass. Two nodes
-//! with the same cluster counters have the same list, except for short moments. So the list of a
-//! node is inferred from the entries that all sampled nodes with these counters have in common.
+//! In a large cluster, fetching every node's peer list in every reconciliation is too expensive. Nodes
+//! with the same cluster counters have the same list, apart from brief transitions. A node's list is
+//! therefore inferred from the entries common to all sampled nodes with the same counters.
 //!
-//! An inferred list never contains a suspicion, even if the sample does: only the list of a node
-//! itself is evidence that another node is dead. Facts that change only by a command (users, open
-//! slots, slot migrations) are those of the last full report.
+//! An inferred list never contains failure flags, even if the samples do, because only a node's own
+//! list counts as evidence that a peer is dead. State that only commands can change (users, open slots,
+//! slot migrations) is carried over from the last full report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -20,7 +20,7 @@ use crate::model::peers::{Peer, Peers};
 use crate::model::slot_migration::{Memory, SlotMigration};
 use crate::model::slots::Slots;
 
-/// Entries of a node list, including that of the node itself.
+/// The entries in a node list, including the node's own entry.
 pub type PeerEntries = Arc<BTreeMap<NodeId, Peer>>;
 
 /// State that a node reports about itself in a short reply.
@@ -28,25 +28,25 @@ pub type PeerEntries = Arc<BTreeMap<NodeId, Peer>>;
 pub struct NodeSummary {
     /// Node id.
     pub id: NodeId,
-    /// Its counters of the whole cluster.
+    /// The node's cluster-wide counters.
     pub counters: ClusterCounters,
     /// Whether `cluster_state` is ok.
     pub state_ok: bool,
-    /// Its config epoch; for a replica that of its primary.
+    /// The config epoch. A replica reports its primary's epoch.
     pub epoch: u64,
-    /// Address of its primary and the state of the replication; `None` for a primary.
+    /// The primary's address and the replication link state; `None` on a primary.
     pub primary_link: Option<(IpAddr, ReplicationLink)>,
-    /// Slots that it owns by its own report.
+    /// The slots that the node claims to own.
     pub slots: Slots,
-    /// Addresses of replicas that it reports as `state=online`.
+    /// Addresses of the replicas with `state=online`.
     pub online_replicas: BTreeSet<IpAddr>,
-    /// Whether a replica or a client waits for a full sync from it.
+    /// Whether a replica or client is waiting for a full sync from the node.
     pub has_waiting: bool,
-    /// Number of its keys.
+    /// Number of keys.
     pub keys: u64,
-    /// Its memory, if it owns slots.
+    /// Memory usage, if the node owns slots.
     pub memory: Option<Memory>,
-    /// Digest of the password that it uses for its primary.
+    /// Hash of the password that the node sends to its primary.
     pub primary_password: Option<PasswordDigest>,
     /// Values of the requested settings.
     pub config: BTreeMap<String, String>,
@@ -57,17 +57,17 @@ pub struct NodeSummary {
 pub enum ProbeResult {
     /// Full report, including the list of other nodes.
     Full(Box<NodeReport>, ClusterCounters),
-    /// Summary of its own state.
+    /// Summary of the node's own state.
     Summary(Box<NodeSummary>),
     /// No reply.
     Silent(ProbeFailure),
 }
 
 impl NodeSummary {
-    /// Returns the full report of this node, with `lines` as its list. Returns `None` if its own
-    /// state contradicts the list, or if the node is not settled.
+    /// Infers a full report, using `lines` as the node list. Returns `None` if the summary contradicts
+    /// the list or the node is not settled.
     ///
-    /// `last` is its last full report, from `ago_ms` milliseconds ago.
+    /// `last` is the node's last full report, taken `ago_ms` milliseconds ago.
     pub fn infer_report(&self, last: &NodeReport, ago_ms: i64, lines: &PeerEntries) -> Option<NodeReport> {
         if last.id != self.id || self.has_waiting {
             return None;
@@ -126,8 +126,8 @@ pub fn is_settled(n: &NodeReport) -> bool {
         && n.syncs.receivers.is_empty()
 }
 
-/// Returns what both lists have in common. A node on one list only is left out, and different
-/// values about a node are left open.
+/// Returns the intersection of two node lists. Nodes that appear in only one list are dropped, and
+/// conflicting values are treated as unknown.
 pub fn common_entries(a: &PeerEntries, b: &PeerEntries) -> PeerEntries {
     if a == b {
         return Arc::clone(a);
@@ -149,7 +149,7 @@ fn common_peer(a: &Peer, b: &Peer) -> Peer {
     }
 }
 
-/// Returns the entries without suspicions.
+/// Returns the entries with their failure flags cleared.
 pub fn without_suspicion(lines: &PeerEntries) -> PeerEntries {
     if lines.values().all(Peer::is_reached) {
         return Arc::clone(lines);

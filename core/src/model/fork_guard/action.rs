@@ -1,4 +1,4 @@
-//! What a guard reads from a node, and what it can do to it.
+//! The fork guard's inputs (readings) and outputs (actions).
 
 use crate::model::full_sync::FullSyncs;
 use crate::model::pacing::ForkSample;
@@ -6,14 +6,15 @@ use crate::model::pacing::ForkSample;
 /// The process that runs a guard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Owner {
-    /// The data goes to another node, so the fork continues if the operator is killed.
+    /// The operator. The data goes to another node, so the fork continues if the operator is killed.
     Operator,
     /// The backup Pod reads the snapshot itself, so the child exits if the Pod is killed.
     Backup,
 }
 
 impl Owner {
-    /// Returns after how many seconds without a renewal the dead man's switch aborts the fork.
+    /// Returns the timeout of the dead man's switch, in seconds. The switch aborts the fork unless it
+    /// is renewed in time.
     pub fn fuse_s(self) -> u64 {
         match self {
             Self::Operator => 5,
@@ -25,45 +26,45 @@ impl Owner {
 /// The state of the guarded nodes at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Reading {
-    /// The writes of the primary, and the memory of the node that forks.
+    /// The primary's write counters and the forking node's memory usage.
     pub sample: ForkSample,
-    /// The full syncs of the node that forks.
+    /// The forking node's full syncs.
     pub syncs: FullSyncs,
-    /// Bytes that it has sent to replicas and readers of snapshots so far.
+    /// Total bytes that the forking node has sent to replicas and snapshot readers.
     pub sent: u64,
-    /// Whether the node whose writers are paced is still a primary.
+    /// Whether the throttled node is still a primary.
     pub is_primary: bool,
-    /// Remaining time of its pause, in milliseconds. Valkey 8.0 does not report it.
+    /// Time left in the write pause, in milliseconds. Valkey 8.0 does not report it.
     pub paused_ms: u64,
-    /// Whether a slot migration from it runs or is queued; only read if the guard asks for it.
+    /// Whether an outgoing slot migration is running or queued. Only read if the guard requests it.
     pub is_exporting: bool,
-    /// Bytes that its paused clients have sent; only read if the guard asks for it.
+    /// Bytes queued by paused clients. Only read if the guard requests it.
     pub queued: u64,
 }
 
-/// One effect of a guard. Times are in milliseconds.
+/// An action that the caller executes for the guard. Durations are in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
     /// Waits.
     Sleep(u64),
-    /// Pauses the writers. A longer pause that is in force stays.
+    /// Pauses writes. Does not shorten an existing pause.
     Pause(u64),
     /// Lifts the pause.
     Lift,
-    /// Admits the writers for a time, and pauses them again. They stay free if the connection
-    /// closes meanwhile.
+    /// Unpauses writes briefly, then pauses them again. They stay unpaused if the connection closes in
+    /// between.
     Admit {
-        /// The admission.
+        /// How long writes are unpaused.
         admit_ms: u64,
-        /// The pause after it.
+        /// The length of the pause that follows.
         pause_ms: u64,
     },
-    /// Executes the writes that are waiting, and pauses for this time. The node does both in one
-    /// go, so it is never left with free writers.
+    /// Executes the queued writes, then pauses for this long. The node does both atomically, so writes
+    /// are never left unpaused.
     AdmitBatch(u64),
     /// Records on the node that its pause belongs to a guard, or removes the record.
     Mark(bool),
-    /// Lets a full sync fork, or makes it wait.
+    /// Allows or postpones the fork for a full sync.
     AllowSync(bool),
     /// Arms a new dead man's switch on the node that forks, and then disarms the previous one.
     Arm,

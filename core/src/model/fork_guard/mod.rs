@@ -57,24 +57,25 @@ use writers::{POLL_MS, Writers};
 
 pub use action::{Action, Owner, Reading};
 
-/// How long a guard waits for an expected fork to start, and how long it stays after the fork, in
+/// How long a guard waits for an expected fork to start, and keeps running after the fork, in
 /// milliseconds. A newly attached replica requests its sync immediately.
 const LINGER_MS: u64 = 700;
-/// How long a guard stays after it last delayed writes, in milliseconds. Writers that outpace the
-/// replicas would otherwise disconnect one replica after another.
+/// How long a guard keeps running after it last delayed writes, in milliseconds. Writers that outpace
+/// the replicas would otherwise disconnect one replica after another.
 const STAY_MS: u64 = 10_000;
-/// How long a child may take to exit after an abort, in milliseconds. One that runs longer was
-/// started by a client or a module.
+/// How long a child may take to exit after an abort, in milliseconds. A child that runs longer must
+/// have been started by a client or a module.
 pub const CHILD_EXIT_MS: u64 = 2000;
-/// Samples before an order that needs throttling is confirmed. Measuring the write rate takes two.
+/// The number of samples taken before confirming an order that needs throttling. Measuring the write
+/// rate takes two.
 const FIRST_SAMPLES: u32 = 2;
-/// Time between two renewals of the dead man's switch, in milliseconds.
+/// The renewal interval for the dead man's switch, in milliseconds.
 const RENEWAL_MS: u64 = 500;
 
 /// What a guard is asked to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Order {
-    /// What a fork has to fit into.
+    /// The memory limits that the fork must stay within.
     pub limits: ForkLimits,
     /// Whether the guard also allows a full sync.
     pub sync: SyncPermission,
@@ -147,13 +148,13 @@ impl ForkGuard {
         }
     }
 
-    /// Replaces the order. [`Action::Confirm`] says when the new one is in force.
+    /// Replaces the order. [`Action::Confirm`] signals that the new order has taken effect.
     pub fn renew(&mut self, order: Order) {
         self.order = order;
         self.unconfirmed_samples = Some(0);
     }
 
-    /// Returns what to do before the next reading, in this order.
+    /// Returns the actions to execute in sequence before the next reading.
     pub fn next_actions(&mut self, now: &Reading) -> Vec<Action> {
         match self.phase {
             Phase::Ended => Vec::new(),
@@ -184,7 +185,8 @@ impl ForkGuard {
         actions
     }
 
-    /// Pauses writes until [`Self::end_snapshot_pause`], so that several nodes can fork at one moment.
+    /// Pauses writes until [`Self::end_snapshot_pause`], so that several nodes can fork at the same
+    /// point in time.
     pub fn pause_for_snapshot(&mut self, at_ms: u64) -> Vec<Action> {
         let mut actions = Vec::new();
         if self.armed_at_ms.is_some() {
@@ -214,12 +216,12 @@ impl ForkGuard {
         now_ms >= announced_at_ms + LINGER_MS || self.phase != Phase::Guarding
     }
 
-    /// Whether it can take another order.
+    /// Whether the guard can accept another order.
     pub fn takes_orders(&self) -> bool {
         self.unconfirmed_samples.is_none() && self.phase == Phase::Guarding
     }
 
-    /// Whether it has nothing more to do.
+    /// Whether the guard has finished.
     pub fn has_ended(&self) -> bool {
         self.phase == Phase::Ended
     }
@@ -234,7 +236,7 @@ impl ForkGuard {
         self.fork.is_some()
     }
 
-    /// Whether a child ran at the last reading.
+    /// Whether a child process was running at the last reading.
     pub fn is_forked(&self) -> bool {
         self.fork == Some(Fork::Running)
     }
@@ -309,7 +311,8 @@ impl ForkGuard {
         self.fork.is_some() || (self.owner == Owner::Operator && now_ms < self.stays_until_ms)
     }
 
-    /// Returns the actions that throttle writes, and extends the guard's stay if they delay any.
+    /// Returns the actions that throttle writes. If they delay any writes, the guard keeps running for
+    /// longer.
     fn throttle_writes(&mut self, now: &Reading) -> Result<Vec<Action>, GuardFailure> {
         let mut reading = now.clone();
         reading.sample.only_replicates = self.fork.is_none();

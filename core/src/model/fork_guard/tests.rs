@@ -1,11 +1,11 @@
-//! Runs guards against given readings, and checks the state in which their actions leave a node.
+//! Feeds scripted readings to the fork guard and checks the resulting actions.
 
 use super::*;
 use crate::model::pacing::Child;
 
 const MIB: u64 = 1 << 20;
 
-/// Returns the guard of a node with a limit of 128 MiB.
+/// Returns a guard for a node with a 128 MiB memory limit.
 fn guard_of(owner: Owner, is_marked: bool) -> ForkGuard {
     let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 83 * MIB, cautious: false };
     ForkGuard::new(
@@ -15,7 +15,8 @@ fn guard_of(owner: Owner, is_marked: bool) -> ForkGuard {
     )
 }
 
-/// Returns the reading of a full primary, which is forked if its copy has a progress.
+/// Returns a reading from a primary whose memory is full. It has a child process if `percent_done` is
+/// set.
 fn full(at_ms: u64, percent_done: Option<u64>) -> Reading {
     let child = percent_done.map(|percent_done| Child { percent_done, copied: 1, ..Child::default() });
     Reading {
@@ -120,8 +121,8 @@ fn a_long_pause_is_lifted_only_if_the_node_has_the_mark() {
     );
 }
 
-/// Returns when a backup under fast writers is given up, if its copy takes this long. The child of a
-/// shard with few, large keys never `reports` its progress.
+/// Returns when the guard aborts a backup that takes `copy_ms` under heavy writes. `reports` is whether
+/// the child reports its progress, which it never does on a shard with only a few large keys.
 fn backup_fails_at_ms(copy: u64, copy_ms: u64, reports: bool) -> Option<u64> {
     let limits = ForkLimits { memory: copy / 65 * 100, replica_buffer: copy / 5, copy, cautious: false };
     let mut guard = ForkGuard::new(Owner::Backup, Order { limits, sync: SyncPermission::GuardOnly }, false);

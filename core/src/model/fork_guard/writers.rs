@@ -12,11 +12,11 @@ use crate::model::pacing::{
 };
 use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
 
-/// Time between two samples while writers are free, or held, in milliseconds.
+/// The sampling interval while writes are unthrottled or fully paused, in milliseconds.
 pub(super) const POLL_MS: u64 = 20;
-/// Time between two batches while nothing is written, in milliseconds.
+/// The interval between batches while clients are idle, in milliseconds.
 const IDLE_MS: u64 = 4;
-/// The pause while no fork can begin, in milliseconds.
+/// The pause length while no fork can start, in milliseconds.
 const SHORT_PAUSE_MS: u64 = 200;
 /// The write pause for a cluster-wide snapshot, in milliseconds, excluding the time to fork.
 const SNAPSHOT_PAUSE_MS: u64 = 1000;
@@ -26,7 +26,7 @@ const PAUSE_TRUSTED_MS: u64 = 1000;
 const SHORTEST_ELAPSED_MS: u64 = 1000;
 /// The length of a pause that was taken over from a previous guard.
 const UNKNOWN_LENGTH: u64 = u64::MAX;
-/// Bytes that a node forks in a millisecond: half of the slowest measured speed.
+/// The assumed speed of the `fork` call, in bytes per millisecond: half the slowest measured speed.
 const FORK_SPEED: u64 = 10 << 20;
 /// How long a pause outlasts the timeout that aborts the fork, in milliseconds. A node's timers fire
 /// up to a second late.
@@ -35,19 +35,19 @@ const MARGIN_MS: u64 = 2000;
 const SLOWDOWN: u64 = 3;
 /// The minimum estimate for a fork that has not reported progress yet, in milliseconds.
 const UNKNOWN_COPY_MS: u64 = 20_000;
-/// Time after which a child has reported its progress, in milliseconds.
+/// How long a child normally takes to first report its progress, in milliseconds.
 const REPORTED_MS: u64 = 2500;
 /// A backup is not retried if it delayed writes this much longer than its progress justifies, in
 /// milliseconds.
 const BEHIND_MS: u64 = 5000;
 
-/// The writers of one primary.
+/// The write throttling state for one primary.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Writers {
     owner: Owner,
     pacer: Pacer,
     pace: Pace,
-    /// The pause of this guard, if it holds the writers.
+    /// This guard's write pause, if any.
     pause: Option<Pause>,
     is_marked: bool,
     /// Whether someone else has set a longer pause, which the guard must not lift.
@@ -77,9 +77,9 @@ enum NextReading {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Pause {
-    /// When it was last renewed.
+    /// When the pause was last renewed.
     at_ms: u64,
-    /// The longest time that it can still last from then, in milliseconds.
+    /// The maximum remaining duration as of `at_ms`, in milliseconds.
     ms: u64,
 }
 
@@ -122,7 +122,7 @@ impl Writers {
         self.delayed_ms > self.earned_ms + BEHIND_MS
     }
 
-    /// Returns what is done to the writers until the next reading.
+    /// Returns the throttling actions to execute before the next reading.
     ///
     /// # Errors
     /// If the fork must be aborted.
@@ -155,7 +155,7 @@ impl Writers {
         Ok(actions)
     }
 
-    /// Makes the admission that [`Self::decide_pace`] postponed, if the queued writes fit.
+    /// Admits the writes that [`Self::decide_pace`] postponed, if they fit in memory.
     fn check_queues(&mut self, now: &Reading, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
         let sample = &now.sample;
         self.next_reading = NextReading::DecidesPace;
@@ -203,7 +203,7 @@ impl Writers {
         if self.are_paced() { None } else { self.lift() }
     }
 
-    /// Frees the writers, and then removes the mark.
+    /// Unpauses writes, then removes the mark.
     pub(super) fn leave(&mut self) -> Vec<Action> {
         self.next_reading = NextReading::DecidesPace;
         let mut actions = Vec::new();
@@ -233,7 +233,8 @@ impl Writers {
         self.earned_ms = self.earned_ms.max(copied.max(sent) / SLOWEST_STORAGE);
     }
 
-    /// A pause is someone else's if it is longer than both this guard's own and a guard's usual one.
+    /// Attributes a pause to someone else if it is longer than both this guard's own pause and a normal
+    /// guard pause.
     fn detect_foreign_pause(&mut self, now: &Reading, limits: &ForkLimits) {
         let own_ms = self.pause.map_or(0, |pause| pause.ms);
         let usual_ms = match self.owner {
@@ -343,7 +344,7 @@ impl Writers {
     }
 }
 
-/// Returns for how many milliseconds a node does not reply while it forks.
+/// Returns how long the `fork` call blocks the node, in milliseconds.
 fn fork_ms(limits: &ForkLimits) -> u64 {
     limits.copy / FORK_SPEED
 }

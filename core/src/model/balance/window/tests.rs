@@ -3,7 +3,7 @@ use super::*;
 const SETTINGS: BalanceSettings =
     BalanceSettings { by: Measure::Traffic, is_automatic: true, tolerance_percent: 25, window_ms: 300_000 };
 
-/// Returns a look at two idle shards with a key of 100 bytes in each slot.
+/// Returns a sample of two idle shards with one 100-byte key per slot.
 fn idle(seconds: u64) -> Look {
     let reading = |shard: u16| Reading {
         node: NodeId::new(format!("n{shard}")),
@@ -23,7 +23,7 @@ fn reading(look: &mut Look, shard: u16) -> &mut Reading {
     look.get_mut(&Shard(shard)).unwrap()
 }
 
-/// Returns a look in which slot 7 has had so many bytes of traffic since the start.
+/// Returns a sample in which slot 7's traffic counter is `bytes`.
 fn traffic(seconds: u64, bytes: u64) -> Look {
     let mut look = idle(seconds);
     reading(&mut look, 0).slots[7].network_bytes = Some(bytes);
@@ -59,7 +59,7 @@ fn the_time_of_the_main_thread_is_divided_by_the_counters_of_the_slots() {
     reading(&mut busy, 0).busy_us = Some(8_000_000);
     reading(&mut busy, 0).slots[1].cpu_us = Some(30);
     reading(&mut busy, 0).slots[2].cpu_us = Some(10);
-    // The second shard works without a command in any slot.
+    // The second shard is busy, but none of its slots has run a command.
     reading(&mut busy, 1).busy_us = Some(81_920);
     let load = after(Measure::Cpu, [idle(0), busy]).load().unwrap();
     assert_eq!([0, 1, 2, 9000].map(|slot| load.weights.of(slot)), [0, 600_000_000, 200_000_000, 1000]);
@@ -90,7 +90,7 @@ fn data_is_divided_by_the_keys_and_their_sampled_size() {
         stats.keys = if stats.slot < 3 { 10 } else { 0 };
     }
     let mut window = after(Measure::Memory, [idle(0)]);
-    // The third slot has no sample, so that its keys count as average ones of 200 bytes.
+    // The third slot was not sampled, so its keys are assumed to have the average size of 200 bytes.
     window.record_key_sizes([(0, 50), (1, 750)].into_iter().collect(), Moment(0));
     window.record(Some(look));
     let load = window.load().unwrap();
