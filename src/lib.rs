@@ -10,8 +10,8 @@
 //! reads      facts       rules   steps   effects    status, events, metrics
 //! ```
 //!
-//! The layers, from the lowest to the highest. A module imports only modules of its own line and of
-//! the lines above it:
+//! The layers, from the lowest to the highest. A module imports only modules from
+//! lower layers:
 //!
 //! 1. [`model`]: facts and steps as plain data. [`error`]: errors of a pass.
 //! 2. [`api`]: the custom resource. [`view`]: the snapshot, indexed for questions. [`util`]:

@@ -90,7 +90,7 @@ fn build_runtime(name: &str, threads: usize) -> anyhow::Result<Runtime> {
         .context("failed to start the asynchronous runtime")
 }
 
-/// Raises the soft limit of open files to the hard one. Each node takes up to two connections, and
+/// Raises the soft limit of open files to the hard one. Each node keeps up to three connections, and
 /// containerd 2 starts containers with a soft limit of 1024.
 fn raise_open_files_limit() {
     match rlimit::increase_nofile_limit(u64::MAX) {

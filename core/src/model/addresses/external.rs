@@ -30,7 +30,7 @@ pub struct Access {
     /// hostnames.
     pub cluster_domain: String,
     /// Why passwordless users are currently withheld from the nodes, as determined by
-    /// `resources::exposure`.
+    /// `resources::addresses::external`.
     pub hold: Option<Hold>,
 }
 

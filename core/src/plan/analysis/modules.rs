@@ -1,6 +1,6 @@
 //! Members with different modules: which may replicate from each other, and which may get slots.
 //!
-//! See docs/contribute/design/modules.md.
+//! See docs/contribute/design/configuration.md.
 
 use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS};
 use crate::model::{BlockReason, Blocked, NodeReport, Shard};

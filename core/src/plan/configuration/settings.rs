@@ -3,8 +3,8 @@
 //!
 //! A node uses the low node timeout only while an empty cluster is forming, or while the node is empty and
 //! waiting for its first slots. The timeout is restored when the node reports the cluster as ok and, in a new
-//! cluster, its peers list its current state (see docs/contribute/design/formation.md). A lost `CONFIG SET`
-//! is also repaired here: the configuration file has the final value.
+//! cluster, its peers list its current state (see docs/contribute/design/member-replacement.md). A lost
+//! `CONFIG SET` is also repaired here: the configuration file has the final value.
 //!
 //! Before a `spec.config` key is first set on a node, its original value is recorded on the Pod. Removing the
 //! key from `spec.config` restores that value, even after an operator restart, because the Pod lives as long
