@@ -1,4 +1,5 @@
-//! Scenarios on a real Kubernetes: the sandbox of this repository, or any other cluster.
+//! End-to-end scenarios that run on real Kubernetes, either in this repository's sandbox or on any
+//! other cluster.
 
 pub mod benchmark;
 pub mod external_cluster;

@@ -1,4 +1,4 @@
-//! Tests the health check for Argo CD with the Lua of a real Valkey server.
+//! Tests the Argo CD health check, using a real Valkey server as the Lua interpreter.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use common::processes::{Processes, node_config};
 use common::{call_node, newest_version};
 
-/// Returns an object with these conditions, all true, and the observed generation.
+/// Returns an object with the given observed generation, and the given conditions set to true.
 fn object(observed: i64, conditions: &[&str]) -> Value {
     let condition = |type_: &&str| json!({ "type": type_, "status": "True", "message": type_ });
     let all: Vec<Value> = conditions.iter().map(condition).collect();

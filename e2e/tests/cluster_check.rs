@@ -1,5 +1,5 @@
-//! Tests the cluster check on real Valkey processes of every version: a whole cluster, and what it
-//! reports otherwise.
+//! Tests the cluster check against healthy and broken clusters of real Valkey processes, for every
+//! version.
 
 #![allow(
     clippy::unwrap_used,
@@ -21,7 +21,7 @@ use ledger::resp::{Access, Credentials};
 
 const WHOLE: Expected = Expected { shards: Some(3), replicas: Some(1), node_timeout_ms: Some(2000) };
 
-/// Returns access that waits for a late node. One that has ended still refuses at once.
+/// Returns connection settings with a long timeout. Connections to a dead node still fail immediately.
 fn patient() -> Access {
     Access { slack: REPLY, ..Access::default() }
 }
@@ -65,13 +65,12 @@ async fn the_sampler_states_redundancy_through_a_failover_and_a_death() {
     })
     .await;
 
-    // Shard 0 changes roles and keeps two copies, under the same shard id; shard 1 loses its
-    // replica permanently.
+    // Shard 0 fails over, keeping both copies and its shard ID. Shard 1 loses its replica permanently.
     let replica = processes.addr(THREE.replica(0, 0));
     call_node(replica, &["CLUSTER", "FAILOVER"]).await;
     let all = processes.addrs();
     ClusterCheck::wait(&access, &all, &WHOLE, Duration::from_secs(10)).await.unwrap();
-    // The last observation of the sampler may be from the middle of the failover.
+    // The latest sample may have been taken during the failover.
     let whole = || sampler.latest().formed() && sampler.latest().shards().len() == 3;
     wait_until("the sampler sees three shards again", async || whole()).await;
     let steady = sampler.latest().shards();
@@ -92,8 +91,8 @@ async fn the_sampler_states_redundancy_through_a_failover_and_a_death() {
     assert!(stated <= most + Duration::from_millis(200), "{stated:?} below two copies, dead for {most:?}");
     assert!(stated + Duration::from_secs(1) > least, "{stated:?} below two copies, dead for {least:?}");
     assert_eq!(steady.len(), 3);
-    // The replies of one observation are not simultaneous. During the failover, both nodes may list
-    // the slots, or neither.
+    // Nodes are not sampled at exactly the same time, so during the failover both or neither may claim
+    // the slots.
     assert!(history.uncovered() < Duration::from_millis(200), "{}", history.summary());
     assert_eq!(history.by_second().last().unwrap().copies[&hit], 1, "{}", history.summary());
     assert!(history.first_formed().is_some());

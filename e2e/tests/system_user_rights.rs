@@ -1,6 +1,5 @@
-//! Tests the permissions of the operator's own users, command by command, on real servers of every
-//! version. Without any one of these permissions a server refuses something that the code does. So no
-//! right is granted that the code does not need.
+//! Verifies least privilege for the operator's system users, on real servers of every version. Removing
+//! any single permission must make the server deny something that the code does.
 
 #![allow(
     clippy::unwrap_used,
@@ -36,7 +35,7 @@ use common::{REPLY, all_versions, call_node, run_alone, wait_until};
 const LIMIT: Duration = Duration::from_secs(1);
 const PASSWORD: &str = "0123456789abcdef";
 
-/// Starts two servers on which this user has all its permissions except one.
+/// Starts two servers on which `user` has all its permissions except `without`.
 fn servers(root: &ValkeyRoot, user: &str, without: &str, lines: &str) -> Processes {
     let rules: Vec<&str> = user_permissions(user).filter(|right| *right != without).collect();
     let acl = format!("user default on nopass ~* &* +@all\nuser {user} on >{PASSWORD} {}\n", rules.join(" "));
@@ -44,7 +43,7 @@ fn servers(root: &ValkeyRoot, user: &str, without: &str, lines: &str) -> Process
     Processes::start(root, 2, config)
 }
 
-/// Returns what a server has refused to this user: the command or the key, as the ACL log names it.
+/// Returns the commands and keys denied to `user`, according to the ACL log.
 async fn refused(at: SocketAddr, user: &str) -> Vec<String> {
     let log = call_node(at, &["ACL", "LOG", "100"]).await;
     let entry = |entry: &Reply| {
@@ -64,8 +63,8 @@ async fn operator(at: SocketAddr) -> Box<dyn Node> {
         .unwrap()
 }
 
-/// Sends every command that the operator uses to a node, one after another; the ACL log shows which
-/// are refused.
+/// Sends every command that the operator uses. Errors are ignored, because denials appear in the ACL
+/// log.
 async fn work(node: &dyn Node, other: SocketAddr) {
     let _ = commands::ping(node).await;
     let _ = commands::info(node, &["server"]).await;
@@ -94,8 +93,7 @@ async fn work(node: &dyn Node, other: SocketAddr) {
     let _ = commands::migrate_keys(node, (&host, &port), (OPERATOR_USER, PASSWORD), LIMIT, (0, &key)).await;
 }
 
-/// Number of server pairs at a time. Each waits two seconds until it serves, and does next to
-/// nothing.
+/// Number of server pairs to run concurrently. Each is mostly idle during its two-second startup delay.
 const AT_ONCE: usize = 6;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -133,8 +131,8 @@ async fn operator_without(root: &ValkeyRoot, without: &str) {
     }
 }
 
-/// What `redis_exporter` (<https://github.com/oliver006/redis_exporter>) sends for a scrape of a
-/// cluster node, if it is configured not to read settings.
+/// The commands that `redis_exporter` (<https://github.com/oliver006/redis_exporter>) sends to scrape a
+/// cluster node when configured not to read settings.
 const SCRAPE: [&[&str]; 7] = [
     &["CLIENT", "SETNAME", "redis_exporter"],
     &["PING"],
@@ -144,11 +142,11 @@ const SCRAPE: [&[&str]; 7] = [
     &["LATENCY", "HISTOGRAM"],
     &["SLOWLOG", "LEN"],
 ];
-/// Commands that it sends as well, and that it is refused: one shows the password of the
-/// replication, the other what clients have sent.
+/// Exporter commands that are denied on purpose. `CONFIG GET` reveals the replication password, and
+/// `SLOWLOG GET` reveals client data.
 const WITHHELD: [&[&str]; 2] = [&["CONFIG", "GET", "*"], &["SLOWLOG", "GET", "1"]];
 
-/// Returns which of these commands are refused to the exporter's user.
+/// Runs the commands as the exporter's user and returns those that were denied.
 async fn scraped(at: SocketAddr, commands: &[&[&str]]) -> Vec<String> {
     let login = Credentials { user: Some(EXPORTER_USER.to_owned()), password: Some(PASSWORD.to_owned()) };
     let mut open = Connection::open(&Login::default().with_login(login), at, REPLY).await.unwrap();
@@ -198,7 +196,7 @@ async fn without_any_one_of_its_permissions_replication_is_refused() {
          repl-diskless-sync-delay 0\ndual-channel-replication-enabled yes\n"
     );
     for root in all_versions() {
-        // The scenario `operator_absent` tests those of the preStop hook.
+        // The `operator_absent` scenario tests the preStop hook's permissions.
         let of_hook = [ROLE_PERMISSION, HAND_OVER_PERMISSION];
         for right in user_permissions(REPLICATION_USER)
             .filter(|right| right.starts_with('+') && !of_hook.contains(right))
@@ -227,7 +225,7 @@ async fn without_any_one_of_its_permissions_replication_is_refused() {
     }
 }
 
-/// Two primaries between which a slot moves back and forth, by the servers' own slot migration.
+/// Two primaries that move a slot back and forth with `CLUSTER MIGRATESLOTS`.
 struct Shuttle {
     servers: Processes,
     /// The index of the primary that owns the slot now.
@@ -256,8 +254,8 @@ impl Shuttle {
         }
     }
 
-    /// Runs one slot migration while clients write in transactions, count and publish. Returns how
-    /// it ended.
+    /// Runs one slot migration while a client sends transactions, `PFCOUNT` and `PUBLISH`. Returns the
+    /// migration's final state.
     async fn go(&mut self) -> String {
         let (from, to) = (self.servers.addr(self.at), self.servers.addr(1 - self.at));
         let (target, slot) = (call_node(to, &["CLUSTER", "MYID"]).await, SLOT.to_string());
@@ -273,21 +271,21 @@ impl Shuttle {
             // Other tests check whether the writes are accepted or redirected.
             let mut client = Connection::open(&Login::default(), from, REPLY).await.unwrap();
             let said: &[&str] = &["PUBLISH", "news", "x"];
-            // `PFCOUNT` stores its result in the set, if something was added since.
+            // `PFCOUNT` writes its result to the key if elements were added since the last count.
             let count: [&[&str]; 2] = [&["PFADD", &set, &unique()], &["PFCOUNT", &set]];
             let written: [&[&str]; 5] = [&["MULTI"], &["INCR", &key], said, &["EXEC"], said];
             let _ = client.pipeline(&[&count[..], &written[..]].concat(), LIMIT).await;
         }
     }
 
-    /// Returns what both servers have refused to the replication user.
+    /// Returns the replication user's ACL denials on both servers.
     async fn refused(&self) -> Vec<String> {
         let [here, there] = [0, 1].map(|at| refused(self.servers.addr(at), REPLICATION_USER));
         [here.await, there.await].concat()
     }
 }
 
-/// Returns another text each time.
+/// Returns a different string on each call.
 fn unique() -> String {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     NEXT.fetch_add(1, Ordering::Relaxed).to_string()

@@ -1,6 +1,6 @@
-//! Switches a serving cluster from plain text to TLS and back, on real servers of every version.
-//! There is no failover, replicas continue by a partial sync, an operator that fails half way does
-//! no harm, and no connection stays in plain text.
+//! Switches a live cluster from plaintext to TLS and back, on real servers of every version. Checks
+//! that there is no failover or full sync, that an operator crash halfway through is harmless, and that
+//! no plaintext connection survives.
 
 #![allow(
     clippy::unwrap_used,
@@ -32,11 +32,11 @@ use common::processes::Processes;
 use common::{THREE, all_versions, run_alone, wait_until};
 
 const LIMIT: Duration = Duration::from_secs(2);
-/// Another operator replaces one that fails half way in less than this time.
+/// An upper bound on how long another operator takes to resume an interrupted switch.
 const HALF_WAY: Duration = Duration::from_secs(8);
 
-/// Creates a CA and a certificate in files. Returns them as settings of the servers, and as the
-/// operator's TLS configuration.
+/// Writes a CA and a certificate to `dir`. Returns the matching server settings and operator TLS
+/// configuration.
 fn certificates(dir: &Path) -> (String, Tls) {
     let ca = Ca::new("ca").unwrap();
     let leaf = ca.issue(&request("valkey", &["valkey".to_owned()]).unwrap()).unwrap();
@@ -65,7 +65,8 @@ impl World {
         SocketAddr::new(self.ips[i], CLIENT_PORT)
     }
 
-    /// Connects as the operator does to members that support TLS, whatever transport they use now.
+    /// Connects to a TLS-capable member the way the operator does, whichever transport it currently
+    /// uses.
     async fn node(&self, i: usize) -> Box<dyn Node> {
         FredConnector.connect(self.at(i), &self.access).await.unwrap()
     }
@@ -83,8 +84,8 @@ impl World {
         }
     }
 
-    /// Returns the slot owners that each node lists, and the number of full syncs: a failover or a
-    /// full sync changes them.
+    /// Returns each node's view of the slot owners and the total number of full syncs, for detecting
+    /// failovers and full syncs.
     async fn history(&self) -> (Vec<BTreeSet<String>>, usize) {
         let (mut owners, mut full) = (Vec::new(), 0);
         for i in 0..self.ips.len() {
@@ -107,8 +108,8 @@ impl World {
         true
     }
 
-    /// Whether all nodes are connected, every replica is linked, and every node reports a good
-    /// state.
+    /// Whether all nodes are connected, all replication links are up, and every node reports
+    /// `cluster_state:ok`.
     async fn is_whole(&self) -> bool {
         for i in 0..self.ips.len() {
             let node = self.node(i).await;
@@ -138,8 +139,7 @@ async fn a_cluster_is_switched_to_tls_and_back() {
         let (lines, tls) = certificates(&dir);
         let servers = Processes::cluster(root, THREE, &lines).await;
         let ips: Vec<IpAddr> = servers.addrs().iter().map(SocketAddr::ip).collect();
-        // The servers start on the port of the tests; the first switch moves them to the port of
-        // Pods.
+        // The servers start on the test port. The first switch moves them to the port used in Pods.
         for addr in servers.addrs() {
             let node = FredConnector.connect(addr, &ConnectOptions::default()).await.unwrap();
             commands::switch_tls_mode(node.as_ref(), TlsMode::Plain).await.unwrap();

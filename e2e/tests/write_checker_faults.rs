@@ -1,5 +1,5 @@
-//! Tests the write checker with faults whose loss is known: real Valkey processes, and for each
-//! fault a count of what must be lost that does not come from the write checker.
+//! Tests the write checker by injecting faults into real Valkey processes, and comparing the reported
+//! loss with an independently determined count.
 
 #![allow(
     clippy::unwrap_used,
@@ -25,7 +25,7 @@ use ledger::{
 use testkit::suite::time_slack;
 use tokio::time::sleep;
 
-/// Gaps of an undisturbed writer are noise of the machine, below this limit.
+/// Upper bound on the write gaps caused by machine noise alone.
 const NOISE: Duration = Duration::from_millis(100);
 
 async fn start_write_checker(processes: &Processes) -> WriteCheckerHandle {
@@ -66,7 +66,7 @@ fn longest(lanes: &[&LaneReport]) -> Duration {
 }
 
 fn assert_gap(report: &WriteReport, lanes: &[&LaneReport], figure: Duration) {
-    // If the machine does not let the write checker itself run, no lane can write.
+    // Allow for time during which the write checker itself was starved of CPU.
     let limit = figure * time_slack() + Duration::from_secs_f64(report.control.longest_stall_ms / 1000.0);
     assert!(longest(lanes) <= limit, "longest gap {:?} > {limit:?}\n{}", longest(lanes), report.summary());
 }
@@ -84,7 +84,8 @@ async fn an_undisturbed_run_loses_nothing_and_removes_its_keys() {
     let _alone = run_alone().await;
     let processes = formed_cluster(THREE).await;
     let mut options = Options::new(vec![processes.addr(4).to_string()]);
-    // Connect as into a network namespace: the client library then uses relays.
+    // Use a custom connector, as for a network namespace, so that the client library goes through
+    // relays.
     options.access = Access::through(direct_connector());
     options.client_lanes = 3;
     let handle = start(options).await;
@@ -121,7 +122,7 @@ async fn a_flushed_node_loses_exactly_what_it_held() {
     let handle = start(options).await;
     sleep(Duration::from_secs(1)).await;
     handle.mark("flush");
-    // The server runs a script in one step, so that no write comes between the count and the flush.
+    // Scripts are atomic, so no write can happen between the count and the flush.
     let script = "#!lua flags=allow-cross-slot-keys\n\
                   local sum = 0\n\
                   for _, key in ipairs(server.call('KEYS', 'valkey-ledger:*')) do\n\
@@ -165,9 +166,10 @@ async fn a_paused_process_is_a_gap_of_its_length_and_no_loss() {
     let hit = of_shard(&report, THREE, 0);
     for lane in &hit {
         let gap = Duration::from_secs_f64(lane.longest_gap_ms / 1000.0);
-        // At most one interval of 4 ms of the pause belongs to the schedule.
+        // Up to one 4 ms write interval of the pause is scheduled idle time and does not count as a
+        // gap.
         assert!(gap + Duration::from_millis(5) > paused, "gap {gap:?} in a pause of {paused:?}\n{summary}");
-        // With timeouts of 250 ms, a pause of 700 ms causes two or three.
+        // A 700 ms pause causes two or three 250 ms timeouts.
         assert!(lane.errors.of(ErrorKind::Timeout) >= 2, "{summary}");
     }
     assert!(
@@ -195,7 +197,7 @@ async fn a_gap_at_a_hanging_primary_ends_when_its_replica_takes_over() {
     call_node(replica, &["CLUSTER", "FAILOVER", "TAKEOVER"]).await;
     let without_primary = begun.elapsed();
     handle.wait_flowing().await.unwrap();
-    // The suspended primary must not return while the counters are read.
+    // The suspended primary must not resume while the counters are read back.
     processes.server(0).kill();
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
@@ -258,8 +260,7 @@ async fn a_takeover_by_a_replica_that_was_cut_off_loses_what_it_lacked() {
     let kept = counted_all(replica, &lanes).await;
     sleep(Duration::from_millis(500)).await;
     assert_eq!(counted_all(replica, &lanes).await, kept, "the link stays down");
-    // No write is executed from here on, so that the primary holds exactly what it has
-    // acknowledged.
+    // Pause writes, so that the primary holds exactly the writes it has acknowledged.
     call_node(primary, &["CLIENT", "PAUSE", "3000", "WRITE"]).await;
     let held = counted_all(primary, &lanes).await;
     call_node(replica, &["CLUSTER", "FAILOVER", "TAKEOVER"]).await;
@@ -314,7 +315,7 @@ async fn slots_given_to_another_node_after_a_death_lose_all_that_they_held() {
     let handle = start_write_checker(&processes).await;
     sleep(Duration::from_millis(500)).await;
     processes.server(1).kill();
-    // No write to this shard is acknowledged any more until its slots have another owner.
+    // This shard acknowledges no more writes until its slots have a new owner.
     sleep(Duration::from_millis(100)).await;
     let acked: u64 = lanes_of_shard(&handle, shape, 1).iter().map(|lane| lane.acked).sum();
     let new_owner = processes.addr(0);

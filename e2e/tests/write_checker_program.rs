@@ -1,4 +1,4 @@
-//! Tests the write checker as a program: its exit codes, its JSON, and the ways to end it.
+//! Tests the write checker binary: its exit codes, its JSON report, and the ways to stop it.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,5 +1,6 @@
-//! Runs all fuzz targets: `FUZZ=<name>` selects one, all other arguments belong to libFuzzer.
-//! `cargo ci` runs each target for a while; `FUZZ=<name> fuzz <file>` repeats a finding.
+//! A single binary for all fuzz targets. `FUZZ=<name>` selects the target, and all arguments are passed
+//! to libFuzzer. `cargo ci` runs each target for a while, and `FUZZ=<name> fuzz <file>` reproduces a
+//! failure.
 //!
 //! The modules under test are compiled again as part of this program, so that only they are
 //! instrumented and no client library is linked.

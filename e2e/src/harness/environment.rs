@@ -17,7 +17,7 @@ use ledger::{Options, WriteChecker, WriteCheckerHandle, WriteReport, client_lane
 use sandbox::command::{run_for_output, stdout_of_success};
 use sandbox::{Sandbox, Worker};
 
-/// Limit for a kubectl command of a scenario.
+/// Timeout for a kubectl command.
 const KUBECTL: Duration = Duration::from_mins(5);
 
 /// How an application connects to a Valkey cluster.
@@ -26,31 +26,30 @@ pub struct Application {
     pub(crate) access: Access,
     pub(crate) address_map: Option<ledger::AddressMap>,
     pub(crate) uses_tls: bool,
-    /// Writes a second of each connection on the sandbox; `None` for the default of the write
-    /// checker.
+    /// Writes per second per connection (sandbox only). `None` selects the write checker's default.
     pub(crate) rate: Option<f64>,
 }
 
 /// Access to a Kubernetes cluster.
 pub trait Environment: Send + Sync {
-    /// Returns its kubectl with administrator permissions; the caller adds the arguments.
+    /// Returns a kubectl command with administrator permissions. The caller adds the arguments.
     fn kubectl_command(&self) -> Command;
     /// Returns the kubectl command as a user types it.
     fn kubectl_words(&self) -> String;
-    /// Returns how this process reaches the nodes in a namespace, without a login.
+    /// Returns the connection settings for the nodes in a namespace, without credentials.
     fn access(&self, namespace: &str) -> Access;
-    /// Starts a write checker on these nodes of a cluster, as close to them as this Kubernetes
-    /// allows.
+    /// Starts a write checker against `nodes`, running as close to them as the environment allows.
     ///
-    /// A write counts as acknowledged when `copies` replicas have it as well. Lanes with a client
-    /// library cannot confirm that, and write only if `copies` is 0.
+    /// A write counts as acknowledged once `copies` replicas also have it. Client library lanes cannot
+    /// confirm that, so they only run if `copies` is 0.
     fn start_write_checker<'a>(
         &'a self,
         client: Application,
         nodes: &'a [SocketAddr],
         copies: u16,
     ) -> BoxFuture<'a, Result<Box<dyn RunningChecker>>>;
-    /// Returns the sandbox, if this is one, for faults that no API offers.
+    /// Returns the sandbox, which can inject faults that the Kubernetes API cannot. `None` for an
+    /// external cluster.
     fn sandbox(&self) -> Option<&Sandbox>;
 
     /// Runs kubectl and returns its output.
@@ -180,10 +179,10 @@ impl RunningChecker for WriteCheckerPod {
     }
 }
 
-/// Access to a Kubernetes cluster, shared by everything that a scenario uses.
+/// A shared handle to the Kubernetes cluster under test.
 pub type ClusterAccess = Arc<dyn Environment>;
 
-/// Returns a connector from inside the sandbox.
+/// Returns a connector that connects from inside the sandbox's network.
 pub(crate) fn sandbox_connector(sandbox: &Sandbox) -> ledger::resp::Connector {
     let sandbox = sandbox.clone();
     std::sync::Arc::new(move |addr| {
@@ -192,7 +191,7 @@ pub(crate) fn sandbox_connector(sandbox: &Sandbox) -> ledger::resp::Connector {
     })
 }
 
-/// Returns a connector for a client on a worker, which is cut off together with that worker.
+/// Returns a connector that connects from a worker, and so stays on that worker's side of a partition.
 pub(crate) fn worker_connector(sandbox: &Sandbox, worker: Worker) -> ledger::resp::Connector {
     let sandbox = sandbox.clone();
     Arc::new(move |addr| {

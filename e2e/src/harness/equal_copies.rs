@@ -1,4 +1,5 @@
-//! Compares the content of each replica with that of its primary. Equal offsets do not show that.
+//! Checks that each replica has the same data as its primary, which equal replication offsets alone do
+//! not prove.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,15 +11,15 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// Limit until the copies are equal, once no client writes. A full cache may still evict a key.
+/// Timeout for the copies to converge after writes stop. A full cache may still be evicting keys.
 const SETTLED: Duration = Duration::from_secs(30);
-/// Bytes that one call of the script reads. It blocks the server for some milliseconds.
+/// Bytes read per script call, which blocks the server for a few milliseconds.
 const STEP_BYTES: u64 = 2 << 20;
-/// The most keys that one call reads.
+/// Maximum number of keys read per script call.
 const STEP_KEYS: u64 = 2000;
 
-/// Reads one step of a `SCAN`, and returns the next cursor and a sum over names and values that
-/// does not depend on their order. `DEBUG DIGEST` does the same, but servers refuse `DEBUG`.
+/// Runs one `SCAN` step and returns the next cursor and an order-independent checksum of the keys and
+/// values. It replaces `DEBUG DIGEST`, because `DEBUG` is disabled on the servers.
 const DIGEST: &str = "#!lua flags=no-writes,allow-cross-slot-keys
 local sum = 0
 local function add(text) sum = (sum + tonumber(server.sha1hex(text):sub(1, 12), 16)) % 2^48 end
@@ -33,17 +34,17 @@ for _, key in ipairs(step[2]) do
   end
 end
 return {step[1], sum}";
-/// The modulus of the sum, as in the script.
+/// The checksum modulus, which must match the script.
 const MODULUS: i64 = 1 << 48;
 
-/// What a node holds: strings and hashes in database 0.
+/// A summary of the strings and hashes in a node's database 0.
 #[derive(Debug, PartialEq, Eq)]
 struct Content {
     keys: u64,
     digest: i64,
 }
 
-/// Waits until every replica has the keys and values of its primary. No client may write.
+/// Waits until every replica has the same keys and values as its primary. Writes must have stopped.
 pub(crate) async fn wait_for_equal_copies(cluster: &Cluster) -> Result<()> {
     eventually("all copies to be equal", SETTLED, async || {
         let check = cluster.check().await?;
@@ -58,10 +59,10 @@ pub(crate) async fn wait_for_equal_copies(cluster: &Cluster) -> Result<()> {
     .await
 }
 
-/// Compares the nodes of one shard, of which the first is the primary.
+/// Compares the nodes of one shard. The first node is the primary.
 async fn compare(cluster: &Cluster, nodes: &[SocketAddr]) -> Result<()> {
     let mut servers = try_join_all(nodes.iter().map(|node| Server::at(cluster, *node))).await?;
-    // Reading everything takes long, so it begins only when nothing is on its way.
+    // A full scan is slow, so only start it once the replicas have caught up.
     let offsets = try_join_all(servers.iter_mut().map(|server| server.info(["master_repl_offset"]))).await?;
     ensure!(are_equal(&offsets), "{nodes:?} have the replication offsets {offsets:?}");
     let contents = try_join_all(servers.iter_mut().map(content)).await?;

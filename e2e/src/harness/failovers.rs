@@ -1,7 +1,8 @@
-//! Checks how a shard changed its primary: by a planned failover, a forced one, or Valkey's election.
+//! Checks whether a shard's primary changed by planned failover, forced failover or Valkey's own
+//! election.
 //!
-//! The evidence comes from the counters of the promoted node. Unlike events and the operator's
-//! metrics, they are current immediately, and do not depend on which operator Pod acted or survived.
+//! The evidence comes from the promoted node's counters. Unlike events and operator metrics, they are
+//! updated immediately and do not depend on which operator Pod acted or survived.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,7 +18,7 @@ use crate::harness::context::TestContext;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 
-/// The failovers that a node was asked for. Valkey's own election counts as neither kind.
+/// Counts of the failover commands that a node has received. Valkey's own elections are not included.
 #[derive(Clone, Copy, Debug, Default)]
 struct Requests {
     planned: u64,
@@ -28,7 +29,7 @@ impl Requests {
     async fn read(cluster: &Cluster, address: SocketAddr) -> Result<Self> {
         let mut server = Server::at(cluster, address).await?;
         let all = server.command_calls("cluster|failover").await?;
-        // Only a planned failover asks the primary to pause its writes, with the message MFSTART.
+        // Only a planned failover sends MFSTART, the message that tells the primary to pause writes.
         let info = server.call(&["CLUSTER", "INFO"]).await?;
         let fields = info_fields(info.text().unwrap_or_default());
         let planned = fields.get("cluster_stats_messages_mfstart_sent").unwrap_or(&"0").parse()?;
@@ -44,7 +45,7 @@ struct Node {
     requests: Requests,
 }
 
-/// The nodes of a cluster before a fault or a change, by Pod name.
+/// A snapshot of a cluster's nodes before a fault or change, keyed by Pod name.
 pub(crate) struct Failovers<'a> {
     cluster: &'a Cluster,
     nodes: BTreeMap<String, Node>,
@@ -84,7 +85,7 @@ impl<'a> Failovers<'a> {
         select_ok(checks).await.map(drop).with_context(|| format!("no forced failover replaced {primary}"))
     }
 
-    /// Checks that primaries have moved, each by a planned failover, and that none was forced.
+    /// Checks that at least one primary has changed, and that every change was a planned failover.
     pub(crate) async fn ensure_planned(&self, context: &TestContext) -> Result<()> {
         let mut moved = 0;
         for (name, node) in Self::so_far(self.cluster).await?.nodes {

@@ -1,5 +1,4 @@
-//! Faults that scenarios cause, and their repair: at the latest when the scenario ends, even if it
-//! fails.
+//! Fault injection. Guards repair their faults on drop, so even a failed scenario leaves none behind.
 
 use anyhow::{Context as _, Result};
 use nix::sys::signal::{Signal, kill};
@@ -12,12 +11,12 @@ use sandbox::address::Worker;
 use sandbox::progress::Progress;
 use sandbox::{Container, Platform, Running, Sandbox};
 
-/// The port of the cluster bus.
+/// The cluster bus port.
 pub(crate) const BUS_PORT: u16 = 16379;
 
 type Repair = Box<dyn FnOnce() -> Result<()> + Send>;
 
-/// A fault that lasts until [`Mend::repair`] is called or this is dropped.
+/// A fault that lasts until [`FaultGuard::repair`] is called or the guard is dropped.
 pub(crate) struct FaultGuard {
     what: String,
     repair: Option<Repair>,
@@ -66,8 +65,8 @@ pub(crate) fn cut_worker(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
     Ok(FaultGuard::new(format!("the cable of {name}"), move || sandbox.heal(at)))
 }
 
-/// Makes the firewall of a worker reset all Valkey connections that enter or leave it. Its kubelet
-/// still reports, and its Pods still reach the storage.
+/// Makes a worker's firewall reset all inbound and outbound Valkey connections. The kubelet still
+/// reports its status, and Pods can still reach the backup storage.
 ///
 /// # Errors
 /// If there is no such worker.
@@ -78,10 +77,10 @@ pub(crate) fn reject_valkey_ports(sandbox: &Sandbox, name: &str) -> Result<Fault
     Ok(FaultGuard::new(format!("the firewall of {name}"), move || sandbox.reject(at, PORTS, false)))
 }
 
-/// Imitates the network of another platform.
+/// Emulates another platform's network.
 ///
 /// # Errors
-/// If the sandbox cannot do so.
+/// If the sandbox cannot emulate it.
 pub(crate) fn imitate(sandbox: &Sandbox, platform: Platform) -> Result<FaultGuard> {
     let (before, own) = (Platform::of(sandbox.instance()), sandbox.clone());
     let guard = FaultGuard::new("the network".to_owned(), move || own.imitate(before, &Progress::hidden()));
@@ -89,7 +88,7 @@ pub(crate) fn imitate(sandbox: &Sandbox, platform: Platform) -> Result<FaultGuar
     Ok(guard)
 }
 
-/// Suspends the kube-proxy of a worker, which then keeps its routes.
+/// Suspends a worker's kube-proxy, which freezes its routes.
 ///
 /// # Errors
 /// If there is no such worker.
@@ -101,7 +100,7 @@ pub(crate) fn suspend_proxy(sandbox: &Sandbox, name: &str) -> Result<FaultGuard>
     }))
 }
 
-/// Suspends the server of a bucket.
+/// Suspends a bucket's S3 server.
 ///
 /// # Errors
 /// If the storage is a volume.
@@ -111,7 +110,7 @@ pub(crate) fn suspend_bucket(bucket: &BackupStorage) -> Result<FaultGuard> {
     Ok(FaultGuard::new("the bucket".to_owned(), move || Ok(kill(server, Signal::SIGCONT)?)))
 }
 
-/// Switches a worker off. The repair waits until the worker is Ready again.
+/// Powers a worker off. Repairing the fault waits until the worker is Ready again.
 ///
 /// # Errors
 /// If there is no such worker.
@@ -133,7 +132,7 @@ pub(crate) enum WorkerLoss {
 }
 
 impl WorkerLoss {
-    /// Takes the power or the cable of this worker.
+    /// Powers off or partitions the worker.
     pub(crate) fn cause(self, sandbox: &Sandbox, worker: &str) -> Result<FaultGuard> {
         match self {
             Self::Power => power_off(sandbox, worker),
@@ -142,7 +141,7 @@ impl WorkerLoss {
     }
 }
 
-/// Taints a worker. The taint is written as for kubectl: `key=value:Effect`.
+/// Taints a worker. `taint` uses kubectl's syntax, `key=value:Effect`.
 ///
 /// # Errors
 /// If there is no such worker.
@@ -157,7 +156,7 @@ pub(crate) async fn taint_worker(context: &TestContext, worker: &str, taint: &st
     }))
 }
 
-/// Closes a worker to new Pods.
+/// Cordons a worker.
 ///
 /// # Errors
 /// If there is no such worker.
@@ -169,20 +168,20 @@ pub(crate) async fn cordon_worker(context: &TestContext, worker: &str) -> Result
     }))
 }
 
-/// Suspends a component of the control plane.
+/// Suspends a control plane component.
 ///
 /// # Errors
-/// If it does not run.
+/// If the component is not running.
 pub(crate) fn suspend_component(sandbox: &Sandbox, component: &'static str) -> Result<FaultGuard> {
     sandbox.hang(component)?;
     let sandbox = sandbox.clone();
     Ok(FaultGuard::new(component.to_owned(), move || sandbox.go_on(component)))
 }
 
-/// Suspends a server. The repair does nothing if the server has ended in the meantime.
+/// Suspends a server. Repairing the fault does nothing if the server has since exited.
 ///
 /// # Errors
-/// If it does not run.
+/// If the server is not running.
 pub(crate) fn suspend_server(sandbox: &Sandbox, server: Running) -> Result<FaultGuard> {
     sandbox.signal_running(&server, Signal::SIGSTOP)?;
     let sandbox = sandbox.clone();
@@ -202,9 +201,9 @@ pub(crate) fn isolate_pod(sandbox: &Sandbox, on: &str, pod: std::net::IpAddr) ->
     Ok(FaultGuard::new(format!("the network of {pod}"), move || sandbox.rejoin(at, pod)))
 }
 
-/// Drops the traffic of a Pod to and from one port, as a firewall does. Without [`BUS_PORT`],
-/// clients, replication and the operator still reach it. Without the client port, only the other
-/// nodes do.
+/// Drops a Pod's traffic on one port, like a firewall. Blocking [`BUS_PORT`] leaves clients,
+/// replication and the operator unaffected. Blocking the client port leaves only the cluster bus
+/// working.
 ///
 /// # Errors
 /// If there is no such worker.
@@ -219,10 +218,10 @@ pub(crate) fn block_port(
     Ok(FaultGuard::new(format!("port {port} of {pod}"), move || sandbox.filter(at, pod, port, false)))
 }
 
-/// Returns the running server of a member, for a signal at a later time.
+/// Looks up a member's server process so that it can be signalled later.
 ///
 /// # Errors
-/// [`crate::harness::results::Skipped`] outside the sandbox; or if the server does not run.
+/// If the server is not running, or [`crate::harness::results::Skipped`] outside the sandbox.
 pub(crate) async fn running_server(context: &TestContext, cluster: &Cluster, pod: &str) -> Result<Running> {
     let container = Container { namespace: &cluster.namespace, pod, name: "server" };
     context.sandbox("it kills processes on the workers")?.find(&container).await
@@ -231,17 +230,16 @@ pub(crate) async fn running_server(context: &TestContext, cluster: &Cluster, pod
 /// Kills a server (SIGKILL).
 ///
 /// # Errors
-/// [`crate::harness::results::Skipped`] outside the sandbox; or if the server does not run.
+/// If the server is not running, or [`crate::harness::results::Skipped`] outside the sandbox.
 pub(crate) async fn kill_server(context: &TestContext, cluster: &Cluster, pod: &str) -> Result<()> {
     let container = Container { namespace: &cluster.namespace, pod, name: "server" };
     context.sandbox("it kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
 }
 
-/// Kills a process of the operator (SIGKILL). It does not release its lease, and its Pod restarts
-/// it.
+/// Kills an operator process (SIGKILL). It does not release its Lease, and the kubelet restarts it.
 ///
 /// # Errors
-/// [`crate::harness::results::Skipped`] outside the sandbox; or if the process does not run.
+/// If the process is not running, or [`crate::harness::results::Skipped`] outside the sandbox.
 pub(crate) async fn kill_operator(context: &TestContext, pod: &str) -> Result<()> {
     let container =
         Container { namespace: operator_install::NAMESPACE, pod, name: operator_install::CONTAINER };

@@ -1,4 +1,4 @@
-//! A server of the host that runs in the network of the control plane, where every Pod reaches it.
+//! Runs a server binary from the host in the control plane's network, where every Pod can reach it.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -11,21 +11,21 @@ use sandbox::Sandbox;
 
 use crate::harness::wait::eventually;
 
-/// Limit until a server listens.
+/// Timeout for a server to start listening.
 const START: Duration = Duration::from_secs(30);
 
-/// A running server. It ends on drop.
+/// A running server, which is killed on drop.
 pub(crate) struct HostServer {
     child: Child,
-    /// Where it listens.
+    /// The listen address.
     pub(crate) address: SocketAddr,
-    /// Its working directory, with its log.
+    /// The working directory, which also holds the log.
     pub(crate) folder: PathBuf,
 }
 
 impl HostServer {
-    /// Starts a program in an empty directory, and waits until it listens on this port. `configure`
-    /// gets its command, its address and its directory.
+    /// Starts `program` in an empty directory and waits until it listens on `port`. `configure`
+    /// receives the command, the listen address and the directory.
     pub(crate) async fn start(
         sandbox: &Sandbox,
         program: &Path,
@@ -45,7 +45,7 @@ impl HostServer {
         Ok(server)
     }
 
-    /// Returns the id of its process.
+    /// Returns the server's PID.
     pub(crate) fn process_id(&self) -> Result<Pid> {
         Ok(Pid::from_raw(self.child.id().try_into()?))
     }
@@ -59,7 +59,7 @@ impl Drop for HostServer {
     }
 }
 
-/// Returns a directory of the sandbox, emptied of what an earlier scenario has left.
+/// Creates an empty directory in the sandbox, deleting anything that an earlier scenario left there.
 pub(crate) fn empty_folder(sandbox: &Sandbox, name: &str) -> Result<PathBuf> {
     let folder = sandbox.instance().path(name);
     if folder.exists() {

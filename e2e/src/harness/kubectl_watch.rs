@@ -1,4 +1,4 @@
-//! Records what a user sees: the lines of `kubectl get vkc -w`.
+//! Records the output of `kubectl get vkc -w`, as a user would see it.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -30,8 +30,8 @@ impl KubectlWatch {
         Ok(Self { child: child.context("start kubectl")?, lines })
     }
 
-    /// Stops kubectl and returns its output, heading first. A line that repeats the previous one is
-    /// left out.
+    /// Stops kubectl and returns its output, including the header. Consecutive duplicate lines are
+    /// removed.
     ///
     /// # Errors
     /// If the output cannot be read.

@@ -1,7 +1,8 @@
-//! Watches the Pods of a namespace for kills because of memory, and for their peak of memory.
+//! Watches a namespace's Pods for OOM kills and records their peak memory usage.
 //!
-//! The operator deletes an ended Pod at once, so a later look would find nothing. The sandbox also
-//! asks the kernel: with cgroup v1 it may kill only the child of a fork, which no status shows.
+//! The operator deletes terminated Pods immediately, so checking afterwards would find nothing. In the
+//! sandbox, cgroup statistics are also polled: with cgroup v1 the kernel may kill just a forked child,
+//! which the Pod status does not show.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,21 +17,23 @@ use kube::{Api, ResourceExt as _};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::parse_worker;
 
-/// How often the kernel is asked. It keeps peak and kills for as long as a Pod runs.
+/// Interval at which cgroups are polled. The kernel keeps the peak and the kill count for the Pod's
+/// lifetime.
 const SAMPLE: Duration = Duration::from_millis(250);
 
-/// What is known about the Pods of one namespace.
+/// Tracks the memory usage of the Pods in one namespace.
 pub(crate) struct MemoryWatch<'a> {
     context: &'a TestContext,
     api: Api<Pod>,
-    /// All Pods so far, by UID.
+    /// All Pods seen so far, keyed by UID.
     pods: BTreeMap<String, Pod>,
-    /// The largest share of its memory limit that a Pod has used. Known only on the sandbox.
+    /// The highest memory usage of any Pod, as a percentage of its limit. Only available in the
+    /// sandbox.
     pub(crate) peak_percent: Option<u64>,
 }
 
 impl<'a> MemoryWatch<'a> {
-    /// Knows no Pod yet.
+    /// Creates a watch that has not started yet.
     pub(crate) fn new(context: &'a TestContext, namespace: &str) -> Self {
         let api = Api::namespaced(context.client.clone(), namespace);
         Self { context, api, pods: BTreeMap::new(), peak_percent: None }
@@ -39,7 +42,8 @@ impl<'a> MemoryWatch<'a> {
     /// Watches while `work` runs, and returns its result.
     ///
     /// # Errors
-    /// The first kill, which is the cause of whatever else has failed.
+    /// If `work` fails or an OOM kill occurs. The OOM kill takes precedence, since it is the root
+    /// cause.
     pub(crate) fn during<T>(
         &mut self,
         work: impl Future<Output = Result<T>>,
@@ -55,7 +59,7 @@ impl<'a> MemoryWatch<'a> {
         }
     }
 
-    /// Watches until it is dropped, or fails with the first kill.
+    /// Watches until cancelled, or fails on the first OOM kill.
     async fn until_kill(&mut self) -> Result<Infallible> {
         let changes = watcher(self.api.clone(), watcher::Config::default()).default_backoff();
         let mut changes = std::pin::pin!(changes.touched_objects());
@@ -63,7 +67,7 @@ impl<'a> MemoryWatch<'a> {
         samples.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                // After an error the watcher continues where it was.
+                // The watcher resumes automatically after an error.
                 change = changes.next() => if let Ok(pod) = change.context("the watch of Pods has ended")? {
                     ensure!(!is_oom_killed(&pod), "{} was OOMKilled", pod.name_any());
                     self.pods.insert(pod.uid().unwrap_or_default(), pod);
@@ -73,7 +77,7 @@ impl<'a> MemoryWatch<'a> {
         }
     }
 
-    /// Notes the peaks, and fails if the kernel has killed a process of a Pod.
+    /// Records peak memory usage, and fails if a process in any Pod was OOM-killed.
     fn ask_kernel(&mut self) -> Result<()> {
         let Some(sandbox) = self.context.kubernetes().sandbox() else { return Ok(()) };
         for (uid, pod) in &self.pods {

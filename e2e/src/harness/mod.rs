@@ -1,5 +1,4 @@
-//! The parts that all scenarios share: the cluster under test, the write load, faults and their
-//! repair.
+//! The test harness shared by all scenarios: the cluster under test, write load and fault injection.
 
 pub(crate) mod backup_storage;
 pub mod capture;

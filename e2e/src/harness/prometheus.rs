@@ -1,6 +1,6 @@
-//! Runs a real Prometheus in the sandbox, with the jobs and the alerts that the repository has for
-//! users. Only the times are shorter, and a file lists the operator's Pods: Debian builds
-//! Prometheus without the discovery of Kubernetes.
+//! Runs a real Prometheus in the sandbox with the scrape jobs and alerts that we ship, but with shorter
+//! durations. Operator Pods are listed in a file, because Debian builds Prometheus without Kubernetes
+//! service discovery.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -22,43 +22,44 @@ use valkey_cluster_operator::installation::HTTP_PORT;
 use crate::harness::operator::operator_install;
 use crate::harness::wait::eventually;
 
-/// Where it listens, in the network of the control plane.
+/// The listen address, in the control plane's network.
 const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9090);
-/// Its directory in that of the sandbox, and the list of the operator's Pods there.
+/// The working directory within the sandbox. It contains `TARGETS`, which lists the operator Pods.
 const FOLDER: &str = "prometheus";
 const TARGETS: &str = "operator.json";
-/// Time between two scrapes, and their limit: the operator waits a second for a dead node.
+/// The scrape interval, which is also the scrape timeout. It must exceed the second that the operator
+/// waits for a dead node.
 const SCRAPES: &str = "2s";
-/// Shortest time in a shortened expression or `for`, in milliseconds. It spans three scrapes, as
-/// one minute does for users: a single sample must neither raise an alert nor be a whole range.
+/// Minimum duration in a sped-up expression or `for` clause, in milliseconds. It spans three scrapes,
+/// as one minute does in production, so a single sample can neither fire an alert nor fill a range.
 const SHORTEST_MS: u32 = 5000;
-/// Time between two evaluations of the alerts.
+/// The rule evaluation interval.
 const EVALUATIONS: &str = "1s";
-/// Limit until new Pods are scraped. Prometheus reads lists of targets every 5 s.
+/// Timeout for new Pods to be scraped. Prometheus reloads its targets every 5 s.
 const FOUND: Duration = Duration::from_secs(30);
 /// Limit for a query.
 const ANSWER: Duration = Duration::from_secs(10);
-/// Limit for the tests of the alerts, which take 6 s on an idle machine.
+/// Timeout for the alert unit tests, which take 6 s on an idle machine.
 const TESTS: Duration = Duration::from_mins(3);
-/// The query for the alerts that fire.
+/// The query for firing alerts.
 const FIRING: &str = r#"ALERTS{alertstate="firing"}"#;
 
-/// A running Prometheus. It ends on drop.
+/// A running Prometheus, which is killed on drop.
 pub(crate) struct Prometheus {
     sandbox: Sandbox,
     child: Child,
     began: SystemTime,
 }
 
-/// An alert that fires, and the cluster that it is about; empty for the operator.
+/// A firing alert's name and cluster. The cluster is empty for operator alerts.
 pub(crate) type Firing = (String, String);
 
 impl Prometheus {
-    /// Checks the alerts with the cases in `tests/alerts`, and starts Prometheus. All times of the
-    /// alerts are divided by `speed`.
+    /// Runs the alert unit tests in `tests/alerts`, then starts Prometheus with all alert durations
+    /// divided by `speed`.
     ///
     /// # Errors
-    /// If Prometheus cannot be downloaded or started, or an alert does not do what a case says.
+    /// If Prometheus cannot be downloaded or started, or an alert test fails.
     pub(crate) fn start(sandbox: &Sandbox, speed: u32, progress: &Progress) -> Result<Self> {
         let programs = sandbox::servers::prometheus_dir(&Cache::open()?, progress)?;
         let folder = sandbox.instance().path(FOLDER);
@@ -78,11 +79,10 @@ impl Prometheus {
         Ok(Self { sandbox: sandbox.clone(), child, began: SystemTime::now() })
     }
 
-    /// Makes Prometheus scrape the present Pods of the operator, and waits until it has found a
-    /// leader.
+    /// Points Prometheus at the current operator Pods and waits until it has scraped the leader.
     ///
     /// # Errors
-    /// If they cannot be listed, or none of them leads.
+    /// If the Pods cannot be listed, or there is no leader.
     pub(crate) async fn scrape_operator(&self, client: &Client) -> Result<()> {
         let pods = operator_install::operator_pods(client).await?;
         let target = |pod: Pod| {
@@ -91,7 +91,7 @@ impl Prometheus {
             Some(json!({ "targets": [target], "labels": { "pod": pod.name_any() } }))
         };
         let targets: Vec<Value> = pods.into_iter().filter_map(target).collect();
-        // Prometheus reads the file as soon as it changes, and must not see a half of it.
+        // Replace the file atomically, because Prometheus reads it as soon as it changes.
         let folder = self.sandbox.instance().path(FOLDER);
         std::fs::write(folder.join("new"), json!(targets).to_string())?;
         std::fs::rename(folder.join("new"), folder.join(TARGETS))?;
@@ -103,7 +103,7 @@ impl Prometheus {
         .await
     }
 
-    /// Returns the alerts that fire now.
+    /// Returns the alerts that are currently firing.
     ///
     /// # Errors
     /// If Prometheus does not answer.
@@ -111,7 +111,7 @@ impl Prometheus {
         Ok(labels(&self.get("query", &[("query", FIRING)]).await?).collect())
     }
 
-    /// Returns the alerts that have fired or were pending at some moment of this last time.
+    /// Returns the alerts that were firing or pending at any point in the last `time`.
     ///
     /// # Errors
     /// If Prometheus does not answer.
@@ -128,10 +128,10 @@ impl Prometheus {
         Ok(labels(&self.range(FIRING).await?).collect())
     }
 
-    /// Returns the values of an expression since the start, as Prometheus writes a matrix.
+    /// Runs a range query from startup until now and returns the result matrix.
     ///
     /// # Errors
-    /// If Prometheus does not answer, or cannot read the expression.
+    /// If Prometheus does not respond or cannot parse the expression.
     pub(crate) async fn range(&self, expression: &str) -> Result<Value> {
         let second = |time: SystemTime| -> Result<String> {
             Ok(time.duration_since(SystemTime::UNIX_EPOCH)?.as_secs().to_string())
@@ -141,7 +141,7 @@ impl Prometheus {
         self.get("query_range", &asked).await.with_context(|| expression.to_owned())
     }
 
-    /// Returns the present value of an expression, whose times are divided by `speed`.
+    /// Returns the current value of an expression, with its durations divided by `speed`.
     ///
     /// # Errors
     /// If Prometheus does not answer, or the result is not exactly one number.
@@ -152,7 +152,7 @@ impl Prometheus {
         number.with_context(|| format!("{expression} gives {result} instead of one number"))
     }
 
-    /// Sends a request to the API of Prometheus and returns its data.
+    /// Calls the Prometheus HTTP API and returns the result.
     async fn get(&self, what: &str, parameters: &[(&str, &str)]) -> Result<Value> {
         let mut request = format!("GET /api/v1/{what}?");
         for (name, value) in parameters {
@@ -178,7 +178,7 @@ impl Drop for Prometheus {
     }
 }
 
-/// Reads a file of `manifests/monitoring`.
+/// Reads a file from `manifests/monitoring`.
 ///
 /// # Errors
 /// If it is missing, or neither YAML nor JSON.
@@ -188,18 +188,18 @@ pub(crate) fn monitoring_file(name: &str) -> Result<Value> {
     Ok(serde_saphyr::from_str(&text)?)
 }
 
-/// A query by which a sample scales a cluster.
+/// An autoscaling query from a sample manifest.
 #[derive(Debug)]
 pub(crate) struct ScalingQuery {
     /// The autoscaler that sends it.
     pub(crate) sender: &'static str,
-    /// The name of its metric, with underscores.
+    /// The metric name, in snake case.
     pub(crate) metric: String,
     /// The query.
     pub(crate) expression: String,
 }
 
-/// Returns the queries of the samples for autoscalers, as these would send them for this cluster.
+/// Returns the queries that the sample autoscalers would send for the given cluster.
 ///
 /// # Errors
 /// If a sample cannot be read, or uses a metric for which the adapter has no rule.
@@ -237,7 +237,7 @@ pub(crate) fn scaling_queries(namespace: &str, cluster: &str) -> Result<Vec<Scal
     Ok(all)
 }
 
-/// Returns a list in the last document of a file of `manifests`.
+/// Returns the array at the JSON pointer `list` in a manifest's last YAML document.
 fn list_in_manifest(name: &str, list: &str) -> Result<Vec<Value>> {
     let path = crate::root().join("manifests").join(name);
     let text = std::fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
@@ -245,8 +245,7 @@ fn list_in_manifest(name: &str, list: &str) -> Result<Vec<Value>> {
     document.pointer(list).and_then(Value::as_array).cloned().with_context(|| format!("{name} has no {list}"))
 }
 
-/// Returns the alerts as a rule file. All times are divided by `speed`, so that a test need not
-/// wait as long as a user should.
+/// Returns the alerts as a rule file, with all durations divided by `speed` to keep tests short.
 fn rule_groups(speed: u32) -> Result<Value> {
     let mut spec = monitoring_file("prometheus-rule.yaml")?.get_mut("spec").context("no spec")?.take();
     let groups = spec.get_mut("groups").and_then(Value::as_array_mut).context("no groups")?;
@@ -260,8 +259,8 @@ fn rule_groups(speed: u32) -> Result<Value> {
     Ok(spec)
 }
 
-/// Divides all times of an expression, which the alerts give in minutes (`15m`). None gets shorter
-/// than [`SHORTEST_MS`].
+/// Divides every duration in an expression by `speed`, down to a minimum of [`SHORTEST_MS`]. Durations
+/// must be in minutes, such as `15m`.
 fn with_shorter_times(expression: &str, speed: u32) -> String {
     let is_boundary = |c: char| !(c.is_ascii_alphanumeric() || c == '_');
     let pieces = expression.split_inclusive(is_boundary).map(|piece| {
@@ -276,7 +275,7 @@ fn with_shorter_times(expression: &str, speed: u32) -> String {
     pieces.collect()
 }
 
-/// Runs the cases in `tests/alerts` on the alerts as users have them.
+/// Runs the unit tests in `tests/alerts` against the unmodified alerts.
 fn test_rules(programs: &Path, folder: &Path) -> Result<()> {
     std::fs::write(folder.join("rules.yaml"), rule_groups(1)?.to_string())?;
     let mut test = std::process::Command::new(programs.join("promtool"));
@@ -289,7 +288,7 @@ fn test_rules(programs: &Path, folder: &Path) -> Result<()> {
     run_for_stdout(&mut test, TESTS).map(drop).context("the cases in tests/alerts")
 }
 
-/// Returns the configuration: the jobs for users, with short intervals and a list of Pods.
+/// Returns the shipped scrape configuration, with short intervals and file-based discovery.
 fn configuration() -> Result<Value> {
     let mut all = monitoring_file("scrape-config.yaml")?;
     let jobs = all.pointer_mut("/scrape_configs").and_then(Value::as_array_mut).context("no jobs")?;
@@ -307,7 +306,7 @@ fn configuration() -> Result<Value> {
     Ok(json!(all))
 }
 
-/// Returns the name and the cluster of each series of `ALERTS`.
+/// Returns the alert name and cluster of each `ALERTS` series.
 fn labels(result: &Value) -> impl Iterator<Item = Firing> {
     let series = result.as_array().into_iter().flatten().filter_map(|series| series.get("metric"));
     series.map(|labels| {
@@ -316,7 +315,7 @@ fn labels(result: &Value) -> impl Iterator<Item = Firing> {
     })
 }
 
-/// Escapes a text for a URL.
+/// Percent-encodes a string.
 fn escaped(text: &str) -> String {
     let escape = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' => char::from(byte).to_string(),

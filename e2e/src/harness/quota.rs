@@ -12,15 +12,15 @@ use crate::harness::context::TestContext;
 use crate::harness::wait::eventually;
 
 const NAME: &str = "limit";
-/// Limit until Kubernetes has counted the objects.
+/// Timeout for Kubernetes to calculate the quota's usage.
 const COUNTED: Duration = Duration::from_mins(2);
 
-/// Admits new Pods only up to this total, and waits until that is enforced.
+/// Limits the number of Pods and waits until the quota is enforced.
 pub(crate) async fn limit_pods(context: &TestContext, namespace: &str, pods: usize) -> Result<()> {
     limit(context, namespace, json!({ "pods": pods.to_string() })).await
 }
 
-/// Does the same for Services.
+/// Limits the number of Services and waits until the quota is enforced.
 pub(crate) async fn limit_services(context: &TestContext, namespace: &str, services: usize) -> Result<()> {
     limit(context, namespace, json!({ "services": services.to_string() })).await
 }

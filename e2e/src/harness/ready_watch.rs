@@ -1,5 +1,5 @@
-//! A property of all scenarios: while a cluster says `ClusterHealthy`, a new client reaches its
-//! Service, logs in, and writes to every shard.
+//! An invariant checked in every scenario: while a cluster reports `ClusterHealthy`, a new client can
+//! reach its Service, authenticate, and write to every shard.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -24,19 +24,19 @@ use crate::harness::operator::operator_install::{LEASE, NAMESPACE};
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 
-/// Pause between two attempts, and the limit of each.
+/// The delay between attempts, and also the timeout for each attempt.
 const EVERY: Duration = Duration::from_secs(3);
-/// How long all attempts may fail while the status is healthy.
+/// How long attempts may keep failing while the status is healthy.
 const TOLERATED: Duration = Duration::from_secs(15);
-/// Age of the lease from which no operator answers for the status, in seconds.
+/// Maximum Lease age, in seconds. Beyond it, no operator is active and the status may be stale.
 const ACTIVE_S: i64 = 5;
 
-/// Watches the clusters of a scenario. It has a task of its own, since scenarios block their
-/// thread.
+/// Watches a scenario's clusters. It runs in its own task, since scenarios may block their thread.
 pub(crate) struct ReadyWatch(Option<JoinHandle<anyhow::Error>>);
 
 impl ReadyWatch {
-    /// Starts to watch, on the sandbox only: elsewhere each connection is a forwarded port.
+    /// Starts watching. Does nothing outside the sandbox, where every connection would need a port
+    /// forward.
     pub(crate) fn start(context: &TestContext) -> Self {
         let task = || tokio::spawn(first_violation(context.client.clone(), Arc::clone(&context.clusters)));
         Self(context.kubernetes().sandbox().map(|_| task()))
@@ -45,7 +45,7 @@ impl ReadyWatch {
     /// Ends the watch.
     ///
     /// # Errors
-    /// If a cluster was healthy and could not be used.
+    /// If a cluster reported healthy but was unusable.
     pub(crate) async fn stop(self) -> Result<()> {
         let Some(task) = self.0 else { return Ok(()) };
         task.abort();
@@ -76,7 +76,8 @@ async fn first_violation(client: Client, clusters: Arc<Mutex<Vec<Cluster>>>) -> 
     }
 }
 
-/// Returns why a client fails, if the cluster is healthy before and after its attempt.
+/// Attempts the writes and returns the error, provided the cluster reported healthy both before and
+/// after.
 async fn failure(client: &Client, cluster: &Cluster) -> Option<anyhow::Error> {
     let healthy = || async { tokio::time::timeout(EVERY, healthy_spec(client, cluster)).await.ok()? };
     let spec = healthy().await?;
@@ -85,7 +86,7 @@ async fn failure(client: &Client, cluster: &Cluster) -> Option<anyhow::Error> {
     healthy().await.map(|_| error)
 }
 
-/// Returns the spec of a cluster that an active operator calls healthy.
+/// Returns the cluster's spec if an active operator reports it as healthy.
 async fn healthy_spec(client: &Client, cluster: &Cluster) -> Option<Desired> {
     let object = cluster.get().await.ok()?;
     object.status.as_ref().filter(|status| status.reason == "ClusterHealthy")?;
@@ -94,12 +95,13 @@ async fn healthy_spec(client: &Client, cluster: &Cluster) -> Option<Desired> {
     desired(&object).ok().filter(|spec| is_active && !spec.deleting)
 }
 
-/// Deletes a key that does not exist on each primary, which changes no data of the scenario.
+/// Tests writes by deleting a nonexistent key on each primary, which leaves the scenario's data
+/// untouched.
 async fn write_everywhere(client: &Client, cluster: &Cluster, spec: &Desired) -> Result<()> {
     let entry = endpoint(client, cluster).await?;
     let lacks_login = spec.users.contains_key("default") && cluster.login.password.is_none();
     if lacks_login || spec.template.tls.is_some() != cluster.pki.is_some() {
-        // The scenario has not noted how its applications connect.
+        // The scenario has not registered the credentials or TLS settings needed to connect.
         return Ok(());
     }
     let slots = Server::at(cluster, entry).await?.call(&["CLUSTER", "SLOTS"]).await?;

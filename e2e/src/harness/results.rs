@@ -1,4 +1,4 @@
-//! Counts what passed, failed and was skipped, for the last lines of a suite.
+//! Counts passed, failed and skipped tests for a suite's summary.
 
 use std::fmt;
 
@@ -11,29 +11,29 @@ pub struct Count {
     pub failed: usize,
     /// How many were not run.
     pub skipped: usize,
-    /// Why some were not run, where it is known.
+    /// The reasons for skipping, where known.
     pub why: Vec<String>,
-    /// The failures, each in a few lines.
+    /// A short description of each failure.
     pub failures: Vec<String>,
 }
 
 impl Count {
-    /// Returns the count of one that passed.
+    /// Returns the result for a single passed test.
     pub fn passed() -> Self {
         Self { passed: 1, ..Self::default() }
     }
 
-    /// Returns the count of one that failed, with the text to report.
+    /// Returns the result for a single failed test, with its failure message.
     pub fn failed(what: String) -> Self {
         Self { failed: 1, failures: vec![what], ..Self::default() }
     }
 
-    /// Returns the count of one that was not run.
+    /// Returns the result for a single skipped test.
     pub fn skipped(why: String) -> Self {
         Self { skipped: 1, why: vec![why], ..Self::default() }
     }
 
-    /// Adds another count.
+    /// Merges in other results.
     pub fn add(&mut self, other: Self) {
         self.passed += other.passed;
         self.failed += other.failed;
@@ -50,7 +50,7 @@ impl Count {
 
 impl fmt::Display for Count {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The details come afterwards, so that an excerpt of the output names all failures.
+        // List all failures before any details, so that truncated output still names them all.
         for headline in self.failures.iter().filter_map(|failure| failure.lines().next()) {
             writeln!(f, "FAILED {headline}")?;
         }
@@ -65,7 +65,7 @@ impl fmt::Display for Count {
     }
 }
 
-/// Why a scenario cannot run on this context. It is no failure.
+/// The reason why a scenario cannot run in this environment. It does not count as a failure.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Skipped(pub String);

@@ -1,4 +1,4 @@
-//! Follows where the stable addresses of a cluster lead.
+//! Tracks which Pod each stable address routes to.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use valkey_cluster_operator::resources::addresses::services::recorded_route;
 use valkey_cluster_operator::resources::labels;
 
-/// The present Services and Pods of a cluster. The watches end with the last clone.
+/// A cluster's current Services and Pods. The watches stop when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Routes {
     services: Store<Service>,
@@ -24,7 +24,7 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    /// Starts to watch, and waits for the first lists.
+    /// Starts the watches and waits for the initial sync.
     pub(crate) async fn watch(client: &Client, namespace: &str, cluster: &str) -> Result<Self> {
         let mut watches = JoinSet::new();
         let services = mirror(Api::namespaced(client.clone(), namespace), cluster, &mut watches);
@@ -34,8 +34,8 @@ impl Routes {
         Ok(Self { services, pods, _watches: Arc::new(watches) })
     }
 
-    /// Returns the address that a client inside Kubernetes connects to for an announced host. A
-    /// name begins with that of a stable address, or else of a Pod.
+    /// Resolves an announced host as an in-cluster client would. A host name's first label identifies
+    /// either a stable address Service or a Pod.
     pub(crate) fn resolve(&self, host: &str) -> Option<IpAddr> {
         if let Ok(ip) = host.parse() {
             return Some(ip);
@@ -50,7 +50,7 @@ impl Routes {
         self.pods.find(has_name)?.status.as_ref()?.pod_ip.as_ref()?.parse().ok()
     }
 
-    /// Returns the address of the Pod whose node is announced under this host.
+    /// Returns the IP of the Pod whose node announces `host`.
     pub(crate) fn pod_behind(&self, host: &str) -> Option<IpAddr> {
         let ip = self.resolve(host)?;
         match self.services.find(|service| cluster_ip(service) == Some(ip)) {
@@ -59,7 +59,7 @@ impl Routes {
         }
     }
 
-    /// Returns the name of the stable address that the node in the Pod with this address holds.
+    /// Returns the name of the stable address Service assigned to the Pod with the given IP.
     pub(crate) fn service_of(&self, pod: IpAddr) -> Option<String> {
         let is_of_node = |service: &Service| !service.name_any().ends_with("-primary");
         self.services.find(|s| is_of_node(s) && holder(s) == Some(pod)).map(|service| service.name_any())

@@ -1,4 +1,4 @@
-//! A connection to one Valkey server, for commands that a user types by hand.
+//! A connection to a single Valkey server, for ad hoc commands.
 
 use std::net::SocketAddr;
 
@@ -9,7 +9,7 @@ use ledger::resp::{Connection, Reply};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::REPLY;
 
-/// A server, with the login of an application.
+/// A connection that uses the application's credentials.
 pub(crate) struct Server {
     address: SocketAddr,
     connection: Connection,
@@ -32,7 +32,7 @@ impl Server {
         Self::of_pod(cluster, &cluster.primary_of(shard).await?).await
     }
 
-    /// Sends a command that the server may refuse, and returns its reply.
+    /// Sends a command and returns its reply, which may be an error.
     pub(crate) async fn attempt(&mut self, words: &[&str]) -> Result<Reply> {
         let reply = self.connection.call(words, REPLY).await;
         reply.with_context(|| format!("{} on {}", command_name(words), self.address))
@@ -69,7 +69,7 @@ impl Server {
         Ok(count("calls=")?.saturating_sub(count("failed_calls=")?))
     }
 
-    /// Returns these numbers of `INFO`, all of one moment.
+    /// Returns the named numeric fields from a single `INFO` call.
     pub(crate) async fn info<const N: usize>(&mut self, names: [&str; N]) -> Result<[u64; N]> {
         let reply = self.call(&["INFO"]).await?;
         let fields = info_fields(reply.text().unwrap_or_default());

@@ -1,5 +1,5 @@
-//! Prepares the environment of every scenario: a Kubernetes with the operator installed. On the
-//! sandbox, both are built from this source tree.
+//! Prepares a Kubernetes cluster with the operator installed. For the sandbox, both are built from this
+//! source tree.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,22 +20,22 @@ use sandbox::{Sandbox, UpOptions};
 /// Where the scenarios run.
 #[derive(Clone, Debug)]
 pub enum Target {
-    /// The sandbox of this name.
+    /// The named sandbox.
     Sandbox(String),
     /// An existing cluster.
     External(Options),
 }
 
-/// A Kubernetes with the operator installed.
+/// A Kubernetes cluster with the operator installed.
 pub(crate) struct Installation {
     pub(crate) kubernetes: ClusterAccess,
     /// A client with administrator permissions.
     pub(crate) client: Client,
-    /// Whether there was no operator before.
+    /// Whether the operator was newly installed.
     pub(crate) installed: bool,
 }
 
-/// Installs the operator on each target, and removes what a killed run has left there.
+/// Installs the operator on each target and cleans up after any killed runs.
 ///
 /// # Errors
 /// If Kubernetes or the operator does not start.
@@ -75,8 +75,8 @@ pub(crate) async fn prepare_sandbox(name: &str, progress: &Progress) -> Result<T
     Ok(context)
 }
 
-/// Waits until tests reach the Services of a sandbox. The kube-proxy of the control plane first
-/// looks for its Node for 30 s.
+/// Waits until the sandbox's Services are reachable. At startup, the control plane's kube-proxy spends
+/// 30 s looking for its Node.
 async fn wait_for_services(context: &TestContext) -> Result<()> {
     let Some(sandbox) = context.kubernetes().sandbox() else { return Ok(()) };
     let api_server = SocketAddr::new(sandbox.shape().ip_family.primary().api_service, 443);
@@ -86,10 +86,10 @@ async fn wait_for_services(context: &TestContext) -> Result<()> {
     .await
 }
 
-/// Starts and installs what is missing or outdated, and records the duration of each phase.
+/// Starts or installs any missing or outdated components, and records the duration of each phase.
 ///
 /// # Errors
-/// If something fails, with where to look.
+/// If a phase fails. The error says where to find details.
 pub(crate) async fn prepare_target(
     target: &Target,
     progress: &Progress,
@@ -133,7 +133,7 @@ async fn on_sandbox(
     let deployments: Api<Deployment> = Api::namespaced(client.clone(), operator_install::NAMESPACE);
     let old = deployments.get_opt(operator_install::DEPLOYMENT).await?.is_some();
     operator_install::install_operator(&sandbox, &client).await?;
-    // The Pods may still run the image that was loaded before.
+    // The Pods may still be running the previously loaded image.
     if old {
         operator_install::restart_operator(&sandbox, &client).await?;
     }

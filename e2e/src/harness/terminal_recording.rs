@@ -1,4 +1,4 @@
-//! Records what a program draws on a terminal, for a picture in the manual.
+//! Records a program's terminal output for an image in the manual.
 
 use std::fs::File;
 use std::io::Read;
@@ -13,30 +13,29 @@ use tokio::task::JoinHandle;
 use crate::harness::capture::{COLUMNS, Capture, Frame};
 use crate::harness::context::TestContext;
 
-/// Variable that makes a scenario record.
+/// The environment variable that enables recording.
 const RECORD: &str = "RECORDING";
 /// Height of the terminal, in lines.
 const ROWS: u16 = 24;
-/// What a program writes before it replaces the lines that it has drawn.
+/// The escape sequence that clears the previous output before a redraw.
 const CLEAR: &str = "\u{1b}[J";
 
-/// A program that draws its lines again and again.
+/// A program to record, which redraws its output in place.
 pub(crate) struct Recorded<'a> {
-    /// Name of the picture.
+    /// Name of the rendered image.
     pub(crate) name: &'static str,
     /// The command as a user types it.
     pub(crate) typed: String,
     pub(crate) command: Command,
-    /// The generated namespace of the scenario, which the picture shows as `default`.
+    /// The scenario's generated namespace, which is replaced with `default` in the recording.
     pub(crate) namespace: &'a str,
 }
 
 impl Recorded<'_> {
-    /// Awaits some work. If the variable [`RECORD`] is set, the program runs meanwhile and is
-    /// captured.
+    /// Awaits `work`. If the [`RECORD`] variable is set, also runs and records the program meanwhile.
     ///
     /// # Errors
-    /// That of the work; or if the program ends by itself.
+    /// If `work` fails or the program exits early.
     pub(crate) async fn during<T>(
         self,
         context: &TestContext,
@@ -58,19 +57,20 @@ impl Recorded<'_> {
     }
 }
 
-/// Starts a program on a terminal of its own. The task ends with the program and returns what the
-/// terminal has shown.
+/// Starts a program on a new pseudo-terminal. The task returns the recorded frames when the program
+/// exits.
 fn start_on_terminal(mut command: Command) -> Result<(Child, JoinHandle<Vec<Frame>>)> {
     let size = Winsize { ws_row: ROWS, ws_col: COLUMNS, ws_xpixel: 0, ws_ypixel: 0 };
     let terminal = openpty(&size, None).context("open a terminal")?;
     command.env("TERM", "xterm").env_remove("NO_COLOR").stdin(Stdio::null());
     command.stdout(terminal.slave.try_clone()?).stderr(terminal.slave);
-    // The terminal ends with its last user: the command must not keep it open.
+    // Consume the command, because its file descriptors would keep the terminal open after the program
+    // exits.
     let program = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
     Ok((program, tokio::task::spawn_blocking(|| read_frames(File::from(terminal.master)))))
 }
 
-/// Reads what a terminal shows until its program ends, which is an error of the terminal.
+/// Reads frames until the program exits, which a pseudo-terminal signals with a read error.
 fn read_frames(mut terminal: impl Read) -> Vec<Frame> {
     let (began, mut text, mut frames) = (Instant::now(), String::new(), Vec::new());
     let mut buffer = [0; 4096];

@@ -1,5 +1,4 @@
-//! A `ValkeyCluster` in a scenario: applies it, waits for it, observes it, and queries its nodes
-//! directly.
+//! A test handle for applying a `ValkeyCluster`, waiting on its status and querying its nodes directly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -26,11 +25,10 @@ use crate::harness::environment::{Application, ClusterAccess};
 use crate::harness::routes::Routes;
 use crate::harness::wait::{REPLY, eventually};
 
-/// The client port of Valkey.
+/// Valkey's client port.
 pub(crate) const CLIENT_PORT: u16 = 6379;
 
-/// Connections that are kept between two observations, with the password of their login, and
-/// whether they use TLS.
+/// Connections cached between checks, along with the password and TLS setting used to open them.
 struct KeptConnections {
     password: Option<String>,
     encrypted: bool,
@@ -43,22 +41,22 @@ pub struct Cluster {
     kubernetes: ClusterAccess,
     client: Client,
     prober: Arc<Mutex<Option<KeptConnections>>>,
-    /// The login of its applications, if the scenario has set one.
+    /// The application credentials, if the scenario has set any.
     pub(crate) login: Credentials,
-    /// Its certificates, if it uses TLS.
+    /// The certificates, if the cluster uses TLS.
     pub(crate) pki: Option<Arc<Pki>>,
-    /// The addresses of its host names for a write load, if it refers clients to them.
+    /// Resolves host names for the write checker, if the nodes announce host names.
     pub(crate) address_map: Option<AddressMap>,
-    /// Its namespace.
+    /// The cluster's namespace.
     pub namespace: String,
-    /// Its name.
+    /// The cluster's name.
     pub name: String,
-    /// When the scenario created this value, right before the first apply.
+    /// When this handle was created, just before the spec was first applied.
     pub applied: Instant,
 }
 
 impl Cluster {
-    /// Issues a certificate, and uses TLS from the next change on.
+    /// Issues a certificate. TLS is enabled the next time a spec is applied.
     ///
     /// # Errors
     /// If the API server refuses the request.
@@ -69,7 +67,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns a cluster that already exists.
+    /// Returns a handle for an existing cluster.
     pub fn existing(kubernetes: &ClusterAccess, client: &Client, namespace: &str, name: &str) -> Self {
         Self {
             kubernetes: kubernetes.clone(),
@@ -84,7 +82,7 @@ impl Cluster {
         }
     }
 
-    /// Applies another spec, as `kubectl apply --server-side` does.
+    /// Applies a new spec, like `kubectl apply --server-side`.
     ///
     /// # Errors
     /// If the API server refuses the request.
@@ -100,12 +98,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the API of the custom resources in its namespace.
+    /// Returns the `ValkeyCluster` API for the cluster's namespace.
     pub fn api(&self) -> Api<ValkeyCluster> {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// Returns the API of the Pods in its namespace.
+    /// Returns the Pod API for the cluster's namespace.
     pub fn pod_api(&self) -> Api<Pod> {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
@@ -118,11 +116,11 @@ impl Cluster {
         Ok(self.api().get(&self.name).await?)
     }
 
-    /// Waits for the condition Ready of the newest generation, as `kubectl wait
-    /// --for=condition=Ready` does. Returns the time since `from`.
+    /// Waits until the latest generation is Ready, like `kubectl wait --for=condition=Ready`. Returns
+    /// the time since `from`.
     ///
     /// # Errors
-    /// If that does not happen in time, with what is missing.
+    /// On timeout. The error includes the status reason and message.
     pub async fn ready(&self, from: Instant, limit: Duration) -> Result<Duration> {
         eventually("the cluster to be Ready", limit, async || {
             let cr = self.get().await?;
@@ -138,10 +136,10 @@ impl Cluster {
         .await
     }
 
-    /// Waits until the status is as the scenario expects, and returns how long that took.
+    /// Waits until the resource satisfies `expected`, and returns how long that took.
     ///
     /// # Errors
-    /// If that does not happen in time, with the current status.
+    /// On timeout. The error includes the current status.
     pub async fn says(
         &self,
         what: &str,
@@ -157,7 +155,7 @@ impl Cluster {
         .await
     }
 
-    /// Returns its Pods by name, including terminating ones.
+    /// Returns the cluster's Pods by name, including terminating Pods.
     ///
     /// # Errors
     /// If they cannot be listed.
@@ -167,50 +165,50 @@ impl Cluster {
         Ok(list.items.into_iter().map(|p| (p.name_any(), p)).collect())
     }
 
-    /// Returns the UIDs of its Pods. They stay the same as long as no Pod is replaced.
+    /// Returns the Pod UIDs, which can be compared to detect replaced Pods.
     ///
     /// # Errors
-    /// If they cannot be listed.
+    /// If the Pods cannot be listed.
     pub async fn uids(&self) -> Result<BTreeSet<String>> {
         Ok(self.pods().await?.into_values().filter_map(|p| p.metadata.uid).collect())
     }
 
-    /// Returns the address of one of its Pods that is not terminating.
+    /// Returns a Pod's address.
     ///
     /// # Errors
-    /// If it has none.
+    /// If the Pod is missing, terminating or has no IP.
     pub async fn address(&self, pod: &str) -> Result<SocketAddr> {
         self.addresses().await?.remove(pod).with_context(|| format!("{pod} has no address"))
     }
 
-    /// Returns the addresses of its Pods that are not terminating, by Pod name.
+    /// Returns the addresses of all non-terminating Pods, by Pod name.
     ///
     /// # Errors
-    /// If they cannot be listed.
+    /// If the Pods cannot be listed.
     pub async fn addresses(&self) -> Result<BTreeMap<String, SocketAddr>> {
         let staying = self.pods().await?.into_iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none());
         let address = |p: &Pod| p.status.as_ref()?.pod_ip.as_deref()?.parse().ok();
         Ok(staying.filter_map(|(name, p)| Some((name, SocketAddr::new(address(&p)?, CLIENT_PORT)))).collect())
     }
 
-    /// Starts to follow where its stable addresses lead.
+    /// Starts tracking which Pod each stable address routes to.
     pub(crate) async fn routes(&self) -> Result<Routes> {
         Routes::watch(&self.client, &self.namespace, &self.name).await
     }
 
-    /// Returns the worker of each of its Pods.
+    /// Returns each Pod's worker, by Pod name.
     ///
     /// # Errors
-    /// If they cannot be listed.
+    /// If the Pods cannot be listed.
     pub async fn workers(&self) -> Result<BTreeMap<String, String>> {
         let worker = |p: &Pod| p.spec.as_ref()?.node_name.clone();
         Ok(self.pods().await?.into_iter().filter_map(|(name, p)| Some((name, worker(&p)?))).collect())
     }
 
-    /// Returns how to reach its nodes from outside, with the login of the operator.
+    /// Returns connection settings with the operator's credentials.
     ///
     /// # Errors
-    /// If its Secret cannot be read.
+    /// If the cluster's Secret cannot be read.
     pub async fn access(&self) -> Result<Access> {
         let secret = self.secret().await?;
         let known = valkey_cluster_operator::resources::Credentials::from_secret(&secret)
@@ -218,24 +216,24 @@ impl Cluster {
         Ok(self.access_as(OPERATOR_USER, &known.operator))
     }
 
-    /// Returns how to reach its nodes with the login of this user.
+    /// Returns connection settings with the given credentials.
     pub fn access_as(&self, user: &str, password: &str) -> Access {
         let login = Credentials { user: Some(user.to_owned()), password: Some(password.to_owned()) };
         self.open_access().with_login(login)
     }
 
-    /// Returns how to reach its Pods, neither encrypted nor with a login.
+    /// Returns connection settings without TLS or credentials.
     pub(crate) fn plain_access(&self) -> Access {
         self.kubernetes.access(&self.namespace)
     }
 
-    /// Returns how to reach its nodes as an application does: without a login, unless the scenario
-    /// has set one.
+    /// Returns an application's connection settings, which have no credentials unless the scenario set
+    /// some.
     pub fn open_access(&self) -> Access {
         self.encrypted(self.plain_access()).with_login(self.login.clone())
     }
 
-    /// Returns how a write load connects to it.
+    /// Returns the connection settings for a write load.
     pub(crate) fn application(&self) -> Application {
         Application {
             namespace: self.namespace.clone(),
@@ -254,7 +252,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the Secret of its system users.
+    /// Returns the Secret that holds the system users' passwords.
     ///
     /// # Errors
     /// If it does not exist.
@@ -263,17 +261,16 @@ impl Cluster {
         Ok(secrets.get(&labels::secret_name(&self.name)).await?)
     }
 
-    /// Returns what its nodes report.
+    /// Queries every node for its view of the cluster.
     ///
     /// # Errors
-    /// If its Pods cannot be listed, or its Secret cannot be read.
+    /// If the Pods cannot be listed or the Secret cannot be read.
     pub async fn check(&self) -> Result<ClusterCheck> {
         let nodes: Vec<SocketAddr> = self.addresses().await?.into_values().collect();
         self.look(&nodes).await
     }
 
-    /// Returns what its nodes report once every primary that they know of replies. A single check
-    /// leaves out a node that is late.
+    /// Queries the nodes until every known primary has replied, since a single check omits slow nodes.
     ///
     /// # Errors
     /// If a primary does not reply in time.
@@ -287,18 +284,19 @@ impl Cluster {
         .await
     }
 
-    /// Asks these nodes once, and waits for those that are late. For a state that must hold now.
+    /// Queries the given nodes once, with a long timeout. Use it for assertions that must hold without
+    /// retrying.
     ///
     /// # Errors
-    /// If its Secret cannot be read.
+    /// If the cluster's Secret cannot be read.
     pub(crate) async fn look_once(&self, nodes: &[SocketAddr]) -> Result<ClusterCheck> {
         Ok(ClusterCheck { seen: Prober::new(self.access().await?, REPLY).ask(nodes).await })
     }
 
-    /// Returns what these nodes report, over connections that are kept.
+    /// Queries the given nodes over cached connections.
     ///
     /// # Errors
-    /// If its Secret cannot be read.
+    /// If the cluster's Secret cannot be read.
     pub async fn look(&self, nodes: &[SocketAddr]) -> Result<ClusterCheck> {
         let access = self.access().await?;
         let mut kept = self.prober.lock().await;
@@ -315,7 +313,7 @@ impl Cluster {
     /// Waits until the nodes themselves report the expected state, including their node timeouts.
     ///
     /// # Errors
-    /// If that does not happen in time, with what is wrong.
+    /// On timeout. The error lists the remaining problems.
     pub async fn whole(&self, shards: usize, replicas: usize, limit: Duration) -> Result<ClusterCheck> {
         eventually("the nodes to be one whole cluster", limit, async || {
             let node_timeout_ms = Some(self.node_timeout_ms(shards, replicas).await?.into());
@@ -328,7 +326,7 @@ impl Cluster {
         .await
     }
 
-    /// Returns the node timeout in milliseconds that its spec asks for at this size.
+    /// Returns the desired node timeout for a cluster of the given size, in milliseconds.
     async fn node_timeout_ms(&self, shards: usize, replicas: usize) -> Result<u32> {
         let spec = desired(&self.get().await?).unwrap_or_default();
         let node_size = node_size(&spec, &BTreeMap::new(), |_| None);
@@ -336,10 +334,10 @@ impl Cluster {
             .node_timeout_ms())
     }
 
-    /// Waits until a node of a shard reports that it is the primary, and returns its Pod.
+    /// Waits until one of the shard's nodes reports that it is the primary, and returns its Pod name.
     ///
     /// # Errors
-    /// If none does in time.
+    /// On timeout.
     pub async fn primary_of(&self, shard: u16) -> Result<String> {
         eventually("a primary to reply", REPLY, async || self.reported_primary(shard).await).await
     }
@@ -367,7 +365,7 @@ impl Cluster {
         Ok(shards.iter().filter_map(|shard| shard.primary_addr).collect())
     }
 
-    /// Returns the Pods that are primaries now, as the nodes report it.
+    /// Returns the Pod names of the current primaries, according to the nodes.
     ///
     /// # Errors
     /// If a primary does not reply in time.
@@ -377,7 +375,7 @@ impl Cluster {
         Ok(all.into_iter().filter(|(_, at)| leaders.contains(at)).map(|(name, _)| name).collect())
     }
 
-    /// Returns a Pod of a shard other than this one.
+    /// Returns the name of any Pod in the shard other than `primary`.
     ///
     /// # Errors
     /// If there is none.
@@ -388,10 +386,10 @@ impl Cluster {
         found.map(|(name, _)| name).with_context(|| format!("shard {shard} has no replica"))
     }
 
-    /// Deletes one of its Pods, as a user does.
+    /// Deletes a Pod, as a user would.
     ///
     /// # Errors
-    /// If the API server refuses.
+    /// If the API server rejects the request.
     pub async fn delete_pod(&self, name: &str) -> Result<()> {
         self.pod_api()
             .delete(name, &DeleteParams::default())

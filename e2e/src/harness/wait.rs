@@ -1,22 +1,23 @@
-//! Waits for a condition, with a limit.
+//! Polls for a condition, with a timeout.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 
-/// A poll of a scenario: fine enough for the figures, and it costs the machine little.
+/// The polling interval. It is short enough for timing measurements but uses little CPU.
 pub(crate) const TICK: Duration = Duration::from_millis(50);
 
-/// The same in a long wait.
+/// The maximum polling interval, reached during long waits.
 const SLOWEST_TICK: Duration = Duration::from_millis(500);
 
-/// Limit for a reply whose time is not judged. The machine may be busy, and writers may be paused.
+/// Timeout for replies whose latency is not under test. The machine may be busy, and writes may be
+/// paused.
 pub(crate) const REPLY: Duration = Duration::from_secs(30);
 
-/// Tries until it succeeds; when time is up the last error says what was missing.
+/// Retries `attempt` until it succeeds or `limit` has elapsed.
 ///
 /// # Errors
-/// The last error, with what was waited for.
+/// On timeout, returns the last attempt's error with `what` as context.
 pub(crate) async fn eventually<T>(
     what: &str,
     limit: Duration,
@@ -29,7 +30,7 @@ pub(crate) async fn eventually<T>(
             Err(error) if began.elapsed() > limit => {
                 return Err(error).with_context(|| format!("waited {:.1} s for {what}", limit.as_secs_f64()));
             }
-            // The longer the wait, the less often: four percent are exact enough for a figure.
+            // Back off to 4% of the elapsed time, which is precise enough for timing measurements.
             Err(_) => tokio::time::sleep((began.elapsed() / 25).clamp(TICK, SLOWEST_TICK)).await,
         }
     }

@@ -1,8 +1,7 @@
-//! Forms a cluster of local processes for a test, by commands to the nodes only, as fast as
-//! Valkey's own rules allow.
+//! Forms a test cluster from local processes, using only Valkey commands, as quickly as Valkey allows.
 //!
-//! It shares no code with the operator on purpose: the tests of the write checker and of the
-//! cluster check must not depend on what those judge.
+//! It deliberately shares no code with the operator. The write checker and the cluster check verify the
+//! operator, so their own tests must not depend on it.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,10 +14,9 @@ use super::shape::Shape;
 use ledger::cluster_check::{ClusterCheck, Expected};
 use ledger::resp::Access;
 
-/// Limit for the whole formation: half a second on an idle machine, plus the 2 s that Valkey waits
-/// after a start.
+/// Timeout for formation, which takes half a second on an idle machine plus Valkey's 2 s startup delay.
 const WHOLE: Duration = Duration::from_secs(30);
-/// A low node timeout shortens the time until a new primary serves; Valkey waits 500 ms at least.
+/// A low node timeout lets new primaries start serving sooner. Valkey always waits at least 500 ms.
 const FORMING_TIMEOUT: &str = "500";
 /// The setting that keeps a replica from starting an election.
 const NO_FAILOVER: &str = "cluster-replica-no-failover";
@@ -29,7 +27,7 @@ pub(crate) async fn form_cluster(nodes: &[SocketAddr], shape: Shape) -> Result<(
     for &node in nodes {
         let reply = call_node(node, &["CONFIG", "GET", "cluster-node-timeout"]).await;
         timeouts.push(reply.items().unwrap()[1].text().unwrap().to_owned());
-        // With so short a timeout, a primary that stalls would lose its role.
+        // Disable failover, since with such a short timeout a brief stall would demote a primary.
         call_node(node, &["CONFIG", "SET", NO_FAILOVER, "yes", "cluster-node-timeout", FORMING_TIMEOUT])
             .await;
     }

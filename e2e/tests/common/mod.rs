@@ -1,5 +1,5 @@
-//! Shared parts of the tests on real Valkey processes: the versions, one cluster at a time, and
-//! commands to a node.
+//! Helpers for tests against real Valkey processes: fetching versions, serializing tests and sending
+//! commands.
 
 #![allow(dead_code, reason = "each test program uses a part")]
 #![allow(
@@ -30,18 +30,18 @@ use self::shape::Shape;
 /// Three shards with a replica each.
 pub(crate) const THREE: Shape = Shape { shards: 3, replicas: 1 };
 
-/// Limit for a reply whose time is not judged.
+/// Timeout for replies whose latency is not under test.
 pub(crate) const REPLY: Duration = Duration::from_secs(30);
 
-/// Runs one test at a time. Tests of one program run in parallel, but measured times are only valid
-/// on an idle machine.
+/// Serializes tests. Tests in one binary run in parallel by default, but timings are only valid on an
+/// idle machine.
 static ALONE: Mutex<()> = Mutex::const_new(());
 
 pub(crate) async fn run_alone() -> MutexGuard<'static, ()> {
     ALONE.lock().await
 }
 
-/// Returns every version of Valkey, and downloads those that are not cached.
+/// Returns every Valkey version, downloading any that are not cached.
 pub(crate) fn all_versions() -> &'static [ValkeyRoot] {
     static ROOTS: OnceLock<Vec<ValkeyRoot>> = OnceLock::new();
     ROOTS.get_or_init(|| valkey_roots(&Cache::open().unwrap(), &Progress::hidden()).unwrap())
@@ -65,8 +65,8 @@ pub(crate) async fn call_node(addr: SocketAddr, command: &[&str]) -> Reply {
     reply
 }
 
-/// Returns the sum of all counters in a key of the write checker on exactly this node, even if it
-/// is a replica.
+/// Sums the counters in a write checker key, reading directly from the given node even if it is a
+/// replica.
 pub(crate) async fn counter_sum(addr: SocketAddr, key: &str) -> u64 {
     let mut connection = Connection::open(&Access::default(), addr, REPLY).await.unwrap();
     let replies = connection.pipeline(&[&["READONLY"], &["HVALS", key]], REPLY).await.unwrap();

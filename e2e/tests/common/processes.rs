@@ -8,7 +8,7 @@ use testkit::valkey::{Config, PORT, Server, Subnet};
 use super::formation::form_cluster;
 use super::shape::Shape;
 
-/// Returns the configuration that tests add to: replicas load without a file, as in a Pod.
+/// Returns the base configuration for tests. Replicas use diskless loading, as they do in Pods.
 pub(crate) fn node_config() -> Config {
     Config::default().with_lines("repl-diskless-load on-empty-db")
 }
@@ -45,7 +45,7 @@ impl Processes {
         self.servers.len() - 1
     }
 
-    /// Returns a server, for a fault.
+    /// Returns a server, for fault injection.
     pub(crate) fn server(&mut self, number: usize) -> &mut Server {
         &mut self.servers[number]
     }
@@ -60,7 +60,7 @@ impl Processes {
         self.servers.iter().map(Server::addr).collect()
     }
 
-    /// Replaces a server by an empty one with a new id, as when the address of a Pod is reused.
+    /// Replaces a server with an empty server that has a new node ID, simulating a reused Pod IP.
     pub(crate) fn restart_empty(&mut self, number: usize) {
         let addr = self.addr(number);
         drop(self.servers.remove(number));

@@ -1,11 +1,11 @@
-//! The shards and replicas of a cluster of local nodes.
+//! The topology of a local test cluster.
 
-/// The shape of a cluster.
+/// A cluster's shard and replica counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shape {
     /// Number of primaries, which are the first nodes.
     pub(crate) shards: usize,
-    /// Replicas of each primary. They come after all primaries, shard by shard.
+    /// Replicas per primary. They are numbered after all the primaries, shard by shard.
     pub(crate) replicas: usize,
 }
 

@@ -1,5 +1,5 @@
-//! A stand-in for a cloud and for external-dns. It gives an address to each Service of the type
-//! `LoadBalancer`, and publishes the name in its annotation. kube-proxy forwards the packets.
+//! Simulates a cloud provider and external-dns. Assigns an address to each `LoadBalancer` Service and
+//! publishes the host name from its annotation. kube-proxy forwards the traffic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -17,19 +17,19 @@ use tokio::task::JoinSet;
 
 use crate::harness::external::zone::{Records, Zone};
 
-/// The annotation from which external-dns 0.22 and newer takes the name of a Service.
+/// The annotation from which external-dns 0.22 and later reads a Service's host name.
 const HOST_NAME: &str = "external-dns.kubernetes.io/hostname";
-/// Pause between two reads of the Services.
+/// Interval at which Services are polled.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// The stand-in for one namespace. It ends on drop.
+/// A fake load balancer controller for one namespace. It stops on drop.
 pub(crate) struct Balancers {
     quota: Arc<AtomicUsize>,
     _task: JoinSet<()>,
 }
 
 impl Balancers {
-    /// Starts it. Each Service gets its address this long after it has appeared.
+    /// Starts the controller. Each Service gets its address `delay` after it is first seen.
     pub(crate) fn start(client: &Client, namespace: &str, zone: &Zone, delay: Duration) -> Self {
         let quota = Arc::new(AtomicUsize::new(usize::MAX));
         let mut cloud = Cloud {
@@ -52,7 +52,7 @@ impl Balancers {
         Self { quota, _task: task }
     }
 
-    /// Lets only this many Services have an address, as the quota of a cloud does.
+    /// Limits how many Services get an address, like a cloud provider's quota.
     pub(crate) fn set_quota(&self, services: usize) {
         self.quota.store(services, Ordering::Relaxed);
     }
@@ -64,7 +64,7 @@ struct Cloud {
     zone: Zone,
     delay: Duration,
     quota: Arc<AtomicUsize>,
-    /// When each Service was first seen, by its UID.
+    /// When each Service was first seen, keyed by UID.
     appeared: BTreeMap<Option<String>, Instant>,
 }
 
@@ -100,7 +100,7 @@ impl Cloud {
     }
 }
 
-/// Returns the address of the load balancer of a Service.
+/// Returns a Service's load balancer address.
 pub(crate) fn address_of(service: &Service) -> Option<Ipv4Addr> {
     let ingress = service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref()?;
     ingress.first()?.ip.as_ref()?.parse().ok()

@@ -1,5 +1,5 @@
-//! A client outside Kubernetes. It connects only to host names, finds them in the DNS outside, and
-//! verifies each of them in the certificate of the node.
+//! A client outside Kubernetes. It connects only by host name, resolves names through the external DNS
+//! zone, and verifies each name against the node's certificate.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -15,14 +15,15 @@ use valkey_cluster_operator::util::mutex::lock;
 use crate::harness::certificates::Pki;
 use crate::harness::external::zone::Zone;
 
-/// The write checker knows nodes by socket addresses, but behind a gateway all have the same one.
-/// So it gets this address, with the number of an endpoint as the port. Nothing connects to it.
+/// A placeholder IP that is never connected to. The write checker identifies nodes by socket address,
+/// but all nodes behind a gateway share the same address. Each endpoint is therefore represented by
+/// this IP, with the endpoint's index as the port.
 const NUMBERED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 200, 0, 1));
-/// Limit for a connection and for a reply, where another attempt follows. It includes a handshake and a
-/// query of the gateway.
+/// Connection and reply timeout for operations that are retried. It allows for a handshake and the
+/// gateway's lookup.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
 
-/// The client. All clones share what it has noticed.
+/// The client. Clones share the known endpoints and the verification failures.
 #[derive(Clone)]
 pub(crate) struct ExternalClient {
     network: Outside,
@@ -30,7 +31,7 @@ pub(crate) struct ExternalClient {
     /// `None` for plain text.
     pki: Option<Arc<Pki>>,
     login: Credentials,
-    /// The endpoints that it was given so far, by their numbers.
+    /// The endpoints seen so far. An endpoint's placeholder port is its position, counting from 1.
     endpoints: Arc<Mutex<Vec<Endpoint>>>,
     failed_verifications: Arc<Mutex<Vec<String>>>,
 }
@@ -40,7 +41,7 @@ impl ExternalClient {
         Self { network, zone, pki, login, endpoints: Arc::default(), failed_verifications: Arc::default() }
     }
 
-    /// Checks that its network has no route to this address.
+    /// Checks that the client's network has no route to `address`.
     pub(crate) async fn ensure_no_route(&self, address: SocketAddr) -> Result<()> {
         let Err(error) = self.network.connect(address).await else {
             bail!("the client outside reaches {address}");
@@ -50,14 +51,14 @@ impl ExternalClient {
         Ok(())
     }
 
-    /// Checks that every node has shown a certificate with the name that the client was given.
+    /// Checks that every node presented a certificate that is valid for its host name.
     pub(crate) fn ensure_all_verified(&self) -> Result<()> {
         let failed = lock(&self.failed_verifications);
         ensure!(failed.is_empty(), "{} verifications failed, first {:?}", failed.len(), failed.first());
         Ok(())
     }
 
-    /// Connects to an endpoint with this login, within `limit`.
+    /// Connects to an endpoint and authenticates, within `limit`.
     pub(crate) async fn open(
         &self,
         endpoint: &Endpoint,
@@ -69,7 +70,7 @@ impl ExternalClient {
         Connection::open(&access, number, limit).await.with_context(|| format!("connect to {endpoint}"))
     }
 
-    /// Starts a write checker that knows only this endpoint, with this many writes a second on each
+    /// Starts a write checker with `first` as its only seed, at `rate` writes per second per
     /// connection.
     pub(crate) async fn start_writing(&self, first: &Endpoint, rate: f64) -> Result<WriteCheckerHandle> {
         let seed = self.number_of(first).context("there are too many endpoints")?;

@@ -1,5 +1,5 @@
-//! The world outside Kubernetes: its DNS, a stand-in for the load balancers of a cloud, and a
-//! client that has no route to Pods.
+//! Simulates the network outside Kubernetes: DNS, cloud load balancers, and a client with no route to
+//! Pods.
 
 pub(crate) mod balancers;
 pub(crate) mod client;

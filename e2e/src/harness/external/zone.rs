@@ -1,5 +1,5 @@
-//! The DNS of clients outside Kubernetes. It knows only the records that a scenario gives it, and
-//! answers only in the network of these clients.
+//! A DNS server for clients outside Kubernetes. It serves only the records that a scenario publishes,
+//! and is only reachable from those clients' network.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -11,10 +11,10 @@ use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 use valkey_cluster_operator::util::mutex::lock;
 
-/// The length of the header of a DNS message, in bytes.
+/// DNS header length, in bytes.
 const HEADER: usize = 12;
 
-/// Addresses by host name. A name can begin with `*.`, which stands for one label.
+/// Addresses by host name. A leading `*.` is a wildcard that matches one label.
 pub(crate) type Records = BTreeMap<String, Vec<Ipv4Addr>>;
 
 /// The records, shared by all clones.
@@ -33,7 +33,7 @@ impl Zone {
         lock(&self.0).records = records;
     }
 
-    /// Returns an address of a name. Several addresses take turns.
+    /// Resolves a name, using round robin if it has several addresses.
     pub(crate) fn address(&self, name: &str) -> Option<Ipv4Addr> {
         let mut state = lock(&self.0);
         state.answers += 1;
@@ -42,10 +42,10 @@ impl Zone {
         addresses.get(state.answers.checked_rem(addresses.len())?).copied()
     }
 
-    /// Answers the queries of programs outside, until the returned task is dropped.
+    /// Serves DNS queries from the external network until the returned task is dropped.
     ///
     /// # Errors
-    /// If another server does so.
+    /// If another DNS server is already listening.
     pub(crate) fn serve(&self, outside: &Outside) -> Result<JoinSet<()>> {
         let socket = outside.resolver_socket()?;
         socket.set_nonblocking(true)?;
@@ -55,7 +55,7 @@ impl Zone {
             let mut query = [0; 512];
             while let Ok((length, client)) = socket.recv_from(&mut query).await {
                 if let Some(answer) = query.get(..length).and_then(|query| zone.answer(query)) {
-                    // A client that gets no answer asks again.
+                    // Ignore send errors, since the client will retry.
                     let _ = socket.send_to(&answer, client).await;
                 }
             }
@@ -70,16 +70,17 @@ impl Zone {
             labels.push(std::str::from_utf8(query.get(at + 1..=at + length)?).ok()?);
             at += 1 + length;
         }
-        // The end of the name, the type and the class.
+        // Five bytes remain: the name's terminator, the type and the class.
         let question = query.get(HEADER..at + 5)?;
         let known = self.address(&labels.join(".").to_lowercase());
         let address = known.filter(|_| question.ends_with(&[0, 1, 0, 1]));
-        // An authoritative answer, with the code for "no such name" or for "no error".
+        // An authoritative answer, with response code NOERROR or NXDOMAIN.
         let flags = [0x85, if known.is_some() { 0x80 } else { 0x83 }];
         let counts = [0, 1, 0, u8::from(address.is_some()), 0, 0, 0, 0];
         let mut answer = [query.get(..2)?, flags.as_slice(), counts.as_slice(), question].concat();
         if let Some(address) = address {
-            // The name of the question, type A, class IN, one second to live, four bytes.
+            // A pointer to the queried name, type A, class IN, a TTL of one second, and a data length
+            // of four bytes.
             answer.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4]);
             answer.extend(address.octets());
         }

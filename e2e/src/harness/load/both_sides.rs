@@ -1,7 +1,8 @@
-//! A checker with clients on both sides of a cut: each member has two on its own worker, which write
-//! whenever it accepts that. One of them has each write confirmed by all replicas.
+//! A split-brain checker with clients on both sides of a network partition. Each member has two clients
+//! on its own worker, which keep trying to write. One of the two waits for all replicas to confirm each
+//! write.
 //!
-//! It measures for how long two nodes accepted writes for one slot, and how many were lost.
+//! It measures how long two nodes accepted writes for the same slot, and how many writes were lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -21,43 +22,43 @@ use crate::harness::fault_guard::parse_worker;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 
-/// Pause between two writes of a client.
+/// Delay between a client's writes.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Limit for a connection and for a reply.
+/// Connection and reply timeout.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Milliseconds for which a write waits for the replicas.
+/// The `WAIT` timeout, in milliseconds.
 const CONFIRMATION_MS: &str = "200";
 
-/// The running clients, which end when this is dropped.
+/// The running clients, which stop on drop.
 pub(crate) struct BothSides {
     clients: JoinSet<Client>,
     stop: CancellationToken,
 }
 
-/// What the clients have found.
+/// The combined results of all clients.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Findings {
     /// The longest time for which two nodes of a shard both accepted writes.
     pub(crate) overlap: Duration,
     /// The number of acknowledged writes.
     pub(crate) acknowledged: usize,
-    /// The number of those that are lost.
+    /// The number of acknowledged writes that were lost.
     pub(crate) lost: usize,
-    /// The number of lost ones that all replicas had confirmed.
+    /// The number of lost writes that all replicas had confirmed.
     pub(crate) lost_although_confirmed: usize,
     /// The number of writes that were refused with `NOREPLICAS`.
     pub(crate) fenced: usize,
 }
 
-/// One client of one member.
+/// A client that writes to a single member.
 struct Client {
     shard: u16,
     pod: String,
     key: String,
-    /// The replicas that are to confirm each write; 0 if the client does not wait for them.
+    /// Number of replicas that must confirm each write, or 0 to skip `WAIT`.
     replicas: i32,
     writes: Vec<Write>,
-    /// The periods in which the node has accepted one write after another.
+    /// The periods during which the node accepted writes without interruption.
     periods: Vec<(Instant, Instant)>,
     fenced: usize,
 }
@@ -69,7 +70,7 @@ struct Write {
 }
 
 impl BothSides {
-    /// Starts the clients of the present members.
+    /// Starts clients for the current members.
     pub(crate) async fn start(context: &TestContext, cluster: &Cluster) -> Result<Self> {
         let sandbox = context.sandbox("connects from the workers")?;
         let (spec, workers) = (cluster.get().await?.spec, cluster.workers().await?);
@@ -100,7 +101,8 @@ impl BothSides {
         Ok(Self { clients, stop })
     }
 
-    /// Stops the clients, and compares their writes with the data. The cluster must be whole.
+    /// Stops the clients and compares their writes with the stored data. The cluster must have
+    /// recovered.
     pub(crate) async fn finish(self, cluster: &Cluster) -> Result<Findings> {
         self.stop.cancel();
         let mut shards: BTreeMap<(u16, String), Vec<Client>> = BTreeMap::new();
@@ -134,7 +136,7 @@ impl Client {
         let writing = async {
             let mut attempts = 0..;
             loop {
-                // A node that does not reply is tried again, since its worker may return.
+                // Keep retrying an unresponsive node, since its worker may come back.
                 if let Ok(mut node) = Connection::open(&access, address, PATIENCE).await {
                     let _ = self.write_until_lost(&mut node, &mut attempts).await;
                 }
@@ -158,7 +160,8 @@ impl Client {
                 self.fenced += usize::from(error.starts_with("NOREPLICAS"));
                 is_accepting = false;
             } else {
-                // The node has accepted writes from the first reply until the last request.
+                // A period runs from the first successful reply until the last successful request was
+                // sent.
                 match self.periods.last_mut().filter(|_| is_accepting) {
                     Some((_, end)) => *end = sent,
                     None => self.periods.push((Instant::now(), Instant::now())),
@@ -182,7 +185,7 @@ impl Client {
     }
 }
 
-/// Returns the time that lies in periods of both lists.
+/// Returns the total overlap between two lists of periods.
 fn common_time(first: &[(Instant, Instant)], second: &[(Instant, Instant)]) -> Duration {
     let mut common = Duration::ZERO;
     for (start, end) in first {

@@ -1,4 +1,4 @@
-//! Data that fills nodes: numbered keys with values that cannot be compressed.
+//! Fills nodes with numbered keys that have incompressible values.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,36 +13,36 @@ use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 
-/// Bytes of the values in one pipeline, unless a single one is larger.
+/// Maximum value bytes per pipeline. A larger value is sent on its own.
 const PIPELINE_BYTES: usize = 512 << 10;
-/// The most keys in one pipeline.
+/// Maximum number of keys per pipeline.
 const PIPELINE_KEYS: usize = 2000;
-/// Limit for a pipeline on a busy machine.
+/// Pipeline timeout, allowing for a busy machine.
 const ANSWER: Duration = Duration::from_secs(30);
-/// Bytes of each field of a hash. Above 64, Valkey allocates each field separately.
+/// Size of each hash field, in bytes. Above 64 bytes, Valkey allocates each field separately.
 const FIELD_BYTES: usize = 100;
-/// A time to live in seconds that no scenario reaches.
+/// A TTL, in seconds, that outlasts every scenario.
 const TTL: &str = "86400";
-/// More than the 64 MiB of `/dev/shm`, the only place where a server could write a copy.
+/// More than the 64 MiB of `/dev/shm`, the only place where a server could write an RDB file.
 const BEYOND_SHARED_MEMORY: Level = Level::Bytes(70_000_000);
 
-/// The names of the fields of a hash.
+/// The field names used in every hash.
 static FIELDS: LazyLock<Vec<String>> = LazyLock::new(|| (0..50).map(|n| format!("field{n}")).collect());
-/// Random letters, of which each value is a part. Valkey compresses each value by itself, and only
-/// what repeats in it.
+/// A pool of random characters from which values are sliced. Valkey compresses each value separately,
+/// so overlap between values does not make them compressible.
 static NOISE: LazyLock<String> = LazyLock::new(|| {
     let mut bytes = vec![0_u8; 2 << 20];
     rand::fill(bytes.as_mut_slice());
     bytes.into_iter().map(|byte| char::from(b'0' + byte % 64)).collect()
 });
 
-/// Returns a random text of this length, which is at most 2 MiB.
+/// Returns a random string of the given length, up to 2 MiB.
 pub(crate) fn random_text(bytes: usize) -> &'static str {
     let start = rand::random_range(0..=NOISE.len() - bytes);
     NOISE.get(start..start + bytes).unwrap_or_default()
 }
 
-/// What each key holds.
+/// The type of value stored in each key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Values {
     /// A string of this many bytes.
@@ -51,14 +51,14 @@ pub(crate) enum Values {
     Hashes,
 }
 
-/// How far nodes are filled.
+/// When to stop filling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Level {
-    /// Until the values have this many bytes in all.
+    /// When the values total this many bytes.
     Bytes(usize),
-    /// Until a primary uses this share of its `maxmemory`.
+    /// When any primary uses this percentage of its `maxmemory`.
     Percent(u64),
-    /// Until all primaries evict, or one refuses a write.
+    /// When all primaries are evicting keys, or any primary rejects a write.
     Full,
 }
 
@@ -69,30 +69,30 @@ struct Tag {
     slot: u16,
 }
 
-/// The keys with the numbers below `count`.
+/// A data set of keys numbered `0..count`.
 #[derive(Clone)]
 pub(crate) struct BulkData {
     values: Values,
     has_ttl: bool,
-    /// The keys take these in turn.
+    /// Hash tags, which are assigned to the keys round robin.
     tags: Vec<Tag>,
     /// The number of keys.
     pub(crate) count: usize,
 }
 
 impl BulkData {
-    /// No keys yet; they will be spread over all shards, without a time to live.
+    /// Creates an empty data set. By default, keys are spread over all shards and have no TTL.
     pub(crate) fn of(values: Values) -> Self {
         let tags = (0..SLOTS).map(|number| Tag { number, slot: key_slot(&number.to_string()) });
         Self { values, has_ttl: false, tags: tags.collect(), count: 0 }
     }
 
-    /// Gives every key a time to live or none. A `volatile-*` policy evicts only keys with one.
+    /// Sets whether keys have a TTL. The `volatile-*` policies only evict keys with a TTL.
     pub(crate) fn with_ttl(self, has_ttl: bool) -> Self {
         Self { has_ttl, ..self }
     }
 
-    /// Puts all keys into the slots that this shard has now.
+    /// Restricts the keys to the slots that `shard` currently owns.
     pub(crate) async fn in_shard(mut self, cluster: &Cluster, shard: u16) -> Result<Self> {
         let primary = cluster.address(&cluster.primary_of(shard).await?).await?;
         let pipelines = Pipelines::new(cluster, ANSWER).await?;
@@ -103,13 +103,13 @@ impl BulkData {
         Ok(self)
     }
 
-    /// Puts all keys under the first few of its hash tags.
+    /// Restricts the keys to the first `count` hash tags.
     pub(crate) fn in_tags(mut self, count: usize) -> Self {
         self.tags.truncate(count);
         self
     }
 
-    /// Adds keys up to a level, no faster than the replicas take them.
+    /// Adds keys until `level` is reached, waiting for the replicas after each pipeline.
     pub(crate) async fn fill(mut self, cluster: &Cluster, level: Level) -> Result<Self> {
         let mut pipelines = Pipelines::new(cluster, ANSWER).await?;
         let owners: BTreeSet<SocketAddr> = self.tags.iter().filter_map(|t| pipelines.owner(t.slot)).collect();
@@ -161,7 +161,7 @@ impl BulkData {
         (PIPELINE_BYTES / self.bytes_per_key()).clamp(1, PIPELINE_KEYS)
     }
 
-    /// Returns the bytes of the value of one key.
+    /// Returns the size of each key's value, in bytes.
     pub(crate) fn bytes_per_key(&self) -> usize {
         match self.values {
             Values::Strings(bytes) => bytes,
@@ -169,7 +169,7 @@ impl BulkData {
         }
     }
 
-    /// Gives the keys with these numbers new values, and returns the replies.
+    /// Writes new values to the given keys and returns the replies.
     pub(crate) async fn write(
         &self,
         pipelines: &mut Pipelines,
@@ -196,7 +196,7 @@ impl BulkData {
         pipelines.send(&commands).await
     }
 
-    /// Returns the slot and the name of the keys with these numbers.
+    /// Returns the slot and key name for each key number.
     fn keys(&self, numbers: impl Iterator<Item = usize>) -> Vec<(u16, String)> {
         let key = |number: usize| {
             let tag = self.tags.get(number % self.tags.len())?;
@@ -206,14 +206,14 @@ impl BulkData {
     }
 }
 
-/// Returns the share of `maxmemory` that a server uses, as it counts when it decides to evict.
+/// Returns the percentage of `maxmemory` in use, calculated as Valkey does for eviction.
 async fn percent_used(server: &mut Server) -> Result<u64> {
     let [used, apart, most] = server.info(["used_memory", "mem_not_counted_for_evict", "maxmemory"]).await?;
     ensure!(most > 0, "a server without maxmemory is never full");
     Ok(used.saturating_sub(apart) * 100 / most)
 }
 
-/// Gives one shard so much data that no copy of it fits into a file of a server.
+/// Fills one shard with more data than its servers can write to a file.
 pub(crate) async fn fill_one_shard(cluster: &Cluster, shard: u16) -> Result<()> {
     let data = BulkData::of(Values::Strings(20_000)).in_shard(cluster, shard).await?;
     data.fill(cluster, BEYOND_SHARED_MEMORY).await.map(drop)

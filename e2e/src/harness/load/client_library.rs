@@ -1,5 +1,5 @@
-//! Builds and starts programs that use public client libraries. They are in `e2e/clients/`, with
-//! fixed versions of the libraries.
+//! Builds and starts the test programs in `e2e/clients/`, which use pinned versions of public client
+//! libraries.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -15,15 +15,15 @@ use tokio::process::{Child, ChildStdin, ChildStdout};
 
 use crate::harness::results::Skipped;
 
-/// Limit for the version of an interpreter.
+/// Timeout for checking that a toolchain is installed.
 const CHECK: Duration = Duration::from_secs(20);
-/// Limit for downloading and compiling a program.
+/// Timeout for downloading dependencies and compiling a program.
 const BUILD: Duration = Duration::from_mins(10);
 
-/// What must be installed for a program.
+/// The toolchain that a program requires.
 pub(crate) struct Language {
     needs: &'static str,
-    /// A command for the shell that succeeds if that is installed.
+    /// A shell command that succeeds if the toolchain is installed.
     check: &'static str,
 }
 
@@ -43,18 +43,18 @@ pub(crate) const GO_BUILD: &str = "go build -o load .";
 pub(crate) const NPM_INSTALL: &str = "npm ci --ignore-scripts --no-audit --no-fund";
 pub(crate) const PIP_INSTALL: &str = "python3 -m pip install --require-hashes --target . -r requirements.txt";
 
-/// A client library and the program that uses it. Commands are for the shell.
+/// A client library and its test program. `build` and `run` are shell commands.
 pub(crate) struct Library {
     pub(crate) name: &'static str,
     pub(crate) language: Language,
     /// Downloads the library into the current directory, and compiles the program.
     pub(crate) build: &'static str,
     pub(crate) run: &'static str,
-    /// The name and the content of each file of the program.
+    /// The program's source files, as (name, contents) pairs.
     pub(crate) files: &'static [(&'static str, &'static str)],
 }
 
-/// Returns the name and the content of files in directories of `e2e/clients/`.
+/// Embeds files from subdirectories of `e2e/clients/` as (name, contents) pairs.
 macro_rules! files {
     ($($folder:literal: $($name:literal)*);+) => {
         &[$($(($name, include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/clients/", $folder, "/", $name)))),*),+]
@@ -72,7 +72,7 @@ macro_rules! maven {
     };
 }
 
-/// Returns the command that runs a class, with as little compilation as possible.
+/// Returns the command that runs a Java class with minimal JIT compilation.
 macro_rules! java {
     ($class:literal) => {
         concat!("exec java -Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp '.:lib/*' ", $class)
@@ -81,7 +81,7 @@ macro_rules! java {
 
 pub(crate) use {files, java, maven};
 
-/// A running program. It ends on drop.
+/// A running program, which is killed on drop.
 pub(crate) struct Process {
     pub(crate) child: Child,
     pub(crate) input: ChildStdin,
@@ -95,10 +95,10 @@ fn shell(line: &str) -> Command {
 }
 
 impl Library {
-    /// Returns the directory of the built program, from the cache if the same files were built before.
+    /// Builds the program, or reuses a cached build of the same sources, and returns its directory.
     ///
     /// # Errors
-    /// [`Skipped`] if the language is not installed; otherwise if the build fails.
+    /// If the build fails, or [`Skipped`] if the toolchain is not installed.
     pub(crate) fn program(&self, cache: &Cache, progress: &Progress) -> Result<PathBuf> {
         if !succeeds_within(&mut shell(self.language.check), CHECK) {
             bail!(Skipped(format!("needs {} for {}", self.language.needs, self.name)));
@@ -117,8 +117,8 @@ impl Library {
         entry.with_context(|| format!("cannot build the client with {}", self.name))
     }
 
-    /// Starts its program, which is in this directory. `shell` has its network and its variables, and
-    /// `log` gets its error output.
+    /// Starts the program built in the directory `program`. `shell` determines its network namespace
+    /// and environment, and stderr is written to `log`.
     ///
     /// # Errors
     /// If it cannot be started.

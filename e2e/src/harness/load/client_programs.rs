@@ -1,5 +1,5 @@
-//! Applications that use a cluster by TLS through public client libraries, with the settings of the
-//! manual. They write and verify by themselves.
+//! Test applications that connect over TLS using public client libraries, configured as the manual
+//! recommends. Each verifies its own writes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,10 +18,10 @@ use crate::harness::load::client_library::{
 };
 use crate::harness::wait::eventually;
 
-/// Limit for an answer. The last one comes after a read of all keys, and each of them may be
-/// repeated for some seconds.
+/// Timeout for a program's report. The final report requires reading back every key, and each read may
+/// be retried for a few seconds.
 const ANSWER: Duration = Duration::from_mins(1);
-/// How many of its last lines of output are shown of a program that has ended.
+/// Number of log lines to show if a program exits unexpectedly.
 const SHOWN: usize = 10;
 
 pub(crate) const LIBRARIES: [Library; 3] = [
@@ -48,7 +48,7 @@ pub(crate) const LIBRARIES: [Library; 3] = [
     },
 ];
 
-/// What an application has noticed in some time.
+/// An application's statistics for one reporting period.
 #[derive(Clone, Default, Debug, serde::Deserialize)]
 pub(crate) struct ClientFigures {
     /// Acknowledged writes.
@@ -62,7 +62,7 @@ pub(crate) struct ClientFigures {
 }
 
 impl ClientFigures {
-    /// Adds what was noticed later.
+    /// Merges in the statistics of a later period.
     fn add(&mut self, later: Self) {
         self.writes += later.writes;
         self.lost += later.lost;
@@ -73,9 +73,9 @@ impl ClientFigures {
     }
 }
 
-/// A running program. It ends on drop.
+/// A running program, which is killed on drop.
 pub(crate) struct Application {
-    /// The name of its library.
+    /// The name of the client library.
     pub(crate) name: &'static str,
     log: PathBuf,
     process: Child,
@@ -84,8 +84,8 @@ pub(crate) struct Application {
 }
 
 impl Application {
-    /// Starts the program of a library, which is in this directory, in the network of a worker. It
-    /// connects to this Service, and verifies host names and certificates with this CA.
+    /// Starts the program built in the directory `program`, in a worker's network. It connects to the
+    /// Service `host`, verifies host names, and trusts the CA `ca`.
     ///
     /// # Errors
     /// If it cannot be started.
@@ -102,7 +102,7 @@ impl Application {
         Self::start_in(library, shell, sandbox, program)
     }
 
-    /// Starts it with this command for a shell, which has its network and its variables.
+    /// Starts the program using `shell`, which determines its network namespace and environment.
     ///
     /// # Errors
     /// If it cannot be started.
@@ -117,10 +117,10 @@ impl Application {
         Ok(Self { name: library.name, log, input: Some(input), output, process: child })
     }
 
-    /// Returns what it has noticed since the last call, once it has written `writes` times more.
+    /// Waits for `writes` more writes, then returns the statistics since the last call.
     ///
     /// # Errors
-    /// If it has ended, or does not write that often within `limit`.
+    /// If the program has exited, or does not complete the writes within `limit`.
     pub(crate) async fn noticed(&mut self, writes: u64, limit: Duration) -> Result<ClientFigures> {
         let mut sum = self.ask().await?;
         let (name, wanted) = (self.name, sum.writes + writes);
@@ -133,11 +133,10 @@ impl Application {
         Ok(sum)
     }
 
-    /// Ends the load, reads all keys once more, and returns what it has noticed since the last
-    /// call.
+    /// Stops writing, reads back all keys, and returns the statistics since the last call.
     ///
     /// # Errors
-    /// If it has ended before, or cannot read all keys within a minute.
+    /// If the program has already exited, or cannot read all keys within a minute.
     pub(crate) async fn end(mut self) -> Result<ClientFigures> {
         drop(self.input.take());
         let last = self.answer().await?;
@@ -147,7 +146,7 @@ impl Application {
 
     async fn ask(&mut self) -> Result<ClientFigures> {
         if let Some(input) = &mut self.input {
-            // If the program has ended, there is no answer either.
+            // If the program has exited, the read below reports the error.
             let _ = input.write_all(b"\n").await;
         }
         self.answer().await

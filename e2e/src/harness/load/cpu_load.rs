@@ -1,5 +1,5 @@
-//! Generates CPU load: scripts that only count, on every primary. Traffic looks like this to an
-//! autoscaler: each new shard takes its share.
+//! Generates CPU load by running busy-loop scripts on every primary. To an autoscaler this looks like
+//! real traffic, because each new shard takes a share of the load.
 //!
 //! The scripts are adjusted every second, so that the primaries' measured CPU usage adds up to the target. A fixed
 //! amount of work would not do that: each new primary brings its own overhead, and shared cores vary in speed.
@@ -16,16 +16,16 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::harness::valkey_cluster::Cluster;
 use ledger::resp::{Access, Connection};
 
-/// Counts to its argument.
+/// Loops for the number of iterations given as its argument.
 const SCRIPT: &str = "local x = 0; for i = 1, tonumber(ARGV[1]) do x = x + i end; return 1";
-/// Interval between two portions of work for each primary.
+/// Interval between script runs on each primary.
 const PERIOD: Duration = Duration::from_millis(100);
-/// Limit for one portion on a busy machine.
+/// Timeout for one script run, allowing for a busy machine.
 const ANSWER: Duration = Duration::from_secs(2);
-/// Steps that the script counts when its cost is measured: some tenths of a second.
+/// Number of iterations used for calibration, which takes a few tenths of a second.
 const MEASURED: u64 = 20_000_000;
 
-/// The share of the deviation from the target that each adjustment corrects.
+/// The fraction of the error that each adjustment corrects.
 const GAIN: f64 = 0.7;
 
 /// CPU load that continues until this is dropped.
@@ -42,13 +42,13 @@ impl Drop for CpuLoad {
 }
 
 impl CpuLoad {
-    /// Measures the cost of the script on this machine, and starts without load.
+    /// Calibrates the script on this machine and starts with zero load.
     ///
     /// # Errors
     /// If a node cannot be reached.
     pub(crate) async fn start(cluster: &Cluster) -> Result<Self> {
         let access = cluster.access().await?;
-        // The operator's own user has no right to run scripts; the user of the application has.
+        // Connect as the default user, since the operator's user has no permission to run scripts.
         let access = access.with_login(ledger::resp::Credentials::default());
         let first = *primaries(cluster).await?.first().context("there is no primary")?;
         let per_second = steps_per_second(&access, first).await?;
@@ -63,7 +63,7 @@ impl CpuLoad {
     }
 }
 
-/// Returns how many steps of the script one second of CPU time allows.
+/// Returns the number of script iterations per CPU second.
 async fn steps_per_second(access: &Access, addr: SocketAddr) -> Result<f64> {
     let mut connection = Connection::open(access, addr, ANSWER).await.map_err(anyhow::Error::msg)?;
     let before = cpu_seconds(&mut connection).await?;
@@ -127,7 +127,7 @@ async fn total_cpu_seconds(open: &mut [(SocketAddr, Connection)]) -> Result<f64>
     Ok(total)
 }
 
-/// Runs one portion on each connection. A connection that fails is dropped, and reopened if its
+/// Runs the script once on each connection. A failed connection is dropped, and reopened later if its
 /// node is still a primary.
 async fn run_portion(open: &mut Vec<(SocketAddr, Connection)>, steps_per_second: f64) {
     if open.is_empty() {

@@ -1,5 +1,5 @@
-//! Keys of every type, and their comparison by content. `DUMP` differs between equal sets, and
-//! `DEBUG DIGEST` leaves out times to live and consumer groups.
+//! Writes keys of every data type and compares them by content. `DUMP` is unsuitable because it can
+//! differ between equal sets, and `DEBUG DIGEST` omits TTLs and consumer groups.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,19 +12,19 @@ use crate::harness::load::bulk_data::random_text;
 use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::valkey_cluster::Cluster;
 
-/// Limit for a pipeline on a busy machine.
+/// Pipeline timeout, allowing for a busy machine.
 const ANSWER: Duration = Duration::from_mins(1);
 /// The number of keys of each type.
 const SETS: usize = 200;
-/// Writes one key of each type. The sizes cover the compact encodings and the large ones.
+/// Writes one key of each type. The size argument selects compact or large encodings.
 const WRITE: &str = include_str!("every_type/write.lua");
-/// Returns a hash of all that a client can read of a key.
+/// Returns a digest of everything that a client can read from a key.
 const DIGEST: &str = include_str!("every_type/digest.lua");
 
-/// A hash of the content of each key.
+/// A content digest for each key.
 pub(crate) struct Contents(BTreeMap<String, String>);
 
-/// Writes keys of every type with a pipeline to any server or cluster.
+/// Writes keys of every type to a standalone server or a cluster.
 pub(crate) async fn write_every_type(pipelines: &mut Pipelines) -> Result<()> {
     for number in 0..SETS {
         let (prefix, size) = (format!("typed:{{{number}}}"), if number % 20 == 0 { "700" } else { "5" });
@@ -34,7 +34,7 @@ pub(crate) async fn write_every_type(pipelines: &mut Pipelines) -> Result<()> {
     Ok(())
 }
 
-/// Writes one list of this many megabytes.
+/// Writes a single list of the given size.
 pub(crate) async fn write_large_key(pipelines: &mut Pipelines, megabytes: usize) -> Result<()> {
     for _ in 0..megabytes {
         let push = Command { slot: key_slot("large"), words: vec!["RPUSH", "large", random_text(1_000_000)] };
@@ -53,14 +53,14 @@ impl Contents {
         Self::at(&cluster.open_access(), cluster.primary_addresses().await?).await
     }
 
-    /// Reads all keys of the replicas of a cluster.
+    /// Reads all keys from a cluster's replicas.
     pub(crate) async fn of_replicas(cluster: &Cluster) -> Result<Self> {
         let (primaries, all) = (cluster.primaries().await?, cluster.addresses().await?);
         let replicas = all.into_iter().filter(|(pod, _)| !primaries.contains(pod));
         Self::at(&cluster.open_access(), replicas.map(|(_, address)| address)).await
     }
 
-    /// Reads all keys of these servers.
+    /// Reads all keys from the given servers.
     pub(crate) async fn at(access: &Access, servers: impl IntoIterator<Item = SocketAddr>) -> Result<Self> {
         let mut all = BTreeMap::new();
         for address in servers {

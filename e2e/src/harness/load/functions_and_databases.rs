@@ -1,5 +1,5 @@
-//! Data that has to survive slot moves in addition to the keys of the write load: functions, keys
-//! in another database, and sets that clients count meanwhile.
+//! Additional data that must survive slot migration: functions, keys in a non-default database, and
+//! `HyperLogLog`s that clients keep counting.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use ledger::resp::{Connection, Reply, tag_for};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{REPLY, TICK};
 
-/// How long a counting client waits for a primary before it goes on to the next one.
+/// How long the `PFCOUNT` client waits for a primary before moving on to the next.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Distance between the slots that get a key.
 const EVERY: usize = 512;
-/// The database that is used in addition to the first one.
+/// The non-default database.
 const DATABASE: &str = "5";
-/// A library with a function that every primary has to answer.
+/// A function library that must be available on every primary.
 const LIBRARY: &str =
     "#!lua name=scenario\nserver.register_function('where', function(keys) return 'here' end)";
 
@@ -52,19 +52,19 @@ pub(crate) async fn function_is_everywhere(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Writes keys into the other database, spread over the slots, and returns their number.
+/// Writes keys across the slots of the non-default database, and returns the key count.
 pub(crate) async fn write_aside(cluster: &Cluster) -> Result<i64> {
     for mut primary in connections(cluster).await? {
         primary.call(&["SELECT", DATABASE], REPLY).await?;
         for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(EVERY) {
-            // Keys in slots of other primaries are refused.
+            // Ignore the redirects for slots owned by other primaries.
             primary.call(&["SET", &format!("{{{}}}aside", tag_for(slot)), "x"], REPLY).await?;
         }
     }
     keys_in_other_database(cluster).await
 }
 
-/// Returns the number of keys in the other database.
+/// Returns the number of keys in the non-default database.
 pub(crate) async fn keys_in_other_database(cluster: &Cluster) -> Result<i64> {
     let mut keys = 0;
     for mut primary in connections(cluster).await? {
@@ -74,7 +74,8 @@ pub(crate) async fn keys_in_other_database(cluster: &Cluster) -> Result<i64> {
     Ok(keys)
 }
 
-/// Adds to sets in many slots and counts them, without end. `PFCOUNT` stores its result in the key.
+/// Runs `PFADD` and `PFCOUNT` on many slots forever. `PFCOUNT` also writes, because it caches its
+/// result in the key.
 pub(crate) async fn keep_counting(cluster: &Cluster) -> Result<()> {
     let patience = PATIENCE + cluster.open_access().slack;
     for number in 0_u64.. {

@@ -1,4 +1,4 @@
-//! What applications do during a scenario, and what they notice.
+//! Client workloads for scenarios, and measurements of their errors, gaps and lost writes.
 
 pub(crate) mod both_sides;
 pub(crate) mod bulk_data;

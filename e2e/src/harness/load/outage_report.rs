@@ -1,5 +1,4 @@
-//! Measures and reports the consequences of a fault under a write load, in the same way for all
-//! scenarios.
+//! Measures and reports the impact of a fault under write load, consistently across scenarios.
 
 use std::time::{Duration, Instant};
 
@@ -12,21 +11,21 @@ use crate::harness::wait::eventually;
 use ledger::WriteReport;
 use ledger::cluster_check::History;
 
-/// Limit for the recovery from any fault.
+/// Timeout for recovering from any fault.
 pub(crate) const LIMIT: Duration = Duration::from_mins(3);
 
 /// The measured consequences of a fault.
 pub(crate) struct OutageReport {
-    /// The report of the write checker.
+    /// The write checker's report.
     pub(crate) report: WriteReport,
-    /// The history of the redundancy.
+    /// Each shard's redundancy over time.
     pub(crate) history: History,
-    /// The longest time during which a shard had fewer copies in sync than wanted.
+    /// The longest time for which a shard had fewer in-sync copies than desired.
     pub(crate) below: Duration,
-    /// From the fault until every shard had all its copies, all nodes agreed, and none listed a
-    /// node that is gone.
+    /// Time from the fault until every shard was fully replicated, all nodes agreed, and all dead nodes
+    /// were forgotten.
     pub(crate) whole: Duration,
-    /// From the fault until the condition Ready was true.
+    /// Time from the fault until the Ready condition was true.
     pub(crate) ready: Duration,
 }
 
@@ -47,15 +46,14 @@ impl OutageReport {
 
     /// Checks that no lane has lost more than one write.
     ///
-    /// A primary can lose its network between two sends of one iteration of its event loop: the
-    /// reply to the client, and the copy to the replica. It has then acknowledged a write that no
-    /// replica has.
+    /// Within one event loop iteration, a primary can lose its network after replying to the client but
+    /// before sending the write to its replica. It has then acknowledged a write that no replica has.
     ///
-    /// A lane has one write in flight at a time, and the next iteration does not get further than
-    /// its first send. So this costs one write per lane at most.
+    /// Each lane has only one write in flight, and no later reply gets through, so at most one write
+    /// per lane is lost.
     ///
     /// # Errors
-    /// If a lane has lost more.
+    /// If a lane lost more than one write.
     pub(crate) fn nothing_lost_but_last_writes(&self) -> Result<()> {
         let more = self.report.lanes.iter().any(|lane| lane.lost > 1);
         ensure!(!more, "more than the last acknowledged write of a lane is lost: {}", self.report.summary());
@@ -63,11 +61,11 @@ impl OutageReport {
     }
 }
 
-/// Causes a fault under a write load, waits until a cluster of this size is whole and Ready again,
-/// and reports the figures.
+/// Injects a fault under write load, waits until the cluster is fully replicated at the given size and
+/// Ready, and reports the results.
 ///
 /// # Errors
-/// If the fault cannot be caused, or if the cluster does not recover in time, with what is missing.
+/// If the fault cannot be injected, or the cluster does not recover in time.
 pub(crate) async fn measure_fault(
     context: &TestContext,
     cluster: &Cluster,

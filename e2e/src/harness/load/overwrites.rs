@@ -1,5 +1,5 @@
-//! One client that overwrites random keys as fast as it can. Each write makes a server that has
-//! forked copy pages, and fills the buffers for its replicas.
+//! A client that overwrites random keys as fast as it can. This triggers copy-on-write in a server that
+//! has forked, and fills its replication buffers.
 
 use std::time::{Duration, Instant};
 
@@ -13,14 +13,14 @@ use crate::harness::load::pipelines::Pipelines;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{TICK, eventually};
 
-/// After this time without a reply the client looks for the owners again.
+/// Reply timeout, after which the client refreshes its slot map.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Limit for the first acknowledged write.
 const START: Duration = Duration::from_secs(30);
 
-/// The running client, which ends when this is dropped.
+/// The running client, which stops on drop.
 pub(crate) struct Overwrites {
-    /// The number of acknowledged commands. The client goes on while this receiver exists.
+    /// The number of acknowledged commands. The client runs until this receiver is dropped.
     acknowledged: watch::Receiver<usize>,
     task: JoinHandle<()>,
     began: Instant,
@@ -40,7 +40,8 @@ impl Overwrites {
         Ok(this)
     }
 
-    /// Stops the client after its pipeline, and returns the acknowledged commands per second.
+    /// Stops the client after the current pipeline and returns its rate in acknowledged commands per
+    /// second.
     pub(crate) async fn stop(self) -> Result<u128> {
         let Self { acknowledged, task, began } = self;
         let count = u128::try_from(*acknowledged.borrow())?;
@@ -52,7 +53,8 @@ impl Overwrites {
 
 async fn overwrite(cluster: Cluster, data: BulkData, counter: watch::Sender<usize>) {
     while !counter.is_closed() {
-        // Errors are expected while roles and slots move. The write checker judges what they cost.
+        // Errors are expected during failovers and slot migrations. The write checker measures their
+        // impact.
         if until_owners_change(&cluster, &data, &counter).await.is_err() {
             tokio::time::sleep(TICK).await;
         }
@@ -70,7 +72,7 @@ async fn until_owners_change(
         let replies = data.write(&mut pipelines, numbers).await?;
         let errors: Vec<&str> = replies.iter().filter_map(Reply::error).collect();
         counter.send_modify(|count| *count += replies.len() - errors.len());
-        // A full node and a slot that is on its way refuse single keys, but stay the owner.
+        // `OOM` and `ASK` errors affect individual keys and do not mean that the slot has a new owner.
         let moved = errors.iter().find(|error| !error.starts_with("OOM") && !error.starts_with("ASK"));
         ensure!(moved.is_none(), "{moved:?}");
     }

@@ -1,4 +1,4 @@
-//! A client that sends many commands at once, each to the owner of its slot.
+//! A pipelining client that routes each command to its slot's owner.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,17 +12,17 @@ use ledger::resp::{Access, Connection, Reply, SLOTS, SlotMap};
 
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 
-/// A command for a key of this slot.
+/// A command and the slot of its key.
 pub(crate) struct Command<'a> {
     pub(crate) slot: u16,
     pub(crate) words: Vec<&'a str>,
 }
 
-/// The owners of the slots at one moment, and connections to them. It follows no redirect: after a
-/// change or an error, make a new one.
+/// A snapshot of the slot map, with connections to the owners. It does not follow redirects, so
+/// recreate it after a topology change or an error.
 pub(crate) struct Pipelines {
     access: Access,
-    /// Limit for the replies of one node.
+    /// Timeout for one node's replies.
     patience: Duration,
     /// The owner of each slot.
     owners: Vec<Option<SocketAddr>>,
@@ -30,7 +30,8 @@ pub(crate) struct Pipelines {
 }
 
 impl Pipelines {
-    /// Takes the owners from the Pod that replies first. Terminating Pods count: they serve.
+    /// Fetches the slot map from the first Pod to reply. Terminating Pods are included, since they are
+    /// still serving.
     pub(crate) async fn new(cluster: &Cluster, patience: Duration) -> Result<Self> {
         let access = cluster.open_access();
         let pods = cluster.pods().await?.into_values();
@@ -46,7 +47,7 @@ impl Pipelines {
         Ok(Self { access, patience, owners, connections: BTreeMap::new() })
     }
 
-    /// Takes primaries that own equal ranges of the slots, in this order.
+    /// Creates a client for primaries that own equal slot ranges, in the given order.
     pub(crate) fn to_servers(access: Access, primaries: &[SocketAddr], patience: Duration) -> Self {
         let slots = usize::from(SLOTS);
         let owners = (0..slots).map(|slot| primaries.get(slot * primaries.len() / slots).copied()).collect();
@@ -58,7 +59,7 @@ impl Pipelines {
         self.owners.get(usize::from(slot)).copied().flatten()
     }
 
-    /// Sends the commands, in one pipeline for each owner, and returns the replies by owner.
+    /// Sends one pipeline per owner and returns the replies, grouped by owner.
     pub(crate) async fn send(&mut self, commands: &[Command<'_>]) -> Result<Vec<Reply>> {
         let mut by_owner: BTreeMap<SocketAddr, Vec<&[&str]>> = BTreeMap::new();
         for Command { slot, words } in commands {
@@ -76,7 +77,7 @@ impl Pipelines {
         Ok(replies)
     }
 
-    /// Waits until this many replicas of each owner have all that was sent.
+    /// Waits until `replicas` replicas of each owner have acknowledged all writes sent so far.
     pub(crate) async fn wait_for_replicas(&mut self, replicas: u64) -> Result<()> {
         let wait = ["WAIT", &replicas.to_string(), "0"];
         for (owner, connection) in &mut self.connections {

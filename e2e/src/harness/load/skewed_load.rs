@@ -1,5 +1,5 @@
-//! A client with a fixed mix of requests, of which a part goes to a few hot slots. It waits for all
-//! replies to one pipeline before it sends the next, so that the busiest shard sets its pace.
+//! A client that sends a fixed share of its requests to a few hot slots. It waits for each pipeline to
+//! complete before sending the next, so the busiest shard limits its throughput.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -16,35 +16,35 @@ use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::TICK;
 
-/// The requests of one pipeline.
+/// Number of requests per pipeline.
 const PIPELINE: usize = 60;
-/// The slots of the requests that are not hot are this far apart.
+/// Distance between the slots that receive the remaining, cold requests.
 const STRIDE: u16 = 32;
-/// After this time without a reply the client looks for the owners again.
+/// Reply timeout, after which the client refreshes its slot map.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The bytes of a value.
+/// Size of each value, in bytes.
 const VALUE_BYTES: usize = 30_000;
-/// A script that takes about 0.2 ms. With its first line, its time counts for its slot.
+/// A script that takes about 0.2 ms. The shebang makes Valkey attribute its CPU time to the key's slot.
 const SCRIPT: &str =
     "#!lua\nlocal x = 0; for i = 1, 20000 do x = x + i end; return redis.call('INCR', KEYS[1])";
 
 /// What each request does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Requests {
-    /// It runs a script, as fast as the nodes allow.
+    /// Runs a script, as fast as the nodes allow.
     Scripts,
-    /// It reads a value, and sometimes writes one, at 45 MB/s in all.
+    /// Reads or occasionally writes a value, at a total of 45 MB/s.
     Values,
 }
 
-/// Which part of the requests goes to which slots. The rest is spread over all shards.
+/// The hot slots and their share of the requests. The rest is spread over all shards.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Skew {
     pub(crate) slots: &'static [u16],
     pub(crate) percent: usize,
 }
 
-/// The running client, which ends when this is dropped.
+/// The running client, which stops on drop.
 pub(crate) struct SkewedLoad {
     skew: watch::Sender<Skew>,
     answered: watch::Receiver<usize>,
@@ -63,7 +63,7 @@ impl SkewedLoad {
         let ((skew, skews), (counter, answered)) = (watch::channel(skew), watch::channel(0));
         let cluster = cluster.clone();
         let task = tokio::spawn(async move {
-            // Errors are expected while slots move. The write checker judges what they cost.
+            // Errors are expected during slot migrations. The write checker measures their impact.
             while until_owners_change(&cluster, requests, &skews, &counter).await.is_err() {
                 sleep(TICK).await;
             }
@@ -71,12 +71,12 @@ impl SkewedLoad {
         Self { skew, answered, task }
     }
 
-    /// Changes the mix from the next pipeline on.
+    /// Changes the skew, starting with the next pipeline.
     pub(crate) fn set(&self, skew: Skew) {
         self.skew.send_replace(skew);
     }
 
-    /// Returns the requests per second during this time.
+    /// Measures the requests per second over the given period.
     pub(crate) async fn rate(&self, time: Duration) -> Result<f64> {
         let (before, began) = (*self.answered.borrow(), Instant::now());
         sleep(time).await;
@@ -105,10 +105,11 @@ async fn until_owners_change(
     }
 }
 
-/// Returns the slots of a pipeline, after so many were sent.
+/// Returns the slots for the next pipeline, given the number of pipelines already sent.
 fn slots_of(skew: Skew, sent: usize) -> impl Iterator<Item = u16> {
     let hot = PIPELINE * skew.percent / 100;
-    // A step that is prime to the number of slots visits each, and all shards in each pipeline.
+    // The step is coprime with the number of cold slots, so it visits them all, and large enough for
+    // each pipeline to reach every shard.
     let cold =
         (0..PIPELINE - hot).map(move |n| (sent * (PIPELINE - hot) + n) * 197 % usize::from(SLOTS / STRIDE));
     let cold = cold.filter_map(|n| u16::try_from(n).ok()).map(|n| n * STRIDE);
@@ -123,7 +124,8 @@ fn key_in(slot: u16) -> &'static str {
     KEYS.get(&slot).map_or("", String::as_str)
 }
 
-/// The first pipelines write every value, and later each tenth one writes.
+/// Builds one request. For values, the first 20 pipelines populate the keys, and after that every tenth
+/// pipeline writes.
 fn command(requests: Requests, slot: u16, sent: usize) -> Command<'static> {
     let key = key_in(slot);
     let words = match requests {

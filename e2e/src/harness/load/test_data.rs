@@ -1,5 +1,5 @@
-//! Writes test data: keys of a given size, spread over all slots by their names, through the
-//! primaries as an application does.
+//! Writes test keys of a given size to the primaries, as an application would. The key names hash
+//! across all slots.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,13 +13,13 @@ use ledger::resp::{Access, Connection, Credentials, Reply, key_slot};
 
 /// Commands in one pipeline.
 const BURST: usize = 200;
-/// Limit for a pipeline of large values on a busy machine.
+/// Timeout for a pipeline of large values, allowing for a busy machine.
 const ANSWER: Duration = Duration::from_secs(20);
 
 /// Writes `count` keys of `size` bytes each, and reports how long that took.
 ///
 /// # Errors
-/// If a primary cannot be reached or refuses.
+/// If a primary is unreachable or rejects a write.
 pub(crate) async fn write_keys(
     context: &TestContext,
     cluster: &Cluster,
@@ -44,7 +44,7 @@ pub(crate) async fn write_keys(
     Ok(())
 }
 
-/// Returns access as an application has it: without a login.
+/// Returns the connection settings of an unauthenticated application.
 pub(crate) async fn application_access(cluster: &Cluster) -> Result<Access> {
     Ok(cluster.access().await?.with_login(Credentials::default()))
 }

@@ -1,4 +1,4 @@
-//! The write load during a scenario, and the observation of the redundancy meanwhile.
+//! Runs a write load during a scenario while sampling each shard's redundancy.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,56 +17,58 @@ use crate::harness::environment::RunningChecker;
 use crate::harness::routes::Routes;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 
-/// The longest time that a write may wait for a planned change of roles.
+/// The longest write gap allowed during a planned failover.
 pub(crate) const GAP: Duration = Duration::from_millis(250);
 
-/// After a hand-over, the old primary links to the new one within this time, by a partial sync
-/// (measured on 8.0.1, 8.1.1 and 9.1.2: 15 to 103 ms). Its data is complete, but samples may fall
-/// into this time.
+/// How long a shard may appear to be missing a copy. After a planned failover, the old primary
+/// reconnects with a partial sync (15 to 103 ms, measured on 8.0.1, 8.1.1 and 9.1.2). It has all the
+/// data, but a sample taken meanwhile shows it as out of sync.
 const BLINK: Duration = Duration::from_millis(250);
-/// Like `BLINK`, on a machine that may be busy (measured: 1.6 s where two cores start nine Pods at
-/// once). A copy that is really missing takes longer on such a machine: the start of a Pod, a sync
-/// and a round of gossip.
+/// Like `BLINK`, for a machine that may be busy (1.6 s measured while two cores started nine Pods).
+/// Replacing a copy that is really missing takes longer on such a machine, since it needs a Pod start,
+/// a sync and a round of gossip.
 const BUSY_BLINK: Duration = Duration::from_secs(2);
 
-/// Writes a second of each connection beside another scenario. A load takes its CPU time whatever
-/// else waits for it: on two slow cores, two loads at 100 take half of the machine.
+/// Writes per second per connection when scenarios run concurrently. The load does not back off under
+/// CPU contention: on two slow cores, two loads at 100 writes per second use half of the machine.
 pub(crate) const SHARED_RATE: f64 = 25.0;
-/// The interval of the sampler beside another scenario: an eighth of [`BUSY_BLINK`].
+/// The sampling interval when scenarios run concurrently, an eighth of [`BUSY_BLINK`].
 const SHARED_INTERVAL: Duration = Duration::from_millis(250);
-/// Writes a second of each connection of a light load, which measures gaps to 20 ms.
+/// Writes per second per connection for a light load, which gives a resolution of 20 ms.
 const LIGHT_RATE: f64 = 50.0;
-/// Further time for a reply to the sampler beside another scenario. After a time-out it connects
-/// again, and with TLS that delays the next replies as well.
+/// Added to the sampler's reply timeout when scenarios run concurrently. The sampler reconnects after a
+/// timeout, and with TLS that also delays subsequent replies.
 const SHARED_SLACK: Duration = Duration::from_millis(500);
 
-/// A write checker on all slots, as an application writes, and a sampler of the redundancy.
+/// A write checker that writes across the slots like an application, plus a redundancy sampler.
 pub(crate) struct Load {
     checker: Box<dyn RunningChecker>,
     sampler: SamplerHandle,
 }
 
 impl Load {
-    /// Starts both, and waits until every plain lane has acknowledged writes.
+    /// Starts the write checker and the sampler, and waits until every plain lane has an acknowledged
+    /// write.
     ///
     /// # Errors
-    /// If a lane does not write.
+    /// If a lane is stalled.
     pub(crate) async fn start(context: &TestContext, cluster: &Cluster) -> Result<Self> {
         Self::start_as(context, cluster, cluster.access().await?).await
     }
 
-    /// Like [`Load::start`], with a sampler that uses this access instead of the operator's.
+    /// Like [`Load::start`], but the sampler connects with `access` instead of the operator's
+    /// credentials.
     ///
     /// # Errors
-    /// If a lane does not write.
+    /// If a lane is stalled.
     pub(crate) async fn start_as(context: &TestContext, cluster: &Cluster, access: Access) -> Result<Self> {
         Self::with(context, cluster, access, 0, context.shares_machine).await
     }
 
-    /// Like [`Load::start`], with writes that count only when a replica has them as well.
+    /// Like [`Load::start`], but a write only counts once a replica also has it.
     ///
     /// # Errors
-    /// If a lane does not write.
+    /// If a lane is stalled.
     pub(crate) async fn confirmed(context: &TestContext, cluster: &Cluster) -> Result<Self> {
         Self::with(context, cluster, cluster.access().await?, 1, context.shares_machine).await
     }
@@ -111,12 +113,12 @@ impl Load {
     /// Waits until every plain lane has acknowledged writes again.
     ///
     /// # Errors
-    /// If some lanes do not, with their names.
+    /// If any lanes are stalled. The error lists them.
     pub(crate) async fn flowing(&self) -> Result<()> {
         self.checker.flowing().await
     }
 
-    /// Makes the sampler observe the current Pods, and no longer those that are gone.
+    /// Updates the sampler's node list to the current Pods.
     ///
     /// # Errors
     /// If they cannot be listed.
@@ -125,11 +127,11 @@ impl Load {
         Ok(())
     }
 
-    /// Stops both and judges a planned change: no lost write, no gap above this limit, and never
-    /// fewer copies in sync.
+    /// Stops the load and checks that a planned change lost no writes, stayed within the `gap` target,
+    /// and always kept `copies` copies in sync.
     ///
     /// # Errors
-    /// If a write is lost, the gap is too long, or a shard had too few copies, with the figures.
+    /// If a write was lost, the gap was too long, or a shard had too few copies.
     pub(crate) async fn judged(
         self,
         context: &TestContext,
@@ -143,10 +145,11 @@ impl Load {
         Ok(())
     }
 
-    /// Like [`Load::judged`], without a limit for the gap: the gap of a single run is not judged.
+    /// Like [`Load::judged`], but does not check the gap, for callers that do not assert on a single
+    /// run's timing.
     ///
     /// # Errors
-    /// If a write is lost, or a shard had too few copies, with the figures.
+    /// If a write was lost, or a shard had too few copies.
     pub(crate) async fn kept(self, context: &TestContext, what: &str, copies: usize) -> Result<WriteReport> {
         let (report, history) = self.end(context, what).await?;
         context.say(history.summary());
@@ -155,10 +158,10 @@ impl Load {
         Ok(report)
     }
 
-    /// Stops both and prints their figures.
+    /// Stops the write checker and the sampler, and prints the results.
     ///
     /// # Errors
-    /// If a lane could not be read back: the number of lost writes is unknown then.
+    /// If a lane could not be read back, which leaves the number of lost writes unknown.
     pub(crate) async fn end(self, context: &TestContext, what: &str) -> Result<(WriteReport, History)> {
         self.checker.flowing().await?;
         let report = self.checker.stop().await?;
@@ -175,22 +178,21 @@ impl Load {
     }
 }
 
-/// Returns where a node of `CLUSTER NODES` listens. That reply has its stable address, and the
-/// port for clients outside, if the node announces them.
+/// Maps an endpoint from `CLUSTER NODES` to its Pod address. The listed endpoint may be a stable
+/// address or use an external port, if the node announces them.
 fn address_of_pod(routes: &Routes, listed: &Endpoint) -> Option<SocketAddr> {
     let port = if listed.port == SEPARATE_TLS_PORT { SEPARATE_TLS_PORT } else { CLIENT_PORT };
     Some(SocketAddr::new(routes.pod_behind(&listed.host)?, port))
 }
 
-/// Returns the options of a write checker on the sandbox that leaves the CPU to others. A
-/// write counts when `copies` replicas have it as well.
+/// Returns options for a write checker in the sandbox that uses little CPU. A write counts once
+/// `copies` replicas also have it.
 pub(crate) async fn light_options(cluster: &Cluster, copies: u16) -> Result<Options> {
     let nodes = cluster.addresses().await?.values().map(ToString::to_string).collect();
     Ok(Options { access: cluster.open_access(), copies, rate: LIGHT_RATE, ..Options::new(nodes) })
 }
 
-/// Returns the figures of the lanes with a client library. They are reported, and only lost writes
-/// are judged.
+/// Formats the results of the client library lanes. Apart from lost writes, they are informational.
 fn client_lane_figures(what: &str, client: &Totals) -> String {
     format!(
         "{what}, beside it {} lanes of redis-rs: {} acknowledged, {} lost, longest gap {:.0} ms, errors: {}",
@@ -202,17 +204,16 @@ fn client_lane_figures(what: &str, client: &Totals) -> String {
     )
 }
 
-/// Returns the longest time without an acknowledged write on any lane whose slot is not among
-/// these.
+/// Returns the longest write gap on any plain lane outside `slots`.
 pub(crate) fn gap_outside(report: &WriteReport, slots: &Slots) -> Duration {
     let others = report.lanes.iter().filter(|l| l.kind == LaneKind::Plain && !slots.contains(l.slot));
     Duration::from_secs_f64(others.map(|l| l.longest_gap_ms).fold(0.0, f64::max) / 1000.0)
 }
 
-/// Judges the redundancy during a planned change.
+/// Checks that every shard kept `copies` copies in sync during a planned change.
 ///
 /// # Errors
-/// If a shard had too few copies, with the longest continuous time.
+/// If a shard had too few copies. The error gives the longest such period.
 pub(crate) fn never_below(context: &TestContext, history: &History, what: &str, copies: usize) -> Result<()> {
     let longest = history.longest_below(copies);
     let most = longest.values().max().copied().unwrap_or_default();

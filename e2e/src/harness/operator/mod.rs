@@ -1,4 +1,4 @@
-//! The operator under test: installed, as a process, or of an earlier release.
+//! Runs the operator under test as a Deployment or a local process, and builds earlier releases.
 
 pub(crate) mod operator_install;
 pub(crate) mod operator_metrics;

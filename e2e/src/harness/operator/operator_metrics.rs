@@ -1,5 +1,4 @@
-//! Reads the metrics of the operator's Pods, and counts failures by them: a planned change must not
-//! cause any.
+//! Scrapes the operator's metrics, for example to check that a planned change caused no failures.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,10 +16,10 @@ use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{REPLY, eventually};
 
-/// Limit for reading a page.
+/// Timeout for reading an HTTP response.
 const ASK: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// Returns a page of each Pod of the operator, by the name of the Pod.
+/// Fetches `path` from each operator Pod and returns the responses by Pod name.
 ///
 /// # Errors
 /// If a Pod does not serve it.
@@ -37,7 +36,7 @@ pub(crate) async fn pages_by_pod(context: &TestContext, path: &str) -> Result<BT
     Ok(all)
 }
 
-/// Returns for each Pod the sum of the series that contain all these names and labels.
+/// Returns, per Pod, the sum of the series that contain every string in `parts`.
 async fn counts_by_pod(context: &TestContext, parts: &[&str]) -> Result<BTreeMap<String, u64>> {
     let sum = |page: &str| {
         let lines = page.lines().filter(|line| parts.iter().all(|part| line.contains(part)));
@@ -67,10 +66,10 @@ pub(crate) async fn wait_until_observed(context: &TestContext, cluster: &Cluster
 pub(crate) struct Failures(BTreeMap<String, u64>);
 
 impl Failures {
-    /// Returns the failures until now.
+    /// Reads the current failure counts.
     ///
     /// # Errors
-    /// If a Pod of the operator does not serve its metrics.
+    /// If an operator Pod does not serve its metrics.
     pub(crate) async fn so_far(context: &TestContext) -> Result<Self> {
         let mut all = BTreeMap::new();
         for (name, text) in pages_by_pod(context, "/metrics").await? {
@@ -80,11 +79,11 @@ impl Failures {
         Ok(Self(all))
     }
 
-    /// Checks that no failures were added since then. Those whose series contains `but_for` are
-    /// allowed, because this change causes them.
+    /// Checks that there were no failures since these counts were read. Series that contain `but_for`
+    /// are expected failures and are ignored.
     ///
     /// # Errors
-    /// If there were others, with their series.
+    /// If there were unexpected failures. The error lists their series.
     pub(crate) async fn none_since(
         &self,
         context: &TestContext,
@@ -109,8 +108,8 @@ impl Failures {
     }
 }
 
-/// Returns the series and the count of a metrics line, if it counts failures. `not_leading` is left
-/// out: a standby does not act, so it does not fail.
+/// Parses a metrics line into its series and value if it is a failure counter. `not_leading` is
+/// excluded, because it only means that the Pod is on standby.
 fn failure_series(line: &str) -> Option<(&str, u64)> {
     let (series, count) = line.rsplit_once(' ')?;
     let step = series.starts_with("valkey_operator_steps_total{") && series.contains(r#"outcome="failed""#);
@@ -119,10 +118,10 @@ fn failure_series(line: &str) -> Option<(&str, u64)> {
     (step || pass).then_some((series, count.trim().parse().ok()?))
 }
 
-/// Returns a page that a program serves at this address.
+/// Sends an HTTP GET request and returns the raw response.
 ///
 /// # Errors
-/// If it does not reply as it should.
+/// If the request fails or times out, or the status is not 200.
 pub(crate) async fn http_get(way: &Connector, at: SocketAddr, path: &str) -> Result<String> {
     let mut socket = way(at).await?;
     socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;

@@ -1,8 +1,8 @@
-//! Runs the operator as a process outside the cluster, for scenarios that kill it at any time and
-//! restart it at once.
+//! Runs the operator as a local process, for scenarios that kill it at arbitrary times and restart it
+//! immediately.
 //!
-//! In a Pod, repeated kills lead to the kubelet's growing back-off, and a new identity has to wait
-//! for the lease.
+//! In a Pod, repeated kills would cause `CrashLoopBackOff`, and a new identity would have to wait for
+//! the Lease to expire.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -16,11 +16,11 @@ use crate::harness::context::TestContext;
 use crate::harness::operator::operator_install;
 use sandbox::Sandbox;
 
-/// The identity that holds the lease. A restarted process uses the same one, so that it does not
-/// have to wait.
+/// The Lease holder identity. Restarted processes reuse it, so they need not wait for the Lease to
+/// expire.
 const IDENTITY: &str = "scenario";
 
-/// An operator that is killed at random times and restarted at once; it ends on drop.
+/// An operator that is killed at random times and restarted immediately. It stops on drop.
 pub(crate) struct RestartingOperator<'a> {
     sandbox: &'a Sandbox,
     program: PathBuf,
@@ -35,11 +35,11 @@ impl<'a> RestartingOperator<'a> {
         Ok(Self { sandbox, program, process, random: StdRng::seed_from_u64(seed) })
     }
 
-    /// Kills the operator this many times within about this time. Returns the delays in
-    /// milliseconds, each since the previous kill.
+    /// Kills and restarts the operator `times` times, taking roughly `within` at most. Returns a
+    /// description of the delays between kills, in milliseconds.
     ///
     /// # Errors
-    /// If it does not start again.
+    /// If the operator fails to restart.
     pub(crate) async fn killed(&mut self, times: usize, within: Duration) -> Result<String> {
         let most = u64::try_from(within.as_millis())? / u64::try_from(times.max(1))?;
         let moments: Vec<u64> = (0..times).map(|_| self.random.random_range(0..most.max(1))).collect();
@@ -52,11 +52,11 @@ impl<'a> RestartingOperator<'a> {
     }
 }
 
-/// Runs a scenario with an operator that can be killed, instead of the one in the cluster, which is
-/// restored at the end. `why` completes the sentence "needs the sandbox: it …".
+/// Runs a scenario with a killable local operator in place of the Deployment, which is restored
+/// afterwards. `why` completes the sentence "needs the sandbox: it …".
 ///
 /// # Errors
-/// Those of the scenario; [`crate::harness::results::Skipped`] outside the sandbox.
+/// If the scenario fails, or [`crate::harness::results::Skipped`] outside the sandbox.
 pub(crate) async fn with_victim(
     context: &TestContext,
     why: &str,
@@ -71,13 +71,13 @@ pub(crate) async fn with_victim(
     result
 }
 
-/// A running process of the operator, which is killed on drop.
+/// A running operator process, which is killed on drop.
 pub(crate) struct OperatorProcess {
     child: Child,
 }
 
 impl OperatorProcess {
-    /// Starts the operator in the network of the control plane, from where it reaches every Pod.
+    /// Starts the operator in the control plane's network, where it can reach every Pod.
     ///
     /// # Errors
     /// If it does not start.
@@ -117,7 +117,7 @@ impl Drop for OperatorProcess {
     }
 }
 
-/// Returns the program of the operator that was built together with this one.
+/// Returns the operator binary next to the current executable.
 ///
 /// # Errors
 /// If it was not built.

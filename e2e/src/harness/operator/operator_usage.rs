@@ -1,4 +1,4 @@
-//! What the Pods of the operator use, as the kernel of the sandbox counts it.
+//! Reads the operator Pods' CPU and memory usage from the kernel.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use crate::harness::context::TestContext;
 use crate::harness::fault_guard::parse_worker;
 use crate::harness::operator::operator_install::{CONTAINER, NAMESPACE, operator_pods};
 
-/// Why these figures need the sandbox.
+/// The skip reason reported outside the sandbox.
 const WHY: &str = "reads the kernel's account of the operator";
 
-/// Returns the CPU time in seconds of each Pod of the operator, by its name.
+/// Returns each operator Pod's CPU time in seconds, keyed by Pod name.
 pub(crate) async fn cpu_seconds(context: &TestContext) -> Result<BTreeMap<String, f64>> {
     let sandbox = context.sandbox(WHY)?;
     let mut used = BTreeMap::new();
@@ -25,7 +25,7 @@ pub(crate) async fn cpu_seconds(context: &TestContext) -> Result<BTreeMap<String
     Ok(used)
 }
 
-/// Returns the resident memory in MiB of the operator in this Pod, with the pages of its program.
+/// Returns an operator Pod's resident memory in MiB, including the binary's mapped pages.
 pub(crate) async fn resident_mebibytes(context: &TestContext, pod: &str) -> Result<f64> {
     let sandbox = context.sandbox(WHY)?;
     let operator = sandbox.find(&Container { namespace: NAMESPACE, pod, name: CONTAINER }).await?;
