@@ -1,5 +1,5 @@
-//! Tests failures of the control plane while servers fail: what needs no API server happens without
-//! one, and the rest afterwards.
+//! Tests server failures during a control plane outage. Repairs that do not need the API server happen
+//! immediately, and the rest once it is back.
 
 use std::time::Duration;
 
@@ -27,19 +27,19 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The longest gap, as for any crash.
+/// The maximum write gap, the same as for any crash.
 const GAP: Duration = Duration::from_millis(250);
-/// The longest gap if the standby has to act: it leaves 0.3 s to the leader.
+/// The maximum write gap if the standby has to act. It first gives the leader 0.3 s.
 const BY_THE_STANDBY: Duration = Duration::from_millis(700);
-/// The longest gap with Valkey's own election, which begins after the node timeout.
+/// The maximum write gap with Valkey's own election, which starts after the node timeout.
 const ELECTED: Duration = Duration::from_millis(NODE_TIMEOUT_MS as u64 + 3000);
-/// The lease has expired after this time; the servers fail afterwards.
+/// How long to wait for the Lease to expire before killing servers.
 const LEASE: Duration = Duration::from_secs(14);
 /// Interval between two failures.
 const BETWEEN: Duration = Duration::from_secs(3);
 /// How long etcd is suspended, and how long it runs in between.
 const PULSE: Duration = Duration::from_millis(700);
-/// How often etcd is suspended.
+/// The number of times that etcd is suspended.
 const PULSES: usize = 20;
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -129,8 +129,8 @@ async fn slow_etcd(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) 
     Ok(())
 }
 
-/// Kills the leading operator and a primary at the same time. The standby has seen the failure, and
-/// does not wait for the lease.
+/// Kills the operator leader and a primary at the same time. The standby sees the failure and acts
+/// without waiting for the Lease.
 async fn with_the_leader(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let mut gaps = Vec::new();
     for round in 0..context.times(1, 5) {
@@ -161,8 +161,8 @@ async fn with_the_leader(context: &TestContext, cluster: &Cluster) -> Result<()>
     Ok(())
 }
 
-/// Kills a primary while no operator runs. Valkey elects another one, and the operator repairs the
-/// rest when it returns.
+/// Kills a primary while the operator is down. Valkey elects a new primary, and the operator finishes
+/// the repair when it returns.
 async fn no_operator(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let name = cluster.primary_of(2).await?;
     operator_install::scale_operator(&context.client, 0).await?;

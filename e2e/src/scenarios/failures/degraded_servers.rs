@@ -1,9 +1,9 @@
-//! Tests servers that are neither healthy nor dead. First one is slow, one is busy with a script,
-//! and one refuses the operator's login. Then one is without the cluster bus, and new ones load
-//! their data for a long time.
+//! Tests servers that are neither healthy nor dead: a slow server, a server busy with a script, and a
+//! server that rejects the operator's login. Then tests a replica that has lost the cluster bus, and
+//! new replicas that load their data slowly.
 //!
-//! Each is named in the status and none is replaced. The other shards are not affected, and the
-//! cluster is healthy as soon as its servers are.
+//! Each is reported in the status and none is replaced. Other shards are unaffected, and the cluster is
+//! healthy again as soon as its servers recover.
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "servers that are slow, busy, deaf, loading, or refuse the operator: they are named, none is replaced, and the others are not affected",
+    about: "slow, busy, isolated, loading and locked servers are reported, not replaced, and affect no other shard",
     run: |context| run(context).boxed_local(),
 };
 
@@ -37,15 +37,15 @@ const STILL: Duration = Duration::from_millis(700);
 const RUNS: Duration = Duration::from_millis(100);
 /// A script that ends only when it is killed.
 const FOREVER: &str = "while true do end";
-/// Limit for a reply of a healthy node.
+/// Timeout for a healthy node's reply.
 const ANSWER: Duration = Duration::from_secs(5);
-/// A user that can restore the operator's user, which this scenario disables. The operator leaves
-/// users with this first letter alone.
+/// A user that can re-enable the operator's user, which this scenario disables. The operator ignores
+/// users whose names start with an underscore.
 const HELPER: &str = "_helper";
-/// The number of keys in all shards together, and the bytes of each: too few to be compressed.
+/// The total number of keys, and the value size in bytes. The values are too short to be compressed.
 const KEYS: (usize, usize) = (100_000, 20);
-/// Microseconds that a new replica takes for each key: 20 s in all, and about 20 ms until it
-/// replies to its clients again.
+/// A new replica's loading delay per key, in microseconds. Loading takes 20 s in total, and the replica
+/// responds to clients about every 20 ms.
 const KEY_LOAD_DELAY: &str = "600";
 /// The shard whose primary is slow.
 const SLOW: u16 = 0;
@@ -94,7 +94,7 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     ensure!(cluster.uids().await? == before, "Pods were replaced: there were {before:?}");
     ensure!(cluster.primary_of(SLOW).await? == slow, "{slow} was slow, and leads no more");
-    // The operator's login was refused on purpose.
+    // Clear the operator's failed logins, which were intentional.
     denied_commands::clear_acl_logs(&cluster).await?;
     let (report, _) = load.end(context, "sick servers").await?;
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
@@ -108,8 +108,8 @@ async fn run(context: &TestContext) -> Result<()> {
     check_loading_replicas(context, &cluster).await.context("new replicas load their data for long")
 }
 
-/// Tests new replicas that reply `LOADING`: they are named in the status and left alone, and
-/// nothing else is affected.
+/// Tests new replicas that reply `LOADING`. They are reported in the status and left alone, and nothing
+/// else is affected.
 async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Result<()> {
     write_keys(context, cluster, KEYS.0, KEYS.1).await?;
     let before = cluster.uids().await?;
@@ -136,7 +136,7 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
     load.judged(context, "replicas that load", 2, GAP).await
 }
 
-/// Tests a replica without the cluster bus: it refuses its clients, but still copies its data.
+/// Tests a replica that has lost the cluster bus. It rejects client commands but keeps replicating.
 async fn without_bus(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
     let pod = cluster.replica_of(SLOW, &cluster.primary_of(SLOW).await?).await?;
     let worker = cluster.workers().await?.remove(&pod).with_context(|| format!("{pod} is on no worker"))?;
@@ -155,14 +155,14 @@ async fn without_bus(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster
     Ok(())
 }
 
-/// Whether the condition Degraded names this Pod with these words.
+/// Whether the `Degraded` condition has a message about `pod` that contains `what`.
 fn is_named_as_degraded(cr: &ValkeyCluster, pod: &str, what: &str) -> bool {
     let conditions = cr.status.iter().flat_map(|s| &s.conditions);
     let degraded = conditions.filter(|c| c.type_ == "Degraded").flat_map(|c| c.message.split("; "));
     degraded.into_iter().any(|part| part.contains(pod) && part.contains(what))
 }
 
-/// Suspends and resumes the server until this is dropped.
+/// Repeatedly suspends and resumes the server until the future is dropped.
 async fn suspend_repeatedly(sandbox: &Sandbox, server: &Running) -> Result<()> {
     loop {
         let stopped = suspend_server(sandbox, server.clone())?;
@@ -181,13 +181,13 @@ async fn begin_script(cluster: &Cluster, pod: &str) -> Result<tokio::task::JoinH
     }))
 }
 
-/// Disables the operator's user, as a user may do by mistake. Returns a connection that can enable
-/// it again.
+/// Disables the operator's ACL user, as an administrator might by mistake. Returns a connection that
+/// can re-enable it.
 async fn disable_operator(cluster: &Cluster, pod: &str) -> Result<Connection> {
     let at = cluster.address(pod).await?;
     let mut connection = Connection::open(&cluster.access().await?, at, ANSWER).await?;
     let user = ["ACL", "SETUSER", HELPER, "on", "nopass", "+acl|setuser", "+client|kill"];
-    // With a connection left, the operator would enable its user again by itself.
+    // Otherwise the operator would use an open connection to re-enable its user.
     let disconnect = ["CLIENT", "KILL", "USER", OPERATOR_USER];
     let commands: [&[&str]; 4] =
         [&user, &["AUTH", HELPER, "none"], &["ACL", "SETUSER", OPERATOR_USER, "off"], &disconnect];

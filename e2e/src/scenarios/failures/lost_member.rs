@@ -1,4 +1,4 @@
-//! Tests that a lost member is replaced under a write load, for every way in which one can be lost.
+//! Tests that a deleted or killed primary or replica is replaced under write load.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Limit from a whole cluster to the condition that says so.
+/// The maximum delay between full recovery and the `Ready` condition.
 const SAID: Duration = Duration::from_secs(1);
 
 /// Why the sandbox is needed.

@@ -1,5 +1,5 @@
-//! Tests processes that are killed under a write load. A replica takes over within milliseconds,
-//! what a replica had is kept, and a shard that lost everything starts again empty.
+//! Kills server processes under write load. A replica takes over within milliseconds, replicated writes
+//! are kept, and a shard that lost all its copies restarts empty.
 
 use std::time::{Duration, Instant};
 
@@ -31,13 +31,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The longest time without an acknowledged write on any lane.
+/// The maximum time between acknowledged writes on any of the write checker's connections.
 const GAP: Duration = Duration::from_millis(250);
-/// Limit for a reply of a healthy server.
+/// Timeout for a healthy server's reply.
 const ANSWER: Duration = Duration::from_secs(5);
-/// Gives the server a new epoch, and makes it save its list of nodes.
+/// Gives the server a new epoch, which makes it rewrite `nodes.conf`.
 const BUMP: [&str; 2] = ["CLUSTER", "BUMPEPOCH"];
-/// Bytes of an argument that exceeds the memory limit of the servers in this scenario.
+/// An argument size in bytes that exceeds the servers' memory limit.
 const LARGE: usize = 400 << 20;
 
 /// A way in which a single primary fails.
@@ -46,14 +46,14 @@ enum Death {
     Killed,
     ForceDeleted,
     OutOfMemory,
-    /// The volume of `nodes.conf` is full, and the list of nodes changes.
+    /// The server must rewrite `nodes.conf` while its volume is full.
     DiskFull,
 }
 
 async fn run(context: &TestContext) -> Result<()> {
     check_every_failure(context, 1).await?;
     context.clean().await?;
-    // With two replicas, one becomes the primary, and the other copies from it.
+    // With two replicas, one is promoted and the other replicates from it.
     match context.suite {
         Suite::Full => check_every_failure(context, 2).await,
         Suite::Ci => repeat_failure(context, &Shape::of(context, 2).await?, Death::Killed).await,
@@ -61,7 +61,7 @@ async fn run(context: &TestContext) -> Result<()> {
     .context("3x2")
 }
 
-/// Tests every failure, on shards with this many replicas.
+/// Tests every kind of failure with `replicas` replicas per shard.
 async fn check_every_failure(context: &TestContext, replicas: usize) -> Result<()> {
     let cluster = Shape::of(context, replicas).await?;
     for death in [Death::Killed, Death::ForceDeleted] {
@@ -78,7 +78,7 @@ async fn check_every_failure(context: &TestContext, replicas: usize) -> Result<(
     check_confirmed_writes(context, &small, Death::OutOfMemory).await
 }
 
-/// A cluster of three shards with this many replicas each.
+/// A three-shard cluster and its number of replicas per shard.
 struct Shape {
     cluster: Cluster,
     replicas: usize,
@@ -92,8 +92,8 @@ impl Shape {
         Ok(shape)
     }
 
-    /// Creates a cluster whose servers can be made to exceed their memory limit: neither the data
-    /// nor the buffers of clients are limited.
+    /// Creates a cluster whose servers can be driven over their memory limit, because neither data nor
+    /// client buffers are capped.
     async fn small(context: &TestContext, replicas: usize) -> Result<Self> {
         let config = json!({ "maxmemory": "0", "maxmemory-clients": "0" });
         let spec = json!({ "shards": 3, "replicas": replicas, "config": config,
@@ -112,7 +112,7 @@ impl Shape {
     }
 }
 
-/// Repeats one failure as often as the suite asks, and judges the median of the gaps.
+/// Repeats one failure as many times as the suite requires, and checks the median write gap.
 async fn repeat_failure(context: &TestContext, cluster: &Shape, death: Death) -> Result<()> {
     let mut gaps = Vec::new();
     for round in 0..context.times(1, 10) {
@@ -126,18 +126,18 @@ async fn repeat_failure(context: &TestContext, cluster: &Shape, death: Death) ->
     Ok(())
 }
 
-/// Makes one primary fail, and returns the longest gap of the load.
+/// Makes one primary fail, and returns the longest write gap.
 async fn one_primary(context: &TestContext, shape: &Shape, shard: u16, death: Death) -> Result<Duration> {
     let load = Load::start(context, &shape.cluster).await?;
     let after = crash(context, shape, load, shard, death, "").await?;
     if death == Death::ForceDeleted {
-        // The server ran on for a moment, and handed its role over.
+        // The server kept running long enough for a planned failover.
         after.nothing_lost()?;
     }
     Ok(after.gap())
 }
 
-/// Checks that no write is lost that a replica had as well.
+/// Checks that no write confirmed by a replica is lost.
 async fn check_confirmed_writes(context: &TestContext, shape: &Shape, death: Death) -> Result<()> {
     for round in 0..context.times(1, 3) {
         let load = Load::confirmed(context, &shape.cluster).await?;
@@ -175,7 +175,7 @@ async fn crash(
                 Death::DiskFull => fill_disk(context, cluster, (shard, &name)).await?,
             }
             wait_for_new_primary(cluster, shard, &name).await?;
-            // The server of a force-deleted Pod keeps running, and hands over.
+            // A force-deleted Pod's server keeps running and does a planned failover instead.
             if death != Death::ForceDeleted {
                 failovers.ensure_forced(&name).await?;
             }
@@ -185,23 +185,22 @@ async fn crash(
     .await
 }
 
-/// Fills the volume of `nodes.conf`. The server cannot save its list of nodes, and ends in order as
-/// soon as it has to, whatever is left of the file.
+/// Fills the volume that holds `nodes.conf`. The server exits cleanly the next time it fails to save
+/// the file, whatever state the file is left in.
 async fn fill_disk(context: &TestContext, cluster: &Cluster, (shard, name): (u16, &str)) -> Result<()> {
-    // Fill all the space that is left: the last piece does not fit.
+    // Fill the remaining space, then check that one more byte does not fit.
     let fill = "cat /dev/zero > /dev/shm/fill || true; echo >> /dev/shm/fill && exit 1 || true";
     let exec = ["exec", "-n", &cluster.namespace, name, "-c", "server", "--", "sh", "-c", fill];
     context.kubectl(&exec).await.context("/dev/shm is not full")?;
     let addr = cluster.address(name).await?;
     let mut connection = Connection::open(&cluster.open_access(), addr, ANSWER).await?;
-    // The connection ends with the server.
+    // The connection drops when the server exits.
     let Ok(answer) = connection.call(&BUMP, ANSWER).await else { return Ok(()) };
     ensure!(
         answer.text().is_some_and(|text| text.starts_with("STILL")),
         "{name} has nowhere to write its list of nodes, and answers {answer:?}"
     );
-    // Its epoch may be the highest already. It has to save the list as soon as another node has a
-    // higher one.
+    // The server already has the highest epoch, so bump another node's epoch to make it save the file.
     let other = cluster.address(&cluster.primary_of((shard + 1) % 3).await?).await?;
     Connection::open(&cluster.open_access(), other, ANSWER).await?.call(&BUMP, ANSWER).await?;
     eventually("the server without room to end", LIMIT, async || {
@@ -212,9 +211,8 @@ async fn fill_disk(context: &TestContext, cluster: &Cluster, (shard, name): (u16
     .await
 }
 
-/// Sends an argument that is larger than the memory limit. The server receives it while it serves
-/// other clients, until the kernel kills it: `maxmemory` limits the data, not what is being
-/// received.
+/// Sends an argument larger than the memory limit. The server buffers it while serving other clients
+/// until it is `OOMKilled`, because `maxmemory` does not limit incoming requests.
 async fn out_of_memory(cluster: &Cluster, name: &str) -> Result<()> {
     let addr = cluster.address(name).await?;
     let mut socket = (cluster.open_access().connector)(addr).await?;
@@ -229,13 +227,13 @@ async fn out_of_memory(cluster: &Cluster, name: &str) -> Result<()> {
     };
     match tokio::time::timeout(LIMIT, send).await.context("the server neither takes the argument nor dies")? {
         Ok(()) => bail!("{name} took an argument of {LARGE} bytes in a container that may have far less"),
-        // The connection ends with the server.
+        // The connection drops when the server is killed.
         Err(_) => Ok(()),
     }
 }
 
-/// Kills all members of a shard. Its data is lost, but the other shards go on, and the shard serves
-/// again.
+/// Kills all members of a shard. Its data is lost, but the other shards keep serving and the shard
+/// comes back empty.
 async fn whole_shard(context: &TestContext, shape: &Shape) -> Result<()> {
     let cluster = &shape.cluster;
     let members = members_of(cluster, 1).await?;
@@ -263,8 +261,8 @@ async fn all_primaries(context: &TestContext, shape: &Shape) -> Result<()> {
     outage_report::measure_fault(context, cluster, shape.size(), "all primaries", strike).await.map(drop)
 }
 
-/// Kills all Pods. The cluster starts again empty, and a client that knows only its former
-/// addresses does not find it.
+/// Kills all Pods. The cluster restarts empty. There is no write load, because a client that knows only
+/// the old addresses could not reconnect.
 async fn all_pods(context: &TestContext, shape: &Shape) -> Result<()> {
     let cluster = &shape.cluster;
     let names: Vec<String> = cluster.pods().await?.into_keys().collect();

@@ -31,28 +31,28 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a worker loses its power or its cable: failovers at once, copies elsewhere, and its return changes nothing",
+    about: "a worker loses power or network: shards fail over, members are replaced, and its return is harmless",
     run: |context| run(context).boxed_local(),
 };
 
-/// The longest gap. The operator needs about a second, and Valkey's own election more than the node
-/// timeout.
+/// The maximum write gap. The operator needs about a second, whereas Valkey's own election takes longer
+/// than the node timeout.
 const GAP: Duration = Duration::from_secs(3);
-/// Limit until every shard has all its copies in sync again: 2 s until a member of a small shard is
-/// replaced, and 15 s for new Pods and their syncs.
+/// The maximum time until every shard is fully replicated again: 2 s before a small shard's member is
+/// replaced, plus 15 s for new Pods to start and sync.
 ///
-/// The ids of the lost nodes stay listed until Kubernetes gives the worker up, or until it is back:
-/// they may still run.
+/// The lost nodes may still be running, so their IDs stay listed until Kubernetes gives up on the
+/// worker or it returns.
 const REDUNDANT: Duration = Duration::from_secs(17);
-/// Like `REDUNDANT`, if the leading operator is lost as well. The lease of 15 s has to expire
-/// first, and the standby asks for it every 2 s. It already knows how long the members have been
+/// Like `REDUNDANT`, but when the operator leader is lost too. The 15 s Lease must expire first, and
+/// the standby tries to acquire it every 2 s. The standby already knows how long the members have been
 /// unreachable.
 const TAKEN_OVER: Duration = Duration::from_secs(32);
-/// An outage that ends before the Pods of the worker are deleted.
+/// An outage that ends before the worker's Pods are deleted.
 const BLINK: Duration = Duration::from_secs(10);
-/// How long the majority of the workers is cut off.
+/// How long a majority of the workers stays partitioned.
 const APART: Duration = Duration::from_secs(20);
-/// How long nothing may change after the return of a worker.
+/// How long to check that nothing changes after a worker returns.
 const WATCHED: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -81,7 +81,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Tests the loss of a worker without the leading operator.
+/// Tests the loss of a worker that does not host the operator leader.
 async fn check_loss(
     context: &TestContext,
     sandbox: &Sandbox,
@@ -95,8 +95,8 @@ async fn check_loss(
     Ok(())
 }
 
-/// Takes down one worker with a primary, with or without the leading operator on it, and brings it
-/// back. Returns the longest gap, and the longest time with a copy missing.
+/// Takes down a worker that hosts a primary, and optionally the operator leader, then brings it back.
+/// Returns the longest write gap and the longest time that a shard was missing a copy.
 async fn lose(
     context: &TestContext,
     sandbox: &Sandbox,
@@ -112,7 +112,8 @@ async fn lose(
         "{loss:?} of {worker}, 3x{replicas}{}",
         if with_leader { " with the leading operator" } else { "" }
     );
-    // An operator promotes only a replica that it has seen in sync, and the standby looks less often.
+    // An operator only promotes a replica that it has seen in sync, and the standby observes less
+    // often.
     wait_until_observed(context, &cluster).await?;
     let failovers = Failovers::so_far(&cluster).await?;
     let mut mend = None;
@@ -139,8 +140,8 @@ async fn lose(
     Ok((after.gap(), after.below))
 }
 
-/// Creates a cluster in which nothing that waits for the node timeout can meet the bound of the gap.
-/// In the full suite, the default timeout is long enough for that.
+/// Creates a cluster whose node timeout is at least the allowed write gap, so that a failover that
+/// waits for the timeout fails the test. In the full suite, the default timeout is long enough.
 async fn cluster_with_late_election(context: &TestContext, replicas: usize) -> Result<Cluster> {
     let timeout_ms = context.bound(GAP).as_millis().max(NODE_TIMEOUT_MS.into());
     let config = json!({ "cluster-node-timeout": timeout_ms.to_string() });
@@ -150,12 +151,12 @@ async fn cluster_with_late_election(context: &TestContext, replicas: usize) -> R
     Ok(cluster)
 }
 
-/// Cuts off both workers without the leading operator, and checks that no Pod is created or deleted
-/// while they are away.
+/// Partitions the two workers that do not host the operator leader, and checks that no Pod is created
+/// or deleted in the meantime.
 ///
-/// They come back one after another, and the last one may count as lost for a moment. Valkey may
-/// also elect the replica of the remaining primary then, which has acknowledged writes for a node
-/// timeout. The writes that this loses are only reported.
+/// The workers return one at a time, so the last may briefly count as lost. Valkey may then also
+/// replace the remaining primary, which kept acknowledging writes for one node timeout. Any writes lost
+/// this way are reported but do not fail the test.
 async fn majority_away(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let what = "the majority of the workers is away";
     let cluster = formed_cluster(context, 1).await?;
@@ -173,8 +174,8 @@ async fn majority_away(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     context.clean().await
 }
 
-/// Cuts off one worker for a short time. Its members come back beside their replacements, and
-/// clients do not notice that.
+/// Briefly partitions one worker. Its members rejoin alongside their replacements without affecting
+/// clients.
 async fn blink(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let what = "one worker blinks";
     let cluster = formed_cluster(context, 1).await?;
@@ -198,7 +199,8 @@ async fn blink(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct StayingPod {
     name: String,
-    /// UID of the member that it replaces, if that member was only to be moved.
+    /// The UID of the member that this Pod replaces, if the only purpose is to move it to another
+    /// worker.
     instead_of: Option<String>,
 }
 
@@ -214,8 +216,8 @@ async fn staying_pods(cluster: &Cluster) -> Result<BTreeMap<String, StayingPod>>
 
 /// Returns the Pods that were created or deleted, except for moves to a better worker.
 ///
-/// A worker that is back has room. One minute after the last new Pod, which may be at any moment
-/// here, the members are balanced.
+/// A returning worker has spare capacity. Members are rebalanced one minute after the last Pod was
+/// created, which can be at any point in this scenario.
 fn unexplained_changes(
     before: &BTreeMap<String, StayingPod>,
     after: &BTreeMap<String, StayingPod>,

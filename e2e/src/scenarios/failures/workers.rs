@@ -1,4 +1,4 @@
-//! What the scenarios about failing workers share.
+//! Helpers shared by the worker failure scenarios.
 
 use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -19,7 +19,7 @@ pub(super) async fn formed_cluster(context: &TestContext, replicas: usize) -> Re
     Ok(cluster)
 }
 
-/// Returns a shard whose primary is on a worker like this, with that primary and that worker.
+/// Finds a primary on a worker that matches `like`. Returns the shard, the Pod and the worker.
 pub(crate) async fn primary_on(
     cluster: &Cluster,
     like: impl Fn(&str) -> bool,
@@ -47,7 +47,7 @@ pub(crate) async fn wait_for_worker(context: &TestContext, worker: &str) -> Resu
     .await
 }
 
-/// Returns the worker of the leading operator.
+/// Returns the worker that hosts the operator leader.
 pub(crate) async fn worker_of_leader(context: &TestContext) -> Result<String> {
     eventually("a leading operator", LIMIT, async || {
         let leader = operator_install::leader_pod(&context.client).await?;
@@ -70,7 +70,7 @@ pub(super) async fn separate_operators(context: &TestContext) -> Result<()> {
     cordon.repair()
 }
 
-/// Returns the workers on which the leading operator does not run.
+/// Returns the workers that do not host the operator leader.
 pub(crate) async fn workers_without_leader(context: &TestContext) -> Result<Vec<String>> {
     let leader = worker_of_leader(context).await?;
     Ok(context.workers().await?.into_iter().filter(|worker| *worker != leader).collect())

@@ -1,4 +1,5 @@
-//! Readers that stop reading: the server drops them before their buffers fill its memory.
+//! Tests clients and replicas that stop reading. The server must disconnect them before their output
+//! buffers exhaust its memory.
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -12,14 +13,14 @@ use crate::harness::valkey_cluster::Cluster;
 
 /// The memory limit of the servers.
 const MEMORY: &str = "128Mi";
-/// Bytes of each write or message.
+/// The size of each write or message, in bytes.
 const PIECE: usize = 100_000;
-/// So many pieces are more than the memory limit.
+/// Enough writes or messages to exceed the memory limit.
 const PIECES: usize = 1500;
-/// Valkey allows each subscriber 32 MB, so this many can hold more than the memory limit.
+/// Valkey buffers up to 32 MB per subscriber, so this many subscribers can exceed the memory limit.
 const SUBSCRIBERS: usize = 6;
 
-/// Stops the process of the replica while the primary takes writes.
+/// Suspends the replica while the primary receives writes.
 pub(super) async fn slow_replica(trial: &Trial<'_>) -> Result<()> {
     let (cluster, before) = partly_filled(trial, spec_with_memory_limit(1, 1, MEMORY)).await?;
     let name = cluster.primary_of(0).await?;
@@ -52,7 +53,7 @@ pub(super) async fn slow_subscribers(trial: &Trial<'_>, version: &str) -> Result
     trial.ends_with_keys(&cluster, before).await
 }
 
-/// Writes while a client of `MONITOR` reads nothing. The server may also refuse that command.
+/// Writes while a `MONITOR` client reads nothing. Rejecting `MONITOR` is also acceptable.
 pub(super) async fn slow_monitor(trial: &Trial<'_>) -> Result<()> {
     let (cluster, before) = partly_filled(trial, spec_with_memory_limit(1, 0, MEMORY)).await?;
     let mut monitor = Server::primary(&cluster, 0).await?;
@@ -62,7 +63,7 @@ pub(super) async fn slow_monitor(trial: &Trial<'_>) -> Result<()> {
     trial.ends_with_keys(&cluster, before + 1).await
 }
 
-/// Returns a store at 60 % of `maxmemory`, and the number of its keys.
+/// Creates a non-evicting cluster filled to 60 % of `maxmemory`, and returns it with its key count.
 async fn partly_filled(trial: &Trial<'_>, spec: Value) -> Result<(Cluster, i64)> {
     let cluster = trial.cluster(spec).await?;
     BulkData::of(Values::Strings(10_000)).fill(&cluster, Level::Percent(60)).await?;
@@ -70,7 +71,7 @@ async fn partly_filled(trial: &Trial<'_>, spec: Value) -> Result<(Cluster, i64)>
     Ok((cluster, keys))
 }
 
-/// Sends more bytes than the memory limit to the key or channel `flood`. The server must take all.
+/// Sends more data than the memory limit to the key or channel `flood`. Every command must succeed.
 async fn flood(server: &mut Server, command: &str) -> Result<()> {
     for _ in 0..PIECES {
         server.call(&[command, "flood", random_text(PIECE)]).await?;

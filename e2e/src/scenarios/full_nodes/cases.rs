@@ -1,6 +1,6 @@
-//! Runs the cases of a scenario one after the other, also after a failure, with one line for each.
+//! Runs a scenario's cases in sequence, continuing after failures, and prints a summary line for each.
 //!
-//! In every case, no process may be killed for memory and no shard may be lost.
+//! A case always fails if a process is `OOMKilled` or a shard is lost.
 
 use std::time::{Duration, Instant};
 
@@ -15,30 +15,30 @@ use crate::harness::context::{Suite, TestContext};
 use crate::harness::memory_watch::MemoryWatch;
 use crate::harness::results::Skipped;
 
-/// The environment variable that selects cases: `all`, or patterns that are separated by commas.
-/// A pattern is some words of a name, such as `restart-1Gi`.
+/// The environment variable that selects cases: `all`, or comma-separated patterns. A pattern is a
+/// subset of the words in a case name, such as `restart-1Gi`.
 const CASES: &str = "CASES";
-/// Limit for each wait of a case, unless it has its own. On a busy machine, a scale-in that moves
-/// key by key takes up to 100 s.
+/// The default timeout for each wait in a case. On a busy machine, a key-by-key scale-in takes up to
+/// 100 s.
 pub(crate) const LIMIT: Duration = Duration::from_mins(3);
 
 /// One case of a scenario.
 pub(crate) trait Case {
-    /// Returns its name: words that are joined by dashes.
+    /// Returns the case name, as dash-separated words.
     fn name(&self) -> String;
-    /// Whether the suite `ci` runs it.
+    /// Whether the CI suite runs this case.
     fn is_quick(&self) -> bool;
-    /// Returns the limit for each of its waits.
+    /// Returns the timeout for each wait.
     fn limit(&self) -> Duration {
         LIMIT
     }
-    /// Does and checks what is special to it.
+    /// Runs the steps and checks specific to this case.
     async fn run(&self, trial: &Trial<'_>) -> Result<()>;
 }
 
 type Run = for<'a> fn(&'a Trial<'a>) -> LocalBoxFuture<'a, Result<()>>;
 
-/// A case with a function of its own.
+/// A case defined by a function.
 pub(super) struct Input {
     name: &'static str,
     /// The smallest suite that runs it.
@@ -64,7 +64,7 @@ impl Case for Input {
     }
 }
 
-/// Runs the selected cases, and fails with all that have failed.
+/// Runs the selected cases. The error lists every case that failed.
 pub(crate) async fn run_selected(context: &TestContext, all: &[impl Case]) -> Result<()> {
     let patterns = std::env::var(CASES).ok();
     let is_selected = |case: &&_| match &patterns {
@@ -84,13 +84,13 @@ pub(crate) async fn run_selected(context: &TestContext, all: &[impl Case]) -> Re
     Ok(())
 }
 
-/// Whether one of the patterns has only words of this name.
+/// Whether any pattern consists only of words from `name`.
 fn is_named(name: &str, patterns: &str) -> bool {
     let is_word = |word| name.split('-').any(|own| own == word);
     patterns.split(',').any(|pattern| pattern == "all" || pattern.split('-').all(is_word))
 }
 
-/// Runs one case, prints its line, and removes its cluster.
+/// Runs one case, prints its summary line, and removes its cluster.
 async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
     let (name, began) = (case.name(), Instant::now());
     let trial = Trial::begin(context, case.limit()).await?;
@@ -110,7 +110,7 @@ async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
     result.and(context.clean().await)
 }
 
-/// Runs one case until its end, or until a process is killed for memory.
+/// Runs one case, aborting it if a process is `OOMKilled`.
 async fn run_watched(trial: &Trial<'_>, case: &impl Case) -> Result<()> {
     let mut memory = MemoryWatch::new(trial.context, &trial.namespace);
     let result = memory.during(case.run(trial)).await;

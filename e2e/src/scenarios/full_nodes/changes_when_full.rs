@@ -29,8 +29,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Writes a second of each lane of the write checker. It leaves the CPU to the overwrites,
-/// and measures gaps to 20 ms.
+/// Writes per second on each write checker connection. This low rate leaves CPU for the overwrites and
+/// measures gaps with 20 ms resolution.
 const LEDGER_RATE: f64 = 50.0;
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -74,13 +74,13 @@ impl Case for Row {
     }
 }
 
-/// Returns the smallest cluster on which the change of a row can be made.
+/// Returns the spec of the smallest cluster that supports the row's change.
 fn spec(row: &Row) -> Value {
     let (shards, replicas) = match row.change {
         Change::FirstReplica => (1, 0),
         Change::Restart | Change::Drain | Change::ScaleOut | Change::KilledPrimary => (1, 1),
         Change::ScaleIn => (2, 1),
-        // Only votes replace a primary that may still run.
+        // Replacing a primary that may still be running takes a majority vote.
         Change::CutWorker => (3, 1),
     };
     let policy = match row.usage {
@@ -92,8 +92,8 @@ fn spec(row: &Row) -> Value {
     with_field(&spec, "image", format!("docker.io/valkey/valkey:{}", row.version))
 }
 
-/// Whether only keys with a time to live are evicted. Where lost writes are judged, the keys of the
-/// write checker must be safe from eviction; they have no time to live.
+/// Whether only keys with a TTL are evicted. Cases that check for lost writes need this to protect the
+/// write checker's keys, which have no TTL.
 fn evicts_by_ttl(row: &Row) -> bool {
     row.usage == Usage::Cache && row.change.is_planned()
 }
@@ -106,7 +106,8 @@ struct Target {
 }
 
 impl Target {
-    /// A cut spares the leading operator, whose loss only adds the time of its lease.
+    /// Picks the target. A partition avoids the operator leader, since losing it would only add the
+    /// Lease duration.
     async fn choose(trial: &Trial<'_>, cluster: &Cluster, change: Change) -> Result<Self> {
         let leader = worker_of_leader(trial.context).await?;
         let (shard, pod, worker) =
@@ -115,7 +116,7 @@ impl Target {
     }
 }
 
-/// What was written.
+/// The data that the cluster was filled with.
 struct Filled {
     /// The keys to overwrite.
     bulk: BulkData,
@@ -153,7 +154,7 @@ pub(super) async fn start_write_checker(
     Ok(checker)
 }
 
-/// Notes the longest gap, and checks that planned work has lost no acknowledged write.
+/// Records the longest write gap, and checks that a planned change lost no acknowledged writes.
 async fn judge_writes(trial: &Trial<'_>, checker: Box<dyn RunningChecker>, change: Change) -> Result<()> {
     checker.flowing().await?;
     let report = checker.stop().await?;
@@ -165,7 +166,7 @@ async fn judge_writes(trial: &Trial<'_>, checker: Box<dyn RunningChecker>, chang
     Ok(())
 }
 
-/// Asks for one shard while the data needs two, and takes that back after the refusal.
+/// Scales in to one shard although the data needs two, and reverts the spec once that is rejected.
 async fn scale_in_is_refused(trial: &Trial<'_>, cluster: &Cluster, row: &Row, data: &BulkData) -> Result<()> {
     let overwrites = Overwrites::start(cluster, data).await?;
     cluster.change(with_field(&spec(row), "shards", 1)).await?;
@@ -175,7 +176,7 @@ async fn scale_in_is_refused(trial: &Trial<'_>, cluster: &Cluster, row: &Row, da
     trial.wait_until_whole(cluster).await
 }
 
-/// Makes the change of a row, and waits until the cluster is whole again.
+/// Makes the row's change and waits for the cluster to fully recover.
 async fn carry_out(trial: &Trial<'_>, cluster: &Cluster, row: &Row, target: &Target) -> Result<()> {
     let spec = spec(row);
     match row.change {
@@ -200,7 +201,7 @@ async fn drain(trial: &Trial<'_>, worker: &str) -> Result<()> {
     cordoned.repair()
 }
 
-/// Cuts a worker off until every shard has two copies on the others.
+/// Partitions a worker until every shard has two copies on the other workers.
 async fn cut_until_replaced(trial: &Trial<'_>, cluster: &Cluster, target: &Target) -> Result<()> {
     let cable = cut_worker(trial.context.sandbox("it cuts a worker off")?, &target.worker)?;
     wait_for_new_primary(cluster, target.shard, &target.pod).await?;

@@ -1,4 +1,4 @@
-//! Commands and settings that write files, which would count as memory of the container.
+//! Tests commands and settings that write files, which would count toward the container's memory.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use crate::harness::load::test_data::count_keys;
 use crate::harness::server::Server;
 use crate::harness::wait::eventually;
 
-/// Settings of persistence: the name, a value that switches it on, and the operator's value.
+/// Persistence settings: the name, a value that enables it, and the operator's value.
 const PERSISTENCE: [[&str; 3]; 2] = [["appendonly", "yes", "no"], ["save", "1 1", ""]];
-/// Limit until a setting is set back. The operator looks at a quiet cluster every 30 s.
+/// Timeout for a setting to be reverted. The operator observes an idle cluster every 30 s.
 const SET_BACK: Duration = Duration::from_mins(1);
 
-/// Sends the commands of backup scripts. They may be refused or fail, and leave all memory to the
-/// data.
+/// Sends the commands that backup scripts use. They may be rejected or fail, but must not reduce the
+/// memory available for data.
 pub(super) async fn save_by_hand(trial: &Trial<'_>) -> Result<()> {
     let cluster = trial.cluster(spec_with_memory_limit(1, 0, "128Mi")).await?;
     let data = BulkData::of(Values::Strings(10_000)).fill(&cluster, Level::Percent(70)).await?;
@@ -35,7 +35,8 @@ pub(super) async fn save_by_hand(trial: &Trial<'_>) -> Result<()> {
     trial.ends_with_keys(&cluster, i64::try_from(data.count)?).await
 }
 
-/// Switches persistence on by hand, under writes. That is refused or set back, and writes go on.
+/// Enables persistence manually under write load. The change must be rejected or reverted, and writes
+/// must continue.
 pub(super) async fn append_only_by_hand(trial: &Trial<'_>) -> Result<()> {
     let cluster = trial.cluster(spec_with_memory_limit(1, 1, "512Mi")).await?;
     let data = BulkData::of(Values::Strings(10_000)).fill(&cluster, Level::Bytes(20_000_000)).await?;
@@ -60,6 +61,6 @@ pub(super) async fn append_only_by_hand(trial: &Trial<'_>) -> Result<()> {
     .await?;
     overwrites.stop().await?;
     trial.ends_with_keys(&cluster, before).await?;
-    // More than a file could take.
+    // Write more data than would fit in a persistence file.
     data.fill(&cluster, Level::Bytes(90_000_000)).await.map(drop)
 }

@@ -1,4 +1,5 @@
-//! Full syncs: the fork kills no source, a replica with keys gets a copy, and failures are named.
+//! Tests full syncs: the fork must not get the primary `OOMKilled`, a replica that already has data can
+//! resync, and failed syncs are reported.
 
 use anyhow::{Result, ensure};
 use valkey_cluster_operator::api::ValkeyCluster;
@@ -10,8 +11,8 @@ use crate::harness::load::test_data::count_keys;
 use crate::harness::server::Server;
 use crate::harness::wait::eventually;
 
-/// Restarts a store at `maxmemory`, without a client. When it compresses values of 8 to 30 kB, the
-/// child of Valkey 8.1 and 9.1 takes as much memory again as the data.
+/// Restarts an idle, non-evicting cluster at `maxmemory`. On Valkey 8.1 and 9.1, a forked child that
+/// compresses values of 8 to 30 kB uses as much extra memory as the data itself.
 pub(super) async fn restart_at_maxmemory(trial: &Trial<'_>) -> Result<()> {
     let spec = spec_with_memory_limit(1, 1, "128Mi");
     let cluster = trial.cluster(spec.clone()).await?;
@@ -37,8 +38,7 @@ pub(super) async fn replica_for_busy_cache(trial: &Trial<'_>) -> Result<()> {
     trial.ends_as_cache(&cluster, before).await
 }
 
-/// Breaks the link of a replica with 100 MB, and writes more than the backlog holds before it can
-/// connect again.
+/// Disconnects a replica that holds 100 MB, and overflows the backlog before it can reconnect.
 pub(super) async fn second_full_sync(trial: &Trial<'_>) -> Result<()> {
     const BURST: &str = "for _ = 1, ARGV[1] / 50000 do server.call('SET', KEYS[1], ('x'):rep(100000)) end";
     let cluster = trial.cluster(spec_with_memory_limit(1, 1, "256Mi")).await?;
@@ -53,14 +53,14 @@ pub(super) async fn second_full_sync(trial: &Trial<'_>) -> Result<()> {
     trial.ends_with_keys(&cluster, before + 1).await
 }
 
-/// Ends every sync of a new replica until the status says so. Then the replica gets its copy.
+/// Aborts every sync of a new replica until the status reports the failures, then lets the sync finish.
 pub(super) async fn failing_sync(trial: &Trial<'_>) -> Result<()> {
     let spec = spec_with_memory_limit(1, 0, "128Mi");
     let cluster = trial.cluster(spec.clone()).await?;
     BulkData::of(Values::Strings(1000)).fill(&cluster, Level::Bytes(3_000_000)).await?;
     let before = count_keys(&cluster).await?;
     let mut primary = Server::primary(&cluster, 0).await?;
-    // 10 ms for each key make a sync of half a minute.
+    // At 10 ms per key, the sync takes 30 s.
     primary.call(&["CONFIG", "SET", "rdb-key-save-delay", "10000"]).await?;
     cluster.change(with_field(&spec, "replicas", 1)).await?;
     eventually("the condition Degraded with the reason SyncFails", trial.limit, async || {
@@ -75,7 +75,7 @@ pub(super) async fn failing_sync(trial: &Trial<'_>) -> Result<()> {
     let [syncs] = primary.info(["total_forks"]).await?;
     trial.note(format_args!("named after {syncs} forks"));
     primary.call(&["CONFIG", "SET", "rdb-key-save-delay", "0"]).await?;
-    // A child that runs keeps the delay with which it began.
+    // A running child process keeps the old delay, so restart the sync.
     primary.call(&["CLIENT", "KILL", "TYPE", "replica"]).await?;
     trial.ends_with_keys(&cluster, before).await
 }

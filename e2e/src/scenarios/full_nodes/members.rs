@@ -1,4 +1,5 @@
-//! Members that are evicted, dead, deposed or cut off: the shard keeps one true copy of its data.
+//! Tests members that are evicted, killed, demoted or partitioned. The shard must always keep a correct
+//! copy of its data.
 
 use std::time::{Duration, Instant};
 
@@ -17,11 +18,12 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::failures::workers::{primary_on, wait_for_worker, worker_of_leader};
 
-/// A sync that takes longer than a Pod with a grace period of 30 s waits for it, which is 15 s.
+/// A sync duration above the 15 s that a terminating Pod with a 30 s grace period waits for a sync.
 const SLOW_SYNC: Duration = Duration::from_secs(18);
-/// Kubernetes gives a worker up after 50 s. After this time its Pods have long been deleted.
+/// A partition long enough for the worker's Pods to be deleted. Kubernetes gives up on a worker after
+/// 50 s.
 const LONG_CUT: Duration = Duration::from_secs(130);
-/// Limit from the return of a worker until the servers of its deleted Pods have ended.
+/// Timeout for the servers of deleted Pods to exit after their worker returns.
 const ENDED: Duration = Duration::from_secs(30);
 
 /// Evicts the replica and then the primary, while a sync takes longer than the grace period. The
@@ -44,7 +46,7 @@ pub(super) async fn two_evictions(trial: &Trial<'_>) -> Result<()> {
     trial.ends_with_keys(&cluster, before).await
 }
 
-/// Asks for the eviction of a Pod until it is allowed, as `kubectl drain` does.
+/// Retries a Pod's eviction until it is allowed, as `kubectl drain` does.
 async fn evict(trial: &Trial<'_>, cluster: &Cluster, pod: &str) -> Result<()> {
     eventually(&format!("the eviction of {pod} to be allowed"), trial.limit, async || {
         Ok(cluster.pod_api().evict(pod, &EvictParams::default()).await.map(drop)?)
@@ -55,7 +57,7 @@ async fn evict(trial: &Trial<'_>, cluster: &Cluster, pod: &str) -> Result<()> {
 /// Whether a Pod that is not terminating has this many keys.
 async fn has_staying_copy(cluster: &Cluster, keys: i64) -> Result<bool> {
     for address in cluster.addresses().await?.into_values() {
-        // A server that starts refuses the connection, and one that loads refuses the command.
+        // A starting server refuses the connection, and a loading server rejects the command.
         let Ok(mut server) = Server::at(cluster, address).await else { continue };
         if server.attempt(&["DBSIZE"]).await?.number() == Some(keys) {
             return Ok(true);
@@ -64,8 +66,8 @@ async fn has_staying_copy(cluster: &Cluster, keys: i64) -> Result<bool> {
     Ok(false)
 }
 
-/// Ends the primary while the only other node replies to no one. Its ended Pod is the only proof
-/// of its death when the replica is back.
+/// Shuts down the primary while the only other node is unresponsive. When the replica resumes, the
+/// terminated Pod is the only proof that the primary is dead.
 pub(super) async fn unwitnessed_death(trial: &Trial<'_>) -> Result<()> {
     let cluster = trial.cluster(spec_with_memory_limit(1, 1, "256Mi")).await?;
     fill_one_shard(&cluster, 0).await?;
@@ -74,7 +76,7 @@ pub(super) async fn unwitnessed_death(trial: &Trial<'_>) -> Result<()> {
     let mut primary = Server::of_pod(&cluster, &name).await?;
     let mut replica = Server::of_pod(&cluster, &cluster.replica_of(0, &name).await?).await?;
     replica.call(&["CLIENT", "PAUSE", "10000", "ALL"]).await?;
-    // The connection ends with the server.
+    // The connection drops when the server exits.
     if let Ok(reply) = primary.attempt(&["SHUTDOWN", "NOSAVE", "NOW", "FORCE"]).await {
         bail!("{name} answers SHUTDOWN with {reply:?}");
     }
@@ -88,7 +90,7 @@ pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
         local start = server.call('TIME')[1]
         while server.call('TIME')[1] - start < 5 do end
         return server.call('INCR', KEYS[1])";
-    /// A key of shard 0.
+    /// A key in shard 0.
     const KEY: &str = "b";
     let config = json!({ "cluster-node-timeout": "2000" });
     let cluster = trial.cluster(json!({ "shards": 3, "replicas": 1, "config": config })).await?;
@@ -97,10 +99,10 @@ pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
     primary.call(&["SET", KEY, "1"]).await?;
     primary.call(&["WAIT", "1", "0"]).await?;
     let before = count_keys(&cluster).await?;
-    // A primary that is deposed meanwhile replies with an error, or closes the connection.
+    // If the primary is demoted in the meantime, it returns an error or closes the connection.
     let reply = primary.attempt(&["EVAL", SCRIPT, "1", KEY]).await;
     trial.ends_with_keys(&cluster, before).await?;
-    // Roles may still go back for the balance of the workers.
+    // Retry, because the primary may still move to balance the workers.
     let value = eventually("the value of the key", trial.limit, async || {
         Server::primary(&cluster, 0).await?.number(&["GET", KEY]).await
     })
@@ -109,7 +111,8 @@ pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Cuts a worker off for two minutes. After its return, the servers of its Pods end at once.
+/// Partitions a worker for two minutes. When it returns, the servers of its deleted Pods must exit
+/// promptly.
 pub(super) async fn long_cut(trial: &Trial<'_>) -> Result<()> {
     let (context, sandbox) = (trial.context, trial.context.sandbox("it cuts a worker off")?);
     let cluster = trial.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
@@ -124,7 +127,7 @@ pub(super) async fn long_cut(trial: &Trial<'_>) -> Result<()> {
     cable.repair()?;
     let back = Instant::now();
     let ended = eventually("the servers of deleted Pods to end", ENDED, async || {
-        // This signal does nothing to a process that runs, and fails for one that has ended.
+        // SIGCONT has no effect on a running process, and fails if the process has exited.
         let running = servers.iter().filter(|s| sandbox.signal_running(s, Signal::SIGCONT).is_ok()).count();
         ensure!(running == 0, "{running} of {} still run", servers.len());
         Ok(back.elapsed())

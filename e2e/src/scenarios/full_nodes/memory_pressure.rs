@@ -1,4 +1,4 @@
-//! Single inputs that put the memory or the last copy of a full node at risk.
+//! Individual cases that threaten a full node's memory limit or a shard's last copy.
 
 use futures::FutureExt;
 

@@ -1,4 +1,4 @@
-//! Nodes that are full and busy: planned work and single faults lose nothing.
+//! Scenarios with full, busy nodes. Planned changes and single faults must not lose data.
 
 mod buffers;
 pub(super) mod cases;

@@ -42,10 +42,11 @@ const INPUTS: [Input; 3] = [
 
 /// 65% of 1Gi, in bytes.
 const NEW_MAXMEMORY: u64 = 697_932_185;
-/// The memory that stays requestable on the full worker, in bytes: enough for its Pods, but not for a resize.
+/// The unreserved memory left on the full worker, in bytes: enough for its Pods, but not for a resize.
 const LEFT_ON_WORKER: u64 = 1200 << 20;
 
-/// Resizes all Pods or, before Kubernetes 1.33, replaces them. `plan` must tell which.
+/// Resizes all Pods or, before Kubernetes 1.33, replaces them. `kubectl valkey plan` must predict
+/// which.
 async fn as_planned(trial: &Trial<'_>) -> Result<()> {
     let context = trial.context;
     let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &trial.namespace).await?;
@@ -77,11 +78,12 @@ async fn full_worker(trial: &Trial<'_>) -> Result<()> {
     grow(trial, &cluster, &data, stuck, async || Ok(())).await
 }
 
-/// With `purgeKeysOnRebalance`, a change that is mistaken for a rolling update deletes all keys.
+/// Creates a nearly full cache. It sets `purgeKeysOnRebalance`, so a resize that is mistaken for a
+/// rolling update would delete all keys.
 async fn full_cache(trial: &Trial<'_>) -> Result<(Cluster, BulkData)> {
     let spec = with_policy(&spec_with_memory_limit(3, 1, "256Mi"), "allkeys-lru");
     let cluster = trial.cluster(with_field(&spec, "purgeKeysOnRebalance", true)).await?;
-    // At exactly `maxmemory`, the buffers of the load would displace keys.
+    // At exactly `maxmemory`, the test clients' buffers would cause evictions.
     let data = BulkData::of(Values::Strings(12_000)).fill(&cluster, Level::Percent(95)).await?;
     Ok((cluster, data))
 }

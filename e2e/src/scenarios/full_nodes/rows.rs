@@ -1,5 +1,4 @@
-//! The combinations that the scenario `changes_when_full` runs: each pair of two properties is in a
-//! row.
+//! The test matrix for `changes_when_full`. Every pair of parameter values appears in at least one row.
 
 use std::fmt;
 
@@ -20,7 +19,7 @@ pub(super) enum Change {
 }
 
 impl Change {
-    /// Whether it is no fault, and so must keep every acknowledged write.
+    /// Whether this is a planned change, which must keep every acknowledged write.
     pub(super) fn is_planned(self) -> bool {
         !matches!(self, KilledPrimary | CutWorker)
     }
@@ -29,9 +28,9 @@ impl Change {
 /// What the application uses the cluster for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Usage {
-    /// It is at `maxmemory`, and evicts.
+    /// Filled to `maxmemory`, with eviction.
     Cache,
-    /// It is at 90 % of `maxmemory`, and keeps every key.
+    /// Filled to 90 % of `maxmemory`, without eviction.
     Store,
 }
 
@@ -56,8 +55,8 @@ const V8_0: &str = "8.0.1";
 const V8_1: &str = "8.1.1";
 const V9_1: &str = "9.1.2";
 
-/// Seven changes with four kinds of values need 28 rows. Each change has the larger limit only
-/// once, and so have small values and hashes, which take longest to write.
+/// Seven changes times four kinds of values need 28 rows. The larger memory limit is used only once per
+/// change, and only once each with small values and hashes, which are slowest to write.
 pub(super) const PAIRWISE: [Row; 28] = [
     row(Restart, MI_128, SMALL, Cache, V9_1),
     row(Restart, GI_1, MEDIUM, Store, V8_1),
@@ -89,7 +88,8 @@ pub(super) const PAIRWISE: [Row; 28] = [
     row(CutWorker, MI_128, Hashes, Store, V9_1),
 ];
 
-/// The rows of the suite `ci`: a hand-over, a migration and a fault, each with another version.
+/// The rows that CI runs: a planned failover, a slot migration and a fault, each on a different
+/// version.
 pub(super) const QUICK: [Row; 3] = [
     row(Restart, MI_128, Hashes, Store, V8_0),
     row(ScaleOut, MI_128, SMALL, Store, V9_1),
@@ -110,7 +110,7 @@ const fn row(
 }
 
 impl Row {
-    /// Returns a word for each property.
+    /// Returns the words of the row's name, one per parameter.
     fn words(&self) -> [String; 5] {
         let change = match self.change {
             Restart => "restart",

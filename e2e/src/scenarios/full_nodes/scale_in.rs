@@ -1,4 +1,4 @@
-//! Fewer shards for full nodes: the data fits, all copies evict it, or the change is refused.
+//! Scales in full nodes. Either the data fits, all copies evict the excess, or the change is rejected.
 
 use anyhow::Result;
 use valkey_cluster_operator::api::ValkeyCluster;
@@ -20,8 +20,8 @@ pub(super) async fn without_ttl(trial: &Trial<'_>, version: &str) -> Result<()> 
     trial.ends_with_keys(&cluster, before).await
 }
 
-/// Scales in to a nearly full and an empty shard. Together they have room, but the first one has
-/// none for its half. The change is refused, or done in a way that fits.
+/// Scales in to one nearly full and one empty shard. There is enough room in total, but the full shard
+/// cannot take half of the migrated data. The change must be rejected or use a layout that fits.
 pub(super) async fn uneven_targets(trial: &Trial<'_>) -> Result<()> {
     let spec = spec_with_memory_limit(3, 0, "128Mi");
     let cluster = trial.cluster(spec.clone()).await?;
@@ -41,10 +41,10 @@ pub(super) async fn uneven_targets(trial: &Trial<'_>) -> Result<()> {
     trial.ends_with_keys(&cluster, before).await
 }
 
-/// Takes one shard from a full cache whose `maxmemory` is below 64 MiB, so that this many are left.
+/// Scales a full cache in by one shard, to `shards`. Its `maxmemory` is below 64 MiB.
 ///
-/// The target of a slot migration of Valkey 9.1.2 evicts none of the keys that arrive, and does
-/// not pass its evictions to its replicas.
+/// On Valkey 9.1.2, a slot migration's target never evicts incoming keys, and does not propagate its
+/// evictions to its replicas.
 pub(super) async fn full_cache(trial: &Trial<'_>, shards: u16) -> Result<()> {
     let spec = with_policy(&spec_with_memory_limit(shards + 1, 1, "96Mi"), "allkeys-lru");
     let cluster = trial.cluster(spec.clone()).await?;

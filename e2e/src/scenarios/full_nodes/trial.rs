@@ -1,4 +1,4 @@
-//! What one case about full nodes has at hand, and the checks that all of them end with.
+//! The context of a running full-node case, and the final checks that all cases share.
 
 use std::cell::RefCell;
 use std::fmt::Display;
@@ -19,9 +19,9 @@ use crate::harness::wait::eventually;
 pub(crate) struct Trial<'a> {
     pub(crate) context: &'a TestContext,
     pub(crate) namespace: String,
-    /// Limit for each wait.
+    /// Timeout for each wait.
     pub(crate) limit: Duration,
-    /// Figures for the line of the case.
+    /// Measurements for the case's summary line.
     figures: RefCell<Vec<String>>,
 }
 
@@ -31,29 +31,29 @@ impl<'a> Trial<'a> {
         Ok(Self { context, namespace: context.namespace().await?, limit, figures: RefCell::default() })
     }
 
-    /// Adds a figure to the line of the case.
+    /// Adds a measurement to the case's summary line.
     pub(crate) fn note(&self, figure: impl Display) {
         self.figures.borrow_mut().push(figure.to_string());
     }
 
-    /// Returns the figures so far.
+    /// Returns the measurements recorded so far.
     pub(super) fn figures(&self) -> String {
         self.figures.borrow().join(", ")
     }
 
-    /// Creates a cluster, and waits until it is whole.
+    /// Creates a cluster and waits until it is fully replicated.
     pub(crate) async fn cluster(&self, spec: Value) -> Result<Cluster> {
         let cluster = self.context.apply(&self.namespace, "demo", spec).await?;
         self.wait_until_whole(&cluster).await?;
         Ok(cluster)
     }
 
-    /// Waits until the nodes have the shards and copies of the spec, and the status says Ready.
+    /// Waits until the shards and replicas match the spec and the cluster is Ready.
     pub(crate) async fn wait_until_whole(&self, cluster: &Cluster) -> Result<()> {
         let spec = cluster.get().await?.spec;
         let (shards, replicas) = (usize::try_from(spec.shards)?, usize::try_from(spec.replicas)?);
         let expected = Expected { shards: Some(shards), replicas: Some(replicas), node_timeout_ms: None };
-        // The status first, since it is cheap to ask. After a fault it can be from before.
+        // Check the status first because it is cheap, although it can be stale after a fault.
         cluster.ready(Instant::now(), self.limit).await?;
         eventually("the nodes to be one whole cluster", self.limit, async || {
             let problems = cluster.check().await?.problems_against(&expected);
@@ -64,20 +64,20 @@ impl<'a> Trial<'a> {
         cluster.ready(Instant::now(), self.limit).await.map(drop)
     }
 
-    /// Waits until the status says that fewer shards would not hold the data.
+    /// Waits until the status reports that the data would not fit in fewer shards.
     pub(super) async fn wait_for_refusal(&self, cluster: &Cluster) -> Result<()> {
         cluster.says("the reason WouldNotFit", REFUSED, would_not_fit).await.map(drop)
     }
 
-    /// Checks that the cluster becomes whole, with equal copies and exactly this many keys.
+    /// Checks that the cluster fully recovers, with identical copies and exactly `expected` keys.
     pub(super) async fn ends_with_keys(&self, cluster: &Cluster, expected: i64) -> Result<()> {
         let found = self.settled_keys(cluster).await?;
         ensure!(found == expected, "{found} of {expected} keys are there");
         Ok(())
     }
 
-    /// Checks that a cache becomes whole, with equal copies, and was not emptied: it has at least
-    /// half of the keys for which it has room.
+    /// Checks that a cache fully recovers with identical copies and was not emptied. It must hold at
+    /// least half of `room`, which is given in keys.
     pub(super) async fn ends_as_cache(&self, cluster: &Cluster, room: i64) -> Result<()> {
         let found = self.settled_keys(cluster).await?;
         ensure!(found >= room / 2, "the cache has {found} keys, and room for {room}");
@@ -91,21 +91,21 @@ impl<'a> Trial<'a> {
     }
 }
 
-/// Limit for a refusal, which needs one look at the nodes.
+/// Timeout for a scale-in to be rejected, which takes a single observation.
 const REFUSED: Duration = Duration::from_secs(30);
 
-/// Whether the status refuses the present spec because the data would not fit.
+/// Whether the current spec was rejected because the data would not fit.
 pub(super) fn would_not_fit(cr: &ValkeyCluster) -> bool {
     let status = cr.status.as_ref().filter(|status| status.observed_generation == cr.metadata.generation);
     status.is_some_and(|status| status.reason == "WouldNotFit")
 }
 
-/// Returns the spec of a cluster of this size, whose Pods have this memory limit.
+/// Returns a spec with the given size and Pod memory limit.
 pub(crate) fn spec_with_memory_limit(shards: u16, replicas: u16, limit: &str) -> Value {
     json!({ "shards": shards, "replicas": replicas, "resources": { "limits": { "memory": limit } } })
 }
 
-/// Returns a spec with one more field, or with another value of it.
+/// Returns a copy of `spec` with `field` set to `value`.
 pub(crate) fn with_field(spec: &Value, field: &str, value: impl Into<Value>) -> Value {
     let mut fields = spec.as_object().cloned().unwrap_or_default();
     fields.insert(field.to_owned(), value.into());

@@ -1,17 +1,16 @@
-//! Runs rounds of random faults under a write load, generated from a seed. After each round
-//! everything is repaired and the cluster has to become whole. At the end, every write that two
-//! nodes had must exist.
+//! Runs seeded rounds of random faults under write load. After each round, all faults are repaired and
+//! the cluster must fully recover. At the end, every write that reached two nodes must still exist.
 //!
 //! * `schedule`: generates the faults (pure)
 //! * `survivable`: skips the faults that no copy would survive (pure)
-//! * `act`: causes the faults
-//! * this file: runs the rounds and judges the result
+//! * `act`: injects the faults
+//! * this file: runs the rounds and checks the result
 //!
-//! The lanes count a write as acknowledged only when a replica has it as well (`WAIT 1`), and no
-//! fault takes the last copy in sync. So none of these writes may be lost.
+//! The write checker counts a write as acknowledged only once a replica has it too (`WAIT 1`), and no
+//! fault removes the last in-sync copy, so none of these writes may be lost.
 //!
-//! With full nodes, the rounds also have planned work, and further runs have only that, on small
-//! clusters. There every acknowledged write counts.
+//! With full nodes, the rounds also include planned work. Additional runs on small clusters contain
+//! only planned work, and must keep every acknowledged write even without `WAIT`.
 
 mod act;
 mod schedule;
@@ -50,21 +49,23 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| from_the_environment(context).boxed_local(),
 };
 
-/// Minutes of the scenario in the CI suite and in the full one.
+/// The scenario's duration in minutes, for the CI suite and the full suite.
 const MINUTES: (usize, usize) = (2, 5);
-/// Limit until everything is as wanted after a round.
+/// Timeout for the cluster to reach the desired state after a round.
 const WHOLE: Duration = Duration::from_mins(3);
-/// How often a user reads the status of a cluster that is not whole.
+/// How often the simulated user checks the status of a recovering cluster.
 const READING: Duration = Duration::from_secs(20);
-/// Limit for reading back the writes at the end.
+/// Timeout for reading back the writes at the end.
 const READ_BACK: Duration = Duration::from_secs(30);
-/// The memory limit of full nodes. A round may have twice twelve of them.
+/// The memory limit of full nodes. It is small because a round can have twelve members and twelve
+/// replacements.
 const MEMORY_LIMIT: &str = "128Mi";
-/// The values of full nodes.
+/// The values that nodes are filled with.
 const VALUES: Values = Values::Strings(4000);
-/// The number of hash tags of full nodes. With so few, the shards have an uneven load to balance.
+/// The number of hash tags in the fill data. Using so few makes the load uneven, which exercises
+/// balancing.
 const TAGS: usize = 60;
-/// The initial sizes with full nodes, which share the time of a run.
+/// The initial cluster sizes for full-node runs. The total time is split among them.
 const SHAPES: [Size; 4] = [
     Size::FIRST,
     Size { shards: 2, replicas: 0 },
@@ -83,11 +84,11 @@ async fn from_the_environment(context: &TestContext) -> Result<()> {
 pub struct ChaosOptions {
     /// Selects the faults.
     pub seed: u64,
-    /// Minutes after which no round starts.
+    /// No new round starts after this many minutes.
     pub minutes: u64,
     /// Repeats only this round.
     pub round: Option<NonZeroUsize>,
-    /// Runs only the cluster of this initial size.
+    /// Runs only the cluster with this initial size.
     pub shape: Option<Size>,
     /// Whether the nodes are at their `maxmemory`, under a client that writes as fast as it can.
     pub is_full: bool,
@@ -108,7 +109,7 @@ impl ChaosOptions {
         }
     }
 
-    /// Returns the options of the run on each cluster.
+    /// Splits these options into one run per cluster size.
     fn runs(self) -> Vec<Self> {
         if self.shape.is_some() || !self.is_full {
             return vec![self];
@@ -141,8 +142,7 @@ impl fmt::Display for ChaosOptions {
     }
 }
 
-/// Runs `cargo sandbox chaos` on the sandbox of this name, which is started if necessary and keeps
-/// running.
+/// Implements `cargo sandbox chaos`. The named sandbox is started if necessary and left running.
 ///
 /// # Errors
 /// If the sandbox or the operator cannot be prepared.
@@ -168,7 +168,7 @@ async fn run_shapes(context: &TestContext, play: ChaosOptions) -> Result<()> {
     Ok(())
 }
 
-/// Runs rounds on one cluster until the time is over.
+/// Runs rounds on one cluster until time is up.
 async fn run_rounds(context: &TestContext, namespace: &str, play: ChaosOptions) -> Result<()> {
     let sandbox = context.sandbox("takes power and cables from workers")?;
     context.say(format_args!("to tell it again: {play}"));
@@ -215,8 +215,8 @@ async fn run_rounds(context: &TestContext, namespace: &str, play: ChaosOptions) 
     Ok(())
 }
 
-/// Returns the spec of the first round. Full nodes evict only keys with a time to live, which those
-/// of the write checker do not have.
+/// Returns the initial spec. Full nodes evict only keys with a TTL, so the write checker's keys are
+/// never evicted.
 async fn first_spec(context: &TestContext, namespace: &str, play: ChaosOptions) -> Result<serde_json::Value> {
     let Size { shards, replicas } = play.first_size();
     let mut spec = serde_json::Map::new();
@@ -233,14 +233,14 @@ async fn first_spec(context: &TestContext, namespace: &str, play: ChaosOptions) 
     Ok(spec.into())
 }
 
-/// Fills all nodes, and starts a client that keeps them full, also with more shards.
+/// Fills all nodes, and starts a client that keeps them full even after a scale-out.
 async fn fill_and_overwrite(cluster: &Cluster) -> Result<Overwrites> {
     let mut data = BulkData::of(VALUES).in_tags(TAGS).with_ttl(true).fill(cluster, Level::Full).await?;
     data.count *= 2;
     Overwrites::start(cluster, &data).await
 }
 
-/// Starts a write checker. Among failures, its writes count only when a replica has them as well.
+/// Starts a write checker. If the mix includes failures, a write counts only once a replica has it too.
 async fn start_writes(cluster: &Cluster, mix: Mix) -> Result<WriteCheckerHandle> {
     let copies = u16::from(mix != Mix::PlannedWork);
     let options = Options { read_back_within: READ_BACK, ..light_options(cluster, copies).await? };
@@ -249,7 +249,7 @@ async fn start_writes(cluster: &Cluster, mix: Mix) -> Result<WriteCheckerHandle>
     Ok(checker)
 }
 
-/// Waits until everything is as wanted, according to the nodes themselves and to Kubernetes.
+/// Waits until both the nodes and Kubernetes report the desired state.
 async fn settle(
     context: &TestContext,
     cluster: &Cluster,
@@ -273,12 +273,12 @@ async fn settle(
     Ok(began.elapsed())
 }
 
-/// Applies a remedy that the status advises if a layout does not fit. The data of full nodes is in
-/// few hash tags, so that may well happen.
+/// Waits for a `WouldNotFit` status and applies the fix that it suggests. This status is likely with
+/// full nodes, whose data is concentrated in a few hash tags.
 async fn remedy_refused_layout(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let refusal = loop {
         tokio::time::sleep(READING).await;
-        // The API server may still be on its way back.
+        // The API server may still be recovering.
         let status = cluster.get().await.ok().and_then(|cr| cr.status);
         if let Some(status) = status.filter(|status| status.reason == "WouldNotFit") {
             break status.message;

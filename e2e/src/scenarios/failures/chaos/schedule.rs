@@ -1,5 +1,5 @@
-//! Generates the faults and their times from a seed only. Pure, so that a failed seed can be
-//! repeated.
+//! Generates faults and their timing from a seed. Deterministic, so that a failing seed can be
+//! replayed.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,7 +11,7 @@ use rand::{Rng as _, SeedableRng as _};
 /// Maximum number of faults in one round.
 const MOST: usize = 3;
 
-/// The wanted size of the cluster.
+/// The desired cluster size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Size {
     pub(crate) shards: u16,
@@ -19,7 +19,7 @@ pub struct Size {
 }
 
 impl Size {
-    /// The initial size of a cluster that gets failures. It survives the loss of any worker.
+    /// The initial size for runs with failures. Such a cluster survives the loss of any one worker.
     pub(crate) const FIRST: Self = Self { shards: 3, replicas: 1 };
 }
 
@@ -41,14 +41,14 @@ impl fmt::Display for Size {
     }
 }
 
-/// What the rounds of a run are made of.
+/// The kinds of faults in a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Mix {
     /// Failures of Pods, workers and the control plane.
     Failures,
-    /// Planned work, and failures of the operator and of backups. None of it may lose a write.
+    /// Planned work, plus operator and backup failures. None of these may lose a write.
     PlannedWork,
-    /// Each about half of the time.
+    /// Failures and planned work, with equal probability.
     Both,
 }
 
@@ -62,62 +62,62 @@ pub(crate) enum Who {
 /// A worker, by its index in the list of all workers.
 pub(crate) type WorkerAt = usize;
 
-/// A fault, or an action of a user. Those with a duration end by themselves.
+/// A fault or a user action. Variants with a duration are reverted when it expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fault {
     /// `kubectl delete pod`.
     Delete(Who),
     /// `kubectl delete pod --force`.
     ForceDelete(Who),
-    /// SIGKILL of the server.
+    /// Sends SIGKILL to the server.
     Kill(Who),
-    /// SIGSTOP of the server.
+    /// Sends SIGSTOP to the server.
     Pause(Who, Duration),
-    /// A script that only computes.
+    /// Blocks the server with a busy-looping script.
     Busy(Who, Duration),
     /// Drops all packets from and to the Pod.
     Isolate(Who, Duration),
-    /// Switches a worker off.
+    /// Powers off a worker.
     PowerOff(WorkerAt, Duration),
     /// Disconnects a worker from the network.
     Cut(WorkerAt, Duration),
     /// Cordons a worker.
     Cordon(WorkerAt, Duration),
-    /// Deletes the leading operator by force, or both.
+    /// Force-deletes the leader Pod, or both operator Pods.
     KillOperator { both: bool },
     /// Suspends the API server.
     HangApi(Duration),
     /// Changes the size of the cluster.
     Resize(Size),
-    /// A rolling replacement of all members.
+    /// A rolling restart of all members.
     Restart,
-    /// Planned work, or an obstacle for it.
+    /// Planned work, or a disruption to it.
     Planned(Work),
 }
 
-/// Planned work, or an obstacle for it. Those with a duration end by themselves.
+/// Planned work, or a disruption to it. Variants with a duration are reverted when it expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Work {
     /// `kubectl drain`, which gives up after this time.
     Drain(WorkerAt, Duration),
-    /// Asks once for the eviction of a member.
+    /// Sends a single eviction request for a member.
     Evict(Who),
     /// Requests a backup.
     Backup,
     /// Requests a backup, and sends SIGSTOP to its process.
     FreezeBackup(Duration),
-    /// SIGSTOP of the leading operator.
+    /// Sends SIGSTOP to the operator leader.
     FreezeOperator(Duration),
     /// Sets `spec.paused`.
     PauseCluster(Duration),
-    /// A quota that admits no new Pod.
+    /// A quota that blocks new Pods.
     Quota(Duration),
     /// Sets or removes `spec.balance`.
     Balance(bool),
 }
 
 impl Fault {
-    /// Whether it affects one Pod, which may have disappeared a moment before.
+    /// Whether the fault targets a single Pod, which may have just disappeared.
     pub(crate) fn is_about_a_member(self) -> bool {
         matches!(
             self,
@@ -132,8 +132,8 @@ impl Fault {
     }
 }
 
-/// Some faults, each some time after the previous one. Afterwards everything is repaired and the
-/// cluster has to become whole.
+/// A sequence of faults, each with a delay from the previous fault. Afterwards, all are repaired and
+/// the cluster must fully recover.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Round {
     pub number: usize,
@@ -153,7 +153,7 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// Returns the schedule of a seed for this many workers and a cluster of this initial size.
+    /// Creates the schedule for a seed, worker count and initial cluster size.
     pub(crate) fn new(seed: u64, workers: usize, size: Size, mix: Mix) -> Self {
         Self {
             rng: StdRng::seed_from_u64(seed),
@@ -226,9 +226,9 @@ impl Schedule {
                 self.size = Size { shards, replicas };
                 Fault::Resize(self.size)
             }
-            // Around the time after which a worker counts as lost.
+            // Partitions close to the threshold at which a worker is considered lost.
             19..=21 => Fault::Cut(worker, Duration::from_millis(self.rng.random_range(300..=3000))),
-            // Below and above the node timeout.
+            // Durations on both sides of the node timeout.
             22..=24 => {
                 Fault::Busy(Who::Primary(self.rng.random_range(0..self.size.shards)), self.seconds(1, 10))
             }
@@ -242,7 +242,7 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<Round> {
         self.number += 1;
-        // Planned work is safe by itself, so its rounds always combine several kinds.
+        // A single planned change is known to be safe, so always combine several.
         let fewest = if self.mix == Mix::PlannedWork { 2 } else { 1 };
         let faults = (0..self.rng.random_range(fewest..=MOST)).map(|_| (self.seconds(0, 6), self.fault()));
         let faults = faults.collect();

@@ -1,20 +1,19 @@
-//! Decides whether the cluster survives a fault at this moment. A fault that would take the last
-//! copy in sync is skipped, so that every acknowledged write must exist at the end, without an
-//! exception. Pure.
+//! Pure functions that decide whether the cluster can currently survive a fault. A fault that would
+//! remove the last in-sync copy is skipped, so every acknowledged write must exist at the end.
 //!
-//! A cut is also skipped if the majority of the slot owners would be behind it. They elect
-//! replacements for the primaries on the near side, which accept writes until they notice that they
-//! have no majority (one node timeout).
+//! A partition is also skipped if it would isolate a majority of the primaries. That majority would
+//! elect replacements for the remaining primaries, which keep accepting writes for one node timeout
+//! until they notice that they are in the minority.
 //!
-//! Such a write may have two copies on the near side, and is still lost when the primary of the far
-//! side returns. No election can prevent that (docs/repair/data-loss.md).
+//! Such a write can have two copies on the minority side and still be lost when the partition heals. No
+//! election can prevent that (docs/repair/data-loss.md).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use ledger::cluster_check::ClusterCheck;
 
-/// Whether every shard keeps a copy of all its data when the nodes in `gone` disappear. Those in
+/// Whether every shard keeps a full copy of its data when the nodes in `gone` disappear. The nodes in
 /// `doomed` are about to disappear anyway.
 pub(crate) fn keeps_a_copy_of_every_shard(
     check: &ClusterCheck,
@@ -29,13 +28,13 @@ pub(crate) fn keeps_a_copy_of_every_shard(
                 && shard.replicas.iter().all(|r| !gone.contains(&r.addr));
             let primary = shard.primary_addr.is_some_and(|addr| stays(&addr));
             let replica = shard.replicas.iter().any(|r| r.behind.is_none() && stays(&r.addr));
-            // An acknowledged write is on two nodes: on the primary and on one replica. One of them
-            // has to stay.
+            // An acknowledged write is on the primary and one replica. At least one of the two must
+            // survive.
             untouched || primary || (shard.primary_addr.is_some() && replica)
         })
 }
 
-/// Whether the nodes behind a cut do not have the majority of the slot owners.
+/// Whether the partitioned nodes include at most half of the primaries.
 pub(crate) fn near_side_decides(check: &ClusterCheck, behind: &BTreeSet<SocketAddr>) -> bool {
     let shards = check.shards();
     let far = shards.iter().filter_map(|s| s.primary_addr).filter(|addr| behind.contains(addr)).count();
@@ -57,8 +56,8 @@ mod tests {
         nodes.iter().map(|n| addr(*n)).collect()
     }
 
-    /// Returns a cluster of this many primaries, numbered from 1, each with a replica in sync: that
-    /// of `n` is `10 + n`. The nodes in `silent` do not reply.
+    /// Returns a cluster with primaries numbered from 1. Primary `n` has the in-sync replica `10 + n`.
+    /// The nodes in `silent` do not reply.
     fn cluster(primaries: usize, silent: &[usize]) -> ClusterCheck {
         let all: Vec<usize> = (1..=primaries).flat_map(|n| [n, 10 + n]).collect();
         let seen = all.iter().map(|n| {

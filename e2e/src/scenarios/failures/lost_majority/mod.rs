@@ -1,5 +1,5 @@
-//! Tests clusters that lose half of their primaries or more with one worker. They recover without a
-//! person, the primaries behind a cut stop accepting writes, and lost writes are reported.
+//! Tests clusters that lose at least half of their primaries with a single worker. They recover without
+//! manual intervention, partitioned primaries stop accepting writes, and lost writes are reported.
 
 pub(crate) mod round;
 
@@ -29,23 +29,23 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The shapes that Valkey cannot repair by itself on two workers.
+/// The cluster sizes that Valkey cannot repair on its own when running on two workers.
 pub(crate) const SHAPES: [Shape; 5] =
     [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(2, 1), Shape::fast(4, 1), Shape::fast(3, 1)];
 
-/// The longest gap while the leading operator stays.
+/// The maximum write gap if the operator leader survives.
 pub(crate) const GAP: Duration = Duration::from_secs(5);
-/// The same in the safe mode, which may wait for the node timeout.
+/// Like [`GAP`], but for `Safe` mode, which may wait for the node timeout.
 const SAFE_GAP: Duration = Duration::from_secs(10);
-/// The longest gap if the Lease has to expire first.
+/// The maximum write gap if the leader is lost too, so that its Lease must expire first.
 pub(crate) const GAP_WITH_LEADER: Duration = Duration::from_secs(20);
-/// The longest time for which two nodes accept writes for one slot in the fast mode.
+/// The maximum time for which two nodes may accept writes to the same slot in `Fast` mode.
 pub(crate) const OVERLAP: Duration = Duration::from_secs(3);
 /// Longer than the node timeout, after which nodes without a majority would answer `CLUSTERDOWN`.
 const PAST_NODE_TIMEOUT: Duration = Duration::from_secs(9);
-/// The time after which the cache gives up a shard.
+/// How long the cache waits before giving up on a lost shard.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(8);
-/// Limit for a new Pod to start and join.
+/// Timeout for a new Pod to start and join.
 const NEW_MEMBER: Duration = Duration::from_secs(15);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -91,7 +91,7 @@ fn judge(context: &TestContext, round: Round, outcome: &Outcome) -> Result<()> {
     if round.loss == WorkerLoss::Cable && round.with_most_primaries {
         ensure!(findings.fenced > 0, "no fence has refused a write");
     }
-    // A primary that has lost its power does not return, so nobody knows what it had.
+    // A primary that lost power never returns, so the operator cannot tell which writes it had.
     let is_to_report = round.loss == WorkerLoss::Cable && findings.lost > 0;
     let is_reported = reported.as_ref().is_some_and(|loss| loss.reason == "WritesLost");
     ensure!(
@@ -102,8 +102,8 @@ fn judge(context: &TestContext, round: Round, outcome: &Outcome) -> Result<()> {
     Ok(())
 }
 
-/// Cuts off one of two shards without replicas. A store waits for it and keeps serving the other
-/// shard. A cache gives it up.
+/// Partitions one of two shards that have no replicas. A data store waits for the shard and keeps
+/// serving the other. A cache gives up on it and recreates it empty.
 async fn shards_without_a_copy(context: &TestContext) -> Result<()> {
     let [lost, kept] = two_workers(context).await?;
     let store = context.cluster(spec_on([&lost, &kept], 2, 0, &json!({}))).await?;
@@ -159,7 +159,7 @@ async fn shards_without_a_copy(context: &TestContext) -> Result<()> {
     context.clean().await
 }
 
-/// Freezes the leader until the fence has closed, and later kills the replica. No write is refused.
+/// Freezes the leader until the fence trips, and later kills the replica. No write may be rejected.
 async fn silent_operator_and_dead_replica(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("stops the operator")?;
     let [first, second] = two_workers(context).await?;

@@ -1,4 +1,4 @@
-//! One round: clusters on two workers lose one of them at the same moment, and get it back.
+//! A single round, in which several clusters share two workers, and one worker fails and then returns.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -25,10 +25,11 @@ use crate::scenarios::failures::workers::{
     primary_on, wait_for_worker, worker_of_leader, workers_without_leader,
 };
 
-/// How long a cut lasts at least. Valkey's own election behind it is over by then.
+/// The minimum outage duration. It is long enough for the partitioned nodes to finish their own
+/// election.
 const SHORTEST_CUT: Duration = Duration::from_secs(10);
 
-/// A cluster to try.
+/// The size and failover mode of a cluster under test.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shape {
     pub(crate) shards: u16,
@@ -56,11 +57,11 @@ impl fmt::Display for Shape {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Round {
     pub(crate) loss: WorkerLoss,
-    /// Whether the leading operator runs on it.
+    /// Whether the lost worker hosts the operator leader.
     pub(crate) with_leader: bool,
-    /// Whether it has half of the primaries or more; otherwise it has half of them or fewer.
+    /// Whether the lost worker hosts at least half of the primaries. Otherwise it hosts at most half.
     pub(crate) with_most_primaries: bool,
-    /// Whether the nodes are nine tenths full, and a client overwrites their keys at full speed.
+    /// Whether the nodes are 90 % full while a client overwrites their keys at full speed.
     pub(crate) is_loaded: bool,
 }
 
@@ -73,14 +74,15 @@ impl fmt::Display for Round {
     }
 }
 
-/// What the loss has cost one cluster.
+/// The impact of the outage on one cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Outcome {
     pub(crate) shape: Shape,
-    /// The longest time without an acknowledged write, for a cluster client beside the API server.
+    /// The longest time without an acknowledged write, for a cluster client on the API server's side of
+    /// the partition.
     pub(crate) gap: Duration,
     pub(crate) findings: Findings,
-    /// `status.lastLoss` after the return of the worker.
+    /// `status.lastLoss` after the worker returns.
     pub(crate) reported: Option<DataLoss>,
 }
 
@@ -97,7 +99,7 @@ pub(super) fn spec_on(workers: [&str; 2], shards: u16, replicas: u16, failover: 
     })
 }
 
-/// Waits until the leader renews the fences of all primaries, and a standby can have seen that.
+/// Waits until the leader has renewed every primary's fence often enough for the standby to notice.
 pub(super) async fn wait_for_fences(cluster: &Cluster) -> Result<()> {
     let armed = cluster.primaries().await?.into_iter().map(async |pod| {
         let mut server = Server::of_pod(cluster, &pod).await?;
@@ -113,7 +115,8 @@ pub(super) async fn wait_for_fences(cluster: &Cluster) -> Result<()> {
 }
 
 impl Round {
-    /// Creates the clusters, takes the worker until all accept writes again, and deletes them.
+    /// Creates the clusters, takes the worker down until they all accept writes again, then restores
+    /// the worker and deletes the clusters.
     pub(crate) async fn run(self, context: &TestContext, shapes: &[Shape]) -> Result<Vec<Outcome>> {
         let sandbox = context.sandbox("takes power and cables from workers")?;
         let mut others = workers_without_leader(context).await?;
@@ -124,7 +127,7 @@ impl Round {
         for shape in shapes {
             clusters.push(self.prepare(context, *shape, &lost, &kept).await?);
         }
-        // The fences of `Safe` are settings, which nothing renews.
+        // In `Safe` mode the fence is a static setting that needs no renewal.
         let fast = shapes.iter().zip(&clusters).filter(|(shape, _)| !shape.is_safe);
         try_join_all(fast.map(|(_, (cluster, _))| wait_for_fences(cluster))).await?;
         let loads = clusters.iter().map(|(cluster, data)| Clients::start(context, cluster, data.as_ref()));
@@ -159,7 +162,7 @@ impl Round {
             cluster.ready(Instant::now(), LIMIT).await?;
             let findings = both_sides.finish(cluster).await?;
             if self.loss == WorkerLoss::Cable && findings.lost > 0 {
-                // The operator reports a loss one pass after it has found it.
+                // The operator reports a loss one reconciliation after detecting it.
                 let has_loss = |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|s| s.last_loss.is_some());
                 cluster.says("the status to report the lost writes", LIMIT, has_loss).await?;
             }
@@ -190,7 +193,8 @@ impl Round {
     }
 }
 
-/// Hands a shard over to this worker unless that has half of the primaries. They are spread evenly.
+/// Ensures that worker `to` hosts at least half of the primaries. They are spread evenly, so one
+/// planned failover is enough.
 async fn move_most_primaries(context: &TestContext, cluster: &Cluster, shape: Shape, to: &str) -> Result<()> {
     let workers = cluster.workers().await?;
     let is_there = |pod: &String| workers.get(pod).is_some_and(|worker| worker == to);

@@ -1,6 +1,5 @@
-//! Tests the return of a worker that was cut off, while several clusters have a primary on it.
-//! Roles go back to it only when its connections transmit data again, so that no write waits long
-//! for that.
+//! Tests the return of a partitioned worker that hosted primaries of several clusters. Primaries move
+//! back only once the worker's connections carry data again, so that writes do not stall.
 
 use std::time::{Duration, Instant};
 
@@ -19,32 +18,32 @@ use crate::scenarios::failures::workers::{
 use ledger::WriteReport;
 use sandbox::Sandbox;
 
-/// The environment variable with the number of returns, each observed by one cluster. If it is set,
-/// nothing else is tested.
+/// The environment variable that sets how many worker returns to measure, counting one per cluster. If
+/// it is set, nothing else is tested.
 const RETURNS: &str = "RETURNS";
-/// Number of clusters that observe one return together.
+/// The number of clusters that measure each return concurrently.
 const TOGETHER: usize = 5;
-/// How long the worker is cut off. TCP retransmits 12.6 s and 25.4 s after the cut: in between, its
-/// connections stall on a network that works.
+/// How long the worker is partitioned. TCP retransmits 12.6 s and 25.4 s after the partition starts, so
+/// healing it in between leaves connections stalled on a working network.
 const AWAY: Duration = Duration::from_secs(17);
 /// How long writes are observed after a return.
 const WATCHED: Duration = Duration::from_mins(1);
-/// The name of the mark at the return.
+/// The write checker mark that is set when the worker returns.
 pub(crate) const BACK: &str = "back";
 
-/// Returns the number of returns, if only they are to be tested.
+/// Returns the count from [`RETURNS`], if that variable is set.
 pub(crate) fn asked_for() -> Result<Option<usize>> {
     let Ok(text) = std::env::var(RETURNS) else { return Ok(None) };
     text.parse().map(Some).with_context(|| format!("{RETURNS}={text} is no number"))
 }
 
-/// Returns the longest time without an acknowledged write since the return.
+/// Returns the longest write gap since the worker returned.
 pub(crate) fn gap_since(report: &WriteReport) -> Result<Duration> {
     let back = report.mark_ms(BACK).context("the return was not marked")?;
     Ok(Duration::from_secs_f64(report.window(back, f64::INFINITY).longest_gap_ms / 1000.0))
 }
 
-/// Tests this many returns, and judges the longest gap.
+/// Measures `times` worker returns and checks the longest write gap.
 pub(crate) async fn check_returns(context: &TestContext, sandbox: &Sandbox, times: usize) -> Result<()> {
     let clusters = try_join_all((0..times.min(TOGETHER)).map(|_| formed_cluster(context, 1))).await?;
     let mut gaps = Vec::new();
@@ -65,7 +64,7 @@ pub(crate) async fn check_returns(context: &TestContext, sandbox: &Sandbox, time
     context.clean().await
 }
 
-/// Tests one return, and gives the longest gap of each cluster after it.
+/// Partitions and reconnects a worker, and returns each cluster's longest write gap afterwards.
 async fn measure_return(
     context: &TestContext,
     sandbox: &Sandbox,

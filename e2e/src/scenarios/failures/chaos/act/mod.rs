@@ -1,7 +1,7 @@
-//! Causes the faults of the schedule, as far as the cluster can survive them, and repairs
-//! everything at the end of a round.
+//! Injects the scheduled faults that the cluster can survive, and repairs everything at the end of each
+//! round.
 //!
-//! May cause any fault that the sandbox offers.
+//! Any fault that the sandbox supports can be injected.
 
 mod planned;
 
@@ -26,15 +26,15 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// Limit until the workers are Ready and the API server replies after a repair.
+/// Timeout for the workers to become Ready and the API server to respond after a repair.
 const MENDED: Duration = Duration::from_mins(2);
-/// Computes for as many seconds as its argument says. It needs both clocks: `TIME` stands still for
-/// the first 5 s of a script, and CPU time runs slowly on a busy machine.
+/// A Lua script that busy-loops for `ARGV[1]` seconds. It checks both clocks, because `TIME` is frozen
+/// for a script's first 5 s and CPU time advances slowly on a busy machine.
 const BUSY: &str = "local function now() return server.call('TIME')[1] end
     local seconds, time, used = tonumber(ARGV[1]), now(), os.clock()
     while now() - time < seconds and os.clock() - used < seconds do end";
 
-/// Causes faults in one cluster.
+/// Injects faults into one cluster.
 pub(crate) struct FaultInjector<'a> {
     context: &'a TestContext,
     sandbox: &'a Sandbox,
@@ -56,7 +56,7 @@ enum Mending {
     Cordon(String),
     Pause,
     Quota,
-    /// A script ends by itself.
+    /// The fault is a busy script, which ends on its own.
     Nothing,
 }
 
@@ -64,12 +64,12 @@ enum Mending {
 #[derive(Default)]
 struct RoundState {
     broken: Vec<ActiveFault>,
-    /// Members that were killed or deleted by force, and may end at any moment.
+    /// Members that were killed or force-deleted and may exit at any moment.
     doomed: BTreeSet<SocketAddr>,
 }
 
 impl<'a> FaultInjector<'a> {
-    /// Returns an actor for this cluster and all workers.
+    /// Creates an injector for `cluster` and all workers.
     ///
     /// # Errors
     /// If the workers cannot be listed.
@@ -88,10 +88,10 @@ impl<'a> FaultInjector<'a> {
         self.workers.len()
     }
 
-    /// Runs one round: causes its faults, then repairs everything.
+    /// Runs one round: injects its faults, then repairs everything.
     ///
     /// # Errors
-    /// If a fault cannot be caused or repaired.
+    /// If a fault cannot be injected or repaired.
     pub(crate) async fn act(&mut self, round: &Round) -> Result<()> {
         let mut scene = RoundState::default();
         for (after, fault) in &round.faults {
@@ -112,7 +112,7 @@ impl<'a> FaultInjector<'a> {
         self.stands().await
     }
 
-    /// Waits for this time, and repairs each fault that has lasted long enough.
+    /// Sleeps for `time`, repairing faults as they expire.
     async fn pass(&self, time: Duration, scene: &mut RoundState) -> Result<()> {
         let end = Instant::now() + time;
         loop {
@@ -133,7 +133,7 @@ impl<'a> FaultInjector<'a> {
         }
     }
 
-    /// Causes one fault, or returns why it is skipped.
+    /// Injects one fault, or returns the reason for skipping it.
     async fn one(&mut self, fault: Fault, scene: &mut RoundState) -> Result<Option<String>> {
         if scene.is_blind() {
             return Ok(Some("the API server hangs".to_owned()));
@@ -159,7 +159,7 @@ impl<'a> FaultInjector<'a> {
                 let Some((_, pod)) = self.find(target).await? else { return Ok(Some(not_found(target))) };
                 let (mut server, seconds) =
                     (Server::at(self.cluster, pod.addr).await?, time.as_secs_f64().to_string());
-                // The reply does not matter: a primary that is deposed may never send it.
+                // Ignore the reply, because a demoted primary may never send it.
                 tokio::spawn(async move { server.attempt(&["EVAL", BUSY, "0", &seconds]).await });
                 scene.break_for(time, Mending::Nothing);
             }
@@ -248,7 +248,7 @@ impl<'a> FaultInjector<'a> {
         self.workers.get(at).cloned().context("there is no such worker")
     }
 
-    /// Returns a running member that has this role now.
+    /// Returns a responsive member that currently has the target role.
     async fn find(&self, target: Who) -> Result<Option<(String, Member)>> {
         let check = self.cluster.check().await?;
         let leads: Vec<SocketAddr> = check.shards().iter().filter_map(|s| s.primary_addr).collect();
@@ -299,7 +299,7 @@ struct Member {
 }
 
 impl RoundState {
-    /// Whether the API server hangs, so that nothing can be looked up.
+    /// Whether the API server is suspended, which blocks all lookups.
     fn is_blind(&self) -> bool {
         self.broken.iter().any(|b| matches!(b.mend, Mending::Api(_)))
     }
@@ -310,7 +310,7 @@ impl RoundState {
         self.broken.iter().filter(move |b| !blind || matches!(b.mend, Mending::Api(_)))
     }
 
-    /// Returns the index of a fault that has to be repaired now.
+    /// Returns the index of a fault that is due for repair.
     fn due(&self) -> Option<usize> {
         let (blind, now) = (self.is_blind(), Instant::now());
         self.broken.iter().position(|b| b.until <= now && (!blind || matches!(b.mend, Mending::Api(_))))

@@ -1,4 +1,4 @@
-//! Starts the planned work of the schedule, and puts obstacles in its way.
+//! Starts the schedule's planned work and the disruptions that interfere with it.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ use crate::harness::{fault_guard, quota};
 use crate::scenarios::failures::chaos::schedule::Work;
 use crate::scenarios::transfer::steps::request_backup;
 
-/// Limit until a requested backup runs. Other work of the round may hold it back for longer.
+/// Timeout for a requested backup to start. Other work in the round may delay it beyond this.
 const BACKUP_STARTS: Duration = Duration::from_secs(10);
-/// The longest time for which a backup runs before it freezes, in milliseconds.
+/// The maximum time that a backup runs before it is frozen, in milliseconds.
 const MOST_BEFORE_FREEZE_MS: u64 = 1500;
 
 impl FaultInjector<'_> {
@@ -37,7 +37,7 @@ impl FaultInjector<'_> {
             Work::Backup => drop(request_backup(self.cluster).await?),
             Work::FreezeBackup(time) => {
                 let backup = self.start_backup().await?;
-                // At a random point of the copy.
+                // Freeze the backup at a random point.
                 tokio::time::sleep(Duration::from_millis(rand::random_range(0..MOST_BEFORE_FREEZE_MS))).await;
                 scene.break_for(time, Mending::Machine(fault_guard::suspend_server(self.sandbox, backup)?));
             }
@@ -63,7 +63,8 @@ impl FaultInjector<'_> {
         Ok(None)
     }
 
-    /// Cordons a worker, and leaves `kubectl drain` running for this time. It may well not finish.
+    /// Cordons a worker and runs `kubectl drain` in the background for up to `time`. The drain may not
+    /// finish.
     async fn start_drain(&self, worker: &str, time: Duration) -> Result<()> {
         self.context.kubectl(&["cordon", worker]).await?;
         let members = format!("--pod-selector={}={}", labels::CLUSTER, self.cluster.name);
