@@ -30,13 +30,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// The maximum write gap, the same as for any crash.
 const GAP: Duration = Duration::from_millis(250);
 /// The maximum write gap if the standby has to act. It first gives the leader 0.3 s.
-const BY_THE_STANDBY: Duration = Duration::from_millis(700);
+const STANDBY_GAP: Duration = Duration::from_millis(700);
 /// The maximum write gap with Valkey's own election, which starts after the node timeout.
-const ELECTED: Duration = Duration::from_millis(NODE_TIMEOUT_MS as u64 + 3000);
+const ELECTION_GAP: Duration = Duration::from_millis(NODE_TIMEOUT_MS as u64 + 3000);
 /// How long to wait for the Lease to expire before killing servers.
-const LEASE: Duration = Duration::from_secs(14);
+const LEASE_EXPIRY: Duration = Duration::from_secs(14);
 /// Interval between two failures.
-const BETWEEN: Duration = Duration::from_secs(3);
+const KILL_INTERVAL: Duration = Duration::from_secs(3);
 /// How long etcd is suspended, and how long it runs in between.
 const PULSE: Duration = Duration::from_millis(700);
 /// The number of times that etcd is suspended.
@@ -46,8 +46,8 @@ async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("stops parts of the control plane")?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    api_away(context, sandbox, &cluster).await.context("the API server hangs")?;
-    with_the_leader(context, &cluster).await.context("the leading operator dies, too")?;
+    api_server_outage(context, sandbox, &cluster).await.context("the API server hangs")?;
+    kill_leader_and_primary(context, &cluster).await.context("the leading operator dies, too")?;
     if context.suite == Suite::Ci {
         return Ok(());
     }
@@ -56,8 +56,8 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Kills two primaries, one after another, while the API server hangs and the lease has expired.
-async fn api_away(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
-    let away = match context.suite {
+async fn api_server_outage(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
+    let outage = match context.suite {
         Suite::Ci => Duration::from_secs(30),
         Suite::Full => Duration::from_mins(2),
     };
@@ -70,14 +70,14 @@ async fn api_away(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -
     let after =
         outage_report::measure_fault(context, cluster, (3, 1), "API server away", async |load: &Load| {
             let hung = suspend_component(sandbox, "kube-apiserver")?;
-            tokio::time::sleep(LEASE).await;
+            tokio::time::sleep(LEASE_EXPIRY).await;
             for server in &servers {
                 load.mark("death");
                 sandbox.signal_running(server, nix::sys::signal::Signal::SIGKILL)?;
-                tokio::time::sleep(BETWEEN).await;
+                tokio::time::sleep(KILL_INTERVAL).await;
             }
             load.flowing().await.context("without the API server")?;
-            tokio::time::sleep(away.saturating_sub(LEASE + 2 * BETWEEN)).await;
+            tokio::time::sleep(outage.saturating_sub(LEASE_EXPIRY + 2 * KILL_INTERVAL)).await;
             hung.repair()?;
             for (shard, former) in (0..).zip(&names) {
                 wait_for_role_label(cluster, shard, &wait_for_new_primary(cluster, shard, former).await?)
@@ -131,7 +131,7 @@ async fn slow_etcd(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) 
 
 /// Kills the operator leader and a primary at the same time. The standby sees the failure and acts
 /// without waiting for the Lease.
-async fn with_the_leader(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn kill_leader_and_primary(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let mut gaps = Vec::new();
     for round in 0..context.times(1, 5) {
         let shard = u16::try_from(round % 3)?;
@@ -157,7 +157,7 @@ async fn with_the_leader(context: &TestContext, cluster: &Cluster) -> Result<()>
         operator_install::scale_operator(&context.client, 2).await?;
     }
     let gap = median(gaps);
-    ensure!(gap <= context.bound(BY_THE_STANDBY), "a gap of {gap:?}");
+    ensure!(gap <= context.bound(STANDBY_GAP), "a gap of {gap:?}");
     Ok(())
 }
 
@@ -177,6 +177,6 @@ async fn no_operator(context: &TestContext, cluster: &Cluster) -> Result<()> {
     // Restore two operators for the next scenario, whatever the result.
     operator_install::scale_operator(&context.client, 2).await?;
     let gap = result?.gap();
-    ensure!(gap <= context.bound(ELECTED), "a gap of {gap:?}");
+    ensure!(gap <= context.bound(ELECTION_GAP), "a gap of {gap:?}");
     Ok(())
 }

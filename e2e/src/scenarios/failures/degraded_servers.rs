@@ -32,13 +32,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// How long the slow server is suspended each time, well below the node timeout.
-const STILL: Duration = Duration::from_millis(700);
+const SUSPEND_TIME: Duration = Duration::from_millis(700);
 /// How long the slow server runs in between.
-const RUNS: Duration = Duration::from_millis(100);
+const RUN_TIME: Duration = Duration::from_millis(100);
 /// A script that ends only when it is killed.
 const FOREVER: &str = "while true do end";
 /// Timeout for a healthy node's reply.
-const ANSWER: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A user that can re-enable the operator's user, which this scenario disables. The operator ignores
 /// users whose names start with an underscore.
 const HELPER: &str = "_helper";
@@ -48,57 +48,57 @@ const KEYS: (usize, usize) = (100_000, 20);
 /// responds to clients about every 20 ms.
 const KEY_LOAD_DELAY: &str = "600";
 /// The shard whose primary is slow.
-const SLOW: u16 = 0;
+const SLOW_SHARD: u16 = 0;
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("makes a server slow")?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let slow = cluster.primary_of(SLOW).await?;
+    let slow = cluster.primary_of(SLOW_SHARD).await?;
     let busy = cluster.replica_of(1, &cluster.primary_of(1).await?).await?;
-    let closed = cluster.replica_of(2, &cluster.primary_of(2).await?).await?;
+    let locked = cluster.replica_of(2, &cluster.primary_of(2).await?).await?;
     let before = cluster.uids().await?;
     let load = Load::start(context, &cluster).await?;
     load.mark("sick");
     let server = running_server(context, &cluster, &slow).await?;
     let script = begin_script(&cluster, &busy).await?;
-    let mut helper = disable_operator(&cluster, &closed).await?;
+    let mut helper = disable_operator(&cluster, &locked).await?;
     let words =
-        [(&slow, "slow responses"), (&busy, "busy with a script"), (&closed, "failed to authenticate")];
-    let named = cluster.says("all three to be named", LIMIT, |cr| {
-        words.iter().all(|(pod, what)| is_named_as_degraded(cr, pod, what))
+        [(&slow, "slow responses"), (&busy, "busy with a script"), (&locked, "failed to authenticate")];
+    let reported = cluster.says("all three to be named", LIMIT, |cr| {
+        words.iter().all(|(pod, what)| is_reported_degraded(cr, pod, what))
     });
     let took = tokio::select! {
         result = suspend_repeatedly(sandbox, &server) => bail!("it does not limp any more: {result:?}"),
-        took = named => took,
+        took = reported => took,
     };
     // Restore the servers, whatever the result.
     load.mark("well");
-    let well = Instant::now();
-    let said = cluster.get().await?.status.unwrap_or_default();
-    helper.call(&["ACL", "SETUSER", OPERATOR_USER, "on"], ANSWER).await?;
-    open(&cluster, &busy).await?.call(&["SCRIPT", "KILL"], ANSWER).await?;
+    let recovered_at = Instant::now();
+    let status = cluster.get().await?.status.unwrap_or_default();
+    helper.call(&["ACL", "SETUSER", OPERATOR_USER, "on"], REPLY_TIMEOUT).await?;
+    open(&cluster, &busy).await?.call(&["SCRIPT", "KILL"], REPLY_TIMEOUT).await?;
     drop(script);
     let took = took?;
     cluster.whole(3, 1, LIMIT).await.context("they are well again")?;
-    cluster.ready(well, LIMIT).await?;
+    cluster.ready(recovered_at, LIMIT).await?;
     context.say(format_args!(
         "named after {:.1} s ({}: {}), Ready {:.1} s after they were well",
         took.as_secs_f64(),
-        said.reason,
-        said.message,
-        well.elapsed().as_secs_f64()
+        status.reason,
+        status.message,
+        recovered_at.elapsed().as_secs_f64()
     ));
     if context.suite == Suite::Full {
         without_bus(context, sandbox, &cluster).await.context("one does not hear the others")?;
     }
     ensure!(cluster.uids().await? == before, "Pods were replaced: there were {before:?}");
-    ensure!(cluster.primary_of(SLOW).await? == slow, "{slow} was slow, and leads no more");
+    ensure!(cluster.primary_of(SLOW_SHARD).await? == slow, "{slow} was slow, and leads no more");
     // Clear the operator's failed logins, which were intentional.
     denied_commands::clear_acl_logs(&cluster).await?;
     let (report, _) = load.end(context, "sick servers").await?;
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
-    let gap = gap_outside(&report, &Slots::share(SLOW, 3));
+    let gap = gap_outside(&report, &Slots::share(SLOW_SHARD, 3));
     context.say(format_args!("longest gap of the other shards: {} ms", gap.as_millis()));
     ensure!(
         gap < context.bound(GAP),
@@ -118,7 +118,7 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
     let slowly = json!({ "key-load-delay": KEY_LOAD_DELAY, "loading-process-events-interval-bytes": "1024" });
     cluster.change(json!({ "shards": 3, "replicas": 2, "config": slowly })).await?;
     let began = Instant::now();
-    let new = |cr: &ValkeyCluster| is_named_as_degraded(cr, "-2", "loading data");
+    let new = |cr: &ValkeyCluster| is_reported_degraded(cr, "-2", "loading data");
     let took = cluster.says("the status to name those that load", LIMIT, new).await?;
     cluster.whole(3, 2, LIMIT).await.context("they have loaded")?;
     cluster.ready(began, LIMIT).await?;
@@ -138,25 +138,25 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
 
 /// Tests a replica that has lost the cluster bus. It rejects client commands but keeps replicating.
 async fn without_bus(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
-    let pod = cluster.replica_of(SLOW, &cluster.primary_of(SLOW).await?).await?;
+    let pod = cluster.replica_of(SLOW_SHARD, &cluster.primary_of(SLOW_SHARD).await?).await?;
     let worker = cluster.workers().await?.remove(&pod).with_context(|| format!("{pod} is on no worker"))?;
     let filtered = block_port(sandbox, &worker, cluster.address(&pod).await?.ip(), BUS_PORT)?;
-    let named = |cr: &ValkeyCluster| is_named_as_degraded(cr, &pod, "CLUSTERDOWN");
-    let took = cluster.says("the status to say that it turns clients away", LIMIT, named).await?;
-    let well = Instant::now();
+    let reported = |cr: &ValkeyCluster| is_reported_degraded(cr, &pod, "CLUSTERDOWN");
+    let took = cluster.says("the status to say that it turns clients away", LIMIT, reported).await?;
+    let recovered_at = Instant::now();
     filtered.repair()?;
     cluster.whole(3, 1, LIMIT).await?;
-    cluster.ready(well, LIMIT).await?;
+    cluster.ready(recovered_at, LIMIT).await?;
     context.say(format_args!(
         "{pod} was named after {:.1} s without the bus, Ready {:.1} s after it was back",
         took.as_secs_f64(),
-        well.elapsed().as_secs_f64()
+        recovered_at.elapsed().as_secs_f64()
     ));
     Ok(())
 }
 
 /// Whether the `Degraded` condition has a message about `pod` that contains `what`.
-fn is_named_as_degraded(cr: &ValkeyCluster, pod: &str, what: &str) -> bool {
+fn is_reported_degraded(cr: &ValkeyCluster, pod: &str, what: &str) -> bool {
     let conditions = cr.status.iter().flat_map(|s| &s.conditions);
     let degraded = conditions.filter(|c| c.type_ == "Degraded").flat_map(|c| c.message.split("; "));
     degraded.into_iter().any(|part| part.contains(pod) && part.contains(what))
@@ -166,9 +166,9 @@ fn is_named_as_degraded(cr: &ValkeyCluster, pod: &str, what: &str) -> bool {
 async fn suspend_repeatedly(sandbox: &Sandbox, server: &Running) -> Result<()> {
     loop {
         let stopped = suspend_server(sandbox, server.clone())?;
-        tokio::time::sleep(STILL).await;
+        tokio::time::sleep(SUSPEND_TIME).await;
         stopped.repair()?;
-        tokio::time::sleep(RUNS).await;
+        tokio::time::sleep(RUN_TIME).await;
     }
 }
 
@@ -185,18 +185,18 @@ async fn begin_script(cluster: &Cluster, pod: &str) -> Result<tokio::task::JoinH
 /// can re-enable it.
 async fn disable_operator(cluster: &Cluster, pod: &str) -> Result<Connection> {
     let at = cluster.address(pod).await?;
-    let mut connection = Connection::open(&cluster.access().await?, at, ANSWER).await?;
+    let mut connection = Connection::open(&cluster.access().await?, at, REPLY_TIMEOUT).await?;
     let user = ["ACL", "SETUSER", HELPER, "on", "nopass", "+acl|setuser", "+client|kill"];
     // Otherwise the operator would use an open connection to re-enable its user.
     let disconnect = ["CLIENT", "KILL", "USER", OPERATOR_USER];
     let commands: [&[&str]; 4] =
         [&user, &["AUTH", HELPER, "none"], &["ACL", "SETUSER", OPERATOR_USER, "off"], &disconnect];
-    for answer in connection.pipeline(&commands, ANSWER).await? {
+    for answer in connection.pipeline(&commands, REPLY_TIMEOUT).await? {
         ensure!(answer.error().is_none(), "{pod}: {:?}", answer.error());
     }
     Ok(connection)
 }
 
 async fn open(cluster: &Cluster, pod: &str) -> Result<Connection> {
-    Ok(Connection::open(&cluster.open_access(), cluster.address(pod).await?, ANSWER).await?)
+    Ok(Connection::open(&cluster.open_access(), cluster.address(pod).await?, REPLY_TIMEOUT).await?)
 }

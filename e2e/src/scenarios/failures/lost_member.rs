@@ -22,10 +22,10 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The maximum delay between full recovery and the `Ready` condition.
-const SAID: Duration = Duration::from_secs(1);
+const MAX_READY_DELAY: Duration = Duration::from_secs(1);
 
 /// Why the sandbox is needed.
-const KILLS: &str = "kills processes on workers";
+const SANDBOX_REASON: &str = "kills processes on workers";
 
 /// One way to lose a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,8 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     let mut broken = Vec::new();
     for loss in [Loss::ReplicaDeleted, Loss::PrimaryDeleted, Loss::ReplicaKilled, Loss::PrimaryKilled] {
-        if let (Loss::ReplicaKilled | Loss::PrimaryKilled, Err(why)) = (loss, context.sandbox(KILLS)) {
+        if let (Loss::ReplicaKilled | Loss::PrimaryKilled, Err(why)) = (loss, context.sandbox(SANDBOX_REASON))
+        {
             context.leave_out(&format!("heal {loss:?}"), &why);
             continue;
         }
@@ -78,7 +79,7 @@ async fn lose(context: &TestContext, cluster: &Cluster, loss: Loss) -> Result<()
     .await?;
     context.say(after.history.summary());
     let late = after.ready.saturating_sub(after.whole);
-    ensure!(late < context.bound(SAID), "Ready {late:?} after the cluster was whole");
+    ensure!(late < context.bound(MAX_READY_DELAY), "Ready {late:?} after the cluster was whole");
     match loss {
         // Writes that a killed primary had not replicated are lost; their number is reported above.
         Loss::PrimaryKilled => Ok(()),

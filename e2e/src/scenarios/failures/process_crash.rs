@@ -34,11 +34,11 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// The maximum time between acknowledged writes on any of the write checker's connections.
 const GAP: Duration = Duration::from_millis(250);
 /// Timeout for a healthy server's reply.
-const ANSWER: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Gives the server a new epoch, which makes it rewrite `nodes.conf`.
 const BUMP: [&str; 2] = ["CLUSTER", "BUMPEPOCH"];
 /// An argument size in bytes that exceeds the servers' memory limit.
-const LARGE: usize = 400 << 20;
+const OVERSIZED_BYTES: usize = 400 << 20;
 
 /// A way in which a single primary fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,38 +56,38 @@ async fn run(context: &TestContext) -> Result<()> {
     // With two replicas, one is promoted and the other replicates from it.
     match context.suite {
         Suite::Full => check_every_failure(context, 2).await,
-        Suite::Ci => repeat_failure(context, &Shape::of(context, 2).await?, Death::Killed).await,
+        Suite::Ci => repeat_failure(context, &TestCluster::with_data(context, 2).await?, Death::Killed).await,
     }
     .context("3x2")
 }
 
 /// Tests every kind of failure with `replicas` replicas per shard.
 async fn check_every_failure(context: &TestContext, replicas: usize) -> Result<()> {
-    let cluster = Shape::of(context, replicas).await?;
+    let cluster = TestCluster::with_data(context, replicas).await?;
     for death in [Death::Killed, Death::ForceDeleted] {
         repeat_failure(context, &cluster, death).await?;
     }
     check_confirmed_writes(context, &cluster, Death::Killed).await?;
-    let gap = one_primary(context, &cluster, 0, Death::DiskFull).await.context("no room for nodes.conf")?;
+    let gap = fail_primary(context, &cluster, 0, Death::DiskFull).await.context("no room for nodes.conf")?;
     ensure!(gap <= context.bound(GAP), "no room for nodes.conf: a gap of {gap:?}");
-    whole_shard(context, &cluster).await.context("a whole shard")?;
-    all_primaries(context, &cluster).await.context("all primaries")?;
-    all_pods(context, &cluster).await.context("all Pods")?;
-    let small = Shape::small(context, replicas).await?;
+    kill_shard(context, &cluster).await.context("a whole shard")?;
+    kill_all_primaries(context, &cluster).await.context("all primaries")?;
+    kill_all_pods(context, &cluster).await.context("all Pods")?;
+    let small = TestCluster::small(context, replicas).await?;
     repeat_failure(context, &small, Death::OutOfMemory).await?;
     check_confirmed_writes(context, &small, Death::OutOfMemory).await
 }
 
 /// A three-shard cluster and its number of replicas per shard.
-struct Shape {
+struct TestCluster {
     cluster: Cluster,
     replicas: usize,
 }
 
-impl Shape {
+impl TestCluster {
     /// Creates a cluster with data in shard 0, which each kind of failure hits first.
-    async fn of(context: &TestContext, replicas: usize) -> Result<Self> {
-        let shape = Self::with(context, replicas, json!({ "shards": 3, "replicas": replicas })).await?;
+    async fn with_data(context: &TestContext, replicas: usize) -> Result<Self> {
+        let shape = Self::create(context, replicas, json!({ "shards": 3, "replicas": replicas })).await?;
         fill_one_shard(&shape.cluster, 0).await?;
         Ok(shape)
     }
@@ -98,10 +98,10 @@ impl Shape {
         let config = json!({ "maxmemory": "0", "maxmemory-clients": "0" });
         let spec = json!({ "shards": 3, "replicas": replicas, "config": config,
             "resources": { "limits": { "memory": "96Mi" } } });
-        Self::with(context, replicas, spec).await
+        Self::create(context, replicas, spec).await
     }
 
-    async fn with(context: &TestContext, replicas: usize, spec: Value) -> Result<Self> {
+    async fn create(context: &TestContext, replicas: usize, spec: Value) -> Result<Self> {
         let cluster = context.cluster(spec).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
         Ok(Self { cluster, replicas })
@@ -113,21 +113,26 @@ impl Shape {
 }
 
 /// Repeats one failure as many times as the suite requires, and checks the median write gap.
-async fn repeat_failure(context: &TestContext, cluster: &Shape, death: Death) -> Result<()> {
+async fn repeat_failure(context: &TestContext, cluster: &TestCluster, death: Death) -> Result<()> {
     let mut gaps = Vec::new();
     for round in 0..context.times(1, 10) {
         let shard = u16::try_from(round % 3)?;
-        gaps.push(one_primary(context, cluster, shard, death).await.with_context(|| format!("{death:?}"))?);
+        gaps.push(fail_primary(context, cluster, shard, death).await.with_context(|| format!("{death:?}"))?);
     }
     let median = median(gaps);
-    let of = cluster.replicas;
-    context.say(format_args!("{death:?}, 3x{of}: median of the longest gaps {median:?}"));
-    ensure!(median <= context.bound(GAP), "{death:?}, 3x{of}: a gap of {median:?}");
+    let replica_count = cluster.replicas;
+    context.say(format_args!("{death:?}, 3x{replica_count}: median of the longest gaps {median:?}"));
+    ensure!(median <= context.bound(GAP), "{death:?}, 3x{replica_count}: a gap of {median:?}");
     Ok(())
 }
 
 /// Makes one primary fail, and returns the longest write gap.
-async fn one_primary(context: &TestContext, shape: &Shape, shard: u16, death: Death) -> Result<Duration> {
+async fn fail_primary(
+    context: &TestContext,
+    shape: &TestCluster,
+    shard: u16,
+    death: Death,
+) -> Result<Duration> {
     let load = Load::start(context, &shape.cluster).await?;
     let after = crash(context, shape, load, shard, death, "").await?;
     if death == Death::ForceDeleted {
@@ -138,7 +143,7 @@ async fn one_primary(context: &TestContext, shape: &Shape, shard: u16, death: De
 }
 
 /// Checks that no write confirmed by a replica is lost.
-async fn check_confirmed_writes(context: &TestContext, shape: &Shape, death: Death) -> Result<()> {
+async fn check_confirmed_writes(context: &TestContext, shape: &TestCluster, death: Death) -> Result<()> {
     for round in 0..context.times(1, 3) {
         let load = Load::confirmed(context, &shape.cluster).await?;
         let after = crash(context, shape, load, u16::try_from(round)?, death, ", writes with WAIT 1").await?;
@@ -149,7 +154,7 @@ async fn check_confirmed_writes(context: &TestContext, shape: &Shape, death: Dea
 
 async fn crash(
     context: &TestContext,
-    shape: &Shape,
+    shape: &TestCluster,
     load: Load,
     shard: u16,
     death: Death,
@@ -193,18 +198,18 @@ async fn fill_disk(context: &TestContext, cluster: &Cluster, (shard, name): (u16
     let exec = ["exec", "-n", &cluster.namespace, name, "-c", "server", "--", "sh", "-c", fill];
     context.kubectl(&exec).await.context("/dev/shm is not full")?;
     let addr = cluster.address(name).await?;
-    let mut connection = Connection::open(&cluster.open_access(), addr, ANSWER).await?;
+    let mut connection = Connection::open(&cluster.open_access(), addr, REPLY_TIMEOUT).await?;
     // The connection drops when the server exits.
-    let Ok(answer) = connection.call(&BUMP, ANSWER).await else { return Ok(()) };
+    let Ok(answer) = connection.call(&BUMP, REPLY_TIMEOUT).await else { return Ok(()) };
     ensure!(
         answer.text().is_some_and(|text| text.starts_with("STILL")),
         "{name} has nowhere to write its list of nodes, and answers {answer:?}"
     );
     // The server already has the highest epoch, so bump another node's epoch to make it save the file.
     let other = cluster.address(&cluster.primary_of((shard + 1) % 3).await?).await?;
-    Connection::open(&cluster.open_access(), other, ANSWER).await?.call(&BUMP, ANSWER).await?;
+    Connection::open(&cluster.open_access(), other, REPLY_TIMEOUT).await?.call(&BUMP, REPLY_TIMEOUT).await?;
     eventually("the server without room to end", LIMIT, async || {
-        let answer = connection.call(&["PING"], ANSWER).await;
+        let answer = connection.call(&["PING"], REPLY_TIMEOUT).await;
         ensure!(answer.is_err(), "{name} answers {answer:?}");
         Ok(())
     })
@@ -216,17 +221,19 @@ async fn fill_disk(context: &TestContext, cluster: &Cluster, (shard, name): (u16
 async fn out_of_memory(cluster: &Cluster, name: &str) -> Result<()> {
     let addr = cluster.address(name).await?;
     let mut socket = (cluster.open_access().connector)(addr).await?;
-    let header = format!("*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n${LARGE}\r\n");
+    let header = format!("*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n${OVERSIZED_BYTES}\r\n");
     let send = async {
         socket.write_all(header.as_bytes()).await?;
         let chunk = vec![b'x'; 1 << 20];
-        for _ in 0..(LARGE >> 20) {
+        for _ in 0..(OVERSIZED_BYTES >> 20) {
             socket.write_all(&chunk).await?;
         }
         Ok::<(), std::io::Error>(())
     };
     match tokio::time::timeout(LIMIT, send).await.context("the server neither takes the argument nor dies")? {
-        Ok(()) => bail!("{name} took an argument of {LARGE} bytes in a container that may have far less"),
+        Ok(()) => {
+            bail!("{name} took an argument of {OVERSIZED_BYTES} bytes in a container that may have far less")
+        }
         // The connection drops when the server is killed.
         Err(_) => Ok(()),
     }
@@ -234,12 +241,12 @@ async fn out_of_memory(cluster: &Cluster, name: &str) -> Result<()> {
 
 /// Kills all members of a shard. Its data is lost, but the other shards keep serving and the shard
 /// comes back empty.
-async fn whole_shard(context: &TestContext, shape: &Shape) -> Result<()> {
+async fn kill_shard(context: &TestContext, shape: &TestCluster) -> Result<()> {
     let cluster = &shape.cluster;
     let members = members_of(cluster, 1).await?;
     functions_and_databases::load_function(cluster).await?;
-    let strike = async |_: &Load| kill_all(context, cluster, &members).await;
-    outage_report::measure_fault(context, cluster, shape.size(), "a whole shard", strike).await?;
+    let inject = async |_: &Load| kill_all(context, cluster, &members).await;
+    outage_report::measure_fault(context, cluster, shape.size(), "a whole shard", inject).await?;
     functions_and_databases::function_is_everywhere(cluster).await?;
     let args = ["get", "events", "-n", &cluster.namespace, "--field-selector=reason=ShardLost", "-o", "name"];
     eventually("the event ShardLost", LIMIT, async || {
@@ -251,19 +258,19 @@ async fn whole_shard(context: &TestContext, shape: &Shape) -> Result<()> {
 
 /// Kills all primaries. No node is left to vote, so the replicas take over when their primaries are
 /// proven dead.
-async fn all_primaries(context: &TestContext, shape: &Shape) -> Result<()> {
+async fn kill_all_primaries(context: &TestContext, shape: &TestCluster) -> Result<()> {
     let cluster = &shape.cluster;
     let mut names = Vec::new();
     for shard in 0..3 {
         names.push(cluster.primary_of(shard).await?);
     }
-    let strike = async |_: &Load| kill_all(context, cluster, &names).await;
-    outage_report::measure_fault(context, cluster, shape.size(), "all primaries", strike).await.map(drop)
+    let inject = async |_: &Load| kill_all(context, cluster, &names).await;
+    outage_report::measure_fault(context, cluster, shape.size(), "all primaries", inject).await.map(drop)
 }
 
 /// Kills all Pods. The cluster restarts empty. There is no write load, because a client that knows only
 /// the old addresses could not reconnect.
-async fn all_pods(context: &TestContext, shape: &Shape) -> Result<()> {
+async fn kill_all_pods(context: &TestContext, shape: &TestCluster) -> Result<()> {
     let cluster = &shape.cluster;
     let names: Vec<String> = cluster.pods().await?.into_keys().collect();
     let began = Instant::now();

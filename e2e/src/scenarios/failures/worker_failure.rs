@@ -43,39 +43,40 @@ const GAP: Duration = Duration::from_secs(3);
 ///
 /// The lost nodes may still be running, so their IDs stay listed until Kubernetes gives up on the
 /// worker or it returns.
-const REDUNDANT: Duration = Duration::from_secs(17);
-/// Like `REDUNDANT`, but when the operator leader is lost too. The 15 s Lease must expire first, and
+const MAX_DEGRADED_TIME: Duration = Duration::from_secs(17);
+/// Like `MAX_DEGRADED_TIME`, but when the operator leader is lost too. The 15 s Lease must expire first, and
 /// the standby tries to acquire it every 2 s. The standby already knows how long the members have been
 /// unreachable.
-const TAKEN_OVER: Duration = Duration::from_secs(32);
+const MAX_DEGRADED_TIME_AFTER_LEADER_LOSS: Duration = Duration::from_secs(32);
 /// An outage that ends before the worker's Pods are deleted.
-const BLINK: Duration = Duration::from_secs(10);
+const BRIEF_OUTAGE: Duration = Duration::from_secs(10);
 /// How long a majority of the workers stays partitioned.
-const APART: Duration = Duration::from_secs(20);
+const MAJORITY_OUTAGE: Duration = Duration::from_secs(20);
 /// How long to check that nothing changes after a worker returns.
-const WATCHED: Duration = Duration::from_secs(10);
+const WATCH_DURATION: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("takes power and cables from workers")?;
-    if let Some(times) = returns::asked_for()? {
+    if let Some(times) = returns::requested_count()? {
         return returns::check_returns(context, sandbox, times).await;
     }
-    let (gap, below) =
-        lose(context, sandbox, 1, (WorkerLoss::Power, true)).await.context("with the leading operator")?;
+    let (gap, degraded) = lose_worker(context, sandbox, 1, (WorkerLoss::Power, true))
+        .await
+        .context("with the leading operator")?;
     ensure!(gap <= context.bound(GAP), "with the leading operator: a gap of {gap:?}");
     ensure!(
-        below <= context.bound(TAKEN_OVER),
-        "with the leading operator: a copy was missing for {below:?}"
+        degraded <= context.bound(MAX_DEGRADED_TIME_AFTER_LEADER_LOSS),
+        "with the leading operator: a copy was missing for {degraded:?}"
     );
     if context.suite == Suite::Full {
         // Each failure takes most of a minute.
-        majority_away(context, sandbox).await?;
+        partition_majority(context, sandbox).await?;
         for replicas in [1, 2] {
             for loss in [WorkerLoss::Cable, WorkerLoss::Power] {
                 check_loss(context, sandbox, replicas, loss).await?;
             }
         }
-        blink(context, sandbox).await?;
+        partition_briefly(context, sandbox).await?;
         returns::check_returns(context, sandbox, 10).await?;
     }
     Ok(())
@@ -89,15 +90,16 @@ async fn check_loss(
     loss: WorkerLoss,
 ) -> Result<()> {
     let what = format!("{loss:?}, 3x{replicas}");
-    let (gap, below) = lose(context, sandbox, replicas, (loss, false)).await.with_context(|| what.clone())?;
+    let (gap, degraded) =
+        lose_worker(context, sandbox, replicas, (loss, false)).await.with_context(|| what.clone())?;
     ensure!(gap <= context.bound(GAP), "{what}: a gap of {gap:?}");
-    ensure!(below <= context.bound(REDUNDANT), "{what}: a copy was missing for {below:?}");
+    ensure!(degraded <= context.bound(MAX_DEGRADED_TIME), "{what}: a copy was missing for {degraded:?}");
     Ok(())
 }
 
 /// Takes down a worker that hosts a primary, and optionally the operator leader, then brings it back.
 /// Returns the longest write gap and the longest time that a shard was missing a copy.
-async fn lose(
+async fn lose_worker(
     context: &TestContext,
     sandbox: &Sandbox,
     replicas: usize,
@@ -116,20 +118,20 @@ async fn lose(
     // often.
     wait_until_observed(context, &cluster).await?;
     let failovers = Failovers::so_far(&cluster).await?;
-    let mut mend = None;
+    let mut fault = None;
     let after = outage_report::measure_fault(context, &cluster, (3, replicas), &what, async |_| {
-        mend = Some(loss.cause(sandbox, &worker)?);
+        fault = Some(loss.cause(sandbox, &worker)?);
         wait_for_new_primary(&cluster, shard, &primary).await?;
         failovers.ensure_forced(&primary).await
     })
     .await?;
     after.nothing_lost_but_last_writes()?;
-    let before = staying_pods(&cluster).await?;
-    mend.context("it was never broken")?.repair()?;
+    let before = active_pods(&cluster).await?;
+    fault.context("it was never broken")?.repair()?;
     wait_for_worker(context, &worker).await?;
-    tokio::time::sleep(WATCHED).await;
+    tokio::time::sleep(WATCH_DURATION).await;
     cluster.whole(3, replicas, LIMIT).await.context("after its return")?;
-    let changed = unexplained_changes(&before, &staying_pods(&cluster).await?);
+    let changed = unexplained_changes(&before, &active_pods(&cluster).await?);
     ensure!(
         changed.is_empty(),
         "the return of {worker} changed which Pods there are: {}",
@@ -157,18 +159,18 @@ async fn cluster_with_late_election(context: &TestContext, replicas: usize) -> R
 /// The workers return one at a time, so the last may briefly count as lost. Valkey may then also
 /// replace the remaining primary, which kept acknowledging writes for one node timeout. Any writes lost
 /// this way are reported but do not fail the test.
-async fn majority_away(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
+async fn partition_majority(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let what = "the majority of the workers is away";
     let cluster = formed_cluster(context, 1).await?;
     let others = workers_without_leader(context).await?;
-    let before = staying_pods(&cluster).await?;
+    let before = active_pods(&cluster).await?;
     outage_report::measure_fault(context, &cluster, (3, 1), what, async |_| {
-        let cuts: Vec<FaultGuard> =
+        let partitions: Vec<FaultGuard> =
             others.iter().take(2).map(|w| cut_worker(sandbox, w)).collect::<Result<_>>()?;
-        tokio::time::sleep(APART).await;
-        let changed = unexplained_changes(&before, &staying_pods(&cluster).await?);
+        tokio::time::sleep(MAJORITY_OUTAGE).await;
+        let changed = unexplained_changes(&before, &active_pods(&cluster).await?);
         ensure!(changed.is_empty(), "{what}: Pods were replaced: {}", changed.join(", "));
-        cuts.into_iter().try_for_each(FaultGuard::repair)
+        partitions.into_iter().try_for_each(FaultGuard::repair)
     })
     .await?;
     context.clean().await
@@ -176,20 +178,20 @@ async fn majority_away(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
 
 /// Briefly partitions one worker. Its members rejoin alongside their replacements without affecting
 /// clients.
-async fn blink(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
+async fn partition_briefly(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let what = "one worker blinks";
     let cluster = formed_cluster(context, 1).await?;
     let worker = workers_without_leader(context).await?.pop().context("there is one worker alone")?;
     let after = outage_report::measure_fault(context, &cluster, (3, 1), what, async |load| {
-        let cable = cut_worker(sandbox, &worker)?;
-        tokio::time::sleep(BLINK).await;
-        cable.repair()?;
-        load.mark(returns::BACK);
+        let partition = cut_worker(sandbox, &worker)?;
+        tokio::time::sleep(BRIEF_OUTAGE).await;
+        partition.repair()?;
+        load.mark(returns::RETURN_MARK);
         Ok(())
     })
     .await?;
     after.nothing_lost_but_last_writes()?;
-    let gap = returns::gap_since(&after.report)?;
+    let gap = returns::gap_since_return(&after.report)?;
     context.say(format_args!("{what}: longest gap {gap:?} after its return"));
     ensure!(gap <= context.bound(write_load::GAP), "{what}: a gap of {gap:?} after its return");
     context.clean().await
@@ -197,7 +199,7 @@ async fn blink(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
 
 /// A Pod that is not terminating.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct StayingPod {
+struct ActivePod {
     name: String,
     /// The UID of the member that this Pod replaces, if the only purpose is to move it to another
     /// worker.
@@ -205,13 +207,13 @@ struct StayingPod {
 }
 
 /// Returns the Pods that are not terminating, by UID.
-async fn staying_pods(cluster: &Cluster) -> Result<BTreeMap<String, StayingPod>> {
-    let staying = cluster.pods().await?.into_iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none());
+async fn active_pods(cluster: &Cluster) -> Result<BTreeMap<String, ActivePod>> {
+    let active = cluster.pods().await?.into_iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none());
     let kept = |(name, p): (String, Pod)| {
         let instead_of = p.annotations().get(labels::INSTEAD_OF).cloned();
-        Some((p.uid()?, StayingPod { name, instead_of }))
+        Some((p.uid()?, ActivePod { name, instead_of }))
     };
-    Ok(staying.filter_map(kept).collect())
+    Ok(active.filter_map(kept).collect())
 }
 
 /// Returns the Pods that were created or deleted, except for moves to a better worker.
@@ -219,8 +221,8 @@ async fn staying_pods(cluster: &Cluster) -> Result<BTreeMap<String, StayingPod>>
 /// A returning worker has spare capacity. Members are rebalanced one minute after the last Pod was
 /// created, which can be at any point in this scenario.
 fn unexplained_changes(
-    before: &BTreeMap<String, StayingPod>,
-    after: &BTreeMap<String, StayingPod>,
+    before: &BTreeMap<String, ActivePod>,
+    after: &BTreeMap<String, ActivePod>,
 ) -> Vec<String> {
     let moved: BTreeSet<&String> = after.values().filter_map(|p| p.instead_of.as_ref()).collect();
     let gone = before.iter().filter(|(uid, _)| !after.contains_key(*uid) && !moved.contains(uid));
@@ -235,16 +237,16 @@ fn unexplained_changes(
 mod tests {
     use super::*;
 
-    fn pods(all: &[(&str, Option<&str>)]) -> BTreeMap<String, StayingPod> {
+    fn pods(all: &[(&str, Option<&str>)]) -> BTreeMap<String, ActivePod> {
         let kept = |(uid, instead_of): &(&str, Option<&str>)| {
-            let pod = StayingPod { name: format!("pod-{uid}"), instead_of: instead_of.map(str::to_owned) };
+            let pod = ActivePod { name: format!("pod-{uid}"), instead_of: instead_of.map(str::to_owned) };
             ((*uid).to_owned(), pod)
         };
         all.iter().map(kept).collect()
     }
 
     #[test]
-    fn only_a_move_to_a_better_place_explains_another_pod() {
+    fn only_moves_explain_pod_changes() {
         let before = pods(&[("a", None), ("b", None)]);
         assert_eq!(unexplained_changes(&before, &before), Vec::<String>::new());
         let moving = pods(&[("a", None), ("b", None), ("c", Some("b"))]);

@@ -19,15 +19,15 @@ pub(super) async fn formed_cluster(context: &TestContext, replicas: usize) -> Re
     Ok(cluster)
 }
 
-/// Finds a primary on a worker that matches `like`. Returns the shard, the Pod and the worker.
+/// Finds a primary on a worker that matches `predicate`. Returns the shard, the Pod and the worker.
 pub(crate) async fn primary_on(
     cluster: &Cluster,
-    like: impl Fn(&str) -> bool,
+    predicate: impl Fn(&str) -> bool,
 ) -> Result<(u16, String, String)> {
     let workers = cluster.workers().await?;
     for shard in 0..3 {
         let primary = cluster.primary_of(shard).await?;
-        if let Some(worker) = workers.get(&primary).filter(|w| like(w)) {
+        if let Some(worker) = workers.get(&primary).filter(|w| predicate(w)) {
             return Ok((shard, primary.clone(), worker.clone()));
         }
     }

@@ -14,9 +14,9 @@ use crate::harness::valkey_cluster::Cluster;
 /// The memory limit of the servers.
 const MEMORY: &str = "128Mi";
 /// The size of each write or message, in bytes.
-const PIECE: usize = 100_000;
+const PAYLOAD_BYTES: usize = 100_000;
 /// Enough writes or messages to exceed the memory limit.
-const PIECES: usize = 1500;
+const PAYLOAD_COUNT: usize = 1500;
 /// Valkey buffers up to 32 MB per subscriber, so this many subscribers can exceed the memory limit.
 const SUBSCRIBERS: usize = 6;
 
@@ -73,8 +73,8 @@ async fn partly_filled(trial: &Trial<'_>, spec: Value) -> Result<(Cluster, i64)>
 
 /// Sends more data than the memory limit to the key or channel `flood`. Every command must succeed.
 async fn flood(server: &mut Server, command: &str) -> Result<()> {
-    for _ in 0..PIECES {
-        server.call(&[command, "flood", random_text(PIECE)]).await?;
+    for _ in 0..PAYLOAD_COUNT {
+        server.call(&[command, "flood", random_text(PAYLOAD_BYTES)]).await?;
     }
     Ok(())
 }

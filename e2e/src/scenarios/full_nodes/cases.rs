@@ -39,18 +39,18 @@ pub(crate) trait Case {
 type Run = for<'a> fn(&'a Trial<'a>) -> LocalBoxFuture<'a, Result<()>>;
 
 /// A case defined by a function.
-pub(super) struct Input {
+pub(super) struct FnCase {
     name: &'static str,
     /// The smallest suite that runs it.
     suite: Suite,
     run: Run,
 }
 
-pub(super) const fn input(name: &'static str, suite: Suite, run: Run) -> Input {
-    Input { name, suite, run }
+pub(super) const fn fn_case(name: &'static str, suite: Suite, run: Run) -> FnCase {
+    FnCase { name, suite, run }
 }
 
-impl Case for Input {
+impl Case for FnCase {
     fn name(&self) -> String {
         self.name.to_owned()
     }
@@ -68,7 +68,7 @@ impl Case for Input {
 pub(crate) async fn run_selected(context: &TestContext, all: &[impl Case]) -> Result<()> {
     let patterns = std::env::var(CASES).ok();
     let is_selected = |case: &&_| match &patterns {
-        Some(patterns) => is_named(&Case::name(*case), patterns),
+        Some(patterns) => matches_patterns(&Case::name(*case), patterns),
         None => context.suite == Suite::Full || Case::is_quick(*case),
     };
     let selected: Vec<_> = all.iter().filter(is_selected).collect();
@@ -85,7 +85,7 @@ pub(crate) async fn run_selected(context: &TestContext, all: &[impl Case]) -> Re
 }
 
 /// Whether any pattern consists only of words from `name`.
-fn is_named(name: &str, patterns: &str) -> bool {
+fn matches_patterns(name: &str, patterns: &str) -> bool {
     let is_word = |word| name.split('-').any(|own| own == word);
     patterns.split(',').any(|pattern| pattern == "all" || pattern.split('-').all(is_word))
 }
@@ -97,13 +97,13 @@ async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
     let mut result = run_watched(&trial, case).await;
     trial.note(format_args!("{:.0} s in all", began.elapsed().as_secs_f64()));
     match &result {
-        Ok(()) => context.say(format_args!("{name} ok: {}", trial.figures())),
+        Ok(()) => context.say(format_args!("{name} ok: {}", trial.measurements())),
         Err(why) if why.is::<Skipped>() => {
             context.leave_out(&name, why);
             result = Ok(());
         }
         Err(error) => {
-            context.say(format_args!("{name} FAILED: {}: {error:#}", trial.figures()));
+            context.say(format_args!("{name} FAILED: {}: {error:#}", trial.measurements()));
             context.progress.line(context.what_happened());
         }
     }
@@ -133,13 +133,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_selects_by_whole_words() {
+    fn patterns_match_whole_words() {
         let name = "scale-in-1Gi-12kB-cache-9.1";
         for patterns in ["all", name, "1Gi", "9.1-scale-in", "drain,cache"] {
-            assert!(is_named(name, patterns), "{patterns}");
+            assert!(matches_patterns(name, patterns), "{patterns}");
         }
         for patterns in ["", "scale-out", "2kB", "1Gi-store,drain"] {
-            assert!(!is_named(name, patterns), "{patterns}");
+            assert!(!matches_patterns(name, patterns), "{patterns}");
         }
     }
 }

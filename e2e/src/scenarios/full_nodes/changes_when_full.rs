@@ -31,7 +31,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Writes per second on each write checker connection. This low rate leaves CPU for the overwrites and
 /// measures gaps with 20 ms resolution.
-const LEDGER_RATE: f64 = 50.0;
+const WRITE_CHECKER_RATE: f64 = 50.0;
 
 async fn run(context: &TestContext) -> Result<()> {
     context.sandbox("it writes gigabytes as fast as it can")?;
@@ -54,7 +54,7 @@ impl Case for Row {
     async fn run(&self, trial: &Trial<'_>) -> Result<()> {
         let cluster = trial.cluster(spec(self)).await?;
         let target = Target::choose(trial, &cluster, self.change).await?;
-        let mut data = filled(trial, &cluster, self, target.shard).await?;
+        let mut data = fill_cluster(trial, &cluster, self, target.shard).await?;
         let checker = start_write_checker(trial, &cluster).await?;
         if (self.change, self.usage) == (Change::ScaleIn, Usage::Store) {
             scale_in_is_refused(trial, &cluster, self, &data.bulk).await?;
@@ -62,10 +62,10 @@ impl Case for Row {
             data.keys = i64::try_from(data.bulk.count)?;
         }
         let (overwrites, began) = (Overwrites::start(&cluster, &data.bulk).await?, Instant::now());
-        carry_out(trial, &cluster, self, &target).await?;
+        apply_change(trial, &cluster, self, &target).await?;
         trial.note(format_args!("whole after {:.1} s", began.elapsed().as_secs_f64()));
         trial.note(format_args!("{} overwrites/s", overwrites.stop().await?));
-        judge_writes(trial, checker, self.change).await?;
+        check_writes(trial, checker, self.change).await?;
         match (self.usage, self.change) {
             (Usage::Store, _) => trial.ends_with_keys(&cluster, data.keys).await,
             (Usage::Cache, Change::ScaleIn) => trial.ends_as_cache(&cluster, data.keys / 2).await,
@@ -81,7 +81,7 @@ fn spec(row: &Row) -> Value {
         Change::Restart | Change::Drain | Change::ScaleOut | Change::KilledPrimary => (1, 1),
         Change::ScaleIn => (2, 1),
         // Replacing a primary that may still be running takes a majority vote.
-        Change::CutWorker => (3, 1),
+        Change::PartitionedWorker => (3, 1),
     };
     let policy = match row.usage {
         Usage::Store => "noeviction",
@@ -111,7 +111,7 @@ impl Target {
     async fn choose(trial: &Trial<'_>, cluster: &Cluster, change: Change) -> Result<Self> {
         let leader = worker_of_leader(trial.context).await?;
         let (shard, pod, worker) =
-            primary_on(cluster, |w| change != Change::CutWorker || w != leader).await?;
+            primary_on(cluster, |w| change != Change::PartitionedWorker || w != leader).await?;
         Ok(Self { shard, pod, worker })
     }
 }
@@ -125,7 +125,7 @@ struct Filled {
 }
 
 /// Fills one shard, or both for a scale-in.
-async fn filled(trial: &Trial<'_>, cluster: &Cluster, row: &Row, shard: u16) -> Result<Filled> {
+async fn fill_cluster(trial: &Trial<'_>, cluster: &Cluster, row: &Row, shard: u16) -> Result<Filled> {
     let began = Instant::now();
     let mut bulk = BulkData::of(row.values).with_ttl(evicts_by_ttl(row));
     if row.change != Change::ScaleIn {
@@ -148,14 +148,14 @@ pub(super) async fn start_write_checker(
 ) -> Result<Box<dyn RunningChecker>> {
     let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
     let mut application = cluster.application();
-    application.rate = Some(LEDGER_RATE);
+    application.rate = Some(WRITE_CHECKER_RATE);
     let checker = trial.context.kubernetes().start_write_checker(application, &nodes, 0).await?;
     checker.flowing().await?;
     Ok(checker)
 }
 
 /// Records the longest write gap, and checks that a planned change lost no acknowledged writes.
-async fn judge_writes(trial: &Trial<'_>, checker: Box<dyn RunningChecker>, change: Change) -> Result<()> {
+async fn check_writes(trial: &Trial<'_>, checker: Box<dyn RunningChecker>, change: Change) -> Result<()> {
     checker.flowing().await?;
     let report = checker.stop().await?;
     trial.note(format_args!("longest gap {} ms", report.longest_gap().as_millis()));
@@ -177,7 +177,7 @@ async fn scale_in_is_refused(trial: &Trial<'_>, cluster: &Cluster, row: &Row, da
 }
 
 /// Makes the row's change and waits for the cluster to fully recover.
-async fn carry_out(trial: &Trial<'_>, cluster: &Cluster, row: &Row, target: &Target) -> Result<()> {
+async fn apply_change(trial: &Trial<'_>, cluster: &Cluster, row: &Row, target: &Target) -> Result<()> {
     let spec = spec(row);
     match row.change {
         Change::Restart => cluster.change(with_field(&spec, "restartedAt", "now")).await?,
@@ -189,7 +189,7 @@ async fn carry_out(trial: &Trial<'_>, cluster: &Cluster, row: &Row, target: &Tar
             kill_server(trial.context, cluster, &target.pod).await?;
             wait_for_new_primary(cluster, target.shard, &target.pod).await?;
         }
-        Change::CutWorker => cut_until_replaced(trial, cluster, target).await?,
+        Change::PartitionedWorker => partition_until_replaced(trial, cluster, target).await?,
     }
     trial.wait_until_whole(cluster).await
 }
@@ -202,8 +202,8 @@ async fn drain(trial: &Trial<'_>, worker: &str) -> Result<()> {
 }
 
 /// Partitions a worker until every shard has two copies on the other workers.
-async fn cut_until_replaced(trial: &Trial<'_>, cluster: &Cluster, target: &Target) -> Result<()> {
-    let cable = cut_worker(trial.context.sandbox("it cuts a worker off")?, &target.worker)?;
+async fn partition_until_replaced(trial: &Trial<'_>, cluster: &Cluster, target: &Target) -> Result<()> {
+    let partition = cut_worker(trial.context.sandbox("it cuts a worker off")?, &target.worker)?;
     wait_for_new_primary(cluster, target.shard, &target.pod).await?;
     eventually("copies on the other workers", trial.limit, async || {
         let copies: Vec<usize> = cluster.check().await?.shards().iter().map(Shard::copies).collect();
@@ -211,6 +211,6 @@ async fn cut_until_replaced(trial: &Trial<'_>, cluster: &Cluster, target: &Targe
         Ok(())
     })
     .await?;
-    cable.repair()?;
+    partition.repair()?;
     wait_for_worker(trial.context, &target.worker).await.context("after the cut")
 }

@@ -14,7 +14,7 @@ use crate::harness::wait::eventually;
 /// Persistence settings: the name, a value that enables it, and the operator's value.
 const PERSISTENCE: [[&str; 3]; 2] = [["appendonly", "yes", "no"], ["save", "1 1", ""]];
 /// Timeout for a setting to be reverted. The operator observes an idle cluster every 30 s.
-const SET_BACK: Duration = Duration::from_mins(1);
+const REVERT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Sends the commands that backup scripts use. They may be rejected or fail, but must not reduce the
 /// memory available for data.
@@ -48,7 +48,7 @@ pub(super) async fn append_only_by_hand(trial: &Trial<'_>) -> Result<()> {
         }
     }
     let overwrites = Overwrites::start(&cluster, &data).await?;
-    eventually("persistence to be off", SET_BACK, async || {
+    eventually("persistence to be off", REVERT_TIMEOUT, async || {
         for (pod, address) in cluster.addresses().await? {
             let mut server = Server::at(&cluster, address).await?;
             for [name, _, off] in PERSISTENCE {

@@ -22,9 +22,9 @@ use crate::scenarios::failures::workers::{primary_on, wait_for_worker, worker_of
 const SLOW_SYNC: Duration = Duration::from_secs(18);
 /// A partition long enough for the worker's Pods to be deleted. Kubernetes gives up on a worker after
 /// 50 s.
-const LONG_CUT: Duration = Duration::from_secs(130);
+const LONG_PARTITION: Duration = Duration::from_secs(130);
 /// Timeout for the servers of deleted Pods to exit after their worker returns.
-const ENDED: Duration = Duration::from_secs(30);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Evicts the replica and then the primary, while a sync takes longer than the grace period. The
 /// second eviction has to wait until a new member has the data.
@@ -42,7 +42,10 @@ pub(super) async fn two_evictions(trial: &Trial<'_>) -> Result<()> {
     let began = Instant::now();
     evict(trial, &cluster, &primary).await?;
     trial.note(format_args!("second eviction after {:.1} s", began.elapsed().as_secs_f64()));
-    ensure!(has_staying_copy(&cluster, before).await?, "both copies were evicted before another one existed");
+    ensure!(
+        has_surviving_copy(&cluster, before).await?,
+        "both copies were evicted before another one existed"
+    );
     trial.ends_with_keys(&cluster, before).await
 }
 
@@ -55,7 +58,7 @@ async fn evict(trial: &Trial<'_>, cluster: &Cluster, pod: &str) -> Result<()> {
 }
 
 /// Whether a Pod that is not terminating has this many keys.
-async fn has_staying_copy(cluster: &Cluster, keys: i64) -> Result<bool> {
+async fn has_surviving_copy(cluster: &Cluster, keys: i64) -> Result<bool> {
     for address in cluster.addresses().await?.into_values() {
         // A starting server refuses the connection, and a loading server rejects the command.
         let Ok(mut server) = Server::at(cluster, address).await else { continue };
@@ -113,7 +116,7 @@ pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
 
 /// Partitions a worker for two minutes. When it returns, the servers of its deleted Pods must exit
 /// promptly.
-pub(super) async fn long_cut(trial: &Trial<'_>) -> Result<()> {
+pub(super) async fn long_partition(trial: &Trial<'_>) -> Result<()> {
     let (context, sandbox) = (trial.context, trial.context.sandbox("it cuts a worker off")?);
     let cluster = trial.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     let leader = worker_of_leader(context).await?;
@@ -122,11 +125,11 @@ pub(super) async fn long_cut(trial: &Trial<'_>) -> Result<()> {
     let (before, workers) = (count_keys(&cluster).await?, cluster.workers().await?);
     let pods = workers.iter().filter(|(_, on)| **on == worker);
     let servers = try_join_all(pods.map(|(pod, _)| running_server(context, &cluster, pod))).await?;
-    let cable = cut_worker(sandbox, &worker)?;
-    tokio::time::sleep(LONG_CUT).await;
-    cable.repair()?;
+    let partition = cut_worker(sandbox, &worker)?;
+    tokio::time::sleep(LONG_PARTITION).await;
+    partition.repair()?;
     let back = Instant::now();
-    let ended = eventually("the servers of deleted Pods to end", ENDED, async || {
+    let ended = eventually("the servers of deleted Pods to end", EXIT_TIMEOUT, async || {
         // SIGCONT has no effect on a running process, and fails if the process has exited.
         let running = servers.iter().filter(|s| sandbox.signal_running(s, Signal::SIGCONT).is_ok()).count();
         ensure!(running == 0, "{running} of {} still run", servers.len());

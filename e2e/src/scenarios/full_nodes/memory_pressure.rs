@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 
-use super::cases::{Input, input, run_selected};
+use super::cases::{FnCase, fn_case, run_selected};
 use super::{buffers, files, forks, members, scale_in};
 use crate::harness::context::Suite::{Ci, Full};
 use crate::scenarios::scenario::Scenario;
@@ -10,27 +10,27 @@ use crate::scenarios::scenario::Scenario;
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
     about: "forks, slow readers, files, evictions and scale-ins end no server and lose no key of a full node",
-    run: |context| run_selected(context, &INPUTS).boxed_local(),
+    run: |context| run_selected(context, &ALL_CASES).boxed_local(),
 };
 
-const INPUTS: [Input; 19] = [
-    input("restart-at-maxmemory", Full, |t| forks::restart_at_maxmemory(t).boxed_local()),
-    input("replica-for-busy-cache", Ci, |t| forks::replica_for_busy_cache(t).boxed_local()),
-    input("second-full-sync", Ci, |t| forks::second_full_sync(t).boxed_local()),
-    input("failing-sync", Full, |t| forks::failing_sync(t).boxed_local()),
-    input("slow-replica", Ci, |t| buffers::slow_replica(t).boxed_local()),
-    input("slow-subscribers-8.1", Full, |t| buffers::slow_subscribers(t, "8.1.1").boxed_local()),
-    input("slow-subscribers-9.1", Ci, |t| buffers::slow_subscribers(t, "9.1.2").boxed_local()),
-    input("slow-monitor", Full, |t| buffers::slow_monitor(t).boxed_local()),
-    input("save-by-hand", Ci, |t| files::save_by_hand(t).boxed_local()),
-    input("append-only-by-hand", Full, |t| files::append_only_by_hand(t).boxed_local()),
-    input("two-evictions", Full, |t| members::two_evictions(t).boxed_local()),
-    input("unwitnessed-death", Full, |t| members::unwitnessed_death(t).boxed_local()),
-    input("long-script", Full, |t| members::long_script(t).boxed_local()),
-    input("long-cut", Full, |t| members::long_cut(t).boxed_local()),
-    input("scale-in-volatile-9.1", Ci, |t| scale_in::without_ttl(t, "9.1.2").boxed_local()),
-    input("scale-in-volatile-8.1", Full, |t| scale_in::without_ttl(t, "8.1.1").boxed_local()),
-    input("scale-in-uneven", Full, |t| scale_in::uneven_targets(t).boxed_local()),
-    input("scale-in-cache-to-1", Full, |t| scale_in::full_cache(t, 1).boxed_local()),
-    input("scale-in-cache-to-2", Full, |t| scale_in::full_cache(t, 2).boxed_local()),
+const ALL_CASES: [FnCase; 19] = [
+    fn_case("restart-at-maxmemory", Full, |t| forks::restart_at_maxmemory(t).boxed_local()),
+    fn_case("replica-for-busy-cache", Ci, |t| forks::replica_for_busy_cache(t).boxed_local()),
+    fn_case("second-full-sync", Ci, |t| forks::second_full_sync(t).boxed_local()),
+    fn_case("failing-sync", Full, |t| forks::failing_sync(t).boxed_local()),
+    fn_case("slow-replica", Ci, |t| buffers::slow_replica(t).boxed_local()),
+    fn_case("slow-subscribers-8.1", Full, |t| buffers::slow_subscribers(t, "8.1.1").boxed_local()),
+    fn_case("slow-subscribers-9.1", Ci, |t| buffers::slow_subscribers(t, "9.1.2").boxed_local()),
+    fn_case("slow-monitor", Full, |t| buffers::slow_monitor(t).boxed_local()),
+    fn_case("save-by-hand", Ci, |t| files::save_by_hand(t).boxed_local()),
+    fn_case("append-only-by-hand", Full, |t| files::append_only_by_hand(t).boxed_local()),
+    fn_case("two-evictions", Full, |t| members::two_evictions(t).boxed_local()),
+    fn_case("unwitnessed-death", Full, |t| members::unwitnessed_death(t).boxed_local()),
+    fn_case("long-script", Full, |t| members::long_script(t).boxed_local()),
+    fn_case("long-cut", Full, |t| members::long_partition(t).boxed_local()),
+    fn_case("scale-in-volatile-9.1", Ci, |t| scale_in::without_ttl(t, "9.1.2").boxed_local()),
+    fn_case("scale-in-volatile-8.1", Full, |t| scale_in::without_ttl(t, "8.1.1").boxed_local()),
+    fn_case("scale-in-uneven", Full, |t| scale_in::uneven_targets(t).boxed_local()),
+    fn_case("scale-in-cache-to-1", Full, |t| scale_in::full_cache(t, 1).boxed_local()),
+    fn_case("scale-in-cache-to-2", Full, |t| scale_in::full_cache(t, 2).boxed_local()),
 ];

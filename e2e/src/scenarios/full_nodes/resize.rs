@@ -13,7 +13,7 @@ use kubectl_valkey::forecast::Forecast;
 use serde_json::json;
 use valkey_cluster_operator::resources::quantity::parse_whole_units;
 
-use super::cases::{Input, input, run_selected};
+use super::cases::{FnCase, fn_case, run_selected};
 use super::changes_when_full::start_write_checker;
 use super::trial::{Trial, spec_with_memory_limit, with_field, with_policy};
 use crate::harness::context::Suite::{Ci, Full};
@@ -31,13 +31,13 @@ use crate::scenarios::scenario::Scenario;
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
     about: "a full cache gets more memory with the same Pods, no fork and all keys, or else by a rolling update",
-    run: |context| run_selected(context, &INPUTS).boxed_local(),
+    run: |context| run_selected(context, &ALL_CASES).boxed_local(),
 };
 
-const INPUTS: [Input; 3] = [
-    input("as-planned", Ci, |t| as_planned(t).boxed_local()),
-    input("operator-killed", Full, |t| operator_killed(t).boxed_local()),
-    input("full-worker", Full, |t| full_worker(t).boxed_local()),
+const ALL_CASES: [FnCase; 3] = [
+    fn_case("as-planned", Ci, |t| as_planned(t).boxed_local()),
+    fn_case("operator-killed", Full, |t| operator_killed(t).boxed_local()),
+    fn_case("full-worker", Full, |t| full_worker(t).boxed_local()),
 ];
 
 /// 65% of 1Gi, in bytes.

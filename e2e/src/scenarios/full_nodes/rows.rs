@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use self::Change::{CutWorker, Drain, FirstReplica, KilledPrimary, Restart, ScaleIn, ScaleOut};
+use self::Change::{Drain, FirstReplica, KilledPrimary, PartitionedWorker, Restart, ScaleIn, ScaleOut};
 use self::Usage::{Cache, Store};
 use crate::harness::load::bulk_data::Values::{self, Hashes, Strings};
 
@@ -15,13 +15,13 @@ pub(super) enum Change {
     ScaleOut,
     ScaleIn,
     KilledPrimary,
-    CutWorker,
+    PartitionedWorker,
 }
 
 impl Change {
     /// Whether this is a planned change, which must keep every acknowledged write.
     pub(super) fn is_planned(self) -> bool {
-        !matches!(self, KilledPrimary | CutWorker)
+        !matches!(self, KilledPrimary | PartitionedWorker)
     }
 }
 
@@ -82,10 +82,10 @@ pub(super) const PAIRWISE: [Row; 28] = [
     row(KilledPrimary, MI_128, MEDIUM, Store, V8_1),
     row(KilledPrimary, MI_128, LARGE, Cache, V8_1),
     row(KilledPrimary, GI_1, Hashes, Cache, V9_1),
-    row(CutWorker, MI_128, SMALL, Cache, V8_1),
-    row(CutWorker, GI_1, MEDIUM, Store, V8_0),
-    row(CutWorker, MI_128, LARGE, Cache, V9_1),
-    row(CutWorker, MI_128, Hashes, Store, V9_1),
+    row(PartitionedWorker, MI_128, SMALL, Cache, V8_1),
+    row(PartitionedWorker, GI_1, MEDIUM, Store, V8_0),
+    row(PartitionedWorker, MI_128, LARGE, Cache, V9_1),
+    row(PartitionedWorker, MI_128, Hashes, Store, V9_1),
 ];
 
 /// The rows that CI runs: a planned failover, a slot migration and a fault, each on a different
@@ -119,7 +119,7 @@ impl Row {
             ScaleOut => "scale-out",
             ScaleIn => "scale-in",
             KilledPrimary => "killed-primary",
-            CutWorker => "cut-worker",
+            PartitionedWorker => "cut-worker",
         };
         let values = match self.values {
             Strings(bytes @ 1_000_000..) => format!("{}MB", bytes / 1_000_000),
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_pair_of_properties_is_in_a_row() {
+    fn rows_cover_all_parameter_pairs() {
         let choices = [7, 2, 4, 2, 3];
         let rows = PAIRWISE.map(|row| row.words());
         for first in 0..choices.len() {
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_quick_rows_are_among_them() {
+    fn quick_rows_are_in_matrix() {
         assert!(QUICK.iter().all(|row| PAIRWISE.contains(row)));
     }
 }

@@ -22,23 +22,23 @@ pub(crate) struct Trial<'a> {
     /// Timeout for each wait.
     pub(crate) limit: Duration,
     /// Measurements for the case's summary line.
-    figures: RefCell<Vec<String>>,
+    measurements: RefCell<Vec<String>>,
 }
 
 impl<'a> Trial<'a> {
     /// Creates the namespace.
     pub(crate) async fn begin(context: &'a TestContext, limit: Duration) -> Result<Self> {
-        Ok(Self { context, namespace: context.namespace().await?, limit, figures: RefCell::default() })
+        Ok(Self { context, namespace: context.namespace().await?, limit, measurements: RefCell::default() })
     }
 
     /// Adds a measurement to the case's summary line.
-    pub(crate) fn note(&self, figure: impl Display) {
-        self.figures.borrow_mut().push(figure.to_string());
+    pub(crate) fn note(&self, measurement: impl Display) {
+        self.measurements.borrow_mut().push(measurement.to_string());
     }
 
     /// Returns the measurements recorded so far.
-    pub(super) fn figures(&self) -> String {
-        self.figures.borrow().join(", ")
+    pub(super) fn measurements(&self) -> String {
+        self.measurements.borrow().join(", ")
     }
 
     /// Creates a cluster and waits until it is fully replicated.
@@ -66,7 +66,7 @@ impl<'a> Trial<'a> {
 
     /// Waits until the status reports that the data would not fit in fewer shards.
     pub(super) async fn wait_for_refusal(&self, cluster: &Cluster) -> Result<()> {
-        cluster.says("the reason WouldNotFit", REFUSED, would_not_fit).await.map(drop)
+        cluster.says("the reason WouldNotFit", REJECTION_TIMEOUT, would_not_fit).await.map(drop)
     }
 
     /// Checks that the cluster fully recovers, with identical copies and exactly `expected` keys.
@@ -77,10 +77,10 @@ impl<'a> Trial<'a> {
     }
 
     /// Checks that a cache fully recovers with identical copies and was not emptied. It must hold at
-    /// least half of `room`, which is given in keys.
-    pub(super) async fn ends_as_cache(&self, cluster: &Cluster, room: i64) -> Result<()> {
+    /// least half of `capacity`, which is given in keys.
+    pub(super) async fn ends_as_cache(&self, cluster: &Cluster, capacity: i64) -> Result<()> {
         let found = self.settled_keys(cluster).await?;
-        ensure!(found >= room / 2, "the cache has {found} keys, and room for {room}");
+        ensure!(found >= capacity / 2, "the cache has {found} keys, and room for {capacity}");
         Ok(())
     }
 
@@ -92,7 +92,7 @@ impl<'a> Trial<'a> {
 }
 
 /// Timeout for a scale-in to be rejected, which takes a single observation.
-const REFUSED: Duration = Duration::from_secs(30);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether the current spec was rejected because the data would not fit.
 pub(super) fn would_not_fit(cr: &ValkeyCluster) -> bool {

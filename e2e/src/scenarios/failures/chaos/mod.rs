@@ -3,7 +3,7 @@
 //!
 //! * `schedule`: generates the faults (pure)
 //! * `survivable`: skips the faults that no copy would survive (pure)
-//! * `act`: injects the faults
+//! * `run_round`: injects the faults
 //! * this file: runs the rounds and checks the result
 //!
 //! The write checker counts a write as acknowledged only once a replica has it too (`WAIT 1`), and no
@@ -46,17 +46,17 @@ use sandbox::progress::Progress;
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
     about: "minutes of random faults: the cluster becomes whole after each, and no write that two nodes had is lost",
-    run: |context| from_the_environment(context).boxed_local(),
+    run: |context| run_with_context_seed(context).boxed_local(),
 };
 
 /// The scenario's duration in minutes, for the CI suite and the full suite.
 const MINUTES: (usize, usize) = (2, 5);
 /// Timeout for the cluster to reach the desired state after a round.
-const WHOLE: Duration = Duration::from_mins(3);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(3);
 /// How often the simulated user checks the status of a recovering cluster.
-const READING: Duration = Duration::from_secs(20);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_secs(20);
 /// Timeout for reading back the writes at the end.
-const READ_BACK: Duration = Duration::from_secs(30);
+const READ_BACK_TIMEOUT: Duration = Duration::from_secs(30);
 /// The memory limit of full nodes. It is small because a round can have twelve members and twelve
 /// replacements.
 const MEMORY_LIMIT: &str = "128Mi";
@@ -67,13 +67,13 @@ const VALUES: Values = Values::Strings(4000);
 const TAGS: usize = 60;
 /// The initial cluster sizes for full-node runs. The total time is split among them.
 const SHAPES: [Size; 4] = [
-    Size::FIRST,
+    Size::INITIAL,
     Size { shards: 2, replicas: 0 },
     Size { shards: 1, replicas: 1 },
     Size { shards: 1, replicas: 0 },
 ];
 
-async fn from_the_environment(context: &TestContext) -> Result<()> {
+async fn run_with_context_seed(context: &TestContext) -> Result<()> {
     let seed = context.seed()?;
     let minutes = u64::try_from(context.times(MINUTES.0, MINUTES.1))?;
     run_shapes(context, ChaosOptions { seed, minutes, round: None, shape: None, is_full: false }).await
@@ -95,12 +95,12 @@ pub struct ChaosOptions {
 }
 
 impl ChaosOptions {
-    fn first_size(self) -> Size {
-        self.shape.unwrap_or(Size::FIRST)
+    fn initial_size(self) -> Size {
+        self.shape.unwrap_or(Size::INITIAL)
     }
 
     fn mix(self) -> Mix {
-        if self.first_size() != Size::FIRST {
+        if self.initial_size() != Size::INITIAL {
             Mix::PlannedWork
         } else if self.is_full {
             Mix::Both
@@ -125,7 +125,7 @@ impl ChaosOptions {
     }
 
     fn rounds(self, workers: usize) -> Box<dyn Iterator<Item = Round>> {
-        let mut all = Schedule::new(self.seed, workers, self.first_size(), self.mix());
+        let mut all = Schedule::new(self.seed, workers, self.initial_size(), self.mix());
         match self.round {
             None => Box::new(all),
             Some(number) => Box::new(all.nth(number.get() - 1).into_iter().cycle()),
@@ -146,10 +146,10 @@ impl fmt::Display for ChaosOptions {
 ///
 /// # Errors
 /// If the sandbox or the operator cannot be prepared.
-pub async fn run_chaos(name: &str, play: ChaosOptions, progress: &Progress) -> Result<Count> {
+pub async fn run_chaos(name: &str, options: ChaosOptions, progress: &Progress) -> Result<Count> {
     let context = prepare_sandbox(name, progress).await?;
     context.begin(SCENARIO.name());
-    let result = run_shapes(&context, play).await;
+    let result = run_shapes(&context, options).await;
     if result.is_err() {
         progress.line(context.what_happened());
     }
@@ -158,8 +158,8 @@ pub async fn run_chaos(name: &str, play: ChaosOptions, progress: &Progress) -> R
 }
 
 /// Runs one cluster after another. None of their Pods may be `OOMKilled`.
-async fn run_shapes(context: &TestContext, play: ChaosOptions) -> Result<()> {
-    for run in play.runs() {
+async fn run_shapes(context: &TestContext, options: ChaosOptions) -> Result<()> {
+    for run in options.runs() {
         let namespace = context.namespace().await?;
         let mut memory = MemoryWatch::new(context, &namespace);
         memory.during(run_rounds(context, &namespace, run)).await.with_context(|| run.to_string())?;
@@ -169,27 +169,27 @@ async fn run_shapes(context: &TestContext, play: ChaosOptions) -> Result<()> {
 }
 
 /// Runs rounds on one cluster until time is up.
-async fn run_rounds(context: &TestContext, namespace: &str, play: ChaosOptions) -> Result<()> {
+async fn run_rounds(context: &TestContext, namespace: &str, options: ChaosOptions) -> Result<()> {
     let sandbox = context.sandbox("takes power and cables from workers")?;
-    context.say(format_args!("to tell it again: {play}"));
-    let cluster = context.apply(namespace, "demo", first_spec(context, namespace, play).await?).await?;
-    cluster.ready(cluster.applied, WHOLE).await?;
-    let overwrites = if play.is_full { Some(fill_and_overwrite(&cluster).await?) } else { None };
-    let checker = start_writes(&cluster, play.mix()).await?;
-    let mut actor = FaultInjector::new(context, sandbox, &cluster).await?;
+    context.say(format_args!("to tell it again: {options}"));
+    let cluster = context.apply(namespace, "demo", initial_spec(context, namespace, options).await?).await?;
+    cluster.ready(cluster.applied, RECOVERY_TIMEOUT).await?;
+    let overwrites = if options.is_full { Some(fill_and_overwrite(&cluster).await?) } else { None };
+    let checker = start_writes(&cluster, options.mix()).await?;
+    let mut injector = FaultInjector::new(context, sandbox, &cluster).await?;
     let (began, mut rounds) = (Instant::now(), 0);
-    for round in play.rounds(actor.workers()) {
-        if began.elapsed() >= Duration::from_mins(play.minutes) {
+    for round in options.rounds(injector.workers()) {
+        if began.elapsed() >= Duration::from_mins(options.minutes) {
             break;
         }
         rounds += 1;
         context.say(&round);
         checker.mark(&round.to_string());
         let settled = async {
-            actor.act(&round).await?;
+            injector.run_round(&round).await?;
             settle(context, &cluster, &checker, &round).await
         };
-        let took = settled.await.with_context(|| format!("{play}: {round}"))?;
+        let took = settled.await.with_context(|| format!("{options}: {round}"))?;
         context.say(format_args!(
             "round {}: whole {:.1} s after it was mended",
             round.number,
@@ -204,11 +204,11 @@ async fn run_rounds(context: &TestContext, namespace: &str, play: ChaosOptions) 
         context.say(format_args!("{} overwrites/s", overwrites.stop().await?));
     }
     let report = checker.stop().await?;
-    judge(context, &report).with_context(|| format!("{play}, {rounds} rounds"))?;
+    ensure_no_lost_writes(context, &report).with_context(|| format!("{options}, {rounds} rounds"))?;
     context.say(format_args!(
         "seed {}, {}: {rounds} rounds in {:.1} min, {} acknowledged writes, none lost",
-        play.seed,
-        play.first_size(),
+        options.seed,
+        options.initial_size(),
         began.elapsed().as_secs_f64() / 60.0,
         report.judged.acked
     ));
@@ -217,16 +217,20 @@ async fn run_rounds(context: &TestContext, namespace: &str, play: ChaosOptions) 
 
 /// Returns the initial spec. Full nodes evict only keys with a TTL, so the write checker's keys are
 /// never evicted.
-async fn first_spec(context: &TestContext, namespace: &str, play: ChaosOptions) -> Result<serde_json::Value> {
-    let Size { shards, replicas } = play.first_size();
+async fn initial_spec(
+    context: &TestContext,
+    namespace: &str,
+    options: ChaosOptions,
+) -> Result<serde_json::Value> {
+    let Size { shards, replicas } = options.initial_size();
     let mut spec = serde_json::Map::new();
     spec.insert("shards".to_owned(), json!(shards));
     spec.insert("replicas".to_owned(), json!(replicas));
-    if play.is_full {
+    if options.is_full {
         spec.insert("config".to_owned(), json!({ "maxmemory-policy": "volatile-lru" }));
         spec.insert("resources".to_owned(), json!({ "limits": { "memory": MEMORY_LIMIT } }));
     }
-    if play.mix() != Mix::Failures {
+    if options.mix() != Mix::Failures {
         let storage = BackupStorage::volume(context, namespace, "backups", None).await?;
         spec.insert("backup".to_owned(), json!({ "storage": storage.spec, "keep": { "last": 1 } }));
     }
@@ -243,8 +247,9 @@ async fn fill_and_overwrite(cluster: &Cluster) -> Result<Overwrites> {
 /// Starts a write checker. If the mix includes failures, a write counts only once a replica has it too.
 async fn start_writes(cluster: &Cluster, mix: Mix) -> Result<WriteCheckerHandle> {
     let copies = u16::from(mix != Mix::PlannedWork);
-    let options = Options { read_back_within: READ_BACK, ..light_options(cluster, copies).await? };
-    let checker = WriteChecker::start(options).await?;
+    let checker_options =
+        Options { read_back_within: READ_BACK_TIMEOUT, ..light_options(cluster, copies).await? };
+    let checker = WriteChecker::start(checker_options).await?;
     checker.wait_flowing().await?;
     Ok(checker)
 }
@@ -260,8 +265,8 @@ async fn settle(
     let began = Instant::now();
     operator_install::scale_operator(&context.client, 2).await?;
     let ready = async {
-        cluster.whole(shards, replicas, WHOLE).await?;
-        cluster.ready(began, WHOLE).await
+        cluster.whole(shards, replicas, RECOVERY_TIMEOUT).await?;
+        cluster.ready(began, RECOVERY_TIMEOUT).await
     };
     tokio::select! {
         ready = ready => ready.map(drop)?,
@@ -277,7 +282,7 @@ async fn settle(
 /// full nodes, whose data is concentrated in a few hash tags.
 async fn remedy_refused_layout(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let refusal = loop {
-        tokio::time::sleep(READING).await;
+        tokio::time::sleep(STATUS_POLL_INTERVAL).await;
         // The API server may still be recovering.
         let status = cluster.get().await.ok().and_then(|cr| cr.status);
         if let Some(status) = status.filter(|status| status.reason == "WouldNotFit") {
@@ -293,7 +298,7 @@ async fn remedy_refused_layout(context: &TestContext, cluster: &Cluster) -> Resu
     patch(cluster, json!({ "spec": spec })).await
 }
 
-fn judge(context: &TestContext, report: &WriteReport) -> Result<()> {
+fn ensure_no_lost_writes(context: &TestContext, report: &WriteReport) -> Result<()> {
     let when = |at: f64| {
         let before = report.marks.iter().rev().find(|mark| mark.at_ms <= at);
         before.map_or("before the first round", |mark| mark.name.as_str())

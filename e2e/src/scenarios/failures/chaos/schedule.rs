@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 /// Maximum number of faults in one round.
-const MOST: usize = 3;
+const MAX_FAULTS: usize = 3;
 
 /// The desired cluster size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,7 +20,7 @@ pub struct Size {
 
 impl Size {
     /// The initial size for runs with failures. Such a cluster survives the loss of any one worker.
-    pub(crate) const FIRST: Self = Self { shards: 3, replicas: 1 };
+    pub(crate) const INITIAL: Self = Self { shards: 3, replicas: 1 };
 }
 
 impl FromStr for Size {
@@ -54,35 +54,35 @@ pub(crate) enum Mix {
 
 /// A member, by its role at the time of the fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Who {
+pub(crate) enum MemberRole {
     Primary(u16),
     Replica(u16),
 }
 
 /// A worker, by its index in the list of all workers.
-pub(crate) type WorkerAt = usize;
+pub(crate) type WorkerIndex = usize;
 
 /// A fault or a user action. Variants with a duration are reverted when it expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fault {
     /// `kubectl delete pod`.
-    Delete(Who),
+    Delete(MemberRole),
     /// `kubectl delete pod --force`.
-    ForceDelete(Who),
+    ForceDelete(MemberRole),
     /// Sends SIGKILL to the server.
-    Kill(Who),
+    Kill(MemberRole),
     /// Sends SIGSTOP to the server.
-    Pause(Who, Duration),
+    Pause(MemberRole, Duration),
     /// Blocks the server with a busy-looping script.
-    Busy(Who, Duration),
+    Busy(MemberRole, Duration),
     /// Drops all packets from and to the Pod.
-    Isolate(Who, Duration),
+    Isolate(MemberRole, Duration),
     /// Powers off a worker.
-    PowerOff(WorkerAt, Duration),
+    PowerOff(WorkerIndex, Duration),
     /// Disconnects a worker from the network.
-    Cut(WorkerAt, Duration),
+    Partition(WorkerIndex, Duration),
     /// Cordons a worker.
-    Cordon(WorkerAt, Duration),
+    Cordon(WorkerIndex, Duration),
     /// Force-deletes the leader Pod, or both operator Pods.
     KillOperator { both: bool },
     /// Suspends the API server.
@@ -99,9 +99,9 @@ pub(crate) enum Fault {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Work {
     /// `kubectl drain`, which gives up after this time.
-    Drain(WorkerAt, Duration),
+    Drain(WorkerIndex, Duration),
     /// Sends a single eviction request for a member.
-    Evict(Who),
+    Evict(MemberRole),
     /// Requests a backup.
     Backup,
     /// Requests a backup, and sends SIGSTOP to its process.
@@ -118,7 +118,7 @@ pub(crate) enum Work {
 
 impl Fault {
     /// Whether the fault targets a single Pod, which may have just disappeared.
-    pub(crate) fn is_about_a_member(self) -> bool {
+    pub(crate) fn targets_pod(self) -> bool {
         matches!(
             self,
             Self::Delete(_)
@@ -165,9 +165,9 @@ impl Schedule {
         }
     }
 
-    fn member(&mut self) -> Who {
+    fn member(&mut self) -> MemberRole {
         let shard = self.rng.random_range(0..self.size.shards);
-        if self.rng.random_bool(0.6) { Who::Primary(shard) } else { Who::Replica(shard) }
+        if self.rng.random_bool(0.6) { MemberRole::Primary(shard) } else { MemberRole::Replica(shard) }
     }
 
     fn seconds(&mut self, least: u64, most: u64) -> Duration {
@@ -217,7 +217,7 @@ impl Schedule {
             8 => Fault::Pause(self.member(), self.seconds(1, 20)),
             9 | 10 => Fault::Isolate(self.member(), self.seconds(1, 25)),
             11 | 12 => Fault::PowerOff(worker, self.seconds(2, 30)),
-            13 | 14 => Fault::Cut(worker, self.seconds(1, 30)),
+            13 | 14 => Fault::Partition(worker, self.seconds(1, 30)),
             15 => Fault::Cordon(worker, self.seconds(5, 30)),
             16 => Fault::KillOperator { both: self.rng.random_bool(0.4) },
             17 => Fault::HangApi(self.seconds(2, 25)),
@@ -227,11 +227,12 @@ impl Schedule {
                 Fault::Resize(self.size)
             }
             // Partitions close to the threshold at which a worker is considered lost.
-            19..=21 => Fault::Cut(worker, Duration::from_millis(self.rng.random_range(300..=3000))),
+            19..=21 => Fault::Partition(worker, Duration::from_millis(self.rng.random_range(300..=3000))),
             // Durations on both sides of the node timeout.
-            22..=24 => {
-                Fault::Busy(Who::Primary(self.rng.random_range(0..self.size.shards)), self.seconds(1, 10))
-            }
+            22..=24 => Fault::Busy(
+                MemberRole::Primary(self.rng.random_range(0..self.size.shards)),
+                self.seconds(1, 10),
+            ),
             _ => Fault::Restart,
         }
     }
@@ -244,13 +245,14 @@ impl Iterator for Schedule {
         self.number += 1;
         // A single planned change is known to be safe, so always combine several.
         let fewest = if self.mix == Mix::PlannedWork { 2 } else { 1 };
-        let faults = (0..self.rng.random_range(fewest..=MOST)).map(|_| (self.seconds(0, 6), self.fault()));
+        let faults =
+            (0..self.rng.random_range(fewest..=MAX_FAULTS)).map(|_| (self.seconds(0, 6), self.fault()));
         let faults = faults.collect();
         Some(Round { number: self.number, faults, size: self.size })
     }
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for MemberRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Primary(shard) => write!(f, "the primary of shard {shard}"),
@@ -270,7 +272,7 @@ impl fmt::Display for Fault {
             Self::Busy(member, d) => write!(f, "keep {member} busy for {:.1} s", s(d)),
             Self::Isolate(member, d) => write!(f, "isolate {member} for {:.1} s", s(d)),
             Self::PowerOff(at, d) => write!(f, "worker {} without power for {:.1} s", at + 1, s(d)),
-            Self::Cut(at, d) => write!(f, "worker {} cut off for {:.1} s", at + 1, s(d)),
+            Self::Partition(at, d) => write!(f, "worker {} cut off for {:.1} s", at + 1, s(d)),
             Self::Cordon(at, d) => write!(f, "worker {} cordoned for {:.1} s", at + 1, s(d)),
             Self::KillOperator { both: true } => write!(f, "kill both operators"),
             Self::KillOperator { both: false } => write!(f, "kill the leading operator"),
@@ -314,16 +316,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_always_gives_the_same_rounds() {
+    fn same_seed_gives_same_rounds() {
         let rounds = |seed| {
-            Schedule::new(seed, 3, Size::FIRST, Mix::Both).take(50).map(|r| r.to_string()).collect::<Vec<_>>()
+            Schedule::new(seed, 3, Size::INITIAL, Mix::Both)
+                .take(50)
+                .map(|r| r.to_string())
+                .collect::<Vec<_>>()
         };
         assert_eq!(rounds(7), rounds(7));
         assert_ne!(rounds(7), rounds(8));
     }
 
     #[test]
-    fn planned_work_has_no_failure_of_a_member_and_keeps_the_number_of_replicas() {
+    fn planned_mix_keeps_members_and_replica_count() {
         let rounds: Vec<Round> =
             Schedule::new(1, 3, "2x0".parse().unwrap(), Mix::PlannedWork).take(100).collect();
         assert!(rounds.iter().all(|round| round.size.replicas == 0));
@@ -333,14 +338,14 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_comes_up_and_each_round_knows_its_size() {
-        let rounds: Vec<Round> = Schedule::new(1, 3, Size::FIRST, Mix::Failures).take(300).collect();
+    fn covers_all_faults_and_tracks_size() {
+        let rounds: Vec<Round> = Schedule::new(1, 3, Size::INITIAL, Mix::Failures).take(300).collect();
         let all =
             |is: fn(&Fault) -> bool| rounds.iter().flat_map(|r| &r.faults).filter(|(_, f)| is(f)).count();
         assert!(all(|f| matches!(f, Fault::PowerOff(..))) > 10);
         assert!(all(|f| matches!(f, Fault::KillOperator { both: true })) > 0);
-        assert!(all(|f| matches!(f, Fault::Cut(_, time) if time.as_secs() == 0)) > 0);
-        assert!(all(|f| matches!(f, Fault::Busy(Who::Primary(_), _))) > 10);
+        assert!(all(|f| matches!(f, Fault::Partition(_, time) if time.as_secs() == 0)) > 0);
+        assert!(all(|f| matches!(f, Fault::Busy(MemberRole::Primary(_), _))) > 10);
         assert!(all(|f| *f == Fault::Restart) > 0);
         for pair in rounds.windows(2) {
             let last = pair[1].faults.iter().rev().find_map(|(_, f)| match f {

@@ -35,9 +35,9 @@ pub(crate) fn keeps_a_copy_of_every_shard(
 }
 
 /// Whether the partitioned nodes include at most half of the primaries.
-pub(crate) fn near_side_decides(check: &ClusterCheck, behind: &BTreeSet<SocketAddr>) -> bool {
+pub(crate) fn partition_lacks_majority(check: &ClusterCheck, partitioned: &BTreeSet<SocketAddr>) -> bool {
     let shards = check.shards();
-    let far = shards.iter().filter_map(|s| s.primary_addr).filter(|addr| behind.contains(addr)).count();
+    let far = shards.iter().filter_map(|s| s.primary_addr).filter(|addr| partitioned.contains(addr)).count();
     far * 2 <= shards.len()
 }
 
@@ -52,7 +52,7 @@ mod tests {
         format!("127.0.1.{n}:7000").parse().unwrap()
     }
 
-    fn behind(nodes: &[usize]) -> BTreeSet<SocketAddr> {
+    fn addresses_of(nodes: &[usize]) -> BTreeSet<SocketAddr> {
         nodes.iter().map(|n| addr(*n)).collect()
     }
 
@@ -99,36 +99,45 @@ mod tests {
     }
 
     #[test]
-    fn the_near_side_decides_unless_most_of_the_slot_owners_are_behind_the_cut() {
+    fn detects_partitioned_majority() {
         let three = cluster(3, &[]);
-        assert!(near_side_decides(&three, &behind(&[])));
-        assert!(near_side_decides(&three, &behind(&[1, 12])), "one of three, and a replica");
-        assert!(!near_side_decides(&three, &behind(&[1, 2])), "two of three");
-        assert!(near_side_decides(&three, &behind(&[11, 12, 13])), "replicas have no vote");
+        assert!(partition_lacks_majority(&three, &addresses_of(&[])));
+        assert!(partition_lacks_majority(&three, &addresses_of(&[1, 12])), "one of three, and a replica");
+        assert!(!partition_lacks_majority(&three, &addresses_of(&[1, 2])), "two of three");
+        assert!(partition_lacks_majority(&three, &addresses_of(&[11, 12, 13])), "replicas have no vote");
         let four = cluster(4, &[]);
-        assert!(near_side_decides(&four, &behind(&[1, 2])), "two of four: neither side has the majority");
-        assert!(!near_side_decides(&four, &behind(&[1, 2, 3])));
-    }
-
-    #[test]
-    fn an_owner_that_is_dead_counts_and_votes_on_neither_side() {
-        let check = cluster(3, &[3]);
-        assert!(near_side_decides(&check, &behind(&[1, 3])), "one of three can vote there");
-        assert!(!near_side_decides(&check, &behind(&[1, 2])), "two of three can");
-    }
-
-    #[test]
-    fn a_blow_is_survived_while_each_shard_keeps_a_copy() {
-        let check = cluster(3, &[]);
-        assert!(keeps_a_copy_of_every_shard(&check, &behind(&[1, 12]), &behind(&[])));
-        assert!(!keeps_a_copy_of_every_shard(&check, &behind(&[1, 11]), &behind(&[])), "both copies");
         assert!(
-            !keeps_a_copy_of_every_shard(&check, &behind(&[1]), &behind(&[11])),
+            partition_lacks_majority(&four, &addresses_of(&[1, 2])),
+            "two of four: neither side has the majority"
+        );
+        assert!(!partition_lacks_majority(&four, &addresses_of(&[1, 2, 3])));
+    }
+
+    #[test]
+    fn dead_primary_counts_but_cannot_vote() {
+        let check = cluster(3, &[3]);
+        assert!(partition_lacks_majority(&check, &addresses_of(&[1, 3])), "one of three can vote there");
+        assert!(!partition_lacks_majority(&check, &addresses_of(&[1, 2])), "two of three can");
+    }
+
+    #[test]
+    fn survival_requires_copy_of_each_shard() {
+        let check = cluster(3, &[]);
+        assert!(keeps_a_copy_of_every_shard(&check, &addresses_of(&[1, 12]), &addresses_of(&[])));
+        assert!(
+            !keeps_a_copy_of_every_shard(&check, &addresses_of(&[1, 11]), &addresses_of(&[])),
+            "both copies"
+        );
+        assert!(
+            !keeps_a_copy_of_every_shard(&check, &addresses_of(&[1]), &addresses_of(&[11])),
             "the other one is doomed"
         );
-        assert!(keeps_a_copy_of_every_shard(&check, &behind(&[2]), &behind(&[11])), "another shard's is");
         assert!(
-            !keeps_a_copy_of_every_shard(&ClusterCheck::default(), &behind(&[]), &behind(&[])),
+            keeps_a_copy_of_every_shard(&check, &addresses_of(&[2]), &addresses_of(&[11])),
+            "another shard's is"
+        );
+        assert!(
+            !keeps_a_copy_of_every_shard(&ClusterCheck::default(), &addresses_of(&[]), &addresses_of(&[])),
             "no node responds: nothing is known"
         );
     }

@@ -46,21 +46,22 @@ const PAST_NODE_TIMEOUT: Duration = Duration::from_secs(9);
 /// How long the cache waits before giving up on a lost shard.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(8);
 /// Timeout for a new Pod to start and join.
-const NEW_MEMBER: Duration = Duration::from_secs(15);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let cut =
+    let base_round =
         Round { loss: WorkerLoss::Cable, with_leader: false, with_most_primaries: true, is_loaded: false };
-    check_round(context, cut, &[Shape::safe(1, 1), Shape::fast(1, 1), Shape::fast(3, 1)]).await?;
-    shards_without_a_copy(context).await?;
+    check_round(context, base_round, &[Shape::safe(1, 1), Shape::fast(1, 1), Shape::fast(3, 1)]).await?;
+    check_unreplicated_shards(context).await?;
     if context.suite != Suite::Full {
         return Ok(());
     }
-    silent_operator_and_dead_replica(context).await?;
+    frozen_operator_and_dead_replica(context).await?;
     let shapes = [&SHAPES[..], &[Shape::safe(1, 2), Shape::safe(2, 1)]].concat();
     for (with_leader, with_most_primaries) in [(false, false), (true, false), (false, true), (true, true)] {
         for loss in [WorkerLoss::Cable, WorkerLoss::Power] {
-            check_round(context, Round { loss, with_leader, with_most_primaries, ..cut }, &shapes).await?;
+            check_round(context, Round { loss, with_leader, with_most_primaries, ..base_round }, &shapes)
+                .await?;
         }
     }
     Ok(())
@@ -72,12 +73,12 @@ async fn check_round(context: &TestContext, round: Round, shapes: &[Shape]) -> R
         context.say(format_args!("{shape}, {round}: gap {gap:.1?}, {findings:.1?}"));
     }
     for outcome in &outcomes {
-        judge(context, round, outcome).with_context(|| format!("{}, {round}", outcome.shape))?;
+        check_outcome(context, round, outcome).with_context(|| format!("{}, {round}", outcome.shape))?;
     }
     Ok(())
 }
 
-fn judge(context: &TestContext, round: Round, outcome: &Outcome) -> Result<()> {
+fn check_outcome(context: &TestContext, round: Round, outcome: &Outcome) -> Result<()> {
     let Outcome { shape, gap, findings, reported } = outcome;
     let longest_gap = match (round.with_leader, shape.is_safe) {
         (true, _) => GAP_WITH_LEADER,
@@ -92,10 +93,10 @@ fn judge(context: &TestContext, round: Round, outcome: &Outcome) -> Result<()> {
         ensure!(findings.fenced > 0, "no fence has refused a write");
     }
     // A primary that lost power never returns, so the operator cannot tell which writes it had.
-    let is_to_report = round.loss == WorkerLoss::Cable && findings.lost > 0;
+    let should_report = round.loss == WorkerLoss::Cable && findings.lost > 0;
     let is_reported = reported.as_ref().is_some_and(|loss| loss.reason == "WritesLost");
     ensure!(
-        is_reported == is_to_report,
+        is_reported == should_report,
         "{} writes are lost, and status.lastLoss is {reported:?}",
         findings.lost
     );
@@ -104,7 +105,7 @@ fn judge(context: &TestContext, round: Round, outcome: &Outcome) -> Result<()> {
 
 /// Partitions one of two shards that have no replicas. A data store waits for the shard and keeps
 /// serving the other. A cache gives up on it and recreates it empty.
-async fn shards_without_a_copy(context: &TestContext) -> Result<()> {
+async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
     let [lost, kept] = two_workers(context).await?;
     let store = context.cluster(spec_on([&lost, &kept], 2, 0, &json!({}))).await?;
     let cache = context
@@ -123,27 +124,28 @@ async fn shards_without_a_copy(context: &TestContext) -> Result<()> {
     let mut survivor = Server::of_pod(&store, &survivor).await?;
     let (writes, pods) = (Box::pin(BothSides::start(context, &store)).await?, store.uids().await?);
 
-    let (cable, cut_at) = (cut_worker(context.sandbox("takes cables from workers")?, &lost)?, Instant::now());
+    let (partition, partitioned_at) =
+        (cut_worker(context.sandbox("takes cables from workers")?, &lost)?, Instant::now());
     let has_lost_shard = |cr: &ValkeyCluster| {
         let status = cr.status.as_ref().filter(|status| status.shards == 2);
         status.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.reason == "ShardLost")
     };
     let took = cache.says("the cache to give its shard up", LIMIT, has_lost_shard).await?;
     context.say(format_args!("shard {given_up} of a cache serves again after {took:.1?}"));
-    let is_in_time = took >= GIVE_UP_AFTER && took <= GIVE_UP_AFTER + context.bound(NEW_MEMBER);
+    let is_in_time = took >= GIVE_UP_AFTER && took <= GIVE_UP_AFTER + context.bound(JOIN_TIMEOUT);
     ensure!(is_in_time, "the shard was given up after {took:?}");
     store
         .says("the store to wait", LIMIT, |cr| {
             cr.status.as_ref().is_some_and(|s| s.message.contains("may still be running"))
         })
         .await?;
-    tokio::time::sleep_until((cut_at + PAST_NODE_TIMEOUT).into()).await;
+    tokio::time::sleep_until((partitioned_at + PAST_NODE_TIMEOUT).into()).await;
     let state = survivor.call(&["CLUSTER", "INFO"]).await?;
     ensure!(
         state.text().is_some_and(|info| info.contains("cluster_state:ok")),
         "the other shard is down: {state:?}"
     );
-    cable.repair()?;
+    partition.repair()?;
 
     for cluster in [&store, &cache] {
         cluster.whole(2, 0, LIMIT).await?;
@@ -160,7 +162,7 @@ async fn shards_without_a_copy(context: &TestContext) -> Result<()> {
 }
 
 /// Freezes the leader until the fence trips, and later kills the replica. No write may be rejected.
-async fn silent_operator_and_dead_replica(context: &TestContext) -> Result<()> {
+async fn frozen_operator_and_dead_replica(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("stops the operator")?;
     let [first, second] = two_workers(context).await?;
     let cluster = context.cluster(spec_on([&first, &second], 1, 1, &json!({}))).await?;

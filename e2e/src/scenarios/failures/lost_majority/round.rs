@@ -27,7 +27,7 @@ use crate::scenarios::failures::workers::{
 
 /// The minimum outage duration. It is long enough for the partitioned nodes to finish their own
 /// election.
-const SHORTEST_CUT: Duration = Duration::from_secs(10);
+const MIN_OUTAGE: Duration = Duration::from_secs(10);
 
 /// The size and failover mode of a cluster under test.
 #[derive(Clone, Copy, Debug)]
@@ -141,7 +141,7 @@ impl Round {
 
         let (fault, lost_at) = (self.loss.cause(sandbox, &lost)?, Instant::now());
         try_join_all(loads.iter().map(|load| load.checker.wait_flowing_within(LIMIT))).await?;
-        tokio::time::sleep_until((lost_at + SHORTEST_CUT).into()).await;
+        tokio::time::sleep_until((lost_at + MIN_OUTAGE).into()).await;
         try_join_all(loads.iter().map(|load| load.checker.wait_flowing_within(LIMIT))).await?;
         let mut gaps_and_clients = Vec::new();
         for load in loads {

@@ -22,30 +22,31 @@ use sandbox::Sandbox;
 /// it is set, nothing else is tested.
 const RETURNS: &str = "RETURNS";
 /// The number of clusters that measure each return concurrently.
-const TOGETHER: usize = 5;
+const CONCURRENT_CLUSTERS: usize = 5;
 /// How long the worker is partitioned. TCP retransmits 12.6 s and 25.4 s after the partition starts, so
 /// healing it in between leaves connections stalled on a working network.
-const AWAY: Duration = Duration::from_secs(17);
+const PARTITION_DURATION: Duration = Duration::from_secs(17);
 /// How long writes are observed after a return.
-const WATCHED: Duration = Duration::from_mins(1);
+const WATCH_DURATION: Duration = Duration::from_mins(1);
 /// The write checker mark that is set when the worker returns.
-pub(crate) const BACK: &str = "back";
+pub(crate) const RETURN_MARK: &str = "back";
 
 /// Returns the count from [`RETURNS`], if that variable is set.
-pub(crate) fn asked_for() -> Result<Option<usize>> {
+pub(crate) fn requested_count() -> Result<Option<usize>> {
     let Ok(text) = std::env::var(RETURNS) else { return Ok(None) };
     text.parse().map(Some).with_context(|| format!("{RETURNS}={text} is no number"))
 }
 
 /// Returns the longest write gap since the worker returned.
-pub(crate) fn gap_since(report: &WriteReport) -> Result<Duration> {
-    let back = report.mark_ms(BACK).context("the return was not marked")?;
+pub(crate) fn gap_since_return(report: &WriteReport) -> Result<Duration> {
+    let back = report.mark_ms(RETURN_MARK).context("the return was not marked")?;
     Ok(Duration::from_secs_f64(report.window(back, f64::INFINITY).longest_gap_ms / 1000.0))
 }
 
 /// Measures `times` worker returns and checks the longest write gap.
 pub(crate) async fn check_returns(context: &TestContext, sandbox: &Sandbox, times: usize) -> Result<()> {
-    let clusters = try_join_all((0..times.min(TOGETHER)).map(|_| formed_cluster(context, 1))).await?;
+    let clusters =
+        try_join_all((0..times.min(CONCURRENT_CLUSTERS)).map(|_| formed_cluster(context, 1))).await?;
     let mut gaps = Vec::new();
     while gaps.len() < times {
         gaps.extend(measure_return(context, sandbox, &clusters).await?);
@@ -78,16 +79,16 @@ async fn measure_return(
         checkers.push(context.kubernetes().start_write_checker(cluster.application(), &nodes, 0).await?);
     }
     try_join_all(checkers.iter().map(|checker| checker.flowing())).await?;
-    let mend = cut_worker(sandbox, &worker)?;
-    tokio::time::sleep(AWAY).await;
-    mend.repair()?;
+    let partition = cut_worker(sandbox, &worker)?;
+    tokio::time::sleep(PARTITION_DURATION).await;
+    partition.repair()?;
     for checker in &checkers {
-        checker.mark(BACK);
+        checker.mark(RETURN_MARK);
     }
-    tokio::time::sleep(WATCHED).await;
+    tokio::time::sleep(WATCH_DURATION).await;
     let reports = try_join_all(checkers.into_iter().map(RunningChecker::stop)).await?;
     wait_for_worker(context, &worker).await?;
-    let gaps: Vec<Duration> = reports.iter().map(gap_since).collect::<Result<_>>()?;
+    let gaps: Vec<Duration> = reports.iter().map(gap_since_return).collect::<Result<_>>()?;
     let leads = join_all(clusters.iter().map(|cluster| primary_on(cluster, |w| w == worker))).await;
     let leads = leads.iter().filter(|found| found.is_ok()).count();
     context.say(format_args!(

@@ -16,8 +16,8 @@ use kube::{Api, ResourceExt};
 use sandbox::Sandbox;
 use serde_json::json;
 
-use super::schedule::{Fault, Round, Size, Who};
-use super::survivable::{keeps_a_copy_of_every_shard, near_side_decides};
+use super::schedule::{Fault, MemberRole, Round, Size};
+use super::survivable::{keeps_a_copy_of_every_shard, partition_lacks_majority};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{self, FaultGuard};
 use crate::harness::operator::operator_install;
@@ -27,10 +27,10 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
 /// Timeout for the workers to become Ready and the API server to respond after a repair.
-const MENDED: Duration = Duration::from_mins(2);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(2);
 /// A Lua script that busy-loops for `ARGV[1]` seconds. It checks both clocks, because `TIME` is frozen
 /// for a script's first 5 s and CPU time advances slowly on a busy machine.
-const BUSY: &str = "local function now() return server.call('TIME')[1] end
+const BUSY_SCRIPT: &str = "local function now() return server.call('TIME')[1] end
     local seconds, time, used = tonumber(ARGV[1]), now(), os.clock()
     while now() - time < seconds and os.clock() - used < seconds do end";
 
@@ -46,10 +46,10 @@ pub(crate) struct FaultInjector<'a> {
 /// An active fault, and when it ends.
 struct ActiveFault {
     until: Instant,
-    mend: Mending,
+    remedy: Remedy,
 }
 
-enum Mending {
+enum Remedy {
     Machine(FaultGuard),
     /// The API server hangs. Nothing else can be repaired until it replies.
     Api(FaultGuard),
@@ -92,59 +92,59 @@ impl<'a> FaultInjector<'a> {
     ///
     /// # Errors
     /// If a fault cannot be injected or repaired.
-    pub(crate) async fn act(&mut self, round: &Round) -> Result<()> {
-        let mut scene = RoundState::default();
+    pub(crate) async fn run_round(&mut self, round: &Round) -> Result<()> {
+        let mut state = RoundState::default();
         for (after, fault) in &round.faults {
-            self.pass(*after, &mut scene).await?;
-            match self.one(*fault, &mut scene).await {
+            self.sleep_and_repair(*after, &mut state).await?;
+            match self.inject(*fault, &mut state).await {
                 Ok(None) => {}
                 Ok(Some(why)) => self.context.say(format_args!("left out: {fault}: {why}")),
                 // The member disappeared between the lookup and the fault.
-                Err(why) if fault.is_about_a_member() => {
+                Err(why) if fault.targets_pod() => {
                     self.context.say(format_args!("left out: {fault}: {why:#}"));
                 }
                 Err(why) => return Err(why.context(fault.to_string())),
             }
         }
-        while let Some(until) = scene.broken.iter().map(|b| b.until).max() {
-            self.pass(until.saturating_duration_since(Instant::now()), &mut scene).await?;
+        while let Some(until) = state.broken.iter().map(|b| b.until).max() {
+            self.sleep_and_repair(until.saturating_duration_since(Instant::now()), &mut state).await?;
         }
-        self.stands().await
+        self.wait_for_workers().await
     }
 
     /// Sleeps for `time`, repairing faults as they expire.
-    async fn pass(&self, time: Duration, scene: &mut RoundState) -> Result<()> {
+    async fn sleep_and_repair(&self, time: Duration, state: &mut RoundState) -> Result<()> {
         let end = Instant::now() + time;
         loop {
-            while let Some(at) = scene.due() {
-                match scene.broken.remove(at).mend {
-                    Mending::Machine(mend) | Mending::Api(mend) => mend.repair()?,
-                    Mending::Cordon(worker) => drop(self.context.kubectl(&["uncordon", &worker]).await?),
-                    Mending::Pause => self.change(json!({ "paused": false })).await?,
-                    Mending::Quota => quota::remove_limit(self.context, &self.cluster.namespace).await?,
-                    Mending::Nothing => {}
+            while let Some(at) = state.due() {
+                match state.broken.remove(at).remedy {
+                    Remedy::Machine(remedy) | Remedy::Api(remedy) => remedy.repair()?,
+                    Remedy::Cordon(worker) => drop(self.context.kubectl(&["uncordon", &worker]).await?),
+                    Remedy::Pause => self.change(json!({ "paused": false })).await?,
+                    Remedy::Quota => quota::remove_limit(self.context, &self.cluster.namespace).await?,
+                    Remedy::Nothing => {}
                 }
             }
             if Instant::now() >= end {
                 return Ok(());
             }
-            let next = scene.mendable().map(|b| b.until).min().unwrap_or(end).min(end);
+            let next = state.repairable().map(|b| b.until).min().unwrap_or(end).min(end);
             tokio::time::sleep(next.saturating_duration_since(Instant::now())).await;
         }
     }
 
     /// Injects one fault, or returns the reason for skipping it.
-    async fn one(&mut self, fault: Fault, scene: &mut RoundState) -> Result<Option<String>> {
-        if scene.is_blind() {
+    async fn inject(&mut self, fault: Fault, state: &mut RoundState) -> Result<Option<String>> {
+        if state.is_api_down() {
             return Ok(Some("the API server hangs".to_owned()));
         }
         match fault {
             Fault::Delete(target) | Fault::ForceDelete(target) | Fault::Kill(target) => {
-                return self.member(fault, target, scene).await;
+                return self.remove_member(fault, target, state).await;
             }
             Fault::Pause(target, time) | Fault::Isolate(target, time) => {
                 let Some((name, pod)) = self.find(target).await? else { return Ok(Some(not_found(target))) };
-                let mend = if matches!(fault, Fault::Pause(..)) {
+                let remedy = if matches!(fault, Fault::Pause(..)) {
                     fault_guard::suspend_server(
                         self.sandbox,
                         fault_guard::running_server(self.context, self.cluster, &name).await?,
@@ -153,51 +153,51 @@ impl<'a> FaultInjector<'a> {
                     let worker = pod.worker.as_deref().context("it is on no worker")?;
                     fault_guard::isolate_pod(self.sandbox, worker, pod.addr.ip())?
                 };
-                scene.break_for(time, Mending::Machine(mend));
+                state.add_fault(time, Remedy::Machine(remedy));
             }
             Fault::Busy(target, time) => {
                 let Some((_, pod)) = self.find(target).await? else { return Ok(Some(not_found(target))) };
                 let (mut server, seconds) =
                     (Server::at(self.cluster, pod.addr).await?, time.as_secs_f64().to_string());
                 // Ignore the reply, because a demoted primary may never send it.
-                tokio::spawn(async move { server.attempt(&["EVAL", BUSY, "0", &seconds]).await });
-                scene.break_for(time, Mending::Nothing);
+                tokio::spawn(async move { server.attempt(&["EVAL", BUSY_SCRIPT, "0", &seconds]).await });
+                state.add_fault(time, Remedy::Nothing);
             }
-            Fault::PowerOff(at, time) | Fault::Cut(at, time) => {
+            Fault::PowerOff(at, time) | Fault::Partition(at, time) => {
                 let worker = self.worker(at)?;
                 let here = self.pods().await?.into_values().filter(|p| p.worker.as_ref() == Some(&worker));
                 let gone: BTreeSet<SocketAddr> = here.map(|p| p.addr).collect();
                 let power = matches!(fault, Fault::PowerOff(..));
                 let check = self.cluster.check().await?;
-                if power && !keeps_a_copy_of_every_shard(&check, &gone, &scene.doomed) {
+                if power && !keeps_a_copy_of_every_shard(&check, &gone, &state.doomed) {
                     return Ok(Some("a shard would lose its last copy".to_owned()));
                 }
-                if !power && !near_side_decides(&check, &gone) {
+                if !power && !partition_lacks_majority(&check, &gone) {
                     return Ok(Some("the majority of the slot owners would be behind it".to_owned()));
                 }
-                let mend = if power {
+                let remedy = if power {
                     fault_guard::power_off(self.sandbox, &worker)?
                 } else {
                     fault_guard::cut_worker(self.sandbox, &worker)?
                 };
-                scene.break_for(time, Mending::Machine(mend));
+                state.add_fault(time, Remedy::Machine(remedy));
             }
             Fault::Cordon(at, time) => {
                 let worker = self.worker(at)?;
                 self.context.kubectl(&["cordon", &worker]).await?;
-                scene.break_for(time, Mending::Cordon(worker));
+                state.add_fault(time, Remedy::Cordon(worker));
             }
             Fault::KillOperator { both } => self.kill_operators(both).await?,
             Fault::HangApi(time) => {
-                scene.break_for(
+                state.add_fault(
                     time,
-                    Mending::Api(fault_guard::suspend_component(self.sandbox, "kube-apiserver")?),
+                    Remedy::Api(fault_guard::suspend_component(self.sandbox, "kube-apiserver")?),
                 );
             }
             Fault::Resize(Size { shards, replicas }) => {
                 self.change(json!({ "shards": shards, "replicas": replicas })).await?;
             }
-            Fault::Planned(work) => return self.planned(work, scene).await,
+            Fault::Planned(work) => return self.planned(work, state).await,
             Fault::Restart => {
                 self.restarts += 1;
                 self.change(json!({ "restartedAt": self.restarts.to_string() })).await?;
@@ -206,17 +206,22 @@ impl<'a> FaultInjector<'a> {
         Ok(None)
     }
 
-    async fn member(&self, fault: Fault, target: Who, scene: &mut RoundState) -> Result<Option<String>> {
+    async fn remove_member(
+        &self,
+        fault: Fault,
+        target: MemberRole,
+        state: &mut RoundState,
+    ) -> Result<Option<String>> {
         let Some((name, pod)) = self.find(target).await? else { return Ok(Some(not_found(target))) };
         if matches!(fault, Fault::Delete(_)) {
             self.cluster.delete_pod(&name).await?;
             return Ok(None);
         }
         let check = self.cluster.check().await?;
-        if !keeps_a_copy_of_every_shard(&check, &BTreeSet::from([pod.addr]), &scene.doomed) {
+        if !keeps_a_copy_of_every_shard(&check, &BTreeSet::from([pod.addr]), &state.doomed) {
             return Ok(Some("its shard would lose its last copy".to_owned()));
         }
-        scene.doomed.insert(pod.addr);
+        state.doomed.insert(pod.addr);
         if matches!(fault, Fault::ForceDelete(_)) {
             self.cluster.pod_api().delete(&name, &DeleteParams::default().grace_period(0)).await?;
         } else {
@@ -249,16 +254,16 @@ impl<'a> FaultInjector<'a> {
     }
 
     /// Returns a responsive member that currently has the target role.
-    async fn find(&self, target: Who) -> Result<Option<(String, Member)>> {
+    async fn find(&self, target: MemberRole) -> Result<Option<(String, Member)>> {
         let check = self.cluster.check().await?;
-        let leads: Vec<SocketAddr> = check.shards().iter().filter_map(|s| s.primary_addr).collect();
+        let primaries: Vec<SocketAddr> = check.shards().iter().filter_map(|s| s.primary_addr).collect();
         let (shard, primary) = match target {
-            Who::Primary(shard) => (shard, true),
-            Who::Replica(shard) => (shard, false),
+            MemberRole::Primary(shard) => (shard, true),
+            MemberRole::Replica(shard) => (shard, false),
         };
-        let answers: BTreeSet<SocketAddr> = check.answered().map(|(addr, ..)| addr).collect();
+        let responsive: BTreeSet<SocketAddr> = check.answered().map(|(addr, ..)| addr).collect();
         let found = self.pods().await?.into_iter().find(|(_, p)| {
-            p.shard == Some(shard) && leads.contains(&p.addr) == primary && answers.contains(&p.addr)
+            p.shard == Some(shard) && primaries.contains(&p.addr) == primary && responsive.contains(&p.addr)
         });
         Ok(found)
     }
@@ -277,9 +282,9 @@ impl<'a> FaultInjector<'a> {
     }
 
     /// Waits until the API server replies and every worker is Ready.
-    async fn stands(&self) -> Result<()> {
+    async fn wait_for_workers(&self) -> Result<()> {
         let nodes: Api<Node> = Api::all(self.context.client.clone());
-        eventually("every worker to be Ready", MENDED, async || {
+        eventually("every worker to be Ready", RECOVERY_TIMEOUT, async || {
             for node in nodes.list(&ListParams::default()).await? {
                 let conditions = node.status.iter().flat_map(|s| s.conditions.iter().flatten());
                 let ready = conditions.into_iter().any(|c| c.type_ == "Ready" && c.status == "True");
@@ -300,27 +305,27 @@ struct Member {
 
 impl RoundState {
     /// Whether the API server is suspended, which blocks all lookups.
-    fn is_blind(&self) -> bool {
-        self.broken.iter().any(|b| matches!(b.mend, Mending::Api(_)))
+    fn is_api_down(&self) -> bool {
+        self.broken.iter().any(|b| matches!(b.remedy, Remedy::Api(_)))
     }
 
     /// Returns the faults that can be repaired now.
-    fn mendable(&self) -> impl Iterator<Item = &ActiveFault> {
-        let blind = self.is_blind();
-        self.broken.iter().filter(move |b| !blind || matches!(b.mend, Mending::Api(_)))
+    fn repairable(&self) -> impl Iterator<Item = &ActiveFault> {
+        let api_down = self.is_api_down();
+        self.broken.iter().filter(move |b| !api_down || matches!(b.remedy, Remedy::Api(_)))
     }
 
     /// Returns the index of a fault that is due for repair.
     fn due(&self) -> Option<usize> {
-        let (blind, now) = (self.is_blind(), Instant::now());
-        self.broken.iter().position(|b| b.until <= now && (!blind || matches!(b.mend, Mending::Api(_))))
+        let (api_down, now) = (self.is_api_down(), Instant::now());
+        self.broken.iter().position(|b| b.until <= now && (!api_down || matches!(b.remedy, Remedy::Api(_))))
     }
 
-    fn break_for(&mut self, time: Duration, mend: Mending) {
-        self.broken.push(ActiveFault { until: Instant::now() + time, mend });
+    fn add_fault(&mut self, time: Duration, remedy: Remedy) {
+        self.broken.push(ActiveFault { until: Instant::now() + time, remedy });
     }
 }
 
-fn not_found(target: Who) -> String {
+fn not_found(target: MemberRole) -> String {
     format!("{target} cannot be found now")
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 use valkey_cluster_operator::model::transfer::TransferKind;
 use valkey_cluster_operator::resources::labels;
 
-use super::{FaultInjector, Mending, RoundState, not_found};
+use super::{FaultInjector, Remedy, RoundState, not_found};
 use crate::harness::operator::operator_install;
 use crate::harness::wait::eventually;
 use crate::harness::{fault_guard, quota};
@@ -17,18 +17,18 @@ use crate::scenarios::failures::chaos::schedule::Work;
 use crate::scenarios::transfer::steps::request_backup;
 
 /// Timeout for a requested backup to start. Other work in the round may delay it beyond this.
-const BACKUP_STARTS: Duration = Duration::from_secs(10);
+const BACKUP_START_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum time that a backup runs before it is frozen, in milliseconds.
-const MOST_BEFORE_FREEZE_MS: u64 = 1500;
+const MAX_FREEZE_DELAY_MS: u64 = 1500;
 
 impl FaultInjector<'_> {
     /// Starts one piece of work, or returns why it is skipped.
-    pub(super) async fn planned(&self, work: Work, scene: &mut RoundState) -> Result<Option<String>> {
+    pub(super) async fn planned(&self, work: Work, state: &mut RoundState) -> Result<Option<String>> {
         match work {
             Work::Drain(at, time) => {
                 let worker = self.worker(at)?;
                 self.start_drain(&worker, time).await?;
-                scene.break_for(time, Mending::Cordon(worker));
+                state.add_fault(time, Remedy::Cordon(worker));
             }
             Work::Evict(target) => {
                 let Some((name, _)) = self.find(target).await? else { return Ok(Some(not_found(target))) };
@@ -38,26 +38,26 @@ impl FaultInjector<'_> {
             Work::FreezeBackup(time) => {
                 let backup = self.start_backup().await?;
                 // Freeze the backup at a random point.
-                tokio::time::sleep(Duration::from_millis(rand::random_range(0..MOST_BEFORE_FREEZE_MS))).await;
-                scene.break_for(time, Mending::Machine(fault_guard::suspend_server(self.sandbox, backup)?));
+                tokio::time::sleep(Duration::from_millis(rand::random_range(0..MAX_FREEZE_DELAY_MS))).await;
+                state.add_fault(time, Remedy::Machine(fault_guard::suspend_server(self.sandbox, backup)?));
             }
             Work::FreezeOperator(time) => {
                 let Ok(leader) = self.leading_operator().await else {
                     return Ok(Some("no operator leads".to_owned()));
                 };
-                scene.break_for(time, Mending::Machine(fault_guard::suspend_server(self.sandbox, leader)?));
+                state.add_fault(time, Remedy::Machine(fault_guard::suspend_server(self.sandbox, leader)?));
             }
             Work::PauseCluster(time) => {
                 self.change(json!({ "paused": true })).await?;
-                scene.break_for(time, Mending::Pause);
+                state.add_fault(time, Remedy::Pause);
             }
             Work::Quota(time) => {
                 quota::limit_pods(self.context, &self.cluster.namespace, 0).await?;
-                scene.break_for(time, Mending::Quota);
+                state.add_fault(time, Remedy::Quota);
             }
-            Work::Balance(is_wanted) => {
+            Work::Balance(is_enabled) => {
                 let eager = json!({ "by": "Traffic", "tolerancePercent": 15, "windowSeconds": 10 });
-                self.change(json!({ "balance": is_wanted.then_some(eager) })).await?;
+                self.change(json!({ "balance": is_enabled.then_some(eager) })).await?;
             }
         }
         Ok(None)
@@ -78,7 +78,7 @@ impl FaultInjector<'_> {
     async fn start_backup(&self) -> Result<Running> {
         request_backup(self.cluster).await?;
         let pod = labels::transfer_pod_name(&self.cluster.name, TransferKind::Backup);
-        eventually("the backup to run", BACKUP_STARTS, async || {
+        eventually("the backup to run", BACKUP_START_TIMEOUT, async || {
             let spec = self.cluster.pod_api().get(&pod).await?.spec.unwrap_or_default();
             let name = &spec.containers.first().context("it has no container")?.name;
             self.sandbox.find(&Container { namespace: &self.cluster.namespace, pod: &pod, name }).await
