@@ -1,8 +1,8 @@
 //! The planner: a pure function from a snapshot to a plan.
 //!
 //! The rules propose steps (`rules.rs` lists them), `limits/` rejects the steps that may not be taken
-//! now, and `placement/` chooses a worker for each new Pod. What several rules share is in `analysis/`
-//! (questions about the cluster), `steps/` (step builders) and `algorithms/` (arithmetic).
+//! now, and `placement/` chooses a worker for each new Pod. Shared code is in `analysis/` (queries
+//! about the cluster), `steps/` (step builders) and `algorithms/` (arithmetic).
 //!
 //! A new decision based on existing facts and steps needs a rule file, a line in `rules.rs` and cases
 //! in `core/tests/planner/cases/`.
@@ -38,13 +38,13 @@ pub fn cluster_view(snapshot: &Snapshot) -> ClusterView<'_> {
     view
 }
 
-/// Plans the whole cluster from the present snapshot. The same snapshot always gives the same plan.
+/// Plans the whole cluster from the current snapshot. The same snapshot always gives the same plan.
 pub fn plan(snapshot: &Snapshot, attempts: &FailureBackoff) -> Plan {
     plan_with(snapshot, attempts, |_| true)
 }
 
-/// Plans with some of the rules, selected by name. Tests leave them out one by one to check that
-/// each of them is needed.
+/// Plans with a subset of the rules, selected by name. Tests disable one rule at a time to check that
+/// each is needed.
 pub fn plan_with(snapshot: &Snapshot, attempts: &FailureBackoff, has: impl Fn(&str) -> bool) -> Plan {
     let view = cluster_view(snapshot);
     let mut all = Plan::default();

@@ -63,8 +63,8 @@ const CONFIGURATION: &[Rule] = &[
     ("TLS mode", configuration::tls_mode::switch_tls_mode),
 ];
 
-/// Connects the existing nodes, in the order in which a new node needs it: replication is enabled,
-/// the node meets the others, and it replicates from its primary.
+/// Connects the existing nodes, in the order that a new node requires: replication is enabled, the node
+/// meets its peers, and it replicates from its primary.
 ///
 /// This precedes the repairs because they build on it. A node can only take over or receive slots once
 /// the others know it.
@@ -79,7 +79,7 @@ const TOPOLOGY: &[Rule] = &[
     ("outranked epochs", topology::bump_epoch::bump_outranked_epochs),
 ];
 
-/// Deals with what has failed or is stopping: primaries first, then slots, then Pods.
+/// Handles failures and terminations: primaries first, then slots, then Pods.
 ///
 /// This precedes planned changes to slots and members because it cannot wait. In particular, a terminating
 /// primary must get the one planned failover that is allowed at a time. A forced failover does not even
@@ -99,8 +99,8 @@ const REPAIRS: &[Rule] = &[
 
 /// Decides which shards keep slots and keys, and empties the others.
 ///
-/// This precedes the members in the order of a scale-in, which empties a shard and then removes its Pods.
-/// Safety does not rest on that order: a deletion checks its own preconditions.
+/// This precedes the member rules to match a scale-in, which empties a shard and then removes its Pods.
+/// Safety does not depend on that order: a deletion checks its own preconditions.
 const SLOT_LAYOUT: &[Rule] = &[
     ("purge keys", slots::purge_keys::purge_keys),
     ("merge duplicate slot owners", slots::duplicate_owners::merge_duplicate_owners),
@@ -108,8 +108,8 @@ const SLOT_LAYOUT: &[Rule] = &[
     ("scale in", slots::scale_in::empty_unwanted_shards),
 ];
 
-/// Brings each shard to the members that the spec asks for. Pods are placed in this order, so prestarts,
-/// which only save time, come last.
+/// Reconciles each shard's members with the spec. Pods are placed in this order, so prestarts, which
+/// only save time, come last.
 ///
 /// This precedes the optimisations because redundancy matters more than an even distribution.
 const MEMBERS: &[Rule] = &[

@@ -20,7 +20,7 @@ pub(crate) fn wants_statistics(desired: &Desired, node: &NodeReport) -> bool {
         && statistics_crash_until(node.version).is_none()
 }
 
-/// Returns why the load cannot be measured, with what to do.
+/// Returns why the load cannot be measured, and how to fix it.
 pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
     let desired = &v.snapshot.desired;
     let by = desired.balance.map(|settings| settings.by).filter(|by| by.needs_statistics())?;
@@ -53,7 +53,7 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
     })
 }
 
-/// Whether the weights of the slots are not known yet, and are worth a wait.
+/// Whether to keep waiting for the first slot load measurements.
 pub(crate) fn awaits_first_figures(v: &ClusterView<'_>) -> bool {
     let load = &v.snapshot.valkey.load;
     load.latest.is_none()

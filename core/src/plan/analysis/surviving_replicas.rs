@@ -7,7 +7,7 @@ use super::missing_primaries::MissingPrimary;
 use crate::model::NodeReport;
 use crate::view::{ClusterView, Member};
 
-/// A replica of a missing primary that replies, and is neither syncing nor loading.
+/// A missing primary's replica that is responsive and is neither syncing nor loading.
 pub(crate) struct Candidate<'v, 'a> {
     pub member: &'v Member<'a>,
     pub node: &'a NodeReport,

@@ -15,19 +15,20 @@ use crate::view::ClusterView;
 /// writes, which a brief partition must not lose.
 const WITH_REPLICA_MS: i64 = 3_000;
 
-/// Milliseconds after a slot migration for which the replicas of its target may still lack keys.
+/// How long the target's replicas may still be missing keys after a slot migration, in milliseconds.
 const REPLICATED_MS: i64 = REPLICATION_TIMEOUT_S as i64 * 1000;
 
 /// Whether a replica may take over from a primary that is not proven dead.
 pub(crate) enum Takeover {
     Now(StopEvidence),
-    /// Later, automatically; the text says what it waits for.
+    /// Not yet. The message says what the takeover is waiting for.
     Later(&'static str),
-    /// Only a user can know that the primary has stopped.
+    /// Not automatically: the user must confirm that the primary has stopped.
     Never,
 }
 
-/// Decides about a missing primary whose replica cannot get the votes. `successor` is that replica.
+/// Decides whether `successor`, a replica that cannot get enough votes, may take over from its missing
+/// primary.
 pub(crate) fn decide_takeover<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
@@ -52,7 +53,8 @@ pub(crate) fn decide_takeover<'a>(
             "a lost node had no fence; waiting until Kubernetes reports its worker as NotReady",
         );
     };
-    // With `Safe`, the limit must have passed for all lost primaries, as one takeover lets Valkey replace the rest.
+    // With `Safe`, the timeout must have expired for all lost primaries, because one takeover lets
+    // Valkey replace the rest.
     let latest = domains.missing().iter().filter_map(|other| s.history.lost_primaries.get(other.id)).max();
     let since = latest.copied().filter(|_| s.desired.failover.is_safe).unwrap_or(since);
     if s.now.since(since) < stops_after_ms {
@@ -91,8 +93,8 @@ fn how_it_stops<'a>(
     None
 }
 
-/// Returns how many milliseconds a partition must last before a takeover that could lose data which
-/// two nodes had.
+/// Returns how long a partition must last before a takeover that could lose replicated or migrated
+/// data, in milliseconds.
 fn patience_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i64 {
     if may_have_migrated_keys_alone(v, primary) {
         return i64::from(v.snapshot.desired.node_timeout_ms());
@@ -100,7 +102,8 @@ fn patience_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i64 {
     if possibly_alive_replicas(v, primary).next().is_some() { WITH_REPLICA_MS } else { 0 }
 }
 
-/// Whether the primary may have received keys that its replicas lack, and their source has deleted.
+/// Whether the primary may hold the only copy of migrated keys: the source has deleted them, and they
+/// have not been replicated yet.
 pub(crate) fn may_have_migrated_keys_alone(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
     primary.replicas.iter().filter_map(|m| m.node()).any(NodeReport::is_moving_slots)
         || v.responding_owners().any(|owner| has_recent_migration_with(owner, primary.id))

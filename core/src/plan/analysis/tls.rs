@@ -6,7 +6,7 @@ use crate::model::{CertificateSet, NodeReport, Observed, Phase, TlsMode, valkey_
 use crate::resources::tls::secret;
 use crate::view::{ClusterView, Member};
 
-/// Counts the nodes that do not run with the published certificates, or do not report it.
+/// Counts the nodes that are not confirmed to be using the published certificates.
 pub fn nodes_with_old_certificates(v: &ClusterView<'_>) -> usize {
     let Some(published) = v.snapshot.secrets.certificates.as_ref().and_then(|c| c.published.as_ref()) else {
         return 0;
@@ -22,8 +22,8 @@ pub(crate) fn podless_slot_owners<'a>(v: &ClusterView<'a>) -> impl Iterator<Item
     v.snapshot.valkey.podless_nodes.values().filter_map(Observed::reported).filter(|n| !n.slots().is_empty())
 }
 
-/// Whether the member runs with these certificates. A Pod without a worker will start with the
-/// current ones, and an ended one loads none any more.
+/// Whether the member uses these certificates. Also true for an unscheduled Pod, which will start with
+/// the current certificates, and for an exited Pod.
 pub(crate) fn runs_with(v: &ClusterView<'_>, member: &Member<'_>, trust: &CertificateSet) -> bool {
     match member.pod.phase {
         Phase::Finished { .. } => true,
@@ -34,8 +34,8 @@ pub(crate) fn runs_with(v: &ClusterView<'_>, member: &Member<'_>, trust: &Certif
     }
 }
 
-/// Returns the settings that differ, or else nothing. All files are set in one command; otherwise
-/// the certificate would not match its key.
+/// Returns all certificate settings if any of them differs, and none otherwise. The files must be set
+/// in one command, or the certificate would not match its key.
 pub(crate) fn certificate_settings_to_set(
     v: &ClusterView<'_>,
     node: &NodeReport,
@@ -48,15 +48,14 @@ pub(crate) fn certificate_settings_to_set(
     if same { BTreeMap::new() } else { wanted }
 }
 
-/// Returns the TLS mode that the nodes should use in the end, as far as the present members show
-/// it.
+/// Returns the target TLS mode, given the spec and whether the existing members have certificates.
 pub(crate) fn target_tls_mode(v: &ClusterView<'_>) -> TlsMode {
     let bare = v.responding().any(|(m, _)| !m.pod.has_certificates && !m.is_unused());
     if v.snapshot.desired.template.tls.is_some() && !bare { TlsMode::Tls } else { TlsMode::Plain }
 }
 
-/// Returns the TLS mode that the nodes should use now. While something prevents the switch from
-/// starting, this is the other mode, so that new members can join.
+/// Returns the TLS mode that the nodes should use now. While the switch is blocked, this is still the
+/// old mode, so that new members can join.
 pub(crate) fn current_tls_mode(v: &ClusterView<'_>) -> TlsMode {
     let goal = target_tls_mode(v);
     let mut members = tls_capable_members(v)
@@ -95,11 +94,11 @@ pub(crate) fn members_not_in_mode<'v, 'a>(
     tls_capable_members(v).filter(move |(_, n)| TlsMode::of(n) != Some(to))
 }
 
-/// Returns what prevents the switch from starting. All links are opened again by it, so that
-/// nothing else may be under way in the cluster.
+/// Returns what prevents the switch from starting. The switch reopens every link, so no other operation
+/// may be in progress.
 ///
-/// The switch back to plain text requires nothing more, because members that are lost meanwhile
-/// come back without certificates and cannot join before it.
+/// Switching back to plain text has no further preconditions, because lost members are recreated
+/// without certificates and cannot join until the switch.
 pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String> {
     let past = &v.snapshot.history;
     let electing = past.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) < ELECTING_MS);
@@ -126,7 +125,7 @@ pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String
     Some(format!("TLS change is waiting until all replicas of shard {short} are in sync"))
 }
 
-/// Milliseconds during which a shard without a primary is expected to elect one.
+/// How long a shard without a primary is assumed to be holding an election, in milliseconds.
 pub(crate) const ELECTING_MS: i64 = 30_000;
 
 pub(crate) fn certificate_obstacle(v: &ClusterView<'_>) -> Option<String> {

@@ -3,12 +3,12 @@
 use crate::model::Fingerprint;
 use crate::model::transfer::{LastRun, TransferPod};
 
-/// Whether the status has the result of this Pod.
+/// Whether this Pod's result is recorded in the status.
 pub(crate) fn is_recorded(pod: &TransferPod, run: Option<&LastRun>) -> bool {
     run.is_some_and(|run| run.pod == pod.uid.as_str())
 }
 
-/// Whether the Pod was started with other settings than these.
+/// Whether the Pod was started with different settings.
 pub(crate) fn has_other_settings(pod: &TransferPod, settings: &Fingerprint) -> bool {
     pod.task.as_ref().is_none_or(|task| task.order.settings != *settings)
 }

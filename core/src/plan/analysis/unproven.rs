@@ -9,14 +9,15 @@ use crate::model::Slots;
 use crate::model::ids::short_id;
 use crate::view::ClusterView;
 
-/// Whether replicas with keys reply, and all of them are stale. Valkey elects none of them.
+/// Whether there are responsive replicas with keys, and all of them are stale. Valkey never elects a
+/// stale replica.
 pub(crate) fn has_only_stale_copies(primary: &MissingPrimary<'_, '_>) -> bool {
     let mut copies = primary.replicas.iter().filter(|m| m.node().is_some_and(|n| n.keys > 0)).peekable();
     copies.peek().is_some() && copies.all(|m| m.is_stale())
 }
 
-/// Returns which of these nodes are not proven dead, and what a user may do about it. The result is
-/// `None` if all are, or if one of them evidently runs.
+/// Explains which of the shard's unresponsive nodes are not proven dead, and what the user can do.
+/// Returns `None` if all are proven dead, or if any is known to be running.
 pub(crate) fn explain_unconfirmed_failures(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'_, '_>,
@@ -78,7 +79,7 @@ fn manual_remedy(v: &ClusterView<'_>, unproven: &[MissingPrimary<'_, '_>], price
     remedies.join("; ")
 }
 
-/// Returns how a user gives up the node by its Pod or its worker, if one of them still exists.
+/// Returns instructions for giving up the node through its Pod or worker, if either still exists.
 fn pod_or_worker_advice(v: &ClusterView<'_>, node: &MissingPrimary<'_, '_>, price: &str) -> Option<String> {
     if let Some(member) = node.pod {
         return Some(declared_dead::give_up_advice(v, member, price));

@@ -9,14 +9,14 @@ use crate::view::ClusterView;
 
 /// First version whose clusters can have more than one database.
 const SEVERAL_SINCE: Version = Version::new(9, 0, 0);
-/// First version whose ACLs know databases (valkey-io/valkey, pull request 2309).
+/// First version with database-level ACLs (valkey-io/valkey, pull request 2309).
 const LIMIT_SINCE: Version = Version::new(9, 1, 0);
 
-/// Rules that deny every command, also to open connections.
+/// Rules that deny every command, including on open connections.
 const NO_COMMANDS: [&str; 2] = ["clearselectors", "-@all"];
 
-/// Returns the last rules of a user of the spec on this node. If the node cannot keep the user out
-/// of other databases, they take all commands away.
+/// Returns the database rules to append to a user's ACL on this node. If the node cannot enforce the
+/// restriction, the rules deny all commands.
 pub(super) fn database_rules(desired: &Desired, node: &NodeReport, user: &str) -> Vec<String> {
     let Some(allowed) = desired.users.get(user).and_then(|user| user.databases.as_ref()) else {
         return Vec::new();
@@ -32,7 +32,7 @@ pub(super) fn database_rules(desired: &Desired, node: &NodeReport, user: &str) -
     }
 }
 
-/// Whether the node knows the rules for databases, or has no others than the allowed ones.
+/// Whether the node supports database-level ACLs, or only has databases that the user may access.
 fn can_enforce(desired: &Desired, node: &NodeReport, allowed: &BTreeSet<u32>) -> bool {
     let shown = node.config.get(CLUSTER_DATABASES).and_then(|number| number.parse().ok());
     let databases =
@@ -40,7 +40,8 @@ fn can_enforce(desired: &Desired, node: &NodeReport, allowed: &BTreeSet<u32>) ->
     node.version >= LIMIT_SINCE || (0..databases).all(|id| allowed.contains(&id))
 }
 
-/// Returns a message for each user that has no commands on some node, because of its databases.
+/// Returns a problem for each user that is denied all commands on a node because its database
+/// restriction cannot be enforced.
 pub(super) fn unenforceable_limits(v: &ClusterView<'_>) -> Vec<Blocked> {
     let desired = &v.snapshot.desired;
     let problems = desired.users.iter().filter_map(|(name, user)| {

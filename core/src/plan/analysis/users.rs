@@ -15,10 +15,10 @@ use crate::model::{BlockReason, Blocked, NodeReport, Shard};
 use crate::resources::addresses::external::requires_certificates;
 use crate::view::{ClusterView, Member};
 
-/// The user of clients that log in without a name.
+/// The user for clients that authenticate without a username.
 pub(crate) const DEFAULT_USER: &str = "default";
 
-/// Rules that deny the commands which write the data into a file.
+/// Rules that deny the commands that write data to disk.
 const FILE_COMMANDS: [&str; 3] = ["-save", "-bgsave", "-bgrewriteaof"];
 
 /// Rules that deny all keys, as well as the commands that delete keys without naming them. Key access is
@@ -26,21 +26,21 @@ const FILE_COMMANDS: [&str; 3] = ["-save", "-bgsave", "-bgrewriteaof"];
 /// 9.1.2).
 const CLOSED: [&str; 5] = ["resetkeys", "clearselectors", "-flushall", "-flushdb", "-swapdb"];
 
-/// Rules that also deny listing and counting keys, which would show a rewind halfway.
+/// Rules that also deny listing and counting keys, which would expose a partly completed rewind.
 const LISTING_COMMANDS: [&str; 4] = ["-scan", "-keys", "-randomkey", "-dbsize"];
 
-/// The rules of the users of the spec and of the user `default`.
+/// The ACL rules for the users in the spec and for the `default` user.
 pub struct UserRules<'v, 'a> {
     v: &'v ClusterView<'a>,
-    /// The rules by user name; `None` while the passwords of a user are missing.
+    /// The rules by username; `None` while a user's passwords are missing.
     pub(crate) rules: BTreeMap<&'v str, Option<AclRules>>,
-    /// The same for nodes that can write files.
+    /// The same rules plus [`FILE_COMMANDS`], for nodes that can write files.
     without_files: BTreeMap<&'v str, Option<AclRules>>,
-    /// The shards on whose members they have no keys.
+    /// The closed shards, where these users have no key access.
     pub(crate) closed: BTreeSet<Shard>,
 }
 
-/// What is to be done about one user of the spec on one node.
+/// The action needed to apply a user from the spec to a node.
 pub(crate) enum UserChange {
     InEffect,
     Set(Vec<String>),
@@ -48,7 +48,7 @@ pub(crate) enum UserChange {
 }
 
 impl<'v, 'a> UserRules<'v, 'a> {
-    /// Reads the users from the present spec.
+    /// Builds the rules from the current spec.
     pub fn new(v: &'v ClusterView<'a>) -> Self {
         let users =
             v.snapshot.desired.users.keys().map(String::as_str).chain([DEFAULT_USER]).chain(kept_users(v));
@@ -59,7 +59,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
         Self { v, rules, without_files, closed: closed_shards(v) }
     }
 
-    /// Whether users get no keys on this node: its shard is closed, or a restore can still log in.
+    /// Whether users are denied key access on this node: its shard is closed, or the restore user is
+    /// still enabled.
     pub(crate) fn is_closed(&self, node: &NodeReport) -> bool {
         let is_in_closed_shard =
             || self.v.by_id(&node.id).is_some_and(|m| self.closed.contains(&m.pod.shard));
@@ -78,7 +79,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
         }
     }
 
-    /// Whether the node has every user that can be set.
+    /// Whether every valid user has been applied to the node.
     pub(crate) fn has_all_users(&self, node: &NodeReport) -> bool {
         let lacks = |shown, user: &str| matches!(self.change_on(node, shown, user), UserChange::Set(_));
         node.users.as_ref().is_some_and(|shown| !self.rules.keys().any(|user| lacks(shown, user)))
@@ -121,8 +122,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
         }
     }
 
-    /// Returns the rules that the established members have for a user that cannot be set. Such a
-    /// user stays as it was: a member that is in service keeps it, and a new one gets it.
+    /// Falls back to the existing members' rules for a user that cannot be applied. In-service members
+    /// keep their current rules, and new members get a copy.
     fn copy_from_established(&self, node: &NodeReport, line: Option<&String>, user: &str) -> UserChange {
         if line.is_some() && self.v.by_id(&node.id).is_some_and(Member::is_in_service) {
             return UserChange::InEffect;
@@ -191,7 +192,8 @@ pub(crate) fn wanted_rules(v: &ClusterView<'_>, user: &str) -> Option<Vec<String
     Some(rules_of_user(spec, digests))
 }
 
-/// Returns the passwords of a user that a rewind has locked out. It must get its keys back even if its Secret is gone.
+/// Returns the passwords of a user that a rewind has locked out. The user must regain key access even
+/// if its Secret is gone.
 fn passwords_before_rewind(v: &ClusterView<'_>, user: &str) -> Option<Vec<Digest>> {
     v.snapshot.rewind()?;
     let mut lines = v.responding().filter_map(|(_, node)| node.users.as_ref()?.get(user));
@@ -208,7 +210,7 @@ pub fn rules_of_user(spec: &User, digests: &[Digest]) -> Vec<String> {
     rules
 }
 
-/// Returns a message for each user whose passwords cannot be found, or whose databases cannot be
+/// Returns a problem for each user whose passwords are missing or whose database restriction cannot be
 /// enforced.
 pub(crate) fn user_problems(v: &ClusterView<'_>) -> Vec<Blocked> {
     let errors = v.snapshot.secrets.user_passwords.values().filter_map(|p| p.as_ref().err());
@@ -217,16 +219,16 @@ pub(crate) fn user_problems(v: &ClusterView<'_>) -> Vec<Blocked> {
     missing.chain(unenforceable_limits(v)).collect()
 }
 
-/// The state of the users of the spec, for the status.
+/// The state of `spec.users`, as reported in the status.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct UsersState {
-    /// Why some of them cannot be set.
+    /// The reasons why users cannot be applied.
     pub refused: BTreeSet<String>,
-    /// The number of nodes that lack some of them.
+    /// The number of nodes with a missing or outdated user.
     pub lacking: usize,
 }
 
-/// Returns whether the users of the spec are on every node that replies.
+/// Checks whether `spec.users` has been applied to every responsive node.
 pub fn users_state(v: &ClusterView<'_>) -> UsersState {
     let user_rules = UserRules::new(v);
     let mut state =

@@ -23,7 +23,8 @@ pub(crate) fn copy_function_libraries(v: &ClusterView<'_>) -> Plan {
         };
         let has = owners().find(|(_, held)| wanted.is_some() && held.libraries.get(name) == wanted);
         let from = has.and_then(|(m, _)| m.target());
-        // Only the record of the last agreement has this library: no node has its text.
+        // The library exists only in the record of the last agreed state, so no node has source code to
+        // copy.
         if wanted.is_some() && from.is_none() {
             continue;
         }

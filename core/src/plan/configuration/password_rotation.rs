@@ -12,9 +12,9 @@ use crate::view::ClusterView;
 
 /// Rotates the passwords of the operator's own users:
 ///
-/// - creates new ones on request;
+/// - generates new passwords on request;
 /// - lets replicas use them once every node accepts them;
-/// - drops the previous password of the operator once no node accepts it.
+/// - drops the operator's previous password once no node accepts it.
 pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes, plan: &mut Plan) {
     if let Some(why) = &accounts.renew {
         plan.steps.push(Proposal::new(ApiStep::RotatePasswords, Reason::Settings, why.clone()));
@@ -42,8 +42,8 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
         let line = n.users.as_ref().and_then(|u| u.get(OPERATOR_USER));
         line.is_some_and(|line| password_digests(line).eq([accounts.operator.as_str()]))
     };
-    // A member that is pending or not listed may run all the same: a watch lags behind, and the node
-    // may start with the previous files.
+    // The watch can lag, so a Pod that appears pending or missing may already have started with the
+    // previous files.
     let starting = v.all_members().find(|m| m.pod.phase == Phase::Pending);
     let there = |shard| v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running).count();
     let all_there = v.snapshot.desired.shards().all(|shard| there(shard) >= v.snapshot.desired.copies());
@@ -67,7 +67,7 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
     }
 }
 
-/// Returns those of the operator's own users whose earlier passwords are no longer in use.
+/// Returns the system users whose previous passwords are no longer in use.
 pub(super) fn fully_rotated_users<'a>(v: &ClusterView<'_>) -> BTreeSet<&'a str> {
     let Some(accounts) = &v.snapshot.secrets.system_users else { return BTreeSet::new() };
     let last = |user: &str| match user {
@@ -91,7 +91,7 @@ pub(super) fn hash_of<'a>(accounts: &'a SystemUserHashes, user: &str) -> &'a Dig
     }
 }
 
-/// Whether every running node replies and there is no podless node, which would not get a new
+/// Whether every running node responds and there are no podless nodes, which would not get a new
 /// password.
 fn all_nodes_reply(v: &ClusterView<'_>) -> bool {
     v.snapshot.valkey.podless_nodes.values().all(|g| g.reported().is_none())

@@ -44,7 +44,7 @@ pub(crate) fn apply_live_settings(v: &ClusterView<'_>) -> Plan {
         apply_memory_settings(v, member, node, closed.contains(&member.pod.shard), &mut plan);
         plan.steps.extend(stale_data_step(v, member, node));
         load_certificates(v, member, node, &mut plan);
-        // One message for all nodes of a version.
+        // Report the problem once per Valkey version.
         if let Some(problem) = apply_certificate_login(v, member, node, &mut plan)
             && !plan.blocked.contains(&problem)
         {
@@ -53,7 +53,7 @@ pub(crate) fn apply_live_settings(v: &ClusterView<'_>) -> Plan {
         refused.extend(apply_spec_settings(v, member, node, &mut plan));
         restore_removed_settings(v, member, node, &mut plan);
     }
-    // Report all refused settings at once, so that a user does not learn of them one after another.
+    // Report all rejected settings at once, so that the user can fix them together.
     if !refused.is_empty() {
         let all = refused.into_iter().collect::<Vec<_>>().join("; ");
         let message = format!("spec.config: {all}");
@@ -62,8 +62,8 @@ pub(crate) fn apply_live_settings(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether the node will lead a shard that has no slots yet, and none are on their way. The low
-/// node-timeout is safe there: no data can be lost, and the node has no vote.
+/// Whether the node is the designated primary of a shard that has no slots and is not importing any.
+/// The low node timeout is safe there: no data can be lost, and the node has no vote.
 fn leads_new_shard(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let shard = member.pod.shard;
     shards::is_new_shard(v, shard)
@@ -72,18 +72,18 @@ fn leads_new_shard(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) 
         && shards::primary_or_designated(v, shard).is_some_and(|(m, _)| m.pod.uid == member.pod.uid)
 }
 
-/// The largest number of new shards that run with the low node-timeout of the formation.
+/// The maximum number of new shards for which the low formation node timeout is used.
 const FAST_NEW_SHARDS: usize = 10;
 
-/// Returns the node-timeout that this node should run with now, in milliseconds.
+/// Returns the node timeout that this node should currently use, in milliseconds.
 pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, forming: bool) -> u32 {
     let real = v.snapshot.desired.node_timeout_ms();
     if !forming || (node.state_ok && !peers_have_old_state(v, node)) {
         return real;
     }
     let low = if v.snapshot.recorded.formation_complete {
-        // The others run with the final node-timeout, so that a few nodes that ping more often are
-        // no burden.
+        // All other nodes use the final node timeout, so the extra pings from a few nodes are
+        // negligible.
         FORMING_TIMEOUT_MS
     } else if v.snapshot.desired.members() <= v.snapshot.low_timeout_budget {
         FORMING_TIMEOUT_MS
@@ -93,9 +93,8 @@ pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, forming: bool
     real.min(low)
 }
 
-/// Whether some nodes of a young cluster do not list the present state of this node yet. With the
-/// low node-timeout all nodes receive it within 250 ms, with the final one within the ping
-/// interval.
+/// Whether this node's current state has yet to reach some peers in a new cluster. That takes up to 250
+/// ms with the low node timeout, and up to a ping interval with the final timeout.
 fn peers_have_old_state(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let young = || {
         v.all_members().map(|m| m.pod.created).max().is_some_and(|last| v.snapshot.now.since(last) < YOUNG_MS)
@@ -110,7 +109,7 @@ fn peers_have_old_state(v: &ClusterView<'_>, node: &NodeReport) -> bool {
 /// current state of all its peers.
 const YOUNG_MS: i64 = 30_000;
 
-/// The managed settings of a node by its version and node-timeout. Nearly all nodes have the same.
+/// Caches the managed settings by version and node timeout, which are the same for nearly all nodes.
 type ManagedSettingsCache = BTreeMap<(Version, u32), BTreeMap<String, String>>;
 
 fn apply_managed_settings(
@@ -147,8 +146,8 @@ fn apply_managed_settings(
     ));
 }
 
-/// Limits data and buffers to the memory that the Pod really has, and undoes settings that would
-/// write files.
+/// Sizes data and buffers for the Pod's actual memory limit, and reverts settings that would write
+/// files.
 fn apply_memory_settings(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -170,7 +169,7 @@ fn apply_memory_settings(
     ));
 }
 
-/// Returns the step that makes a replica refuse reads until its first sync, or ends that.
+/// Returns the step that disables a replica's reads before its first sync, or enables them afterwards.
 fn stale_data_step(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
     let wanted = settings::stale_data_setting(v, member)?;
     node.config.get(SERVE_STALE_DATA).filter(|shown| *shown != wanted)?;
@@ -179,8 +178,8 @@ fn stale_data_step(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) 
     Some(Proposal::new(step, Reason::Capacity, "only a replica with data may serve reads"))
 }
 
-/// Returns the settings that the spec asks of a node: `spec.config`, and what `spec.balance` and a
-/// change of `spec.modules` need.
+/// Returns the node's settings from the spec: `spec.config`, plus settings required by `spec.balance`
+/// or by a change to `spec.modules`.
 fn spec_settings<'a>(
     v: &ClusterView<'a>,
     member: &Member<'_>,
@@ -193,7 +192,7 @@ fn spec_settings<'a>(
     given.filter(move |(key, _)| strict.is_none() || *key != ON_WRITE_ERROR).chain(statistics).chain(strict)
 }
 
-/// Returns the field of the spec that asks for one of the [`spec_settings`].
+/// Returns the spec field that one of the [`spec_settings`] comes from.
 fn asking_field(v: &ClusterView<'_>, key: &str, value: &str) -> &'static str {
     match v.snapshot.desired.config.get(key) {
         given if key == ON_WRITE_ERROR && given.is_none_or(|given| given != value) => {
@@ -204,8 +203,8 @@ fn asking_field(v: &ClusterView<'_>, key: &str, value: &str) -> &'static str {
     }
 }
 
-/// Sets the keys of `spec.config`, in one step per key, so that a refused value does not hold back
-/// another key. Returns the reasons of the refused ones.
+/// Applies `spec.config` with one step per key, so that a rejected value does not block other keys.
+/// Returns the reason for each rejection.
 fn apply_spec_settings(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -213,7 +212,7 @@ fn apply_spec_settings(
     plan: &mut Plan,
 ) -> Vec<String> {
     let mut refused = Vec::new();
-    // The node-timeout is a managed setting, because the formation may lower it.
+    // The node timeout is a managed setting, because formation may lower it.
     let is_managed = |key: &str| key == NODE_TIMEOUT || settings::is_overridden(v, member, key);
     for (key, value) in spec_settings(v, member, node).filter(|(key, _)| !is_managed(key)) {
         let value = match settings::setting_change(v, member, node, key, value) {
@@ -270,7 +269,7 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
     }
 }
 
-/// Adds the original value of a key to the one step that records all of them on this Pod.
+/// Adds a key's original value to this Pod's `SaveOriginalSetting` step, creating the step if needed.
 fn save_original(plan: &mut Plan, member: &Member<'_>, key: &str, value: Option<&String>, why: &str) {
     let (pod, note) = (member.pod.reference(), (key.to_owned(), value.cloned()));
     let is_of_member = |p: &&mut Proposal| p.step.member().is_some_and(|(name, _)| *name == pod.name);
@@ -284,12 +283,12 @@ fn save_original(plan: &mut Plan, member: &Member<'_>, key: &str, value: Option<
     plan.steps.push(Proposal::new(step, Reason::Settings, why));
 }
 
-/// Makes a node load the published certificates. The node refuses until the kubelet has updated the
-/// files, and the step is repeated until then.
+/// Makes a node load the published certificates. The step fails and is retried until the kubelet has
+/// updated the files.
 ///
-/// The setting for client certificates is sent with the files, whether it has changed or not. Only
-/// then does the node forget its TLS sessions, which it would otherwise resume for five minutes
-/// without checking the client again (seen on Valkey 9.1.2).
+/// The client certificate setting is always sent along with the files, because that clears the node's
+/// TLS session cache. Otherwise clients could resume sessions for five minutes without being verified
+/// again (seen on Valkey 9.1.2).
 pub(crate) fn load_certificates(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -300,7 +299,7 @@ pub(crate) fn load_certificates(
     let (Some(published), Some(on), true) = (published, member.target(), member.pod.has_certificates) else {
         return;
     };
-    // Requiring client certificates would lock out an operator whose own has expired.
+    // Requiring client certificates would lock the operator out if its certificate has expired.
     let tls =
         v.snapshot.desired.template.tls.as_ref().filter(|_| v.snapshot.certificate_expired_at().is_none());
     let auth = tls.map(|tls| secret::auth_clients(tls.client_auth));
@@ -330,7 +329,8 @@ pub(crate) fn load_certificates(
     ));
 }
 
-/// Sets which part of a certificate logs a client in. Returns the problem if the node cannot do it.
+/// Sets which client certificate field is used as the username. Returns a problem if the node does not
+/// support it.
 fn apply_certificate_login(
     v: &ClusterView<'_>,
     member: &Member<'_>,

@@ -33,7 +33,7 @@ pub(crate) fn switch_tls_mode(v: &ClusterView<'_>) -> Plan {
         plan.waiting.extend(last_member_without_tls(v));
         return plan;
     }
-    // The problem with the certificate is reported already, and waiting longer does not solve it.
+    // The certificate problem is already reported, and waiting will not fix it.
     if now != goal && v.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.wanted.is_err()) {
         return plan;
     }
@@ -53,9 +53,8 @@ pub(crate) fn switch_tls_mode(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Returns what the cluster waits for while its last members without certificates are stopping.
-/// Nothing else may be left to do until then, although the nodes do not use the mode of the spec
-/// yet.
+/// Reports a wait while the last members without certificates are stopping. Otherwise the plan could
+/// look finished even though the nodes have not switched to TLS.
 fn last_member_without_tls(v: &ClusterView<'_>) -> Option<Waiting> {
     let usable = v.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.wanted.is_ok());
     let bare: Vec<_> = v.responding().filter(|(m, _)| !m.pod.has_certificates && !m.is_unused()).collect();

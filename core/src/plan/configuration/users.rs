@@ -45,7 +45,7 @@ pub(crate) fn apply_users(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// The rules of the operator's own users by their properties. Nearly all nodes have the same.
+/// Caches the system users' ACL rules, which are the same for nearly all nodes.
 type SystemRulesCache<'a> = BTreeMap<SystemUser<'a>, AclRules>;
 
 fn apply_system_users<'a>(
@@ -70,8 +70,8 @@ fn apply_system_users<'a>(
     }
 }
 
-/// Grants restores access to closed shards, and backups and the journal access to all others. A user that is
-/// no longer needed is reset, which also revokes the permissions of its open connections.
+/// Enables the restore user on closed shards, and the backup and journal users on open shards. A user
+/// that is no longer needed is reset, which also revokes the permissions of its open connections.
 fn apply_transfer_users(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -84,11 +84,11 @@ fn apply_transfer_users(
         return;
     };
     let has_backups = v.snapshot.desired.backup.is_some() && !is_closed;
-    // If the status was erased during a restore, the shards stay closed until it has them again.
+    // If the status was erased during a restore, keep the shards closed until they are recorded again.
     let may_be_new = v.snapshot.desired.restore.is_some() && !v.snapshot.recorded.formation_started;
     let pods = &v.snapshot.kubernetes.transfers;
     let has_journal = has_backups && journal_settings(v.snapshot).is_some();
-    // A rotation leaves the former password until the Pods have ended that were started with it.
+    // After a rotation, the previous password stays valid until the Pods that use it have exited.
     for (user, is_wanted, keeps_former) in [
         (BACKUP_USER, has_backups, pods.backup.is_some()),
         (RESTORE_USER, is_closed, pods.restore.is_some()),
@@ -125,7 +125,8 @@ fn apply_spec_users(
             }
         }
     }
-    // Names that start with '_' belong to the operator, also those of another version.
+    // Names that start with '_' are reserved for the operator, and may belong to another operator
+    // version.
     for user in shown.keys().filter(|u| !u.starts_with('_') && !user_rules.rules.contains_key(u.as_str())) {
         if let Some(on) = member.target() {
             let step = NodeStep::RemoveUser { on, user: user.clone() };
@@ -141,7 +142,7 @@ fn set_user(member: &Member<'_>, user: &str, rules: Vec<String>, note: &str, pla
     }
 }
 
-/// The properties that determine the rules of one of the operator's own users.
+/// The inputs that determine a system user's ACL rules.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct SystemUser<'a> {
     user: &'static str,
@@ -160,8 +161,8 @@ impl SystemUser<'_> {
     }
 }
 
-/// Returns one of the operator's own users as this node should have it: with the current password,
-/// and with earlier ones while they are in use.
+/// Returns the desired state of a system user on this node: the current password, plus previous
+/// passwords that are still in use.
 fn wanted_system_user<'a>(
     accounts: &'a SystemUserHashes,
     node: &NodeReport,
@@ -174,13 +175,13 @@ fn wanted_system_user<'a>(
     if !digests.contains(&now.as_str()) {
         digests.push(now);
     }
-    // The step that enables replication turns this user on and gives it the permissions of this version.
+    // The `EnableReplication` step enables this user and grants the permissions for the node's version.
     let on = user != REPLICATION_USER || is_on(line);
     let imports = user == REPLICATION_USER && on && node.version >= SLOT_MIGRATION_SINCE;
     SystemUser { user, on, imports, digests }
 }
 
-/// Returns the rules of one of the operator's own users.
+/// Returns a system user's ACL rules.
 pub fn system_rules(user: &str, on: bool, imports: bool, digests: &[&str]) -> Vec<String> {
     login_rules(on, digests, user_permissions(user).chain(IMPORT_PERMISSIONS.into_iter().filter(|_| imports)))
 }
@@ -197,8 +198,8 @@ fn login_rules(
     rules
 }
 
-/// Returns the users that a node reports after it has read its ACL file and nothing was changed
-/// since. Used by simulations without real nodes.
+/// Returns the users that a node reports right after loading its ACL file. Used by simulations without
+/// real nodes.
 pub fn users_of_acl_file(accounts: &SystemUserHashes) -> AclList {
     let own = SYSTEM_USERS.map(|user| {
         let rules = system_rules(user, user != REPLICATION_USER, false, &[hash_of(accounts, user)]);

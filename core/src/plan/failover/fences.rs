@@ -1,5 +1,5 @@
-//! The fences of `Fast`: arms one on every primary that a replica could replace during a network partition,
-//! and reopens a closed fence once its node may accept writes again.
+//! Fencing in `Fast` mode: arms a fence on every primary that a replica could replace during a network
+//! partition, and resets a tripped fence once its node may accept writes again.
 //!
 //! A node may accept writes if all copies of its shard are seen following the primary, if it belongs to a
 //! majority that cannot be replaced, or if this process has just renewed the Lease. Only the last case
@@ -15,13 +15,13 @@ use crate::plan::analysis::shards::has_disputed_slots;
 use crate::resources::system_users::{NEEDED_FOR_FENCE, OPERATOR_USER};
 use crate::view::{ClusterView, Member};
 
-/// What to do about the fence of a node.
+/// What to do with a node's fence.
 enum Decision {
-    /// Arm it, and open it if it is closed.
+    /// Arm the fence, resetting it if it has tripped.
     Hold(Fence),
-    /// Disarm it, and open it if it is closed.
+    /// Disarm the fence, resetting it if it has tripped.
     Remove,
-    /// Let it close, or stay closed.
+    /// Let the fence trip, or leave it tripped.
     LetClose,
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
     }
     let domains = FailureDomains::new(v);
     let spread = domains.spread();
-    // After a switch from `Safe`, a fence leaves the record before it is lowered.
+    // After a switch from `Safe`, a fence must be removed from the in-sync record before it is lifted.
     for member in v.all_members().filter(|member| recorded_fence(v.snapshot, member) == 0) {
         let Some((node, on)) = member.node().zip(member.target()) else {
             if !v.snapshot.desired.failover.is_unfenced {
@@ -63,8 +63,8 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether the node's write settings must be reset to the spec. While reconciliation is paused, only
-/// a closed fence is reset.
+/// Whether the node's write settings must be reset to the spec. While reconciliation is paused, only a
+/// tripped fence is reset.
 fn needs_spec_settings(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let open = WriteCondition::of_spec(&v.snapshot.desired);
     match WriteCondition::in_settings(&node.config) {
@@ -86,7 +86,8 @@ fn decide<'a>(
         return Decision::Remove;
     }
     let Some((_, primary)) = v.primary(member.pod.shard) else {
-        // A replica whose primary is missing may be elected, and is judged when it has been.
+        // A replica whose primary is missing may be elected, so its fence is decided after the
+        // election.
         return if member.link().is_some() { Decision::LetClose } else { Decision::Remove };
     };
     if unseen_successor(v, member.pod.shard).is_some() {
@@ -94,11 +95,12 @@ fn decide<'a>(
     }
     let leads = primary.id == node.id;
     if !leads && !node.slots().is_empty() {
-        // It was replaced and has not heard of that yet, or is a second owner with slots of its own.
+        // The node either does not know yet that it was replaced, or is a second owner with its own
+        // slots.
         return if has_disputed_slots(v, node) { Decision::LetClose } else { Decision::Remove };
     }
-    // Where one domain has most primaries, they can elect a replica after the operator has replaced
-    // them.
+    // If one domain hosts most primaries, they can still elect a replica after the operator has
+    // replaced them.
     let is_electable_in_partition = spread == Spread::Concentrated && v.peer_lists().voters() >= 3;
     let needs_fence = leads || (is_electable_in_partition && is_linked(member, primary));
     if !needs_fence {
@@ -128,12 +130,13 @@ fn decide<'a>(
         // is itself replaced.
         return Decision::LetClose;
     }
-    // No replica takes over without a majority in a pause, so a fence could only do harm.
+    // There are no takeovers without a majority while reconciliation is paused, so a fence could only
+    // do harm.
     if s.desired.paused || s.desired.deleting || !allows_fence(node) {
         return Decision::Remove;
     }
     let open = WriteCondition::of_spec(&s.desired);
-    // With a wide spread, a primary that is cut off is in a minority, and stops by itself.
+    // With a wide spread, a partitioned primary is in the minority and stops after the node timeout.
     let expires_after_ms = match spread {
         Spread::Wide => Some(u64::from(s.desired.node_timeout_ms())),
         Spread::Halved | Spread::Concentrated => None,
@@ -146,8 +149,8 @@ fn decide<'a>(
     })
 }
 
-/// Whether the operator may run the commands of a fence. On a node of an earlier release it first
-/// has to give itself the permissions.
+/// Whether the operator may run the fence commands. On a node created by an earlier release, it must
+/// first grant itself the permissions.
 fn allows_fence(node: &NodeReport) -> bool {
     let rules = node.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
     rules.is_some_and(|rules| NEEDED_FOR_FENCE.iter().all(|permission| rules.contains(*permission)))

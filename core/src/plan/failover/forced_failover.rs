@@ -4,7 +4,8 @@
 //! A failover is forced only if the primary cannot be both alive and reachable:
 //!
 //! - its address refuses connections, and every replica and one other node have lost contact with it; or
-//! - its host acknowledges nothing, and its replicas and a majority of slot owners are awaiting a reply; or
+//! - its host does not acknowledge packets, and its replicas and a majority of slot owners are awaiting
+//!   a reply; or
 //! - it does not respond, and a majority of slot owners suspect it.
 //!
 //! The replica must have been observed in sync with this same primary. Without that record or a second
@@ -45,7 +46,7 @@ const WITNESSES: usize = 8;
 /// retries only after four node timeouts.
 const ELECTION_MS: i64 = 10_000;
 
-/// Milliseconds that a node must have been unreachable before a user is asked to act.
+/// How long a node must be unreachable before the user is asked to act, in milliseconds.
 const PATIENCE_MS: i64 = 5_000;
 
 /// Why a shard is unavailable although its replicas respond.
@@ -72,7 +73,8 @@ pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
                 {
                     plan.blocked.push(Blocked::new(BlockReason::Unproven, primary.shard(), message));
                 }
-                // The primaries of a lost worker are replaced together: none of them needs a vote.
+                // A lost worker's primaries are replaced concurrently, because these takeovers need no
+                // votes.
                 let has_turn = matches!(by, FailoverBasis::WithoutMajority(_)) || next == Some(primary.id);
                 if is_electing || !has_turn {
                     plan.waiting.push(waiting_for_election(&primary, "waiting for another failover"));
@@ -216,8 +218,8 @@ fn has_enough_voters(v: &ClusterView<'_>, replica: &NodeReport, primary: &Missin
     count_votes(v, &replica.id, primary.id) >= election_quorum(v)
 }
 
-/// Returns the evidence that the majority of the slot owners has lost a primary that does not
-/// reply.
+/// Returns the evidence that a majority of the slot owners has lost contact with an unresponsive
+/// primary.
 fn lost_by_majority(
     v: &ClusterView<'_>,
     domains: &FailureDomains<'_, '_>,
@@ -234,19 +236,19 @@ fn lost_by_majority(
     if s.desired.failover.is_safe || s.desired.failover.is_unfenced || !primary.is_host_unreachable(v) {
         return None;
     }
-    // A brief partition must not lose data that two nodes had, and an unresponsive replica may still
-    // be receiving the writes.
+    // A brief partition must not lose replicated data, and an unresponsive replica may still be
+    // receiving writes.
     if possibly_alive_replicas(v, primary).next().is_some() || may_have_migrated_keys_alone(v, primary) {
         return None;
     }
-    // A majority in one domain may be the side that is cut off, and is being replaced itself.
+    // A majority within a single domain may itself be the partitioned side that is being replaced.
     let is_wide = v.responding_owners().next().is_some_and(|voter| domains.is_with_wide_majority(voter));
     let is_with_api =
         s.history.lost_primaries.get(primary.id).is_some_and(|since| s.has_reached_api_since(*since));
     if is_wide || is_with_api { Some(FailoverBasis::HostUnreachable) } else { None }
 }
 
-/// Handles the case where the primary may still run, and too few others reply to elect a replica.
+/// Handles a primary that may still be running when too few other primaries respond to elect a replica.
 fn decide_without_majority<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
@@ -268,9 +270,9 @@ fn decide_without_majority<'a>(
 
 /// Handles the case where the primary is proven dead and no replica is known to have been in sync.
 ///
-/// If Valkey can elect a replica, its own election decides, because it knows more. If it cannot,
-/// waiting does not help: the replica with the most data takes over, and one without data as the
-/// last resort.
+/// If Valkey can hold an election, it is left to decide, because it has more information. Otherwise
+/// waiting does not help, so the replica with the most data takes over, or an empty replica as a last
+/// resort.
 fn decide_without_synced_replica(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'_, '_>,
@@ -298,8 +300,8 @@ fn decide_without_synced_replica(
     }
     let is_electable = !only_stale
         && replicas.iter().filter_map(|m| m.node()).any(|node| has_enough_voters(v, node, primary));
-    // A former primary whose new primary died before they were in sync has the data and is never
-    // elected: for Valkey it has never replicated anything.
+    // The wait is limited, because Valkey never elects a demoted primary whose successor died before
+    // they synced: it has the data, but counts as never having replicated.
     if is_electable && !is_election_overdue(v) {
         return Decision::Wait("waiting for the replicas to elect a new primary");
     }
@@ -323,8 +325,8 @@ fn decide_silent_copy(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> 
     )))
 }
 
-/// Whether Valkey has had time for its own election. One that succeeds ends within two node
-/// timeouts (measured).
+/// Whether Valkey has had enough time for its own election. A successful election finishes within two
+/// node timeouts (measured).
 fn is_election_overdue(v: &ClusterView<'_>) -> bool {
     let patience = ELECTION_MS.max(2 * i64::from(v.snapshot.desired.node_timeout_ms()));
     v.snapshot.history.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) > patience)
@@ -399,8 +401,8 @@ fn failover_witnesses(
     siblings.chain(others).collect()
 }
 
-/// Handles the case where an owner, or a node that may hold a copy, is not proven dead and no replica can be
-/// elected: only a user can know it.
+/// Handles a shard that cannot elect a replica while its primary or another possible copy is not proven
+/// dead. Only the user can confirm that these nodes have stopped.
 fn decide_unproven(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Decision {
     if primary.reachability == Reachability::Refused {
         return Decision::Wait("waiting until another node loses its connection to it");

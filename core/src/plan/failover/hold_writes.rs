@@ -1,8 +1,8 @@
 //! With `Safe`, keeps the winner of one of Valkey's own elections from accepting writes too early.
 //!
-//! An isolated primary and the majority each wait for the node timeout, counted from their own last ping. The
-//! election can therefore end a fraction of a second before the primary stops. Its replicas get a write pause for
-//! that moment, which they lift by themselves.
+//! An isolated primary and the majority each wait for the node timeout, counted from their own last
+//! ping. The election can therefore end a fraction of a second before the primary stops. To cover that
+//! window, its replicas get a write pause that expires automatically.
 
 use crate::model::fence::LONGEST_HOLD_MS;
 use crate::model::{Moment, NodeId, NodeStep, Plan, Proposal, Reason, Slots};
@@ -10,7 +10,7 @@ use crate::plan::analysis::missing_primaries::evidence_about;
 use crate::plan::analysis::safe_fences::{lacks_replicas, remaining_in_minority_ms};
 use crate::view::ClusterView;
 
-/// A pause is extended once it would end this many milliseconds too early.
+/// A pause is renewed when it falls short of the required duration by more than this many milliseconds.
 const RENEWAL_MS: u64 = 500;
 
 pub(crate) fn hold_writes_of_candidates(v: &ClusterView<'_>) -> Plan {
@@ -28,7 +28,7 @@ pub(crate) fn hold_writes_of_candidates(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Returns the pause that the replicas of this primary need now.
+/// Returns how long this primary's replicas must pause writes, in milliseconds.
 fn pause_ms<'a>(v: &ClusterView<'a>, primary: &'a NodeId, contested_since: Moment) -> Option<u64> {
     let s = v.snapshot;
     if s.now.since(contested_since) < s.desired.minority_stops_after_ms() - LONGEST_HOLD_MS {

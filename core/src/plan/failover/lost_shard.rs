@@ -36,8 +36,8 @@ pub(crate) fn restart_lost_shards(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Forgets the last owner of a shard without a copy, which makes its slots orphaned. If some of
-/// them were partly migrated, the nodes that received their keys claim these slots first.
+/// Forgets the dead owner of a shard that has no copy left, which orphans its slots. Partly migrated
+/// slots are first claimed by the nodes that received their keys.
 fn forget_lost_primary(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'_, '_>,
@@ -62,7 +62,7 @@ fn forget_lost_primary(
     vec![Proposal::new(step, Reason::Repair, note)]
 }
 
-/// Claims the slots that were on their way from the dead owner to this primary.
+/// Claims the slots that were migrating from the dead owner to this primary.
 fn claim_partial(m: &Member<'_>, n: &NodeReport, primary: &MissingPrimary<'_, '_>) -> Option<Proposal> {
     let slots = n.open_slots.incoming.get(primary.id)?.and(&primary.slots);
     if slots.is_empty() || m.link().is_some() {
@@ -84,8 +84,8 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], 
         return;
     }
     let orphaned = orphaned_slots(v);
-    // While slots change their owner, the reports of nodes that are queried one after another may
-    // not match.
+    // While slots are migrating, node reports may be inconsistent because they are taken at different
+    // times.
     let moving = v.responding().any(|(_, n)| n.is_moving_slots());
     if orphaned.is_empty() || moving || missing.iter().any(|primary| primary.shard().is_none()) {
         return;
@@ -108,8 +108,8 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], 
     }
     let receivers: Vec<(Shard, Option<Target>)> =
         ownerless.iter().map(|s| (*s, slot_receiver(v, *s))).collect();
-    // If no slots are left, the new members are introduced to each other first: a node with slots
-    // does not count as new any more.
+    // If all slots were lost, introduce the new members to each other first, because a node with slots
+    // no longer counts as new.
     if orphaned == Slots::all() && receivers.iter().any(|(_, receiver)| receiver.is_none()) {
         plan.wait(None, Stage::JoiningNodes, "All data was lost; forming the cluster again".to_owned());
         return;
@@ -165,8 +165,8 @@ fn possible_unseen_owner<'v, 'a>(v: &'v ClusterView<'a>, ownerless: &[Shard]) ->
     None
 }
 
-/// Returns the share of each shard: the slots that it had according to the status, or else an even
-/// one. Slots that had just moved are left over, and go to the first shard.
+/// Returns each shard's share of the orphaned slots: its slots from the status, or else an even share.
+/// Any remainder, such as recently migrated slots, goes to the first shard.
 fn split_orphaned_slots(v: &ClusterView<'_>, orphaned: &Slots, ownerless: &[Shard]) -> Vec<Slots> {
     let of = count_shards_with_slots(v);
     let mut left = orphaned.clone();
@@ -183,8 +183,7 @@ fn split_orphaned_slots(v: &ClusterView<'_>, orphaned: &Slots, ownerless: &[Shar
     out
 }
 
-/// Assigns slots without a shard of their own (after an accident) to the owner with the fewest
-/// slots.
+/// Assigns slots that a failure has left without a shard to the owner with the fewest slots.
 fn assign_to_smallest_shard(v: &ClusterView<'_>, slots: Slots) -> Option<Proposal> {
     let owners = v.responding().filter(|(m, n)| m.is_staying() && !n.slots().is_empty());
     let on = owners.min_by_key(|(_, n)| n.slots().len()).and_then(|(m, _)| m.target())?;
@@ -195,10 +194,10 @@ fn assign_to_smallest_shard(v: &ClusterView<'_>, slots: Slots) -> Option<Proposa
     ))
 }
 
-/// Returns the member without slots that gets the slots of the shard. All others must list it.
+/// Returns the member that receives the shard's slots. All other nodes must already list it.
 ///
-/// A member that holds keys comes before a new one: it was promoted before it had learned of its
-/// slots, and has what is left of their data.
+/// A member with keys is preferred over a new member: it was promoted before it learned of its slots,
+/// and holds what remains of their data.
 fn slot_receiver(v: &ClusterView<'_>, shard: Shard) -> Option<Target> {
     let candidates = v.staying(shard).filter(|m| can_receive_slots(v, m));
     let best = candidates.max_by_key(|m| (m.node().map_or(0, |node| node.keys), Reverse(m.pod.index)))?;
@@ -216,8 +215,8 @@ fn can_receive_slots(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     others.all(|(_, other)| other.peers.get(&node.id).is_some_and(|peer| !peer.handshake))
 }
 
-/// Whether the process runs without a reply and is not proven dead. When no slot owner replies, it
-/// may be one.
+/// Whether the member's Pod is running but unresponsive and not proven dead. If no slot owner responds,
+/// this member may own slots.
 fn may_own_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let unreachable = m.node().is_none() && m.pod.phase == Phase::Running;
     unreachable && proof_for_member(v, m).is_none()

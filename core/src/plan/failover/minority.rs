@@ -2,8 +2,8 @@
 //! remaining nodes would return `CLUSTERDOWN` after the node timeout, and for up to 5 s after a takeover.
 //! Their node timeout is suspended until they regain a majority.
 //!
-//! That timeout also stops a primary that was replaced across a partition. It is therefore suspended
-//! only on the side of the API server, and only where a fence does that job or none is needed.
+//! That timeout also stops a partitioned primary that has been replaced. It is therefore suspended only
+//! on the API server's side of the partition, and only on nodes that are fenced or need no fence.
 
 use crate::model::fence::SUSPENDED_TIMEOUT_MS;
 use crate::model::pod::RoleLabel;
@@ -77,8 +77,9 @@ fn has_majority_again(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     in_contact.count() >= election_quorum(v) || v.peer_lists().voters() == 0
 }
 
-/// Returns the responding nodes that have no link with this one in either direction. Valkey 9.1 spaces its attempts
-/// to reconnect by a fraction of the node timeout, so two nodes with suspended timeouts would stay apart for hours.
+/// Returns the responsive nodes that have no link to or from `node`. Valkey 9.1 retries connections at
+/// a fraction of the node timeout, so two nodes with suspended timeouts would stay disconnected for
+/// hours.
 fn disconnected_from<'a>(v: &ClusterView<'a>, node: &NodeReport) -> impl Iterator<Item = &'a NodeReport> {
     let others = v.responding().map(|(_, other)| other);
     others.filter(|other| has_no_link(node, other) && has_no_link(other, node))

@@ -50,7 +50,7 @@ fn podless_hand_over_step(
 ) -> Option<Proposal> {
     let ready = primary.replicas.iter().copied().filter(|m| m.is_staying() && is_in_sync_with(m, node));
     let on = electable_replicas(v, ready, node).first()?.target()?;
-    // The name for the logs: the node has neither a Pod name nor a UID any more.
+    // A placeholder name for logs, since the node no longer has a Pod name or UID.
     let pod = PodName::new(format!("node-{}", short_id(primary.id)));
     let from =
         Target { pod, uid: PodUid::new(""), shard: on.shard, node: primary.id.clone(), ip: primary.address? };

@@ -50,11 +50,11 @@ fn has_replica(v: &ClusterView<'_>, like: impl Fn(&Member<'_>) -> bool) -> bool 
     v.shards().any(|(shard, _)| v.synced_replicas(shard).iter().any(&like))
 }
 
-/// The members that may lead each shard that has slots, the current primary first.
+/// The possible primaries of each shard that has slots, starting with the current primary.
 type Choices<'v, 'a> = BTreeMap<Shard, Vec<&'v Member<'a>>>;
 
-/// Returns the primaries, and those of these replicas that need no replacement. The result is
-/// `None` while a shard has no primary that replies.
+/// Returns each shard's primary and the given replicas that need no replacement, or `None` while any
+/// shard has no responsive primary.
 fn possible_primaries<'v, 'a>(
     v: &'v ClusterView<'a>,
     replicas: impl Fn(Shard) -> Vec<&'v Member<'a>>,
@@ -63,7 +63,7 @@ fn possible_primaries<'v, 'a>(
     for (shard, _) in v.shards().filter(|(shard, _)| shards::has_slots(v, *shard)) {
         let (primary, _) = v.primary(shard)?;
         let mut members = vec![primary];
-        // A primary that a user has requested stays.
+        // Keep a primary that the user has requested.
         if requested_hand_over::requested_shard(v) != Some(shard) {
             members.extend(replicas(shard).into_iter().filter(|m| v.replacement_reason(m).is_none()));
         }
@@ -72,8 +72,8 @@ fn possible_primaries<'v, 'a>(
     Some(choices)
 }
 
-/// Returns the first of the fewest changes that spread the primaries as evenly as possible: the
-/// current primary and the new one.
+/// Returns the current and new primary for the first of the fewest failovers that achieve the most even
+/// spread.
 fn next_hand_over<'v, 'a>(
     v: &ClusterView<'a>,
     choices: &Choices<'v, 'a>,
@@ -89,14 +89,14 @@ fn next_hand_over<'v, 'a>(
     Some((members.first()?, members.get(chosen)?))
 }
 
-/// Returns the change that will be possible when stalled replication links work again, and clients
+/// Returns the failover that will be possible once stalled replication links recover and clients can
 /// reach all replicas.
 fn later_hand_over<'v, 'a>(v: &'v ClusterView<'a>) -> Option<(&'v Member<'a>, &'v Member<'a>)> {
     next_hand_over(v, &possible_primaries(v, |shard| v.synced_replicas(shard).iter().collect())?)
 }
 
-/// Returns the problem of primaries that must be spread evenly and are not, although every shard
-/// has all its copies.
+/// Returns a problem if the spec requires an even spread of primaries and a fully replicated cluster
+/// does not have it.
 fn uneven_spread_problem(v: &ClusterView<'_>) -> Option<Blocked> {
     let wanted = usize::from(v.snapshot.desired.replicas);
     if v.snapshot.desired.shards().any(|s| v.synced_replicas(s).len() < wanted) {
@@ -115,8 +115,8 @@ fn uneven_spread_problem(v: &ClusterView<'_>) -> Option<Blocked> {
     None
 }
 
-/// Returns a problem if the primary counts differ by more than one. `what` is the kind of place, and
-/// `field` is its name in `spec.scheduling`.
+/// Returns a problem if the primary counts differ by more than one. `what` is "worker" or "zone", and
+/// `field` is the matching field in `spec.scheduling`.
 fn imbalance_problem(what: &str, field: &str, loads: &BTreeMap<&str, usize>) -> Option<Blocked> {
     let (most, many) = loads.iter().max_by_key(|(_, n)| **n)?;
     let (least, few) = loads.iter().min_by_key(|(_, n)| **n)?;
@@ -132,7 +132,7 @@ fn imbalance_problem(what: &str, field: &str, loads: &BTreeMap<&str, usize>) -> 
     Some(Blocked::new(BlockReason::PrimariesUneven, None, message))
 }
 
-/// Counts the primaries in each place that has a copy.
+/// Counts the primaries on each worker or in each zone that hosts a copy.
 fn primaries_by_place<'a>(
     v: &ClusterView<'a>,
     place: impl Fn(&Location<'a>) -> Option<&'a str>,

@@ -1,4 +1,4 @@
-//! A round of `spec.balance` is optional, so it only starts in a cluster with nothing else to do.
+//! A `spec.balance` round is optional, so it only starts when the cluster has no other work.
 //!
 //! A round is not a step. It starts when its slot layout is recorded in the status, so this limit
 //! rejects that record.

@@ -71,7 +71,8 @@ impl ClosedShards<'_, '_> {
             Step::Node(
                 NodeStep::MigrateSlots { on, to, .. } | NodeStep::MigrateSlotsByKey { on, to, .. },
             ) => self.allows_migration(on, to),
-            // Each of these ends the migration, and the journal would then record the slots without the lost keys.
+            // Each of these steps ends the migration, and the journal would then record the slots
+            // without the lost keys.
             Step::Node(
                 NodeStep::Forget { id: dead, .. }
                 | NodeStep::ForgetLostPrimary { id: dead, .. }

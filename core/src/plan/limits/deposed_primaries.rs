@@ -1,5 +1,6 @@
-//! Leaves a shard alone while only its deposed primary responds. The rules take that node for the primary: they would
-//! delete the real one as an unreachable replica, and attach new replicas that satisfy the deposed one's fence.
+//! Leaves a shard alone while only its deposed primary responds. The rules mistake that node for the
+//! primary: they would delete the real primary as an unreachable replica, and attach new replicas that
+//! satisfy the deposed primary's fence.
 
 use super::review::Review;
 use crate::model::ids::short_id;

@@ -34,11 +34,12 @@ impl Budget {
         // Rejected proposals count too: they show what state a shard is in, whether or not they run now.
         for proposal in review.all_proposals() {
             match &proposal.step {
-                // A replica that was about to be removed stays, so the change of its shard is not finished.
+                // A cancelled retirement means that the shard's update is not finished.
                 Step::Node(NodeStep::CancelRetirement { on }) => {
                     disrupted.insert(on.shard);
                 }
-                // The shard no longer just waits: its replicas must reconnect to the new primary.
+                // The shard is no longer merely waiting: its replicas must reconnect to the new
+                // primary.
                 Step::Node(NodeStep::HandOver { on, .. }) => {
                     waiting_for_worker.remove(&on.shard);
                 }
@@ -105,7 +106,7 @@ fn shard_disrupted_by(proposal: &Proposal) -> Option<Shard> {
     }
 }
 
-/// Returns a list of shards for a message: the first ones by number, and how many others there are.
+/// Formats shard numbers for a message, summarizing all but the first few as a count.
 fn describe_shards(shards: &BTreeSet<Shard>) -> String {
     const SHOWN: usize = 10;
     let list: Vec<String> = shards.iter().take(SHOWN).map(ToString::to_string).collect();

@@ -1,5 +1,5 @@
-//! Rules do not know of each other, so several can propose the same step or report the same problem.
-//! Only the first is kept, with the reason that its rule gave.
+//! Rules are independent, so several can propose the same step or report the same problem. Only the
+//! first is kept, with the reason that its rule gave.
 
 use std::collections::BTreeSet;
 

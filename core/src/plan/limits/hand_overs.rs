@@ -1,7 +1,7 @@
 //! Allows one planned failover at a time in the whole cluster.
 //!
-//! Simultaneous candidates take votes from each other, and the shard of the loser blocks writes for the
-//! whole timeout (measured on Valkey 8.0.1: 6 of 8 succeed in parallel, all 8 one after another).
+//! Concurrent candidates split the vote, and the loser's shard blocks writes for the whole timeout
+//! (measured on Valkey 8.0.1: 6 of 8 succeed in parallel, all 8 sequentially).
 
 use super::review::{Review, Verdict};
 use crate::model::history::RoleChange;

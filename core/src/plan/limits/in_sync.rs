@@ -18,7 +18,7 @@ pub(super) fn record_first(_: &ClusterView<'_>, review: &mut Review<'_>) {
         Step::Node(
             NodeStep::HandOver { on, .. } | NodeStep::Retire { on } | NodeStep::AllowTermination { on, .. },
         ) => pending.contains_key(&on.shard),
-        // These users would still close the shard, and a closed shard is refilled.
+        // These ACL rules would still close the shard, which would trigger the cancelled refill.
         Step::Node(NodeStep::SetUser { on, .. }) => pending.get(&on.shard).is_some_and(cancels_refill),
         _ => false,
     });

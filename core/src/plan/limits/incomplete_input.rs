@@ -1,5 +1,5 @@
-//! Without a part of its input, the planner could mistake a member for missing or outdated. It then only fails
-//! over and keeps clients connected, which depends on what the nodes report.
+//! With incomplete input, the planner could mistake a member for missing or outdated. It is then
+//! limited to failovers and keeping clients connected, which rely on node reports.
 
 use super::pause::{protects_clients, protects_data};
 use super::review::Review;
@@ -9,7 +9,7 @@ use crate::view::ClusterView;
 
 pub(super) fn allow_only_failovers(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let s = v.snapshot;
-    // The unread object of a new cluster may belong to another manager.
+    // In a new cluster, any unreadable object may belong to another manager.
     let essential =
         s.kubernetes.failed_reads.iter().find(|read| read.is_essential || !s.recorded.formation_started);
     let (code, message) = match (&s.desired.source, essential) {
@@ -19,7 +19,7 @@ pub(super) fn allow_only_failovers(v: &ClusterView<'_>, review: &mut Review<'_>)
         (_, Some(read)) => (BlockReason::Unreadable, read.message.as_str()),
         (_, None) => return,
     };
-    // The journal Pod is scheduled like the members, which a partial spec does not describe.
+    // The journal Pod uses the members' scheduling settings, which a partial spec does not include.
     let keeps_journal = code == BlockReason::InvalidSpec;
     review.block_all_except(code, message, |proposal| {
         if keeps_journal && proposal.step.is_for_backup() {

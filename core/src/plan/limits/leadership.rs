@@ -1,12 +1,12 @@
 //! Limits a process that is not the leader to forced failovers of dead primaries, and to steps that
 //! keep nodes serving.
 //!
-//! A forced failover depends only on the evidence of Valkey, the votes of the other primaries
-//! decide, and a repeated request is safe. So if the leader fails together with a primary, the
-//! failover does not wait for a leader election.
+//! A forced failover relies only on evidence from Valkey, is decided by the other primaries' votes, and
+//! is safe to repeat. So if the leader fails together with a primary, the failover does not wait for a
+//! leader election.
 //!
-//! With `Fast`, a crashed primary is also replaced where nobody is left to vote, if every process would choose the
-//! same replica.
+//! With `Fast`, a crashed primary is also replaced when no voters are left, provided that every
+//! operator process would choose the same replica.
 //!
 //! A process that has never been the leader gives the leader a head start: two processes that ask
 //! different replicas at the same time could split the votes.
@@ -17,11 +17,10 @@ use crate::model::{LeadershipState, NodeStep, Phase, Slots, Snapshot, Step};
 use crate::plan::analysis::missing_primaries::{evidence_about, possibly_alive_replicas};
 use crate::view::ClusterView;
 
-/// Head start of the leader after a primary has failed, in milliseconds. The leader needs about
-/// 100 ms.
+/// The leader's head start after a primary fails, in milliseconds. The leader needs about 100 ms.
 const HEAD_START_MS: i64 = 300;
-/// For how many milliseconds after losing a primary a process without the Lease may replace it. If it has been
-/// isolated for longer, the shard may have new members that it does not know.
+/// How long after losing a primary a process without the Lease may replace it, in milliseconds. If the
+/// process has been isolated for longer, the shard may have new members that it has not seen.
 const RECENT_CRASH_MS: i64 = 10_000;
 
 pub(super) fn restrict_to_role(v: &ClusterView<'_>, review: &mut Review<'_>) {
@@ -60,7 +59,8 @@ fn is_safe_without_lease(v: &ClusterView<'_>, step: &Step) -> bool {
         && !s.history.copies.unlinked_since.contains_key(&on.node)
         && !s.history.copies.behind.contains(&on.node);
     let primary = evidence_about(v, dead, Slots::none());
-    // A replica that refuses this process may be behind a firewall, and be chosen by another one.
+    // A replica that refuses connections may only be behind a firewall, and another process could
+    // promote it.
     let mut others = v.members(on.shard).iter().filter(|member| member.pod.ip != primary.address);
     let has_rival = others.any(|member| member.pod.phase == Phase::Running && member.node().is_none())
         || possibly_alive_replicas(v, &primary).next().is_some();
@@ -101,8 +101,8 @@ mod tests {
         Plan { steps: steps.into(), ..Plan::default() }
     }
 
-    /// Returns how many steps remain if a primary has been missing for this time, and whether they
-    /// are left to the leader for now.
+    /// Returns how many steps remain once a primary has been missing for `missing_ms`, and whether the
+    /// failover is deferred to the leader.
     fn remaining_steps(leadership: LeadershipState, by: FailoverBasis, missing_ms: i64) -> (usize, bool) {
         let history = ObservationHistory {
             primary_missing_since: Some(NOW.plus_ms(-missing_ms)),

@@ -1,4 +1,4 @@
-//! Keeps slot migrations apart from the steps that conflict with them.
+//! Prevents slot migrations from overlapping with conflicting steps.
 //!
 //! A planned failover cancels the migrations of its shard, so it normally waits for them. A primary
 //! that is about to stop cannot wait, so in that case new migrations wait for the failover instead.
@@ -42,8 +42,8 @@ fn shards_about_to_migrate(review: &Review<'_>) -> BTreeSet<Shard> {
     shards
 }
 
-/// Returns the shards whose primary hands over because its Pod is stopping or gone. Only those
-/// planned failovers have the reason `Repair`; one for a drain, which can wait, has `Evacuate`.
+/// Returns the shards whose primary hands over because its Pod is stopping or gone. Only those planned
+/// failovers have the reason `Repair`. A failover for a drain can wait, and has the reason `Evacuate`.
 fn shards_losing_their_primary(review: &Review<'_>) -> BTreeSet<Shard> {
     let mut shards = BTreeSet::new();
     for proposal in review.all_proposals() {

@@ -41,7 +41,7 @@ const LIMITS: &[Limit] = &[
     spread_primaries::wait_until_idle,
     migrations::avoid_interrupted_migrations,
     tls_mode::wait_for_cluster_bus,
-    // Steps that cannot be taken, starting with the cause that affects the most of them.
+    // Blocked steps, starting with the broadest cause.
     ownership::respect_other_owner,
     deletion::stop_changes,
     pause::stop_changes,
@@ -52,13 +52,14 @@ const LIMITS: &[Limit] = &[
     backoff::delay_undone_steps,
     prerequisites::wait_for_failed_prerequisites,
     in_sync::record_first,
-    // Steps that compete with each other. These come late, so that a rejected step takes nobody's turn.
+    // Competing steps. These limits come late, so that a rejected step does not use up another step's
+    // turn.
     disruption_budget::limit_disrupted_shards,
     balance::postpone_round,
     hand_overs::allow_one_at_a_time,
     prestarts::leave_capacity_for_needed_pods,
     duplicates::remove_duplicates,
-    // The plan is now what the cluster needs. These decide whether this process may carry it out yet.
+    // The plan is now complete. These limits decide whether this process may execute it yet.
     upgrade_warning::wait_for_warning,
     leadership::restrict_to_role,
 ];

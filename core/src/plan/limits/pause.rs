@@ -1,6 +1,6 @@
-//! The members of a paused cluster are left alone. Only the steps that protect its data or its
-//! clients continue: those below, and those that only keep a node serving, which
-//! [`Review::judge_steps`] exempts. Fences are not steps, so their own rule stops them during a pause.
+//! A paused cluster's members are left alone. Only steps that protect data or clients continue: the
+//! steps listed below, and steps that keep a node serving, which [`Review::judge_steps`] exempts.
+//! Fences are not steps, so the fence rule handles the pause itself.
 
 use super::review::Review;
 use crate::model::transfer::TransferKind;

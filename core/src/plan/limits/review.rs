@@ -1,4 +1,4 @@
-//! A plan on its way through the limits, and the ways in which a limit rejects a step.
+//! Tracks a plan as the limits are applied, and provides the ways to reject a step.
 
 use crate::model::plan::FailureBackoff;
 use crate::model::{ApiStep, BlockReason, Blocked, Moment, Plan, Proposal, Reason, Step, StepKind, Waiting};
@@ -15,10 +15,10 @@ pub(super) enum Verdict {
     Block(Blocked),
 }
 
-/// The plan as the limits so far have left it.
+/// The plan after the limits applied so far.
 pub(super) struct Review<'a> {
-    /// Has the steps that are still allowed. A step that a limit removes from here directly is
-    /// treated as if it had never been proposed.
+    /// Contains the steps that are still allowed. A step that a limit removes directly is treated as if
+    /// it had never been proposed.
     pub(super) plan: Plan,
     /// The steps that have failed recently.
     pub(super) backoff: &'a FailureBackoff,
@@ -71,9 +71,9 @@ impl<'a> Review<'a> {
         });
     }
 
-    /// Stops work on the cluster: blocks all steps but these exceptions and the exempt ones of
-    /// [`Self::judge_steps`]. Nothing makes progress then, so the status shows no waits and
-    /// gets no new slot layout.
+    /// Stops work on the cluster by blocking every step that neither matches `is_exception` nor is
+    /// exempt from [`Self::judge_steps`]. Since nothing can make progress, it also clears the waits and
+    /// any new slot layout.
     pub(super) fn block_all_except(
         &mut self,
         code: BlockReason,

@@ -16,8 +16,8 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     let wanted = wanted_shards(v);
-    // Create the first member of every shard, then the second one of every shard: each round is
-    // spread evenly over the workers.
+    // Create every shard's first member, then every shard's second member, and so on, so that each
+    // round is spread evenly across the workers.
     for round in 0..v.snapshot.desired.copies() {
         for shard in (0..shards_that_get_pods(v)).map(Shard).filter(|s| round < copies_to_fill(v, *s, wanted))
         {
@@ -43,7 +43,8 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Returns what a Pod still lacks to be a copy. The cluster is not settled before its node replies.
+/// Reports a Pod that has not started or is unresponsive. The cluster is not settled until its node
+/// responds.
 fn pending_member(m: &Member<'_>) -> Option<Waiting> {
     let what = match m.pod.phase {
         _ if m.pod.terminating => return None,
@@ -55,8 +56,7 @@ fn pending_member(m: &Member<'_>) -> Option<Waiting> {
     Some(Waiting { shard: Some(m.pod.shard), stage: Stage::AddingPods, message })
 }
 
-/// Counts the ended Pods whose replacement is delayed by the back-off. Each of them keeps its
-/// place.
+/// Counts the exited Pods whose replacement is in backoff. They count as members until it expires.
 fn waiting_to_be_replaced(v: &ClusterView<'_>, shard: Shard) -> usize {
     v.members(shard)
         .iter()
@@ -73,8 +73,8 @@ fn shards_that_get_pods(v: &ClusterView<'_>) -> u16 {
     }
 }
 
-/// Returns the number of copies up to which the shard is filled. A shard that gives its slots away
-/// gets no more copies, except for one member that can take the slots if all copies are lost.
+/// Returns how many copies to maintain for the shard. A shard that is being removed only needs one
+/// member, to take its slots if all copies are lost.
 fn copies_to_fill(v: &ClusterView<'_>, shard: Shard, wanted: u16) -> usize {
     match shard {
         s if s.0 < wanted => v.snapshot.desired.copies(),

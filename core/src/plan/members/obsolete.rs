@@ -1,9 +1,9 @@
 //! Deletes members with obsolete data, so that new members take their place.
 //!
-//! Such a member neither owns slots nor replicates from a slot owner, although every slot has an owner. Its
-//! keys now belong to other nodes: either it was promoted before it learned of its slots, or its primary is
-//! missing and its shard is no longer wanted. It cannot become a replica, because Valkey rejects that for a
-//! primary with keys.
+//! Such a member neither owns slots nor replicates from a slot owner, although every slot has an owner.
+//! Its keys now belong to other nodes: either it was promoted before it learned of its slots, or its
+//! primary is missing and its shard is being removed. It cannot become a replica, because Valkey
+//! rejects that for a primary with keys.
 //!
 //! An empty replica is also deleted if its primary goes missing before the shard gets slots, because it can
 //! neither be elected nor made a primary.
@@ -38,9 +38,8 @@ pub(crate) fn delete_obsolete_members(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether the member is a replica without keys and without a primary, and its shard waits for
-/// slots with no other member to lead it. These are its first slots, or those that replace lost
-/// ones.
+/// Whether the member is an empty replica without a primary, in a new or lost shard that needs slots
+/// and has no other member to take them.
 fn is_orphaned(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let shard = m.pod.shard;
     let Some(node) = m.node() else { return false };

@@ -7,12 +7,12 @@ use crate::plan::analysis::shards::has_slots;
 use crate::resources::metadata::encode_added;
 use crate::view::{ClusterView, Member};
 
-/// Labels the members that count for the anti-affinity of the scheduler, if copies of a shard must
-/// be apart.
+/// Labels the members that the scheduler's anti-affinity applies to, if a shard's copies must be kept
+/// apart.
 ///
-/// Required anti-affinity is symmetric: an existing Pod keeps away new Pods that its term selects.
-/// A member that leaves therefore loses the label. Its replacement is created without the label and
-/// gets it here, once its worker is known.
+/// Required anti-affinity is symmetric: an existing Pod repels new Pods that its term selects. A
+/// departing member therefore loses the label. Its replacement is created without the label and gets it
+/// here once it is scheduled.
 pub(crate) fn set_anti_affinity_labels(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     if !v.snapshot.desired.template.scheduling.is_strict() {
@@ -33,7 +33,7 @@ pub(crate) fn set_anti_affinity_labels(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Sets the role label: exactly one Pod per shard has the value `primary`. It follows the role.
+/// Keeps the role label up to date, so that exactly one Pod per shard is labelled `primary`.
 ///
 /// The selector of the scale subresource includes this label, because an autoscaler multiplies by
 /// the number of Pods that the selector matches.
@@ -43,7 +43,7 @@ pub(crate) fn set_role_labels(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     for (shard, members) in v.shards() {
-        // A missing reply moves no label: a shard without a primary for a moment keeps its label.
+        // Leave the labels unchanged while the shard's primary is unresponsive.
         let leader = v.primary(shard).map(|(m, _)| &m.pod.uid);
         if has_slots(v, shard) && leader.is_none() {
             continue;
@@ -65,8 +65,8 @@ pub(crate) fn set_role_labels(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether a member that does not lead was the primary until it fell silent, and is neither marked
-/// as stale nor getting a full sync.
+/// Whether this member was the primary until it became unresponsive, and has not since been marked as
+/// stale or started a full sync.
 fn is_deposed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     match m.node() {
         Some(node) => v.snapshot.history.copies.silent_owners.contains(&node.id),
@@ -74,8 +74,8 @@ fn is_deposed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     }
 }
 
-/// Adds and removes labels and annotations of the spec on running Pods. Labels that identify a
-/// member are restored after a user has changed them.
+/// Applies the spec's labels and annotations to running Pods. Also restores a member's identifying
+/// labels if a user has changed them.
 pub(crate) fn set_spec_metadata(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let wanted = encode_added(&v.snapshot.desired.template.metadata);

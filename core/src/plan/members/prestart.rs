@@ -75,8 +75,8 @@ fn has_just_started(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         && v.snapshot.now.since(m.pod.created) <= LONGEST_WAIT_MS
 }
 
-/// Returns how many more Pods may be prestarted now. A member that leaves holds its place until its
-/// Pod terminates.
+/// Returns how many more Pods may be prestarted now. A departing member counts against the limit until
+/// its Pod terminates.
 fn free_places(v: &ClusterView<'_>) -> usize {
     let desired = &v.snapshot.desired;
     let mut replacing = disrupted_shards(v);
@@ -85,7 +85,7 @@ fn free_places(v: &ClusterView<'_>) -> usize {
     (usize::from(desired.max_disrupted_shards) + MOST_AHEAD).saturating_sub(taken)
 }
 
-/// Returns a step for each replacement of the shard that has no Pod yet.
+/// Returns a step to create each of the shard's replacements that has no Pod yet.
 fn create_steps(v: &ClusterView<'_>, shard: Shard) -> impl Iterator<Item = Proposal> {
     let missing = replacements_left(v, shard).saturating_sub(prestarted_in(v, shard).len());
     (0..missing).filter_map(move |nth| {
@@ -98,7 +98,8 @@ fn create_steps(v: &ClusterView<'_>, shard: Shard) -> impl Iterator<Item = Propo
     })
 }
 
-/// Returns the deletion of a prestarted Pod; `None` while it is unknown whether its node runs.
+/// Returns the step that deletes a prestarted Pod, or `None` while it is unknown whether its node is
+/// running.
 fn delete_step(m: &Member<'_>, note: &str) -> Option<Proposal> {
     let only_if = match (&m.pod.phase, m.observed) {
         (Phase::Pending, _) => DeletionPrecondition::NotRunning,

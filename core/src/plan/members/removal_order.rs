@@ -8,26 +8,26 @@ use crate::plan::analysis::failover_candidates::{failover_candidates, last_resor
 use crate::plan::analysis::{addresses, members, prestarted};
 use crate::view::{ClusterView, Member};
 
-/// What happens next in a shard with a copy too many.
+/// The next action for a shard with a surplus copy.
 pub(crate) enum Removal<'v, 'a> {
-    /// This member is deleted: it never joined the cluster and holds nothing.
+    /// Delete this member, which never joined the cluster and holds no data.
     DeleteNeverJoined(&'v Member<'a>),
-    /// The primary hands over before a replica is removed.
+    /// Run a planned failover before removing a replica.
     HandOverFirst,
-    /// This replica stays until its replacement is in sync: a delay, not a refusal.
+    /// Keep this replica until its replacement is in sync. This is reported as a wait, not a problem.
     WaitForReplacement(&'v Member<'a>),
-    /// This replica stays, because too few other replicas are in sync.
+    /// Keep this replica, because too few other replicas are in sync.
     WouldLoseCopy { replica: &'v Member<'a>, others_in_sync: usize },
-    /// This replica stays until the pending copy is in sync. Otherwise all synced copies would be
-    /// on one worker.
+    /// Keep this replica until the pending copy is in sync. Otherwise all synced copies would be on one
+    /// worker.
     WaitForSpread { replica: &'v Member<'a>, pending: &'v PodName },
-    /// This replica is deleted: it is retired already.
+    /// Delete this replica, which is already retired.
     Delete(&'v Member<'a>),
-    /// This replica is retired, which is the first step of its removal.
+    /// Retire this replica as the first step of its removal.
     Retire(&'v Member<'a>),
 }
 
-/// Decides what happens next in a shard with a copy too many. Returns `None` while the shard has no
+/// Decides the next action for a shard with a surplus copy. Returns `None` while the shard has no
 /// primary or no replica to remove.
 pub(crate) fn next_removal<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Option<Removal<'v, 'a>> {
     let (primary, primary_node) = v.primary(shard)?;
@@ -55,8 +55,8 @@ pub(crate) fn next_removal<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Opti
     Some(if retired { Removal::Delete(replica) } else { Removal::Retire(replica) })
 }
 
-/// Whether members of the shard are to be replaced. Then one of them leaves, and not the surplus
-/// member, which is their replacement.
+/// Whether any of the shard's members needs replacing. If so, that member is removed rather than the
+/// extra member, which is its replacement.
 pub(crate) fn is_replacing(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.staying(shard).any(|m| v.replacement_reason(m).is_some())
 }
@@ -132,8 +132,8 @@ fn replica_keeps_spread(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>)
         && only_remaining_worker(v, shard, primary).is_none()
 }
 
-/// Returns the copy on another worker that has to be in sync before this member is removed. Without
-/// the member all synced copies would share a worker until then.
+/// Returns the copy on another worker that must sync before this member is removed. Removing the member
+/// earlier would leave all synced copies on one worker.
 fn pending_copy_on_other_worker<'v>(
     v: &'v ClusterView<'_>,
     shard: Shard,
@@ -210,8 +210,9 @@ fn is_primary_next(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> b
     is_last_to_replace || primary_should_go_first(v, shard, primary)
 }
 
-/// With Pod addresses, a former primary redirects clients for a while. If the next Pod needs its capacity, it hands
-/// over first and spends that time as a replica. That requires a successor whose data the old members can hold.
+/// Whether the primary should fail over early. With Pod addresses, a former primary must keep
+/// redirecting clients for a while. If the next Pod needs its capacity, it fails over first and does
+/// the redirecting as a replica. The old members must then be able to replicate from the successor.
 fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
     if addresses::are_wanted(v) || !prestarted::lacks_capacity(v) {
         return false;
@@ -225,8 +226,8 @@ fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
     })
 }
 
-/// Returns how many copies the shard has without an additional replacement. A shard that gives its
-/// slots away gets no more copies, but those that need replacement are replaced.
+/// Returns the shard's copy count, excluding any replacement. A shard that is being removed does not
+/// regain lost copies, but members that need replacing are still replaced.
 pub(crate) fn copies_without_replacement(v: &ClusterView<'_>, shard: Shard) -> usize {
     let desired = &v.snapshot.desired;
     if desired.wants(shard) {

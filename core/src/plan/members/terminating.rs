@@ -78,8 +78,8 @@ fn is_empty_and_unneeded(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeRe
     member.link().is_none() || !v.snapshot.recorded.formation_complete || !has_slots(v, member.pod.shard)
 }
 
-/// Whether the node was given slots and then cut off during the formation, and the slots were given
-/// to another node.
+/// Whether the node was assigned slots during formation and then partitioned, and its slots have been
+/// reassigned.
 fn is_isolated_duplicate_owner(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     if !node.is_isolated() || node.keys > 0 {
         return false;
@@ -95,7 +95,7 @@ fn has_grace_time_left(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.pod.grace_ends.is_some_and(|end| end.since(v.snapshot.now) > LAST_RESORT_MS)
 }
 
-/// Lets a stopping primary hand over first, to a replica that stays.
+/// Fails a stopping primary over to a replica that is staying.
 fn hand_over_stopping_primary<'a>(v: &ClusterView<'a>, m: &Member<'a>, plan: &mut Plan) {
     let leads = v.primary(m.pod.shard).is_some_and(|(p, _)| p.pod.uid == m.pod.uid);
     let candidate = if has_grace_time_left(v, m) {
@@ -111,9 +111,9 @@ fn hand_over_stopping_primary<'a>(v: &ClusterView<'a>, m: &Member<'a>, plan: &mu
     }
 }
 
-/// Lets a stopping replica end when the shard that it replicates has its copies without it. After
-/// an accident this may be another shard than its own. While that shard has no primary, the replica
-/// may be the one that is elected.
+/// Lets a stopping replica exit once the shard that it replicates is fully replicated without it. After
+/// a failure, that may not be its own shard. The replica is kept while that shard has no primary,
+/// because it may be elected.
 fn release_stopping_replica(v: &ClusterView<'_>, m: &Member<'_>, of: &NodeId, plan: &mut Plan) {
     let Some(shard) = shard_led_by(v, of) else {
         plan.waiting.push(keeps_serving(m, Stage::Electing, "until it replicates from its primary"));

@@ -22,7 +22,7 @@ pub(crate) fn delete_unreachable_members(v: &ClusterView<'_>) -> Plan {
     if !v.snapshot.recorded.formation_complete {
         return plan;
     }
-    // An operator that reaches only a minority of the slot owners may itself be cut off.
+    // An operator that reaches only a minority of the slot owners may itself be partitioned.
     if v.responding_owners().count() < election_quorum(v) {
         return plan;
     }
@@ -33,7 +33,8 @@ pub(crate) fn delete_unreachable_members(v: &ClusterView<'_>) -> Plan {
     }
     let mut missing_owners: Vec<_> =
         missing_primaries(v).iter().filter_map(|primary| primary.address).collect();
-    // So would a successor that the returned primary still lists as its replica.
+    // The same applies to an unreachable successor that the returning primary still lists as its
+    // replica.
     let successors = v.snapshot.history.unrecorded_successors.values();
     missing_owners.extend(successors.filter_map(|id| v.peer_lists().address(id)));
     for member in v.all_members() {
@@ -79,7 +80,8 @@ fn is_pending_on_lost_worker(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.pod.phase == Phase::Pending && m.is_staying() && v.snapshot.now.since(since) >= UNREACHABLE_MS
 }
 
-/// Whether its shard has a primary for a new copy to sync from, and a copy that is not about to end.
+/// Whether the member's shard has a primary for a new copy to sync from, and a copy that is not
+/// terminating.
 fn has_lasting_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Some((primary, _)) = v.primary(m.pod.shard) else { return false };
     !primary.is_stopping() || !v.synced_replicas(m.pod.shard).is_empty()

@@ -9,7 +9,7 @@
 //!   other members then have to reconnect to the new primary (see
 //!   docs/contribute/design/member-replacement.md);
 //! - earlier, if all copies would share a worker otherwise, or to redirect its clients in the meantime;
-//! - at once, if its worker is draining.
+//! - immediately, if its worker is draining.
 
 use crate::model::{
     BlockReason, Blocked, NodeStep, PlacementConstraints, Plan, Proposal, Reason, Shard, Stage,
@@ -31,7 +31,7 @@ pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
     if !v.snapshot.recorded.formation_complete || v.snapshot.desired.deleting {
         return plan;
     }
-    // Report a memory limit that is refused. The members are otherwise as they should be.
+    // Report a rejected memory limit. It does not make any member outdated.
     if let Some(message) = &v.snapshot.desired.template.limit_refused {
         plan.blocked.push(Blocked::new(BlockReason::WouldNotFit, None, message.clone()));
     }
@@ -99,8 +99,9 @@ struct QueuePosition {
     shard: Shard,
 }
 
-/// Whether only the primary is left to replace, and that has to wait: its replacement is still starting, or clients
-/// cannot reach a successor yet. The shard is whole meanwhile, so a later shard's prestarted Pod joins first.
+/// Whether only the primary is left to replace, and it has to wait: its replacement is still starting,
+/// or clients cannot reach a successor yet. The shard is fully replicated in the meantime, so a later
+/// shard's prestarted Pod joins first.
 fn yields_turn(v: &ClusterView<'_>, shard: Shard) -> bool {
     let Some(next) = prestarted::prestarted_in(v, shard).first().copied() else { return false };
     let replicas = v.synced_replicas(shard);
@@ -110,7 +111,7 @@ fn yields_turn(v: &ClusterView<'_>, shard: Shard) -> bool {
     next.node().is_none() || !replicas.iter().any(|m| reach::can_take_clients(v, m))
 }
 
-/// A draining worker cannot wait. An outdated member can, and a better placement can wait even longer.
+/// Reasons to replace a member, most urgent first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
     Drain,
@@ -175,8 +176,8 @@ fn is_ready_for_replacement(v: &ClusterView<'_>, shard: Shard) -> bool {
         && !v.members(shard).iter().any(|m| replacement_backoff::delays_next_pod(v, m))
 }
 
-/// Returns the members that are not being removed. A retired member that needs no replacement after
-/// all is among them: the spec has changed back.
+/// Returns the members that are not being removed. This includes a retired member that no longer needs
+/// replacing because the spec change was reverted.
 fn remaining_members<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> impl Iterator<Item = &'v Member<'a>> {
     members::expected_members(v, shard)
         .filter(|m| !members::is_leaving(m) || v.replacement_reason(m).is_none())

@@ -14,8 +14,8 @@ use crate::model::{ApiStep, Blocked, PlacementConstraints, Plan, Reason, Shard, 
 use crate::plan::placement::choice::{best_worker, placement_constraints};
 use crate::view::{ClusterView, Member};
 
-/// Sets the worker and the constraints of every new Pod of the plan. A Pod that has to wait for
-/// another one is left out.
+/// Sets the worker and constraints for every new Pod in the plan. Drops Pods that must wait for another
+/// Pod to be scheduled.
 pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
     plan.blocked.extend(violated_constraints(v));
     let places = plan.steps.iter().any(|p| matches!(p.step, Step::Api(ApiStep::CreatePod { .. })));
@@ -71,8 +71,8 @@ fn leave_out_deleted_prestarts(v: &ClusterView<'_>, plan: &Plan, occupancy: &mut
     }
 }
 
-/// Returns the problem of a replacement that exists and that no worker may take. The scheduler
-/// reports this as well, but not what would help.
+/// Returns a problem for an existing replacement Pod that no worker can accept. The scheduler also
+/// reports this, but without a remedy.
 fn unplaceable_replacement(v: &ClusterView<'_>, occupancy: &Occupancy<'_>, shard: Shard) -> Option<Blocked> {
     let replacement = v.staying(shard).find(|m| actual_or_requested_worker(m).is_none())?;
     if v.snapshot.desired.deleting || !v.staying(shard).any(|m| must_leave(v, m)) {

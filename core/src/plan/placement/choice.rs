@@ -8,28 +8,29 @@ use crate::view::{ClusterView, Member};
 /// The score of a worker. Smaller is better, field by field.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Score {
-    /// Whether no member of this size fits beside the present members of the cluster.
+    /// Whether the worker has no room for another member of this size.
     full: bool,
     /// Copies of the same shard on the worker.
     shard_on_worker: usize,
-    /// Members that the worker has just killed for lack of memory, or evicted.
+    /// Members recently `OOMKilled` or evicted on the worker.
     killed_by_worker: usize,
     /// Copies of the same shard in the worker's zone.
     shard_in_zone: usize,
-    /// Whether an autoscaler would like to remove the worker, or a taint asks to avoid it.
+    /// Whether an autoscaler has marked the worker for removal, or a taint discourages scheduling on
+    /// it.
     avoided: bool,
-    /// Whether the current or next primary of the shard is on the worker. When all members are to
-    /// leave the worker, the primary leaves last.
+    /// Whether the shard's current or next primary is on the worker. The primary is the last member to
+    /// leave a worker.
     beside_primary: bool,
-    /// Copies of the same shard on the worker that are about to leave. Until then they would fail
-    /// together with the new one.
+    /// Departing copies of the same shard on the worker. Until they leave, they would fail together
+    /// with the new member.
     leaving_on_worker: usize,
     /// Members of the cluster on the worker.
     members_on_worker: usize,
     /// Members of the cluster in the worker's zone.
     members_in_zone: usize,
-    /// Distance on the ring of workers from the one that was chosen last. Equal workers are used in
-    /// turn, instead of always the first one.
+    /// Round-robin distance from the most recently chosen worker, so that ties do not always go to the
+    /// first worker.
     ring_distance: usize,
 }
 
@@ -79,7 +80,8 @@ pub(crate) fn best_worker(
     best_worker_among(v, occupancy, shard, constraints, |_| true)
 }
 
-/// Returns the best worker that a member may move to: one that the scheduler has not just refused.
+/// Returns the best worker to relocate a member to, skipping workers that the scheduler recently
+/// rejected.
 pub(crate) fn best_worker_to_move_to(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
@@ -126,13 +128,13 @@ pub(crate) fn is_worker_allowed(
             || is_in_emptiest_zone(occupancy, place, |z| occupancy.members_in(z)))
 }
 
-/// Whether no open worker has fewer members than this one.
+/// Whether no available worker has fewer members than `worker`.
 fn is_emptiest_worker(occupancy: &Occupancy<'_>, worker: usize) -> bool {
     let fewest = (0..occupancy.open.len()).map(|other| occupancy.members_on(other)).min().unwrap_or(0);
     occupancy.members_on(worker) <= fewest
 }
 
-/// Whether the worker has a zone, and no zone with an open worker has a lower count.
+/// Whether the worker has a zone, and no zone with an available worker has a lower count.
 fn is_in_emptiest_zone(occupancy: &Occupancy<'_>, worker: usize, count_in: impl Fn(usize) -> usize) -> bool {
     let fewest = occupancy.open_zones().map(&count_in).min().unwrap_or(0);
     occupancy.zone_of(worker).is_some_and(|zone| count_in(zone) <= fewest)
@@ -189,7 +191,7 @@ pub(crate) struct ColocationCounts {
     pub members_in_zone: usize,
 }
 
-/// Returns the counts for the worker with this number in `occupancy`.
+/// Returns the counts for the worker with this index in `occupancy`.
 pub(crate) fn colocation_counts(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
@@ -199,7 +201,7 @@ pub(crate) fn colocation_counts(
     let scheduling = &v.snapshot.desired.template.scheduling;
     let cares = |mode: SpreadMode, count: usize| if mode == SpreadMode::Disabled { 0 } else { count };
     let (node, zone) = (scheduling.node, scheduling.zone);
-    // Pinning alone decides about zones.
+    // Zone pinning overrides zone spreading.
     let here = occupancy.zone_of(number).filter(|_| scheduling.pinned.is_empty());
     ColocationCounts {
         shard_on_worker: cares(node.shard, occupancy.shard_on(shard, number)),

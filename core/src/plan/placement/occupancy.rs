@@ -9,42 +9,40 @@ use crate::plan::analysis::members;
 use crate::plan::analysis::replacement_backoff::was_squeezed_out;
 use crate::view::{ClusterView, Member};
 
-/// With at most this many open workers, every cluster starts at the first one. So few workers host members of
-/// most clusters anyway, and this keeps placement predictable.
+/// With at most this many available workers, every cluster starts at the first worker. Most clusters
+/// use all of them anyway, and this keeps placement predictable.
 const FEW_WORKERS: usize = 4;
 
-/// The members per worker and zone. A Pod without a worker counts at the worker that was requested
-/// for it.
+/// Member counts per worker and zone. An unscheduled Pod counts towards its requested worker.
 ///
-/// Workers and zones are counted by number: every new Pod of a pass is compared with all of them,
-/// and comparing names is slow.
+/// Workers and zones are identified by index, because every new Pod is compared with all of them and
+/// comparing names is slow.
 #[derive(Debug)]
 pub(crate) struct Occupancy<'a> {
-    /// The workers that a member may be assigned to, sorted by name. Their index here is their
-    /// number.
+    /// The workers available for new members, sorted by name. A worker's position here is its index.
     pub open: Vec<&'a Worker>,
     workers: NameIndex<WorkerName>,
     zones: NameIndex<Zone>,
     /// The zone of each worker that Kubernetes lists.
     worker_zones: Vec<Option<usize>>,
-    /// The zones that have an open worker.
+    /// The zones that have an available worker.
     open_zones: BTreeSet<usize>,
     on_worker: Counts,
     in_zone: Counts,
-    /// Members that are about to be replaced. They count only between otherwise equal workers.
+    /// Members that are about to be replaced. They only break ties between workers.
     leaving: Counts,
-    /// Those of them that were merely deleted. A replacement that avoided their workers would upset
-    /// the spread, and another member would have to move later.
+    /// The subset of `leaving` whose Pods were simply deleted. A replacement that avoided their workers
+    /// would upset the spread, and another member would have to move later.
     deleted: Counts,
-    /// The number of members that each worker has killed a moment ago.
+    /// The number of members recently `OOMKilled` or evicted on each worker.
     killed: Vec<usize>,
-    /// The open worker that got a member last.
+    /// The available worker that most recently received a member.
     last: Option<usize>,
-    /// The open worker at which the ring begins while none got a member.
+    /// The available worker at which the round-robin starts.
     first: usize,
 }
 
-/// Names and their numbers, in the order of their first use.
+/// Maps names to indexes, assigned in order of first use.
 #[derive(Debug)]
 struct NameIndex<T> {
     numbers: BTreeMap<T, usize>,
@@ -52,12 +50,12 @@ struct NameIndex<T> {
 }
 
 impl<T: Ord + Clone> NameIndex<T> {
-    /// Numbers these distinct names.
+    /// Indexes the given names, which must be distinct.
     fn new(names: Vec<T>) -> Self {
         Self { numbers: names.iter().cloned().zip(0..).collect(), names }
     }
 
-    /// Returns the number of this name, and gives it one if it has none.
+    /// Returns the name's index, assigning one if needed.
     fn number_for(&mut self, name: &T) -> usize {
         if let Some(number) = self.numbers.get(name) {
             return *number;
@@ -67,17 +65,16 @@ impl<T: Ord + Clone> NameIndex<T> {
         self.names.len() - 1
     }
 
-    /// Returns the number of this name. All counts are 0 for the number of an unknown name.
+    /// Returns the name's index. An unknown name gets a sentinel for which all counts are 0.
     fn number_of(&self, name: &T) -> usize {
         self.numbers.get(name).copied().unwrap_or(usize::MAX)
     }
 }
 
-/// The number of members at each place (workers or zones, by their numbers), per shard and in
-/// total.
+/// Member counts by worker or zone index, per shard and in total.
 #[derive(Debug, Default)]
 struct Counts {
-    /// The few places that have members of the shard.
+    /// Sparse (index, count) pairs for each shard.
     by_shard: BTreeMap<Shard, Vec<(usize, usize)>>,
     totals: Vec<usize>,
 }
@@ -119,8 +116,7 @@ fn increment_at(counts: &mut Vec<usize>, place: usize) {
 }
 
 impl<'a> Occupancy<'a> {
-    /// Counts the members that stay as they are and, separately, those that serve until they are
-    /// replaced.
+    /// Counts the staying members and, separately, the members that are awaiting replacement.
     pub(crate) fn new(v: &ClusterView<'a>) -> Self {
         let suspects: Vec<&WorkerName> = members::workers_with_missing_members(v).collect();
         let listed = v.snapshot.kubernetes.workers.values();
@@ -184,12 +180,12 @@ impl<'a> Occupancy<'a> {
         }
     }
 
-    /// Returns the number of a worker.
+    /// Returns a worker's index.
     pub(crate) fn worker_number(&self, worker: &WorkerName) -> usize {
         self.workers.number_of(worker)
     }
 
-    /// Returns the number of a zone.
+    /// Returns a zone's index.
     pub(crate) fn zone_number(&self, zone: &Zone) -> usize {
         self.zones.number_of(zone)
     }
@@ -199,7 +195,7 @@ impl<'a> Occupancy<'a> {
         self.worker_zones.get(worker).copied().flatten()
     }
 
-    /// Returns the zones that have an open worker.
+    /// Returns the zones that have an available worker.
     pub(crate) fn open_zones(&self) -> impl Iterator<Item = usize> {
         self.open_zones.iter().copied()
     }
@@ -234,18 +230,17 @@ impl<'a> Occupancy<'a> {
         self.leaving.total(worker)
     }
 
-    /// Counts those of this shard that a replacement should keep away from.
+    /// Counts the shard's departing members on the worker that a replacement should avoid.
     pub(crate) fn leaving_of_shard_on(&self, shard: Shard, worker: usize) -> usize {
         self.leaving.of_shard(shard, worker) - self.deleted.of_shard(shard, worker)
     }
 
-    /// Counts the members that the worker has just killed for lack of memory, or evicted.
+    /// Counts the members recently `OOMKilled` or evicted on the worker.
     pub(crate) fn killed_on(&self, worker: usize) -> usize {
         self.killed.get(worker).copied().unwrap_or(0)
     }
 
-    /// Returns the distance on the ring of open workers from the one that got a member last to this
-    /// one.
+    /// Returns this worker's round-robin distance from the worker that most recently received a member.
     pub(crate) fn ring_distance(&self, here: usize) -> usize {
         let all = self.open.len().max(1);
         let next = self.last.map_or(self.first, |last| last + 1);
@@ -253,8 +248,8 @@ impl<'a> Occupancy<'a> {
     }
 }
 
-/// Returns the number of the open worker at which a cluster begins. It follows from the UID, so
-/// that clusters which need only some of the workers do not all prefer the same ones.
+/// Returns the index of the worker at which a cluster's round-robin starts. It is derived from the UID,
+/// so that small clusters do not all prefer the same workers.
 fn start_of_ring(desired: &Desired, open: usize) -> usize {
     if open <= desired.members().max(FEW_WORKERS) {
         return 0;
@@ -262,7 +257,7 @@ fn start_of_ring(desired: &Desired, open: usize) -> usize {
     Sha256::digest(&desired.key.uid).iter().fold(0, |rest, byte| (rest * 256 + usize::from(*byte)) % open)
 }
 
-/// Returns the worker of the member, or the one that was requested for it.
+/// Returns the member's worker, or its requested worker if it is not scheduled yet.
 pub(crate) fn actual_or_requested_worker<'m>(m: &Member<'m>) -> Option<&'m WorkerName> {
     m.pod.worker.as_ref().or(m.pod.placement.requested_worker.as_ref())
 }

@@ -17,15 +17,16 @@ use crate::plan::analysis::{shards, slot_ownership};
 use crate::view::member::Misplaced;
 use crate::view::{ClusterView, Member};
 
-/// Milliseconds without any change before a member is relocated: at most one relocation per minute.
+/// How long the cluster must be stable before a member is relocated, in milliseconds. This allows at
+/// most one relocation per minute.
 pub const PAUSE_MS: i64 = 60_000;
 
-/// Returns the member that is to be relocated now, if there is one.
+/// Returns the member to relocate now, if any.
 pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<Misplaced> {
     if !v.snapshot.recorded.formation_complete || v.snapshot.desired.deleting {
         return None;
     }
-    // A hand-over would make a restore or an import begin again.
+    // A planned failover would restart a restore or import.
     let is_loading = v.snapshot.recorded.restore.is_some();
     let may_begin =
         || !is_loading && is_cluster_quiet(v) && !v.snapshot.history.rests_after_refusal(v.snapshot.now);
@@ -46,8 +47,8 @@ fn relocation_under_way(v: &ClusterView<'_>) -> Option<Misplaced> {
     })
 }
 
-/// Whether the replacement runs on a better worker than the member that it is for. A member that is
-/// outdated as well is replaced in any case.
+/// Whether the replacement runs on a better worker than the member that it replaces. A member that is
+/// also outdated is replaced regardless.
 fn is_better_placed(v: &ClusterView<'_>, replacement: &Member<'_>, old: &Member<'_>) -> bool {
     let worker = |m: &Member<'_>| m.pod.worker.clone().filter(|_| v.replacement_reason(m).is_none());
     let Some((to, from)) = worker(replacement).zip(worker(old)) else { return true };
@@ -76,7 +77,7 @@ fn is_cluster_quiet(v: &ClusterView<'_>) -> bool {
         && v.shards().all(|(shard, members)| v.snapshot.desired.wants(shard) && whole(shard, members))
 }
 
-/// Returns the member that gains most. Among equals, replicas come before primaries.
+/// Returns the member whose relocation helps most. Ties go to replicas.
 fn best_relocation(v: &ClusterView<'_>) -> Option<Misplaced> {
     let mut occupancy = Occupancy::new(v);
     let floor = LowestOccupancy::of(&occupancy);
@@ -104,8 +105,8 @@ fn can_even_out_pods(v: &ClusterView<'_>) -> bool {
         || [scheduling.node.pods, scheduling.zone.pods].contains(&SpreadMode::Required)
 }
 
-/// The lowest number of members per worker and per zone. A member at a place with no more than this
-/// gains nothing by a relocation.
+/// The lowest member counts on any worker and in any zone. A member whose location is already at these
+/// minimums gains nothing from relocation.
 struct LowestOccupancy {
     worker: usize,
     zone: usize,
@@ -132,13 +133,13 @@ struct SpreadImprovement {
 }
 
 impl SpreadImprovement {
-    /// Whether the member gets into its pinned zone, or away from other copies of its shard.
+    /// Whether the member moves into its pinned zone, or away from other copies of its shard.
     fn is_for_its_shard(&self) -> bool {
         self.in_wrong_zone || self.shard_on_worker > 0 || self.shard_in_zone > 0
     }
 }
 
-/// A relocation that makes the cluster strictly better.
+/// A relocation that strictly improves placement.
 struct Relocation {
     gain: SpreadImprovement,
     of_primary: bool,
@@ -161,8 +162,8 @@ impl Relocation {
     }
 }
 
-/// Returns the relocation of this member to its best place, if it gains anything. `occupancy` does
-/// not count the member.
+/// Returns the relocation of this member to its best worker, if that improves placement. `occupancy`
+/// must exclude the member.
 fn relocation_of(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
@@ -190,15 +191,15 @@ fn relocation_of(
     (gain > SpreadImprovement::default()).then_some(Relocation { gain, of_primary, misplaced })
 }
 
-/// Whether the worker has been Ready for a while. After a partition, its kubelet reports that before its watches
-/// have recovered, and does not see new Pods yet.
+/// Whether the worker has been Ready for a while. After a partition, a kubelet reports Ready before its
+/// watches have recovered, so it does not see new Pods yet.
 fn has_settled(v: &ClusterView<'_>, worker: &WorkerName) -> bool {
     let ready_since = v.snapshot.kubernetes.workers.get(worker).and_then(|worker| worker.ready_since);
     ready_since.is_none_or(|since| v.snapshot.now.since(since) >= PAUSE_MS)
 }
 
-/// Returns what a copy of the shard gains on the second worker compared with the first. `occupancy`
-/// does not count it.
+/// Returns the improvement from moving one of the shard's copies from `here` to `to`. `occupancy` must
+/// exclude that copy.
 fn spread_improvement(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,

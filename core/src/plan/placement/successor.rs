@@ -17,7 +17,7 @@ use crate::view::{ClusterView, Member};
 /// A full sync rate that even slow networks achieve, in bytes per second.
 const SLOW_SYNC: u64 = 30_000_000;
 
-/// How long the node of the replacement may take to start, in milliseconds.
+/// How long the replacement's node may take to start, in milliseconds.
 const START_MS: i64 = 15_000;
 
 /// Returns the replica that a stopping primary hands over to now; `None` if it has to wait.

@@ -32,7 +32,8 @@ pub(crate) fn replace_stale_copies(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Marks a replica as stale. One that still waits for a fork is marked again, which disconnects it.
+/// Marks a replica as stale. A replica that is still waiting for a fork is marked again, which
+/// disconnects it.
 fn mark_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
     let (primary_id, _) = m.link()?;
     let primary = v.by_id(primary_id)?;
@@ -63,8 +64,8 @@ fn accept_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> 
     Some(Proposal::new(step, Reason::Repair, "no better copy was left"))
 }
 
-/// Deletes a stale member when its shard is fully replicated without it, or when the new member
-/// needs its place.
+/// Deletes a stale member when its shard is fully replicated without it, or when its replacement needs
+/// the capacity.
 fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
     let shard = m.pod.shard;
     let wanted = if shard.0 < wanted_shards(v) { v.snapshot.desired.replicas } else { 0 };

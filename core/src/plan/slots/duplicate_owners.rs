@@ -31,9 +31,8 @@ pub(crate) fn merge_duplicate_owners(v: &ClusterView<'_>) -> Plan {
                 format!("{} and {} both own slots of shard {shard}", leader.pod.name, member.pod.name),
             );
             let idle = !node.is_moving_slots() && !there.is_moving_slots();
-            // During a change of roles both nodes report that they lead, because one has not
-            // learned of the other yet. A node that claims the slots of others may be wrong: it
-            // gets no more slots, and its keys must not replace theirs.
+            // During a failover, both nodes briefly report being the primary. A disputed claim may be
+            // outdated, so that node must not receive more slots or overwrite the other node's keys.
             let settled = !has_disputed_slots(v, node) && !there.slots().overlaps(&twice);
             if idle && settled && there.state_ok && ClusterView::know_each_other(node, there) {
                 let note = &format!("shard {shard} has two slot owners");
@@ -52,8 +51,8 @@ pub(crate) fn merge_duplicate_owners(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Returns the slots that two nodes claim. The higher epoch wins by gossip within moments, and
-/// nothing is decided before that.
+/// Returns the slots that two nodes claim. Gossip quickly settles them in favour of the higher epoch,
+/// so the planner waits.
 fn slots_claimed_twice(v: &ClusterView<'_>) -> Slots {
     let claims: u32 = v.responding().map(|(_, n)| u32::from(n.slots().len())).sum();
     if claims == u32::from(v.owned_slots().len()) {
