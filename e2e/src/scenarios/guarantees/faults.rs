@@ -1,5 +1,5 @@
-//! The faults that overlap, and what they hit. A fault of a member, journal or path hits all
-//! clusters at once.
+//! The faults that `overlapping_faults` combines, and their targets. Member, journal and storage path
+//! faults hit all clusters at once.
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Pod;
@@ -53,7 +53,7 @@ impl Fault {
         Self::NewStoragePath,
     ];
 
-    /// Returns all pairs that can be caused in their order.
+    /// Returns every ordered pair in which the second fault can follow the first.
     pub(super) fn pairs() -> Vec<(Self, Self)> {
         let all = Self::ALL.into_iter().flat_map(|first| Self::ALL.map(|second| (first, second)));
         all.filter(|(first, second)| first != second && second.can_follow(*first)).collect()
@@ -70,7 +70,8 @@ impl Fault {
     }
 }
 
-/// What the faults of one round hit. It is looked up first, since the API server may be down later.
+/// The targets of one round's faults. They are resolved up front, since the API server may be down
+/// later.
 pub(super) struct Targets<'a> {
     context: &'a TestContext,
     sandbox: &'a Sandbox,
@@ -134,7 +135,7 @@ impl<'a> Targets<'a> {
         }
     }
 
-    /// Causes a fault, and returns what has to be repaired.
+    /// Injects a fault and returns the guards that repair it.
     pub(super) async fn cause(&self, fault: Fault) -> Result<Vec<FaultGuard>> {
         let (sandbox, mut guards) = (self.sandbox, Vec::new());
         match fault {
@@ -173,7 +174,8 @@ impl<'a> Targets<'a> {
         }
     }
 
-    /// Tolerates a signal to a container that has ended because of the first fault.
+    /// Logs and ignores a failed signal, since the first fault may already have terminated the
+    /// container.
     fn unless_ended<T>(&self, signalled: Result<T>) -> Option<T> {
         if let Err(error) = &signalled {
             self.context.say(format_args!("a fault has missed its target: {error:#}"));

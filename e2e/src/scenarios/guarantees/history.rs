@@ -1,24 +1,24 @@
-//! The writes that the nodes of one shard have acknowledged, and whether two of them did so at once.
+//! Records the writes that a shard's nodes acknowledged, and detects two concurrent primaries.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-/// One period in which a node is the primary. A node gets a new replication ID with each promotion,
-/// which tells a primary that has returned from one that never stopped.
+/// One period in which a node is the primary. Each promotion gives the node a new replication ID, which
+/// distinguishes a re-promoted primary from one that never stepped down.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Term {
     pub(super) pod: String,
     pub(super) replication_id: String,
 }
 
-/// An acknowledged write. The node has executed it between these two times.
+/// An acknowledged write. The node executed it between these two times.
 #[derive(Clone, Copy)]
 pub(super) struct Write {
     pub(super) sent: Instant,
     pub(super) acknowledged: Instant,
 }
 
-/// What the clients of one shard have seen.
+/// The writes recorded by one shard's clients.
 #[derive(Clone, Default)]
 pub(super) struct History {
     pub(super) terms: BTreeMap<Term, Vec<Write>>,
@@ -33,7 +33,7 @@ impl History {
         terms.flat_map(|(_, writes)| writes).map(|write| write.acknowledged).min()
     }
 
-    /// Describes each primary that acknowledged a write sent after its successor's first one.
+    /// Describes each primary that acknowledged a write sent after its successor's first write.
     pub(super) fn second_writers(&self) -> Vec<String> {
         let mut found = Vec::new();
         let mut terms: Vec<_> = self.terms.iter().collect();
@@ -50,9 +50,8 @@ impl History {
     }
 }
 
-/// Counts the writes of `old` that were sent after `new` had succeeded it. A delayed request or
-/// reply never counts, since one write only precedes another if it was acknowledged before that one
-/// was sent.
+/// Counts the writes in `old` that were sent after `new` took over. Delayed requests and replies never
+/// count, because write A precedes write B only if A was acknowledged before B was sent.
 fn count_late_writes(old: &[Write], new: &[Write]) -> usize {
     let Some(began) = old.iter().map(|write| write.acknowledged).min() else { return 0 };
     let later = new.iter().filter(|write| write.sent > began);

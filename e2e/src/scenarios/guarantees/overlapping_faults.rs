@@ -26,18 +26,18 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The shards and replicas of the clusters.
+/// The shard and replica counts of each cluster.
 const SHAPES: [(u16, u16); 3] = [(1, 1), (1, 2), (3, 1)];
-/// The environment variable that sets for how long new rounds begin.
+/// The environment variable that sets how long to keep starting new rounds.
 const MINUTES: &str = "MINUTES";
 /// Enough for about ten rounds.
 const DEFAULT_MINUTES: u64 = 10;
-/// Milliseconds between the two faults: from before any reaction until after a primary has dropped
-/// a silent replica, which takes 20 s.
+/// Delays between the two faults, in milliseconds. They range from no time to react to more than the 20
+/// s that a primary takes to drop an unresponsive replica.
 const DELAYS_MS: [u64; 5] = [0, 500, 3000, 8000, 25_000];
-/// Seconds for which both faults last: from less than a takeover needs to well beyond that.
+/// How long both faults overlap, in seconds: from shorter than a failover to much longer.
 const OVERLAP_S: std::ops::Range<u64> = 3..25;
-/// Time after each repair, in which the clusters meet the other fault alone.
+/// The pause after each repair, which exposes the clusters to the remaining fault alone.
 const AFTER_REPAIR: Duration = Duration::from_secs(2);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -70,7 +70,7 @@ fn duration() -> Result<Duration> {
     text.parse().map(Duration::from_mins).with_context(|| format!("{MINUTES}={text} is not a whole number"))
 }
 
-/// Returns one line with the faults and the counts.
+/// Runs one round, and returns a summary line with the faults and the write counts.
 async fn run_round(
     context: &TestContext,
     bucket: &BackupStorage,
@@ -100,7 +100,7 @@ async fn run_round(
     Ok(report)
 }
 
-/// Causes both faults, repairs them in a random order, and returns their description.
+/// Injects both faults, repairs them in random order, and returns a description.
 async fn cause_and_repair(
     targets: &Targets<'_>,
     (first, second): (Fault, Fault),

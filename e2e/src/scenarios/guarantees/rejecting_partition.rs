@@ -20,9 +20,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Limit for the first write on the replica, which is expected within about 10 s.
+/// Timeout for the first write on the promoted replica, which is expected within about 10 s.
 const TAKEOVER: Duration = Duration::from_secs(12);
-/// How long the firewall stays after the takeover, so that a second writer can show.
+/// How long the firewall stays up after the failover, to reveal any second writer.
 const AFTERWARDS: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {

@@ -20,12 +20,13 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{REPLY, eventually};
 use crate::scenarios::transfer::steps::{condition, patch};
 
-/// Limit for a recovery, which may include a refill and a new backup on a busy machine.
+/// Timeout for recovery, which may include a refill and a new backup on a busy machine.
 const RECOVERY: Duration = Duration::from_mins(5);
-/// The annotation with which a user chooses the confirmed writes over those of a stale primary.
+/// The annotation that lets a user restore the confirmed writes instead of keeping a stale primary's
+/// data.
 const REFILL: &str = "valkey.io/refill";
 
-/// The cluster, with all that it has confirmed so far.
+/// The cluster under test, with all the writes that it has confirmed so far.
 pub(super) struct Subject {
     pub(super) cluster: Cluster,
     shards: Vec<ConfirmedSet>,
@@ -34,7 +35,7 @@ pub(super) struct Subject {
     pub(super) writers: Vec<Writers>,
 }
 
-/// A set in one shard, and the values that it must have.
+/// A Valkey set in one shard, and the values that it must contain.
 struct ConfirmedSet {
     key: String,
     values: BTreeSet<String>,
@@ -42,14 +43,14 @@ struct ConfirmedSet {
 
 /// The result of one check.
 pub(super) struct Verdict {
-    /// The counts of writes, in words.
+    /// A human-readable summary of the write counts.
     pub(super) counts: String,
     /// The broken guarantees.
     pub(super) violations: Vec<String>,
 }
 
 impl Subject {
-    /// Applies a cluster that is named after its shape.
+    /// Creates a cluster named after its shard and replica counts.
     pub(super) async fn apply(
         context: &TestContext,
         namespace: &str,
@@ -77,8 +78,8 @@ impl Subject {
         self.recover(context).await
     }
 
-    /// Waits until the cluster is healthy. The status may be outdated after a fault, so the nodes
-    /// must also be whole and confirm new writes.
+    /// Waits until the cluster is healthy. The status may be stale after a fault, so every shard must
+    /// also be fully replicated and confirm new writes.
     pub(super) async fn recover(&self, context: &TestContext) -> Result<()> {
         let began = Instant::now();
         eventually(&format!("{} to be healthy", self.cluster.name), RECOVERY, async || {
@@ -108,7 +109,7 @@ impl Subject {
         patch(&self.cluster, json!({ "metadata": { "annotations": { REFILL: node } } })).await
     }
 
-    /// Stops the clients, and checks their writes together with all that were confirmed before.
+    /// Stops the clients and verifies their writes, along with those confirmed in earlier rounds.
     pub(super) async fn judge(&mut self) -> Result<Verdict> {
         let histories: Vec<_> = self.writers.drain(..).map(|writers| writers.history()).collect();
         let (name, mut violations) = (&self.cluster.name, Vec::new());

@@ -1,5 +1,5 @@
-//! Light clients of one shard. Every worker has two for each member, one of which uses `WAITAOF`.
-//! A client ignores redirections, and writes whenever its node accepts that.
+//! Low-rate clients for one shard. Each worker runs two clients per member, one of which uses
+//! `WAITAOF`. A client ignores redirects and writes whenever its node accepts writes.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -22,23 +22,23 @@ use crate::harness::valkey_cluster::Cluster;
 
 /// Pause after a plain write.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Pause after a refusal, and after `WAITAOF`, which costs a request to the storage.
+/// Pause after a rejected write, and after `WAITAOF`, which costs a storage request.
 const LONG_PAUSE: Duration = Duration::from_millis(250);
-/// Pause between two searches for new members.
+/// The interval between checks for new members.
 const DISCOVERY: Duration = Duration::from_secs(2);
-/// Limit for a connection and for a reply.
+/// Timeout for connecting and for each reply.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Milliseconds for which a write waits for its confirmation; less than [`PATIENCE`].
+/// The `WAITAOF` timeout in milliseconds. It must be less than [`PATIENCE`].
 const CONFIRMATION_MS: &str = "2000";
 
-/// The running clients, which end when this is dropped.
+/// The running clients, which stop when this is dropped.
 pub(super) struct Writers {
     history: Arc<Mutex<History>>,
     _discovery: JoinSet<()>,
 }
 
 impl Writers {
-    /// Starts clients for the present and future members. Confirmed values go into the set at `key`.
+    /// Starts clients for current and future members. Confirmed values go into the set at `key`.
     pub(super) fn start(sandbox: &Sandbox, cluster: &Cluster, shard: Shard, key: &str) -> Self {
         let (history, mut discovery) = (Arc::default(), JoinSet::new());
         let mut clients = Vec::new();
@@ -68,7 +68,8 @@ impl Writers {
     }
 }
 
-/// Runs these clients for each member. They outlast its Pod, since the server may do so as well.
+/// Runs a copy of `clients` against each member. They keep running after the Pod is deleted, because
+/// its server might too.
 async fn follow_members(cluster: Cluster, shard: Shard, clients: Vec<Client>) {
     let (mut known, mut running) = (BTreeSet::new(), JoinSet::new());
     loop {

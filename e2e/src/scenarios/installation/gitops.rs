@@ -1,5 +1,5 @@
-//! Plays the tools that manage a cluster or the operator from outside, by their documented rules:
-//! Argo CD, kustomize, and the `VerticalPodAutoscaler`.
+//! Simulates the documented behaviour of tools that manage a cluster or the operator: Argo CD,
+//! kustomize and the `VerticalPodAutoscaler`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -40,8 +40,8 @@ async fn run(context: &TestContext) -> Result<()> {
     recommendation_applies(&cluster).await.context("VerticalPodAutoscaler")
 }
 
-/// Argo CD prunes each object that is not in Git, has no owner, and has the name of an Application
-/// as its instance label.
+/// Checks that Argo CD would prune nothing. It prunes objects that are not in Git, have no owner, and
+/// carry an Application's name as their instance label.
 async fn nothing_is_pruned(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let kinds = "pods,services,configmaps,secrets,poddisruptionbudgets,networkpolicies";
     let tracked = "app.kubernetes.io/instance,app.kubernetes.io/instance!=";
@@ -51,8 +51,8 @@ async fn nothing_is_pruned(context: &TestContext, cluster: &Cluster) -> Result<(
     Ok(())
 }
 
-/// Checks that the policy of the members selects the operator's Pods after an overlay has replaced
-/// their recommended labels.
+/// Checks that the members' network policy still admits the operator's Pods after an overlay replaces
+/// their `app.kubernetes.io` labels.
 async fn relabelled_operator_is_admitted(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let pod_labels = labels_with_overlay(context, &cluster.namespace).await?;
     ensure!(pod_labels.values().any(|value| value == "platform"), "the overlay has no effect");
@@ -82,8 +82,8 @@ async fn labels_with_overlay(context: &TestContext, name: &str) -> Result<BTreeM
     Ok(serde_json::from_value(labels.context("there is no Deployment")?.clone())?)
 }
 
-/// With `updateMode: "Off"`, the autoscaler measures the Pods that `scale` selects, and the user
-/// copies its recommendation into the spec.
+/// With `updateMode: "Off"`, the autoscaler measures the Pods that the scale subresource selects, and
+/// the user copies its recommendation into the spec.
 async fn recommendation_applies(cluster: &Cluster) -> Result<()> {
     let scale = cluster.api().get_scale(&cluster.name).await?;
     let selector = scale.status.and_then(|status| status.selector).context("scale has no selector")?;

@@ -1,4 +1,4 @@
-//! Runs Helm, in one of its major versions.
+//! A wrapper around the Helm 3 or Helm 4 binary.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -10,18 +10,18 @@ use sandbox::build_cache::Cache;
 use sandbox::command::{run_for_output, run_for_stdout};
 use sandbox::progress::Progress;
 
-/// The chart of the operator.
+/// The operator chart.
 pub(super) const OPERATOR: &str = "manifests/charts/valkey-cluster-operator";
-/// The chart of a cluster.
+/// The cluster chart.
 pub(super) const CLUSTER: &str = "manifests/charts/valkey-cluster";
-/// Limit for one command, which includes the time until Pods are Ready.
+/// Timeout for one command, including the wait for Pods to become Ready.
 const LIMIT: Duration = Duration::from_mins(2);
 
-/// The program.
+/// A Helm binary.
 pub(super) struct Helm {
     version: HelmVersion,
     pub(super) program: PathBuf,
-    /// The Kubernetes on which it works.
+    /// The kubeconfig of the target Kubernetes cluster.
     kubeconfig: PathBuf,
 }
 
@@ -29,13 +29,13 @@ impl Helm {
     /// Downloads or builds Helm if it is not in the cache.
     ///
     /// # Errors
-    /// If that fails.
+    /// If the download or build fails.
     pub(super) fn new(version: HelmVersion, kubeconfig: PathBuf, progress: &Progress) -> Result<Self> {
         Ok(Self { version, program: version.program(&Cache::open()?, progress)?, kubeconfig })
     }
 
-    /// Returns the arguments with the option that the manual gives for fields which kubectl has
-    /// set. Helm 3 neither has nor needs it.
+    /// Appends `--force-conflicts`, which the manual recommends for fields that kubectl owns. Helm 3
+    /// neither has nor needs this flag.
     pub(super) fn with_force<'a>(&self, arguments: &[&'a str]) -> Vec<&'a str> {
         let option = (self.version == HelmVersion::V4).then_some("--force-conflicts");
         arguments.iter().copied().chain(option).collect()
@@ -47,7 +47,7 @@ impl Helm {
         command
     }
 
-    /// Runs a command, and returns what it prints.
+    /// Runs a command and returns its stdout.
     ///
     /// # Errors
     /// If it fails.

@@ -1,4 +1,4 @@
-//! Scenarios of the installation: Helm, permissions, the image, and other tools beside the operator.
+//! Installation scenarios: Helm, permissions, the image, and compatibility with other tools.
 
 pub(crate) mod gitops;
 mod helm;

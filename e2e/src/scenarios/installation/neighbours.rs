@@ -1,5 +1,5 @@
-//! Runs a cluster beside other tools, whose parts the scenario plays by their documented rules: the
-//! Cluster Autoscaler, Karpenter, service meshes, Velero, OpenShift, and a worker with Windows.
+//! Tests compatibility with other tools by simulating their documented rules: the Cluster Autoscaler,
+//! Karpenter, service meshes, Velero, OpenShift and Windows workers.
 //!
 //! docs/production/other-tools.md describes the rules.
 
@@ -27,11 +27,11 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(1);
-/// The first id that OpenShift would assign to the namespace, and how many there are.
+/// The UID range that OpenShift would assign to the namespace, as start and length.
 const IDS: (i64, i64) = (1_000_650_000, 10_000);
-/// Name of the admission policy that plays OpenShift's part.
+/// The name of the admission policy that simulates OpenShift.
 const POLICY: &str = "scenario-neighbours";
-/// Name of the worker with Windows.
+/// The name of the Windows worker.
 const WINDOWS: &str = "scenario-windows";
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -57,8 +57,8 @@ async fn run(context: &TestContext) -> Result<()> {
     lived
 }
 
-/// Registers a large and empty worker with Windows. It has no kubelet, which would set the label
-/// back to `linux`, and counts as Ready for the next 40 s.
+/// Registers a large, empty Windows worker. It has no kubelet, since that would reset the OS label to
+/// `linux`, so it only stays Ready for 40 s.
 async fn add_windows_worker(context: &TestContext) -> Result<()> {
     remove_windows_worker(context).await?;
     let room = json!({ "cpu": "64", "memory": "256Gi", "pods": "250" });
@@ -79,8 +79,8 @@ async fn remove_windows_worker(context: &TestContext) -> Result<()> {
     context.kubectl(&["delete", "node", WINDOWS, "--ignore-not-found"]).await.map(drop)
 }
 
-/// Creates a cluster whose copies must not share a worker, where Velero has restored the Service of
-/// an earlier cluster: without its owner.
+/// Creates a cluster with required spread, in a namespace where Velero has restored an earlier
+/// cluster's Service without its owner reference.
 async fn beside_a_backup(context: &TestContext, namespace: &str) -> Result<Cluster> {
     let services: Api<Service> = Api::namespaced(context.client.clone(), namespace);
     let labels = json!({ "app.kubernetes.io/managed-by": "valkey-cluster-operator" });
@@ -102,7 +102,7 @@ async fn beside_a_backup(context: &TestContext, namespace: &str) -> Result<Clust
     Ok(cluster)
 }
 
-/// Drains a worker, so that every shard gets a replacement beside a member that leaves.
+/// Drains a worker, so that replacements are scheduled while the outgoing members still exist.
 async fn drained(context: &TestContext, cluster: &Cluster, worker: &str) -> Result<()> {
     let began = Instant::now();
     context.kubectl(&["cordon", worker]).await?;
@@ -119,7 +119,7 @@ async fn drained(context: &TestContext, cluster: &Cluster, worker: &str) -> Resu
     all_get_along(cluster).await.context("after a drain")
 }
 
-/// Applies the rules of the other tools to every Pod of the cluster.
+/// Checks every Pod against the other tools' rules.
 async fn all_get_along(cluster: &Cluster) -> Result<()> {
     for (name, pod) in cluster.pods().await? {
         let judged =
@@ -143,8 +143,8 @@ fn may_be_drained(pod: &Pod) -> Result<()> {
     Ok(())
 }
 
-/// Karpenter adds no worker for a Pod whose required node affinity names one, and GKE Autopilot
-/// refuses the Pod.
+/// Checks that the Pod is not pinned to a worker by name. Karpenter does not provision for such a Pod,
+/// and GKE Autopilot rejects it.
 fn names_no_worker(pod: &Pod) -> Result<()> {
     let spec = pod.spec.clone().unwrap_or_default();
     let nodes = spec.affinity.and_then(|a| a.node_affinity);
@@ -155,7 +155,7 @@ fn names_no_worker(pod: &Pod) -> Result<()> {
     Ok(())
 }
 
-/// Meshes add no sidecar, and Velero no copy of the Pod to a backup.
+/// Checks that the Pod opts out of service meshes and Velero backups.
 fn is_left_alone(pod: &Pod) -> Result<()> {
     for (map, key, value) in [
         (pod.labels(), "sidecar.istio.io/inject", "false"),
@@ -168,7 +168,7 @@ fn is_left_alone(pod: &Pod) -> Result<()> {
     Ok(())
 }
 
-/// Assigns ids to the namespace, as OpenShift does, and refuses Pods with others from then on.
+/// Assigns a UID range to the namespace, as OpenShift does, and rejects Pods outside that range.
 async fn openshift(context: &TestContext, namespace: &str) -> Result<()> {
     let (first, count) = IDS;
     let range = format!("{first}/{count}");
@@ -192,7 +192,7 @@ async fn openshift(context: &TestContext, namespace: &str) -> Result<()> {
         "matchConstraints": { "resourceRules": pods, "namespaceSelector": here } } });
     let binding = json!({ "metadata": { "name": POLICY },
         "spec": { "policyName": POLICY, "validationActions": ["Deny"] } });
-    // A run that was killed may have left it.
+    // An interrupted run may have left the policy behind.
     remove_policy(context).await?;
     let (policies, bindings) = policy_apis(context);
     policies.create(&PostParams::default(), &serde_json::from_value(policy)?).await?;
@@ -200,7 +200,7 @@ async fn openshift(context: &TestContext, namespace: &str) -> Result<()> {
     eventually("the policy to apply", LIMIT, async || refuses_others(context, namespace).await).await
 }
 
-/// Checks that a Pod with the ids of the public Valkey images is refused. The Pod is not created.
+/// Checks with a dry run that a Pod with the public Valkey images' UID is rejected.
 async fn refuses_others(context: &TestContext, namespace: &str) -> Result<()> {
     let secured = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
     let container = json!({ "name": "a", "image": sandbox::images::PAUSE, "securityContext": secured });

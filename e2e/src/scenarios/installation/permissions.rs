@@ -1,5 +1,5 @@
-//! Compares what the operator may do with what it does: the API server's audit log against
-//! `core/src/installation/rbac.rs`, permission by permission.
+//! Compares the permissions granted in `core/src/installation/rbac.rs` with those that the operator
+//! uses, according to the API server's audit log.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
@@ -28,9 +28,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The operator's service account.
 pub(crate) const ACCOUNT: &str = "system:serviceaccount:valkey-operator-system:valkey-cluster-operator";
-/// Permissions that never appear in the audit log: the admission plugin
-/// `OwnerReferencesPermissionEnforcement` asks for them when an object gets an owner. The operator
-/// does not use them itself.
+/// Permissions that never appear in the audit log. The operator does not use them directly, but the
+/// `OwnerReferencesPermissionEnforcement` admission plugin requires them to set owner references.
 const UNSEEN: [&str; 2] = ["update valkey.io/valkeyclusters/finalizers", "delete /configmaps"];
 /// Permissions that are needed only in rare cases, which no scenario causes reliably.
 const RARE: [(&str, &str); 1] =
@@ -39,8 +38,8 @@ const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("reads the audit log")?;
-    // Cause requests even if no other scenario ran: a cluster from its first Pod to its last. No
-    // other scenario has to remove the budget or a policy.
+    // Create and delete a cluster, so that there are requests even if no other scenario ran. This also
+    // covers deleting the disruption budget and a network policy, which no other scenario needs to do.
     let spec = |mode: &str| {
         json!({ "shards": 1, "replicas": 1, "podDisruptionBudget": { "mode": mode },
             "networking": { "egress": { "enabled": mode == "Cluster" } } })
@@ -126,22 +125,22 @@ pub(crate) fn permission_names(all: &[rbac::Permission]) -> BTreeSet<String> {
 pub(crate) struct AuditedRequests {
     pub(crate) used: BTreeSet<String>,
     pub(crate) refused: BTreeSet<String>,
-    /// The namespaces of the requests, or [`ALL_NAMESPACES`] for a cluster-wide one.
+    /// The namespaces of the requests. Cluster-wide requests appear as [`ALL_NAMESPACES`].
     pub(crate) namespaces: BTreeSet<String>,
     pub(crate) requests: usize,
 }
 
-/// A resource that has no namespace.
+/// A cluster-scoped resource.
 const WORKERS: &str = "nodes";
 const ALL_NAMESPACES: &str = "(all namespaces)";
-/// Where an audit event names the Pod whose service account token was used.
+/// The JSON pointer to the sending Pod's UID in an audit event.
 const SENDER: &str = "/user/extra/authentication.kubernetes.io~1pod-uid/0";
 
 impl AuditedRequests {
-    /// Checks that nothing was refused, and that no permissions were used except these.
+    /// Checks that no request was denied and only `granted` permissions were used.
     ///
     /// # Errors
-    /// If something was, with the permissions.
+    /// If either check fails. The error lists the offending permissions.
     pub(crate) fn within(&self, granted: &BTreeSet<String>) -> Result<()> {
         ensure!(self.refused.is_empty(), "the operator was refused: {}", join_permissions(&self.refused));
         let more: BTreeSet<_> = self.used.difference(granted).cloned().collect();
@@ -155,8 +154,8 @@ impl AuditedRequests {
 
     /// Returns the requests that the Pods with these UIDs sent.
     ///
-    /// The position in the log does not tell who sent a request. A watch is logged when the API
-    /// server ends it, which can be after its Pod is gone.
+    /// Filtering by log position would not work, because a watch is logged when the API server ends it,
+    /// which can be after its Pod is gone.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -204,7 +203,7 @@ impl AuditedRequests {
             return;
         }
         self.used.insert(permission(field("/verb")));
-        // An apply that creates an object needs the permission to create as well.
+        // A server-side apply that creates an object also needs the `create` permission.
         if field("/verb") == "patch"
             && event.pointer("/responseStatus/code").and_then(Value::as_u64) == Some(201)
         {

@@ -28,8 +28,8 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Builds two images. In the full suite, the second one is built from nothing in its own directory,
-/// which takes many minutes; otherwise both are made from the same build.
+/// Builds two images and returns their digests. The full suite builds the second from scratch in a
+/// separate directory, which takes many minutes. Otherwise both come from the same build.
 fn twice(full: bool, progress: &Progress) -> Result<(String, String)> {
     let elsewhere = std::env::temp_dir().join(format!("operator-again-{}", std::process::id()));
     let first = images::operator_digest(None, progress)?;

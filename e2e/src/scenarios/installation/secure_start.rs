@@ -1,5 +1,5 @@
-//! Follows the README from an installed operator to an application that writes with a password over TLS, with a
-//! continuous backup. cert-manager's own controllers issue the certificate.
+//! Follows the README's production example: a cluster with TLS, passwords and continuous backup, and an
+//! application that writes to it. A real cert-manager issues the certificate.
 
 use std::fs;
 
@@ -61,7 +61,8 @@ async fn run(context: &TestContext) -> Result<()> {
     )
 }
 
-/// Runs cert-manager, and creates the CA issuer of the TLS sample, which is the file's first three objects.
+/// Starts cert-manager and creates the TLS sample's CA issuer from the first three objects in that
+/// file.
 async fn start_cert_manager(context: &TestContext, sandbox: &Sandbox, plugin: &Plugin) -> Result<HostServer> {
     let (program, crds) =
         block_in_place(|| sandbox::servers::cert_manager(&Cache::open()?, &context.progress))?;
@@ -88,7 +89,8 @@ fn with_local_names(values: &str, bucket: &BackupStorage) -> Result<Value> {
     Ok(values)
 }
 
-/// The application connects anew for each write, so it would notice a rotation that locks out its password.
+/// Checks that the application keeps writing through a password rotation. It reconnects for every
+/// write, so it would notice being locked out.
 async fn check_application(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let log = || plugin.shell("kubectl logs shop-example");
     let wait_for_lines = async |count: usize| {

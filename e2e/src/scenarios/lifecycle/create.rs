@@ -1,5 +1,5 @@
-//! Tests clusters of every shape: Ready, whole according to the nodes, spread over the workers, and
-//! formed in time.
+//! Creates clusters of various sizes. Each must form in time, become Ready, be fully replicated
+//! according to its nodes, and be spread over the workers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -30,13 +30,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Shards and replicas. CI takes the first three.
+/// Shard and replica counts. CI uses the first three.
 const SHAPES: [(usize, usize); 5] = [(1, 0), (3, 0), (3, 1), (3, 2), (6, 1)];
-/// Limit for the median time from the start of the last server to a formed cluster.
+/// The maximum median time from the last server starting to the cluster being formed.
 const FORMED: Duration = Duration::from_secs(3);
-/// Limit until the Service lists a ready member, and until labels are corrected.
+/// Timeout for a Service to list a ready member, and for labels to be restored.
 const LISTED: Duration = Duration::from_secs(5);
-/// Limit for clusters of these sizes, whatever else the machine does.
+/// Timeout for creating any of these clusters, even on a busy machine.
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -50,8 +50,8 @@ async fn run(context: &TestContext) -> Result<()> {
             );
         }
     }
-    // One formation is enough for each: on a busy machine, a poll can miss the low timeout, and gossip
-    // can overtake the operator.
+    // Seeing each behaviour once is enough. On a busy machine, polling can miss the low timeout, and
+    // gossip can connect the nodes before the operator does.
     ensure!(formations.iter().any(|f| f.had_low_timeout), "no cluster formed with a low node timeout");
     ensure!(formations.iter().any(|f| f.met_directly), "the operator left the introductions to gossip");
     let (answered, started): (Vec<_>, Vec<_>) = formations.iter().map(Formation::durations).unzip();
@@ -65,9 +65,9 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// How a cluster formed, with the times since the spec was applied.
+/// Measurements of a cluster's formation. Times are relative to when the spec was applied.
 pub(crate) struct Formation {
-    /// The start of the last server, up to one second too early.
+    /// When the last server started. This can be up to one second early.
     started: Duration,
     answered: Duration,
     formed: Duration,
@@ -78,7 +78,7 @@ pub(crate) struct Formation {
 }
 
 impl Formation {
-    /// Returns the time of the formation since the last server's first reply, and since its start.
+    /// Returns how long formation took, measured from the last server's first reply and from its start.
     fn durations(&self) -> (Duration, Duration) {
         (self.formed.saturating_sub(self.answered), self.formed.saturating_sub(self.started))
     }
@@ -92,7 +92,7 @@ pub(crate) async fn create_and_check(
     let cluster = context.cluster(json!({ "shards": shards, "replicas": replicas })).await?;
     let (times, ready) =
         tokio::try_join!(watch(&cluster, shards, replicas), kubectl_wait(context, &cluster))?;
-    // `kubectl wait` has returned: this must be true now, not soon.
+    // `kubectl wait` has returned, so check once without retrying.
     let nodes: Vec<_> = cluster.addresses().await?.into_values().collect();
     let check = cluster.look_once(&nodes).await?;
     let problems = check.problems_against(&expected(shards, replicas));
@@ -133,7 +133,7 @@ async fn kubectl_wait(context: &TestContext, cluster: &Cluster) -> Result<Durati
     Ok(cluster.applied.elapsed())
 }
 
-/// Queries the servers from the moment when they have addresses until they are one cluster.
+/// Polls the servers as soon as they have addresses, until they form one cluster.
 async fn watch(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Formation> {
     let members = shards * (1 + replicas);
     let mut answered = BTreeSet::new();
@@ -141,7 +141,7 @@ async fn watch(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Form
     let mut had_low_timeout = false;
     while cluster.applied.elapsed() < LIMIT {
         let addresses: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
-        // As long as there is no Secret, no node can be queried.
+        // Nodes cannot be queried until the Secret exists.
         if let Ok(check) = cluster.look(&addresses).await {
             answered.extend(check.answered().map(|(addr, _, _)| addr));
             let mut timeouts = check.answered().filter_map(|(_, facts, _)| facts.node_timeout_ms);
@@ -168,7 +168,7 @@ async fn watch(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Form
     )
 }
 
-/// Returns how often the nodes have received `CLUSTER MEET`.
+/// Returns the total number of `CLUSTER MEET` commands that the nodes received.
 async fn introduced_pairs(cluster: &Cluster) -> Result<u64> {
     let mut pairs = 0;
     for address in cluster.addresses().await?.into_values() {
@@ -177,8 +177,8 @@ async fn introduced_pairs(cluster: &Cluster) -> Result<u64> {
     Ok(pairs)
 }
 
-/// Returns when the last server started, by the servers' own clocks. They report whole seconds, so
-/// that the time is up to one second too early.
+/// Returns when the last server started, based on its uptime. Uptime is reported in whole seconds, so
+/// the result can be up to one second early.
 async fn last_start(cluster: &Cluster) -> Result<Duration> {
     let access = cluster.access().await?;
     let mut last = Duration::ZERO;
@@ -235,8 +235,8 @@ async fn wait_for_endpoints(context: &TestContext, cluster: &Cluster, members: u
     Ok(())
 }
 
-/// Removes the label by which the operator watches a Pod, and assigns the Pod to another shard, as
-/// a user might. It must stay the same member.
+/// Removes the label that the operator's Pod watch selects on and changes the shard label, as a user
+/// might. The labels must be restored without replacing the member.
 async fn check_altered_labels(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = cluster.uids().await?;
     let pods = cluster.pods().await?;
@@ -257,8 +257,8 @@ async fn check_altered_labels(context: &TestContext, cluster: &Cluster) -> Resul
     Ok(())
 }
 
-/// Checks that primaries are spread evenly over the workers, and that the copies of a shard are on
-/// different ones if there are enough.
+/// Checks that primaries are spread evenly over the workers, and that a shard's copies are on different
+/// workers if there are enough.
 async fn check_spread(context: &TestContext, cluster: &Cluster, check: &ClusterCheck) -> Result<()> {
     let (pods, addresses, workers) =
         (cluster.pods().await?, cluster.addresses().await?, cluster.workers().await?);

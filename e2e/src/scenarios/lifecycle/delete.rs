@@ -1,4 +1,4 @@
-//! Deleting a cluster, in every way that Kubernetes knows, takes seconds and leaves nothing behind.
+//! Tests every way to delete a cluster. Each takes seconds and leaves nothing behind.
 
 use std::time::{Duration, Instant};
 
@@ -25,19 +25,19 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// From the deletion until nothing is left.
+/// Timeout for a deleted cluster's resources to be removed.
 const GONE: Duration = Duration::from_secs(5);
-/// How much later than an empty namespace one with a cluster is gone.
+/// How much longer a namespace with a cluster may take to delete than an empty namespace.
 const LATER: Duration = Duration::from_secs(1);
-/// The same for a server that has to be killed: 15 s of grace, and what Kubernetes does around
-/// them.
+/// Like [`GONE`], but for a server that has to be killed: a 15 s grace period plus Kubernetes overhead.
 const KILLED: Duration = Duration::from_secs(20);
-/// Clusters that are deleted while they start.
+/// How many clusters to delete during startup, in the CI suite and the full suite.
 const YOUNG: (usize, usize) = (2, 4);
-/// Seconds: a Pod that is not released holds on until 15 s before this.
+/// A grace period in seconds. Unless the operator releases it, a terminating Pod waits until 15 s
+/// before the period ends.
 const SHORT_GRACE: i64 = 25;
-/// Without the operator, Pods end at the latest with their grace period, and the garbage collector
-/// needs a moment more.
+/// Extra time for the garbage collector. Without the operator, Pods can take their whole grace period
+/// to exit.
 const LEEWAY: Duration = Duration::from_secs(15);
 const LIMIT: Duration = Duration::from_mins(2);
 
@@ -84,8 +84,7 @@ async fn delete(cluster: &Cluster, policy: PropagationPolicy) -> Result<Instant>
     Ok(began)
 }
 
-/// Waits until neither the cluster nor anything that it was made of is left; the time since
-/// `began`.
+/// Waits until the cluster and all its resources are gone. Returns the time since `began`.
 async fn wait_until_gone(
     context: &TestContext,
     cluster: &Cluster,
@@ -127,8 +126,8 @@ async fn propagated(context: &TestContext, policy: PropagationPolicy) -> Result<
     Ok(())
 }
 
-/// A new cluster of the same name is another one: it never meets the old one's nodes, and ends
-/// whole.
+/// Checks that a cluster recreated under the same name forms completely and never joins the old
+/// cluster's nodes.
 async fn check_same_name_again(context: &TestContext) -> Result<()> {
     let cluster = made(context).await?;
     let before = ids(&cluster).await?;
@@ -142,8 +141,8 @@ async fn check_same_name_again(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// A server that starts does not hear SIGTERM yet, and whoever deletes its Pod then must not have
-/// to wait for the grace period.
+/// Checks that deleting a cluster during startup does not wait for the grace period, even though a
+/// starting server does not handle SIGTERM yet.
 async fn check_starting_server(context: &TestContext) -> Result<()> {
     let mut random = StdRng::seed_from_u64(context.seed()?);
     for _ in 0..context.times(YOUNG.0, YOUNG.1) {
@@ -173,7 +172,7 @@ async fn ids(cluster: &Cluster) -> Result<Vec<String>> {
     Ok(check.answered().flat_map(|(_, f, _)| f.view.lines.iter().map(|l| l.id.clone())).collect())
 }
 
-/// The Pods live on, and a new cluster of the same name never meets them.
+/// Checks that orphaned Pods keep running, and that a new cluster with the same name never joins them.
 async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
     let cluster = made(context).await?;
     let (before, uids) = (ids(&cluster).await?, cluster.uids().await?);
@@ -198,7 +197,7 @@ async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// The addresses of the Pods that this very custom resource controls.
+/// Returns the addresses of the Pods whose controller has this cluster's UID.
 async fn controlled_by(cluster: &Cluster) -> Result<Vec<std::net::SocketAddr>> {
     let uid = cluster.get().await?.uid().context("a custom resource without a UID")?;
     let mine = |p: &Pod| p.owner_references().iter().any(|o| o.controller == Some(true) && o.uid == uid);
@@ -207,9 +206,8 @@ async fn controlled_by(cluster: &Cluster) -> Result<Vec<std::net::SocketAddr>> {
     Ok(addresses.into_iter().filter(|(name, _)| pods.get(name).is_some_and(mine)).map(|(_, a)| a).collect())
 }
 
-/// The Pods are gone at once; the namespace itself as soon as an empty one that is deleted at the
-/// same moment, which takes Kubernetes five seconds (its controller gives what is in it so much
-/// time before it looks again).
+/// Checks that deleting the namespace removes the Pods immediately, and takes no longer than deleting
+/// an empty namespace. Even that takes five seconds, because of a delay in the namespace controller.
 async fn check_deleted_namespace(context: &TestContext) -> Result<()> {
     let (cluster, empty) = (made(context).await?, context.namespace().await?);
     let pods = async {
@@ -232,7 +230,7 @@ async fn check_deleted_namespace(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Deletes a namespace; how long it took until it was gone.
+/// Deletes a namespace and returns how long it took to disappear.
 async fn delete_namespace(context: &TestContext, name: &str) -> Result<Duration> {
     let api: Api<Namespace> = Api::all(context.client.clone());
     let began = Instant::now();
@@ -246,7 +244,7 @@ async fn delete_namespace(context: &TestContext, name: &str) -> Result<Duration>
     Ok(began.elapsed())
 }
 
-/// A server that hangs hears neither the operator nor SIGTERM, and goes all the same.
+/// Checks that a hung server is removed even though it responds to neither the operator nor SIGTERM.
 async fn check_hung_server(context: &TestContext) -> Result<()> {
     let sandbox = match context.sandbox("stops a server where it stands") {
         Ok(sandbox) => sandbox,
@@ -283,7 +281,7 @@ async fn without_operator(context: &TestContext) -> Result<()> {
     emptied(&cluster, "the Pods to be gone without an operator", limit).await?;
     let alone = began.elapsed();
     operator_install::scale_operator(&context.client, 2).await?;
-    // What only the operator may remove goes when it is back.
+    // The operator cleans up the remaining resources once it is back.
     wait_until_gone(context, &cluster, began, LIMIT).await?;
     context.say(format_args!(
         "without an operator: Pods gone after {:.1} s (grace {grace} s)",

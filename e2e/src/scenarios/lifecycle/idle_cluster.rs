@@ -1,4 +1,5 @@
-//! Tests that a cluster that is Ready is left alone: no write, no change, hardly any work.
+//! Tests that the operator leaves a Ready cluster alone: no API writes, no changes and almost no CPU
+//! use.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -30,13 +31,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// How long the cluster is observed.
 const WATCHED: Duration = Duration::from_mins(1);
-/// The last events and the last status may still be written for this long after Ready.
+/// How long after Ready the final events and status update may still be written.
 const QUIET: Duration = Duration::from_secs(3);
-/// Clusters of the measurement with Prometheus, and the time between two scrapes.
+/// The number of clusters in the scrape measurement.
 const CLUSTERS: u32 = 20;
 const SCRAPES: Duration = Duration::from_secs(15);
-/// Limit as a share of one core, doubled in the CI suite, whose machines are slow at times. The
-/// operator in the sandbox is built without optimisation.
+/// The CPU limit as a fraction of one core. It is doubled in CI, where machines can be slow. The
+/// sandbox runs an unoptimised operator build.
 const CPU: f64 = 0.01;
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -63,7 +64,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Waits until the disruption budgets count every Pod as healthy. The kubelets and the disruption
-/// controller write that some time after the cluster is Ready.
+/// controller lag behind the cluster's `Ready` condition.
 async fn wait_for_budgets(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let budgets: Api<PodDisruptionBudget> = Api::namespaced(context.client.clone(), &cluster.namespace);
     eventually("the disruption budgets to count all Pods", Duration::from_mins(2), async || {
@@ -117,10 +118,9 @@ async fn resource_versions(context: &TestContext, cluster: &Cluster) -> Result<B
     Ok(all)
 }
 
-/// Returns the writes of the operator's service account in the audit log after this offset.
+/// Returns the operator's write requests in the audit log after byte offset `from`.
 ///
-/// Writes to its Lease are left out, and those in namespaces of earlier scenarios, which it still
-/// cleans up.
+/// Excludes Lease updates, and cleanup in the namespaces of earlier scenarios.
 fn operator_writes(sandbox: &Sandbox, from: u64, cluster: &Cluster) -> Result<Vec<String>> {
     let mut file = std::fs::File::open(sandbox.audit_log_path())?;
     file.seek(SeekFrom::Start(from))?;
@@ -139,7 +139,7 @@ fn operator_writes(sandbox: &Sandbox, from: u64, cluster: &Cluster) -> Result<Ve
     Ok(writes.map(|event| format!("{} {}", field(&event, "/verb"), field(&event, "/requestURI"))).collect())
 }
 
-/// Returns the share of a core that each Pod of the operator has used during [`WATCHED`].
+/// Returns the fraction of a core that each operator Pod used during [`WATCHED`].
 async fn cpu_shares(context: &TestContext, before: &BTreeMap<String, f64>) -> Result<Vec<(String, f64)>> {
     let now = cpu_seconds(context).await?.into_iter().map(|(pod, seconds)| {
         let before = before.get(&pod).with_context(|| format!("{pod} is new"))?;

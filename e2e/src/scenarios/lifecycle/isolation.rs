@@ -1,5 +1,5 @@
-//! Tests that clusters never mix: created at the same time, two in one namespace, two of the same
-//! name in two namespaces, and one that gets addresses which another had.
+//! Tests that clusters never merge, even when they are created concurrently, share a namespace, share a
+//! name across namespaces, or reuse each other's IP addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -24,17 +24,17 @@ use sandbox::Sandbox;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "clusters never meet: created at the same moment, namesakes, and one at the used addresses of the other",
+    about: "clusters never merge, even if they are created together, share a name or reuse each other's addresses",
     run: |context| run(context).boxed_local(),
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
-/// The longest wait of a write while every replica of two clusters is replaced eight times.
+/// The maximum write gap while every replica of two clusters is replaced eight times.
 const GAP: Duration = Duration::from_millis(500);
-/// The pause between two checks of the separation, each of which lists the Pods and connects to
-/// twelve nodes. A node that has met another lists it for much longer.
+/// The pause between isolation checks, each of which lists the Pods and connects to twelve nodes. A
+/// foreign node would stay listed for much longer than this.
 const BETWEEN_CHECKS: Duration = Duration::from_millis(250);
-/// The user of the write checker, and the Secret with its password.
+/// The write checker's user, and the Secret with its password.
 const USER: &str = "app";
 const LOGIN: &str = "login";
 
@@ -48,8 +48,7 @@ async fn run(context: &TestContext) -> Result<()> {
         apply(context, &here, "two"),
         apply(context, &there, "one")
     )?;
-    // In a whole cluster, a node lists exactly the nodes of its own cluster, at their own
-    // addresses.
+    // In a healthy cluster, each node lists exactly that cluster's nodes, at their correct addresses.
     let checks =
         tokio::try_join!(one.whole(3, 1, LIMIT), two.whole(3, 1, LIMIT), namesake.whole(3, 1, LIMIT))?;
     let known: Vec<BTreeSet<String>> = [&checks.0, &checks.1, &checks.2].into_iter().map(ids).collect();
@@ -84,8 +83,8 @@ async fn run(context: &TestContext) -> Result<()> {
     }
 }
 
-/// Creates a cluster with a user for the write checker, whose password only this cluster has.
-/// Without it, the write checker would write to any node that gets an address.
+/// Creates a cluster whose write checker user has a per-namespace password. Otherwise the write checker
+/// would write to any node that reuses an address.
 async fn apply(context: &TestContext, namespace: &str, name: &str) -> Result<Cluster> {
     let spec = json!({ "shards": 3, "replicas": 1, "users": [{ "name": USER, "permissions": "~* &* +@all",
         "passwordSecret": { "name": LOGIN, "keys": [USER] } }] });
@@ -142,7 +141,7 @@ async fn used_addresses(
         ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
         let gap = report.longest_gap();
         ensure!(gap < context.bound(GAP), "no write for {gap:?}: {}", report.summary());
-        // A replica that moves to improve the spread is a third copy for a while.
+        // Retry, because a replica that is being moved to another worker temporarily adds a third copy.
         eventually("two copies of each key", LIMIT, async || own_keys(cluster, &report.run).await).await?;
     }
     context.say(format_args!(
@@ -165,8 +164,8 @@ async fn reuse_addresses(sandbox: &Sandbox, from: &Cluster, to: &Cluster) -> Res
     Ok(reused)
 }
 
-/// Deletes every replica, and waits until the cluster is whole again. Returns the worker and the
-/// address of each deleted one.
+/// Deletes every replica and waits until the cluster is fully replicated again. Returns each deleted
+/// replica's worker and address.
 async fn replace_replicas(cluster: &Cluster) -> Result<Vec<(String, IpAddr)>> {
     let (primaries, workers, all) =
         tokio::try_join!(cluster.primaries(), cluster.workers(), cluster.addresses())?;
@@ -187,7 +186,7 @@ async fn replace_replicas(cluster: &Cluster) -> Result<Vec<(String, IpAddr)>> {
     Ok(freed)
 }
 
-/// Checks that no node of either cluster lists a node of the other, or replicates from or to one.
+/// Checks that the two clusters neither list nor replicate with each other's nodes.
 async fn check_separation(one: &Cluster, other: &Cluster) -> Result<()> {
     let (mine, theirs) = tokio::try_join!(one.check(), other.check())?;
     let (mine_ids, their_ids) = (ids(&mine), ids(&theirs));
@@ -197,8 +196,8 @@ async fn check_separation(one: &Cluster, other: &Cluster) -> Result<()> {
     check_replication(other, &theirs, one).await
 }
 
-/// Checks that every replica copies from a Pod of its own cluster, and that no node replicates to a
-/// Pod of the other.
+/// Checks that every replica replicates from its own cluster, and that no node has a replica in the
+/// other cluster.
 async fn check_replication(cluster: &Cluster, check: &ClusterCheck, other: &Cluster) -> Result<()> {
     let (here, there) = tokio::try_join!(cluster.addresses(), other.addresses())?;
     let is_of = |all: &BTreeMap<String, SocketAddr>, ip: IpAddr| all.values().any(|at| at.ip() == ip);
@@ -214,7 +213,8 @@ async fn check_replication(cluster: &Cluster, check: &ClusterCheck, other: &Clus
     Ok(())
 }
 
-/// Writes a hundred keys that name their cluster. Each node accepts those in its own slots.
+/// Writes 100 keys prefixed with the cluster's namespace. Every key is sent to every node, and only the
+/// slot owner accepts it.
 async fn write(cluster: &Cluster) -> Result<()> {
     let name = &cluster.namespace;
     let sets: Vec<[String; 3]> =
@@ -233,7 +233,8 @@ async fn write(cluster: &Cluster) -> Result<()> {
 /// Checks that every key on every node belongs to the cluster, and that each exists twice: on the
 /// primary and on its replica.
 ///
-/// Keys of its own write checker are allowed, because the replicas may not have removed them yet.
+/// The cluster's own write checker keys are allowed, because the replicas may not have deleted them
+/// yet.
 async fn own_keys(cluster: &Cluster, run: &str) -> Result<()> {
     let (own, checker) = (format!("{}:", cluster.namespace), format!("valkey-ledger:{run}:"));
     let (access, mut found) = (application_access(cluster).await?, 0);
@@ -251,7 +252,7 @@ async fn own_keys(cluster: &Cluster, run: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns every id that any node lists.
+/// Returns every node ID that any node lists.
 fn ids(check: &ClusterCheck) -> BTreeSet<String> {
     check.answered().flat_map(|(_, facts, _)| facts.view.lines.iter().map(|line| line.id.clone())).collect()
 }

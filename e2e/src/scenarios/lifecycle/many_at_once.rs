@@ -1,5 +1,5 @@
-//! Measures ten clusters that are applied together, against as many Valkey Pods without an
-//! operator.
+//! Compares the time to create ten clusters concurrently with the time to start the same number of bare
+//! Valkey Pods.
 
 use std::time::{Duration, Instant};
 
@@ -25,13 +25,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const CLUSTERS: usize = 10;
-/// Pods of three shards with one replica each.
+/// The number of Pods in three shards with one replica each.
 const MEMBERS: usize = 6;
-/// Limit for the time until all clusters are formed, as a multiple of that of the bare Pods.
-/// Rounds on two cores give 1.5 to 1.8: the nodes form a cluster once they run, and Kubernetes
-/// shares the cores with them.
+/// The maximum time to form all clusters, as a multiple of the bare Pods' startup time. On two cores it
+/// measures 1.5 to 1.8, because formation follows startup and competes with Kubernetes for CPU.
 const SLOWER: f64 = 2.0;
-/// Time for the workers to remove the containers of a round, which would slow down the next one.
+/// Time for the workers to remove a round's containers, so that cleanup does not slow down the next
+/// round.
 const REST: Duration = Duration::from_secs(15);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -96,7 +96,7 @@ async fn clusters(context: &TestContext) -> Result<(Duration, Duration)> {
     Ok((formed, began.elapsed()))
 }
 
-/// Waits until this many objects have met a condition. Polling would slow down what is measured.
+/// Watches until `count` objects have met the condition. Polling would distort the measurement.
 async fn watch_until<K>(api: Api<K>, count: usize, condition: impl Fn(&K) -> bool) -> Result<()>
 where
     K: Resource + Clone + std::fmt::Debug + serde::de::DeserializeOwned + Send + 'static,

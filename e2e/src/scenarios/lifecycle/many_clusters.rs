@@ -1,5 +1,5 @@
-//! Tests many clusters on one operator, one of them broken in several ways: the others are served
-//! as before.
+//! Tests that a cluster that is broken in several ways does not slow down reconciliation of the
+//! operator's other clusters.
 
 use std::time::{Duration, Instant};
 
@@ -23,9 +23,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// How long the faults last before the other clusters are measured again.
 const TROUBLED: Duration = Duration::from_secs(15);
-/// Factor by which the others may be slower.
+/// The maximum factor by which the healthy clusters may slow down.
 const SLOWER: u32 = 2;
-/// Shorter times are not compared, because they are the noise of the machine.
+/// Durations below this always pass, because noise dominates them.
 const NOISE: Duration = Duration::from_millis(200);
 
 async fn run(context: &TestContext) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Clusters that are created, idle and deleted.
+//! Scenarios for creating and deleting clusters, and for idle clusters.
 
 pub(crate) mod create;
 pub(crate) mod delete;

@@ -1,5 +1,5 @@
-//! Checks a release of the cluster's chart against the API server: who sets the number of shards,
-//! and what an uninstall keeps.
+//! Tests a release of the cluster chart against the API server: whether Helm or `kubectl scale`
+//! controls the shard count, and what an uninstall keeps.
 
 use anyhow::{Result, ensure};
 use sandbox::Sandbox;
@@ -8,18 +8,19 @@ use crate::scenarios::installation::helm::{CLUSTER, Helm};
 
 /// Name of the release.
 const RELEASE: &str = "scaled";
-/// The cluster, as kubectl names it.
+/// The cluster's resource name for kubectl.
 const OBJECT: &str = "vkc/shop";
-/// The values of each command.
+/// The values passed to every upgrade.
 const VALUES: [&str; 2] = [
     r"--set=name=shop,annotations.helm\.sh/resource-policy=keep",
     "--set-json=spec.resources.requests.cpu=0.5",
 ];
 
-/// Installs, scales, upgrades and uninstalls a cluster. No operator may run, so that it has no Pods.
+/// Installs, scales, upgrades and uninstalls a cluster. The operator must be stopped, so that no Pods
+/// are created.
 ///
 /// # Errors
-/// If a command fails, or the cluster has another number of shards than the last change asked for.
+/// If a command fails, or the shard count does not match the most recent change.
 pub(super) fn check_cluster_release(helm: &Helm, sandbox: &Sandbox, namespace: &str) -> Result<()> {
     let upgrade =
         [&["upgrade", "--install", RELEASE, CLUSTER, "--namespace", namespace][..], &VALUES].concat();

@@ -13,15 +13,15 @@ use serde_json::{Map, Value, json};
 
 use crate::harness::load::outage_report::LIMIT;
 
-/// Kinds of the Prometheus Operator, which the sandbox does not have.
+/// Prometheus Operator kinds, whose CRDs the sandbox does not have.
 const SKIPPED: &str = "ServiceMonitor,PrometheusRule";
-/// Must be refused, or the schemas check nothing.
+/// An invalid manifest, used to verify that the schemas catch errors.
 const MISSPELLED: &str = "apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {clusterIp: None}\n";
 
 /// Validates manifests, and returns the summary.
 ///
 /// # Errors
-/// If one has an unknown kind or field, or a wrong type.
+/// If a manifest has an unknown kind or field, or a wrong type.
 pub(super) fn validate_manifests(sandbox: &Sandbox, manifests: &str, progress: &Progress) -> Result<String> {
     let program = sandbox::kubeconform_program(&Cache::open()?, progress)?;
     let folder = sandbox.instance().path("schemas");
@@ -40,7 +40,7 @@ pub(super) fn validate_manifests(sandbox: &Sandbox, manifests: &str, progress: &
     check(manifests)
 }
 
-/// Writes one file with all definitions, and one for each kind that refers to it.
+/// Writes one file with all definitions, plus a file per kind that references it.
 fn write_schemas(openapi: &str, folder: &Path) -> Result<()> {
     fs::create_dir_all(folder)?;
     let mut openapi: Value = serde_json::from_str(openapi)?;
@@ -58,7 +58,8 @@ fn write_schemas(openapi: &str, folder: &Path) -> Result<()> {
     Ok(fs::write(all, json!({ "definitions": definitions }).to_string())?)
 }
 
-/// Adds what the API server means and its format cannot say.
+/// Adds two API server rules that the published schemas omit: unknown fields are invalid, and
+/// `int-or-string` accepts both types.
 fn make_strict(schema: &mut Map<String, Value>) {
     if schema.contains_key("properties") {
         schema.insert("additionalProperties".to_owned(), json!(false));

@@ -1,6 +1,6 @@
-//! Tests an installation with Helm 3 and with Helm 4: each takes over from `install.yaml`, upgrades
-//! the CRD together with the operator, and goes back, while an application writes. An uninstall
-//! leaves the clusters alone. CI takes only Helm 4.
+//! Tests installing with Helm 3 and Helm 4 under write load. Each adopts an `install.yaml`
+//! installation, upgrades the CRD along with the operator, and rolls back. Uninstalling leaves the
+//! clusters running. CI tests only Helm 4.
 
 mod charts;
 mod cluster_release;
@@ -39,10 +39,10 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Name of the operator's release.
 const RELEASE: &str = "valkey-cluster-operator";
-/// A field that the CRD of the first release lacks, as JSON pointer into the schema.
+/// A JSON pointer to a schema field that the first release's CRD lacks.
 const LATER_FIELD: &str = "/properties/status/properties/functions";
 const LIMIT: Duration = Duration::from_mins(2);
-/// Limit for reading a file from the history of this repository.
+/// Timeout for reading a file from the Git history.
 const GIT: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -61,7 +61,7 @@ async fn run(context: &TestContext) -> Result<()> {
         releases(context, sandbox, &helms, &folder).await
     };
     let result = result.await;
-    // Restore the operator of the other scenarios, whatever the result.
+    // Reinstall the operator for the other scenarios, whatever the result.
     forget_release(sandbox)?;
     operator_install::install_operator(sandbox, &context.client).await?;
     if folder.exists() {
@@ -79,7 +79,7 @@ fn newest_of(helms: &[Helm]) -> Result<&Helm> {
     helms.last().context("there is no Helm to test with")
 }
 
-/// Checks what each Helm renders.
+/// Checks what each Helm version renders.
 fn check_without_cluster(
     context: &TestContext,
     sandbox: &Sandbox,
@@ -133,7 +133,7 @@ fn apply_with_kubectl(sandbox: &Sandbox) -> Result<()> {
     )
 }
 
-/// Installs a release with another name than the one whose CRD was kept.
+/// Installs a release under a different name from the release that left the CRD behind.
 async fn install_under_another_name(context: &TestContext, helm: &Helm, chart: &str) -> Result<()> {
     let install = ["install", "another", chart, "--namespace", NAMESPACE];
     helm.is_refused(&install, "invalid ownership metadata")?;
@@ -150,7 +150,7 @@ fn packaged(helm: &Helm, folder: &Path) -> Result<String> {
     Ok(format!("{folder}/{RELEASE}-{}.tgz", env!("CARGO_PKG_VERSION")))
 }
 
-/// Creates a cluster with the chart for clusters.
+/// Creates a cluster with the cluster chart.
 async fn cluster(context: &TestContext, helm: &Helm) -> Result<Cluster> {
     let namespace = context.namespace().await?;
     let cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
@@ -161,7 +161,7 @@ async fn cluster(context: &TestContext, helm: &Helm) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Installs the chart over `install.yaml` with an earlier CRD, upgrades it, and goes back.
+/// Installs a chart with an earlier CRD over `install.yaml`, upgrades it, and rolls back.
 async fn upgrade_and_back(
     context: &TestContext,
     sandbox: &Sandbox,
@@ -183,7 +183,7 @@ async fn upgrade_and_back(
     Ok(())
 }
 
-/// Checks that Helm does not touch a CRD without the label of this operator.
+/// Checks that Helm does not touch a CRD that lacks this operator's label.
 fn foreign_crd(sandbox: &Sandbox, helm: &Helm) -> Result<()> {
     let (key, value) = OPERATOR_LABEL;
     let label = |text: &str| sandbox.kubectl(["label", "crd", ValkeyCluster::crd_name(), text]);
@@ -194,10 +194,10 @@ fn foreign_crd(sandbox: &Sandbox, helm: &Helm) -> Result<()> {
     refused
 }
 
-/// Uninstalls the operator. The CRD has to stay, and with it all clusters.
+/// Uninstalls the operator. The CRD, and therefore all clusters, must remain.
 async fn uninstall(context: &TestContext, helm: &Helm) -> Result<()> {
-    // Otherwise the ending Pods would send requests without their permissions, and the scenario
-    // `permissions` would find them in the audit log.
+    // Otherwise terminating Pods would send requests after losing their permissions, and the
+    // `permissions` scenario would find the denials in the audit log.
     operator_install::scale_operator(&context.client, 0).await?;
     helm.run(&["uninstall", RELEASE, "--namespace", NAMESPACE, "--wait"])?;
     let deployments: Api<Deployment> = Api::namespaced(context.client.clone(), NAMESPACE);
@@ -208,7 +208,7 @@ async fn uninstall(context: &TestContext, helm: &Helm) -> Result<()> {
     Ok(())
 }
 
-/// Whether the CRD of the cluster is that of this version.
+/// Whether the installed CRD is the current version, which has [`LATER_FIELD`].
 async fn has_later_field(context: &TestContext) -> Result<bool> {
     let crds: Api<CustomResourceDefinition> = Api::all(context.client.clone());
     let crd = serde_json::to_value(crds.get(ValkeyCluster::crd_name()).await?)?;
@@ -216,7 +216,7 @@ async fn has_later_field(context: &TestContext) -> Result<bool> {
     Ok(schema.pointer(LATER_FIELD).is_some())
 }
 
-/// Checks that the cluster is Ready and whole, with the same Pods as before.
+/// Checks that the cluster is Ready and fully replicated, with the same Pods as before.
 async fn same_pods(cluster: &Cluster, before: &BTreeSet<String>) -> Result<()> {
     cluster.ready(Instant::now(), LIMIT).await?;
     cluster.whole(3, 1, LIMIT).await?;
@@ -245,7 +245,7 @@ fn earlier_chart(folder: &Path) -> Result<String> {
     copy_chart(folder)?;
     let kept = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep\n";
     fs::write(folder.join("earlier-crd.yaml"), crd.replacen("metadata:\n", kept, 1))?;
-    // As a file of the chart, the text is not read as a template.
+    // Include the CRD as a plain file, so that Helm does not parse it as a template.
     fs::write(folder.join("templates/crd.yaml"), "{{ .Files.Get \"earlier-crd.yaml\" }}\n")?;
     Ok(folder.to_string_lossy().into_owned())
 }

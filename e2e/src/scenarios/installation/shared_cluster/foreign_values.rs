@@ -1,4 +1,4 @@
-//! Puts a foreign value into each field of a spec, and finds it again in the objects of the cluster.
+//! Injects a marker value into each spec field and traces where it ends up in the generated objects.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +10,12 @@ use valkey_cluster_operator::api::{self, ValkeyCluster};
 use valkey_cluster_operator::resources::needs::Needs;
 use valkey_cluster_operator::resources::{PodIds, labels};
 
-/// The word that stands for something of another team.
+/// The marker, which stands for a resource that belongs to another team.
 const FOREIGN: &str = "foreign";
 
-/// Parts of the objects in which any value is harmless, as JSON pointers without the places in lists.
+/// The paths where any value is harmless, as JSON pointer fragments without array indices.
 const HARMLESS: [&str; 36] = [
-    // What a container with a permitted image runs.
+    // How a container with a permitted image is run.
     "/containers/args",
     "/containers/command",
     "/containers/env/name",
@@ -27,10 +27,10 @@ const HARMLESS: [&str; 36] = [
     "/containers/resizePolicy",
     "/containers/terminationMessage",
     "/containers/workingDir",
-    // Pod Security and quotas judge these.
+    // Pod Security and quotas restrict these.
     "/securityContext/",
     "/containers/resources",
-    // The choice among workers without a taint.
+    // Placement among untainted workers.
     "/spec/affinity/nodeAffinity",
     "/spec/nodeSelector",
     "/spec/tolerations/value",
@@ -42,9 +42,9 @@ const HARMLESS: [&str; 36] = [
     "/metadata/annotations/valkey.io~1modules",
     "/metadata/labels/prometheus.io",
     "/spec/loadBalancerClass",
-    // Clients in the namespace of the cluster.
+    // Clients in the cluster's own namespace.
     "/spec/ingress/from/podSelector",
-    // What a transfer does at a permitted endpoint, with a permitted login.
+    // Transfer options, which only apply to a permitted endpoint with permitted credentials.
     "/place/azure/account",
     "/place/azure/name",
     "/place/gcs/name",
@@ -59,8 +59,8 @@ const HARMLESS: [&str; 36] = [
     "/restore/choice",
 ];
 
-/// Returns the spec with a foreign value in one field, for each field with a text and for each key of
-/// labels and annotations.
+/// Returns variants of the spec that each contain one foreign value, in a string field or as a label or
+/// annotation key.
 pub(super) fn with_foreign_values(spec: &Value) -> Vec<(String, Value)> {
     let mut all = Vec::new();
     for (pointer, value) in leaves(spec) {
@@ -83,7 +83,7 @@ pub(super) fn with_foreign_values(spec: &Value) -> Vec<(String, Value)> {
     all
 }
 
-/// Returns a foreign value of the same form, so that the rules of the API accept it.
+/// Returns a foreign value in the same format as `text`, so that it passes API validation.
 fn foreign_like(text: &str) -> String {
     match text {
         url if url.contains("://") => format!("https://{FOREIGN}.example"),
@@ -93,11 +93,11 @@ fn foreign_like(text: &str) -> String {
     }
 }
 
-/// Returns the places outside of [`HARMLESS`] that the foreign value reaches: in the objects that the
-/// operator creates, and among those that it or a Pod reads.
+/// Returns the paths outside [`HARMLESS`] that contain the foreign value. Covers the objects that the
+/// operator creates, and the names of objects that the operator or a Pod reads.
 pub(super) fn places_reached(admitted: &DynamicObject) -> Result<BTreeSet<String>> {
     let cluster: ValkeyCluster = serde_json::from_value(serde_json::to_value(admitted)?)?;
-    // The operator does nothing for a spec that it cannot use.
+    // The operator creates nothing for an invalid spec.
     let Ok(desired) = api::desired(&cluster) else { return Ok(BTreeSet::new()) };
     let needs = Needs::of(&desired, "operator", PodIds::default());
     let mut objects = vec![json!(needs.services), json!(needs.policies)];

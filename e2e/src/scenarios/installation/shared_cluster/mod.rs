@@ -1,7 +1,7 @@
-//! Goes through every field of the spec with the chart value `sharedCluster.enabled`, as an account
-//! that may only write `ValkeyClusters`. It puts a foreign value into one field at a time. The API
-//! server has to refuse that, or else the value may reach only harmless places of the objects that
-//! the operator would create.
+//! Tests the `sharedCluster.enabled` chart value, as a user who may only write `ValkeyClusters`. Each
+//! spec field in turn gets a foreign value, which refers to another team's resource. Either the API
+//! server rejects it, or it must reach only harmless fields of the objects that the operator would
+//! create.
 
 mod foreign_values;
 
@@ -36,7 +36,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 const AUTHOR: &str = "author";
 /// The name of the policy and of its binding, for an operator in the namespace `shared`.
 const POLICY: &str = "valkey-shared-cluster.shared";
-/// Values of the chart that permit the specs of `testkit::every_field`.
+/// Chart values that permit the specs from `testkit::every_field`.
 const PERMITTED: &str = "sharedCluster.sidecarImages={registry.example/sidecar:*},sharedCluster.serviceAccounts={valkey-*},\
     sharedCluster.serviceTypes={LoadBalancer},sharedCluster.priorityClasses={valkey-*},sharedCluster.taints={valkey},\
     sharedCluster.endpoints={https://storage.example,https://*.storage.example,http://proxy.example:3128,old.example:6379}";
@@ -96,7 +96,8 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     pod_security_refuses_privileges(context, &restricted).await
 }
 
-/// Checks the defaults of the chart: an ordinary cluster works, and each kind of permission is refused.
+/// Checks the chart's defaults: an ordinary cluster is admitted, and every kind of extra permission is
+/// rejected.
 async fn only_the_switch(author: &Author, elsewhere: &Author) -> Result<()> {
     let ordinary = json!({ "shards": 3, "replicas": 1, "exporter": { "enabled": true },
         "users": [{ "name": "default", "enabled": false }, { "name": "app", "passwordSecret": { "name": "valkey-users" } }],
@@ -115,7 +116,8 @@ async fn only_the_switch(author: &Author, elsewhere: &Author) -> Result<()> {
     Ok(())
 }
 
-/// A cluster from before the policy can still be changed, but gains nothing new.
+/// Checks that a cluster that predates the policy can still be updated, but cannot gain new
+/// permissions.
 async fn earlier_values_stay(author: &Author) -> Result<()> {
     let change = async |spec: Value| {
         author
@@ -160,7 +162,8 @@ async fn every_field(context: &TestContext, author: &Author) -> Result<()> {
     Ok(())
 }
 
-/// The policy leaves security contexts to Pod Security, which has to refuse the operator's Pod.
+/// The policy leaves security contexts to Pod Security, which must reject a privileged Pod that the
+/// operator creates.
 async fn pod_security_refuses_privileges(context: &TestContext, namespace: &str) -> Result<()> {
     let server = json!({ "name": "server", "securityContext": { "privileged": true, "allowPrivilegeEscalation": true } });
     let cluster =
@@ -172,7 +175,7 @@ async fn pod_security_refuses_privileges(context: &TestContext, namespace: &str)
     Ok(())
 }
 
-/// The account in one namespace.
+/// A client that acts as the restricted user in one namespace.
 struct Author {
     clusters: Api<DynamicObject>,
 }
@@ -208,7 +211,7 @@ impl Author {
         Ok(author)
     }
 
-    /// Returns the object that the API server would store, or its refusal.
+    /// Does a dry-run create, and returns the admitted object or the rejection message.
     async fn try_to_create(&self, spec: &Value) -> Result<Result<DynamicObject, String>> {
         let object = DynamicObject::new("demo", &ApiResource::erase::<ValkeyCluster>(&()))
             .data(json!({ "spec": spec }));
@@ -219,7 +222,7 @@ impl Author {
         }
     }
 
-    /// Checks that the policy refuses a spec with these words.
+    /// Checks that the policy rejects `spec` with a message that contains `words`.
     async fn is_refused(&self, spec: &Value, words: &str) -> Result<()> {
         let why = self.try_to_create(spec).await?.err().with_context(|| format!("{spec} is admitted"))?;
         ensure!(why.contains(POLICY) && why.contains(words), "{spec} is refused without {words:?}: {why}");
