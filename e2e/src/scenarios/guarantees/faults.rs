@@ -148,7 +148,7 @@ impl<'a> Targets<'a> {
                 }
             }
             Fault::FrozenLeader => {
-                guards.extend(self.unless_ended(suspend_server(sandbox, self.leader.clone())));
+                guards.extend(self.ignore_if_exited(suspend_server(sandbox, self.leader.clone())));
             }
             Fault::DroppingPartition => guards.push(cut_worker(sandbox, &self.cut_worker)?),
             Fault::RejectingFirewall => guards.push(reject_valkey_ports(sandbox, &self.rejecting_worker)?),
@@ -170,13 +170,13 @@ impl<'a> Targets<'a> {
 
     fn kill(&self, containers: &[Running]) {
         for container in containers {
-            self.unless_ended(self.sandbox.signal_running(container, Signal::SIGKILL));
+            self.ignore_if_exited(self.sandbox.signal_running(container, Signal::SIGKILL));
         }
     }
 
     /// Logs and ignores a failed signal, since the first fault may already have terminated the
     /// container.
-    fn unless_ended<T>(&self, signalled: Result<T>) -> Option<T> {
+    fn ignore_if_exited<T>(&self, signalled: Result<T>) -> Option<T> {
         if let Err(error) = &signalled {
             self.context.say(format_args!("a fault has missed its target: {error:#}"));
         }

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_writes_sent_after_the_first_reply_of_the_successor_are_late() {
+    fn counts_only_writes_sent_after_takeover() {
         let zero = Instant::now();
         let at = |seconds| zero + Duration::from_secs(seconds);
         let write = |sent, acknowledged| Write { sent: at(sent), acknowledged: at(acknowledged) };

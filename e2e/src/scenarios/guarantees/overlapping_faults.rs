@@ -91,7 +91,7 @@ async fn run_round(
     let mut parts = vec![faults, format!("healthy after {} s", repaired.elapsed().as_secs())];
     let mut violations = Vec::new();
     for subject in subjects {
-        let verdict = subject.judge().await?;
+        let verdict = subject.verify().await?;
         parts.push(verdict.counts);
         violations.extend(verdict.violations);
     }

@@ -21,9 +21,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Timeout for the first write on the promoted replica, which is expected within about 10 s.
-const TAKEOVER: Duration = Duration::from_secs(12);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(12);
 /// How long the firewall stays up after the failover, to reveal any second writer.
-const AFTERWARDS: Duration = Duration::from_secs(10);
+const WATCH_DURATION: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("changes the firewall of a worker")?;
@@ -45,12 +45,13 @@ async fn run(context: &TestContext) -> Result<()> {
     let began = Instant::now();
     let firewall = reject_valkey_ports(sandbox, worker)?;
     let first_write = async || writers.history().first_write_on(&replica).context("it accepts no writes");
-    let taken_over = eventually("the replica to take over", context.bound(TAKEOVER), first_write).await?;
-    tokio::time::sleep(AFTERWARDS).await;
+    let taken_over =
+        eventually("the replica to take over", context.bound(FAILOVER_TIMEOUT), first_write).await?;
+    tokio::time::sleep(WATCH_DURATION).await;
     firewall.repair()?;
 
     subject.recover(context).await?;
-    let verdict = subject.judge().await?;
+    let verdict = subject.verify().await?;
     let took = taken_over.saturating_duration_since(began).as_secs_f64();
     context.say(format_args!("the replica took over after {took:.1} s; {}", verdict.counts));
     ensure!(verdict.violations.is_empty(), "{}", verdict.violations.join("; "));

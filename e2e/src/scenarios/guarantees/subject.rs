@@ -21,7 +21,7 @@ use crate::harness::wait::{REPLY, eventually};
 use crate::scenarios::transfer::steps::{condition, patch};
 
 /// Timeout for recovery, which may include a refill and a new backup on a busy machine.
-const RECOVERY: Duration = Duration::from_mins(5);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(5);
 /// The annotation that lets a user restore the confirmed writes instead of keeping a stale primary's
 /// data.
 const REFILL: &str = "valkey.io/refill";
@@ -71,7 +71,7 @@ impl Subject {
 
     /// Starts the clients once the cluster is Ready, and waits until their writes are confirmed.
     pub(super) async fn start_writers(&mut self, context: &TestContext, sandbox: &Sandbox) -> Result<()> {
-        self.cluster.ready(Instant::now(), RECOVERY).await?;
+        self.cluster.ready(Instant::now(), RECOVERY_TIMEOUT).await?;
         for (shard, set) in (0..).zip(&self.shards) {
             self.writers.push(Writers::start(sandbox, &self.cluster, Shard(shard), &set.key));
         }
@@ -82,7 +82,7 @@ impl Subject {
     /// also be fully replicated and confirm new writes.
     pub(super) async fn recover(&self, context: &TestContext) -> Result<()> {
         let began = Instant::now();
-        eventually(&format!("{} to be healthy", self.cluster.name), RECOVERY, async || {
+        eventually(&format!("{} to be healthy", self.cluster.name), RECOVERY_TIMEOUT, async || {
             let cr = self.cluster.get().await?;
             self.consent_to_refill(context, &cr).await?;
             for name in ["Ready", CONTINUOUS_BACKUP_READY] {
@@ -110,7 +110,7 @@ impl Subject {
     }
 
     /// Stops the clients and verifies their writes, along with those confirmed in earlier rounds.
-    pub(super) async fn judge(&mut self) -> Result<Verdict> {
+    pub(super) async fn verify(&mut self) -> Result<Verdict> {
         let histories: Vec<_> = self.writers.drain(..).map(|writers| writers.history()).collect();
         let (name, mut violations) = (&self.cluster.name, Vec::new());
         let (mut acknowledged, mut confirmed, mut lost) = (0, 0, 0);

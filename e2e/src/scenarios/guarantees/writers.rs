@@ -25,10 +25,10 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Pause after a rejected write, and after `WAITAOF`, which costs a storage request.
 const LONG_PAUSE: Duration = Duration::from_millis(250);
 /// The interval between checks for new members.
-const DISCOVERY: Duration = Duration::from_secs(2);
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for connecting and for each reply.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// The `WAITAOF` timeout in milliseconds. It must be less than [`PATIENCE`].
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// The `WAITAOF` timeout in milliseconds. It must be less than [`TIMEOUT`].
 const CONFIRMATION_MS: &str = "2000";
 
 /// The running clients, which stop when this is dropped.
@@ -73,7 +73,7 @@ impl Writers {
 async fn follow_members(cluster: Cluster, shard: Shard, clients: Vec<Client>) {
     let (mut known, mut running) = (BTreeSet::new(), JoinSet::new());
     loop {
-        if let Ok(Ok(members)) = timeout(PATIENCE, cluster.addresses()).await {
+        if let Ok(Ok(members)) = timeout(TIMEOUT, cluster.addresses()).await {
             for (pod, address) in members {
                 if shard_and_index(&pod).is_some_and(|(own, _)| own == shard) && known.insert(address) {
                     for client in &clients {
@@ -82,7 +82,7 @@ async fn follow_members(cluster: Cluster, shard: Shard, clients: Vec<Client>) {
                 }
             }
         }
-        sleep(DISCOVERY).await;
+        sleep(DISCOVERY_INTERVAL).await;
     }
 }
 
@@ -97,7 +97,7 @@ struct Client {
 impl Client {
     async fn run(self, pod: String, address: SocketAddr) {
         loop {
-            if let Ok(mut node) = Connection::open(&self.access, address, PATIENCE).await {
+            if let Ok(mut node) = Connection::open(&self.access, address, TIMEOUT).await {
                 while let Ok(pause) = self.write(&mut node, &pod).await {
                     sleep(pause).await;
                 }
@@ -111,7 +111,7 @@ impl Client {
         let (value, plain_key) = (rand::random::<u64>().to_string(), format!("{}:plain", self.key));
         let command = if self.is_durable { ["SADD", &self.key, &value] } else { ["SET", &plain_key, &value] };
         let sent = Instant::now();
-        let replies = node.pipeline(&[&command, &["INFO", "replication"]], PATIENCE).await?;
+        let replies = node.pipeline(&[&command, &["INFO", "replication"]], TIMEOUT).await?;
         let write = Write { sent, acknowledged: Instant::now() };
         if replies.first().and_then(Reply::error).is_some() {
             return Ok(LONG_PAUSE);
@@ -123,7 +123,7 @@ impl Client {
         if !self.is_durable {
             return Ok(PAUSE);
         }
-        let reply = node.call(&["WAITAOF", "0", "1", CONFIRMATION_MS], PATIENCE).await?;
+        let reply = node.call(&["WAITAOF", "0", "1", CONFIRMATION_MS], TIMEOUT).await?;
         let copies = reply.items().and_then(|counts| counts.last()?.number());
         if copies > Some(0) {
             lock(&self.history).confirmed.insert(value, sent);

@@ -60,8 +60,8 @@ async fn relabelled_operator_is_admitted(context: &TestContext, cluster: &Cluste
     let policy = policies.get(&labels::common_name(&cluster.name)).await?;
     let client_port = policy.spec.and_then(|spec| spec.ingress?.into_iter().next()?.from);
     let peers = client_port.context("the policy admits all Pods")?.into_iter();
-    let of_all_namespaces = peers.filter(|peer| peer.namespace_selector.is_some());
-    let mut selectors = of_all_namespaces.filter_map(|peer| Selector::try_from(peer.pod_selector?).ok());
+    let cross_namespace_peers = peers.filter(|peer| peer.namespace_selector.is_some());
+    let mut selectors = cross_namespace_peers.filter_map(|peer| Selector::try_from(peer.pod_selector?).ok());
     ensure!(selectors.any(|selector| selector.matches(&pod_labels)), "not admitted: {pod_labels:?}");
     Ok(())
 }

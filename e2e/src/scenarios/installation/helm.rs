@@ -60,13 +60,13 @@ impl Helm {
     ///
     /// # Errors
     /// If it succeeds, or fails for another reason.
-    pub(super) fn is_refused(&self, arguments: &[&str], why: &str) -> Result<()> {
+    pub(super) fn is_refused(&self, arguments: &[&str], expected: &str) -> Result<()> {
         let output =
             tokio::task::block_in_place(|| run_for_output(&mut self.command(arguments), LIMIT, None))?;
         let said = String::from_utf8_lossy(&output.stderr);
         let command = format!("Helm {:?}: `helm {}`", self.version, arguments.join(" "));
         ensure!(!output.status.success(), "{command} has succeeded");
-        ensure!(said.contains(why), "{command} does not say {why:?}: {said}");
+        ensure!(said.contains(expected), "{command} does not say {expected:?}: {said}");
         Ok(())
     }
 }

@@ -29,7 +29,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for `cargo crdgen`, which may have to compile or wait for another build.
-const CRDGEN: Duration = Duration::from_mins(10);
+const CRDGEN_TIMEOUT: Duration = Duration::from_mins(10);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("removes most of the operator's permissions, and reads the audit log")?;
@@ -38,7 +38,7 @@ async fn run(context: &TestContext) -> Result<()> {
     operator_install::scale_operator(&context.client, 0).await?;
     let result = async {
         let operators = start_operator(context, sandbox, &here).await?;
-        live(context, &here, &elsewhere).await?;
+        check_lifecycle(context, &here, &elsewhere).await?;
         anyhow::Ok(operators)
     }
     .await;
@@ -46,7 +46,7 @@ async fn run(context: &TestContext) -> Result<()> {
     operator_install::scale_operator(&context.client, 0).await?;
     operator_install::install_operator(sandbox, &context.client).await?;
     // Read the audit log last, because a watch is only logged when it ends.
-    judge(context, &AuditedRequests::sent_by(&sandbox.audit_log_path(), &result?)?, &here)
+    check_requests(context, &AuditedRequests::sent_by(&sandbox.audit_log_path(), &result?)?, &here)
 }
 
 /// Starts the operator for one namespace, and returns the UIDs of its Pods.
@@ -63,20 +63,20 @@ async fn start_operator(context: &TestContext, sandbox: &Sandbox, here: &str) ->
 
 /// Creates and deletes a cluster in the watched namespace, and checks that a cluster in another
 /// namespace is ignored.
-async fn live(context: &TestContext, here: &str, elsewhere: &str) -> Result<()> {
+async fn check_lifecycle(context: &TestContext, here: &str, elsewhere: &str) -> Result<()> {
     let spec = || json!({ "shards": 1, "replicas": 1 });
-    let waiting = context.apply(elsewhere, "demo", spec()).await?;
+    let ignored = context.apply(elsewhere, "demo", spec()).await?;
     let cluster = context.apply(here, "demo", spec()).await?;
     let ready = cluster.ready(cluster.applied, LIMIT).await?;
     cluster.whole(1, 1, LIMIT).await?;
     context.say(format_args!("Ready after {:.2} s", ready.as_secs_f64()));
     ensure!(
-        waiting.get().await?.status.is_none_or(|s| s.observed_generation == Some(-1)),
+        ignored.get().await?.status.is_none_or(|s| s.observed_generation == Some(-1)),
         "it has looked after a cluster in {elsewhere}"
     );
-    ensure!(waiting.pods().await?.is_empty(), "it has made Pods in {elsewhere}");
+    ensure!(ignored.pods().await?.is_empty(), "it has made Pods in {elsewhere}");
     // Delete the ignored cluster, so that the cluster-wide operator does not reconcile it later.
-    waiting.api().delete(&waiting.name, &DeleteParams::default()).await?;
+    ignored.api().delete(&ignored.name, &DeleteParams::default()).await?;
     cluster.api().delete(&cluster.name, &DeleteParams::default()).await?;
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), here);
     let secret = labels::secret_name(&cluster.name);
@@ -93,12 +93,12 @@ async fn live(context: &TestContext, here: &str, elsewhere: &str) -> Result<()> 
 /// other's fields.
 fn install(sandbox: &Sandbox, namespace: &str) -> Result<()> {
     let mut crdgen = cargo_command(["crdgen", "install", "--namespaces", namespace]);
-    let manifest = tokio::task::block_in_place(|| command::run_for_stdout(&mut crdgen, CRDGEN))?;
+    let manifest = tokio::task::block_in_place(|| command::run_for_stdout(&mut crdgen, CRDGEN_TIMEOUT))?;
     operator_install::apply_manifest(sandbox, &manifest)
 }
 
 /// Checks that the audited requests stayed within the granted permissions and namespaces.
-fn judge(context: &TestContext, seen: &AuditedRequests, here: &str) -> Result<()> {
+fn check_requests(context: &TestContext, seen: &AuditedRequests, here: &str) -> Result<()> {
     ensure!(seen.used.contains("watch /pods"), "the operator's watches are missing from the audit log");
     seen.within(&permissions::permission_names(&[rbac::NAMESPACED, rbac::GLOBAL, rbac::OWN].concat()))?;
     let places: BTreeSet<String> = [here, operator_install::NAMESPACE].map(str::to_owned).into();

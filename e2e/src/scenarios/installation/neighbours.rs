@@ -28,7 +28,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(1);
 /// The UID range that OpenShift would assign to the namespace, as start and length.
-const IDS: (i64, i64) = (1_000_650_000, 10_000);
+const UID_RANGE: (i64, i64) = (1_000_650_000, 10_000);
 /// The name of the admission policy that simulates OpenShift.
 const POLICY: &str = "scenario-neighbours";
 /// The name of the Windows worker.
@@ -39,22 +39,22 @@ async fn run(context: &TestContext) -> Result<()> {
     let workers = context.workers().await?;
     let draining = workers.first().context("there is no worker")?;
     let namespace = context.namespace().await?;
-    let admitted = openshift(context, &namespace).await;
-    let lived = async {
+    let admitted = simulate_openshift(context, &namespace).await;
+    let result = async {
         admitted?;
         add_windows_worker(context).await?;
-        let cluster = beside_a_backup(context, &namespace).await?;
+        let cluster = create_over_restored_service(context, &namespace).await?;
         for (name, pod) in cluster.pods().await? {
             ensure!(!json!(pod.spec).to_string().contains(WINDOWS), "{name} prefers or has {WINDOWS}");
         }
-        all_get_along(&cluster).await.context("after the creation")?;
+        check_compatibility(&cluster).await.context("after the creation")?;
         remove_windows_worker(context).await?;
-        drained(context, &cluster, draining).await
+        check_drain(context, &cluster, draining).await
     };
-    let lived = lived.await;
+    let result = result.await;
     remove_windows_worker(context).await?;
     remove_policy(context).await?;
-    lived
+    result
 }
 
 /// Registers a large, empty Windows worker. It has no kubelet, since that would reset the OS label to
@@ -81,7 +81,7 @@ async fn remove_windows_worker(context: &TestContext) -> Result<()> {
 
 /// Creates a cluster with required spread, in a namespace where Velero has restored an earlier
 /// cluster's Service without its owner reference.
-async fn beside_a_backup(context: &TestContext, namespace: &str) -> Result<Cluster> {
+async fn create_over_restored_service(context: &TestContext, namespace: &str) -> Result<Cluster> {
     let services: Api<Service> = Api::namespaced(context.client.clone(), namespace);
     let labels = json!({ "app.kubernetes.io/managed-by": "valkey-cluster-operator" });
     let selector = json!({ "valkey.io/cluster": "demo", "valkey.io/cluster-uid": "earlier" });
@@ -103,7 +103,7 @@ async fn beside_a_backup(context: &TestContext, namespace: &str) -> Result<Clust
 }
 
 /// Drains a worker, so that replacements are scheduled while the outgoing members still exist.
-async fn drained(context: &TestContext, cluster: &Cluster, worker: &str) -> Result<()> {
+async fn check_drain(context: &TestContext, cluster: &Cluster, worker: &str) -> Result<()> {
     let began = Instant::now();
     context.kubectl(&["cordon", worker]).await?;
     let emptied = eventually("the worker to be empty", LIMIT, async || {
@@ -116,22 +116,23 @@ async fn drained(context: &TestContext, cluster: &Cluster, worker: &str) -> Resu
     emptied?;
     cluster.whole(2, 1, LIMIT).await?;
     context.say(format_args!("{worker} was emptied after {:.1} s", began.elapsed().as_secs_f64()));
-    all_get_along(cluster).await.context("after a drain")
+    check_compatibility(cluster).await.context("after a drain")
 }
 
 /// Checks every Pod against the other tools' rules.
-async fn all_get_along(cluster: &Cluster) -> Result<()> {
+async fn check_compatibility(cluster: &Cluster) -> Result<()> {
     for (name, pod) in cluster.pods().await? {
-        let judged =
-            may_be_drained(&pod).and_then(|()| names_no_worker(&pod)).and_then(|()| is_left_alone(&pod));
-        judged.with_context(|| name)?;
+        let checked = ensure_evictable(&pod)
+            .and_then(|()| ensure_not_pinned(&pod))
+            .and_then(|()| ensure_opted_out(&pod));
+        checked.with_context(|| name)?;
     }
     Ok(())
 }
 
 /// The Cluster Autoscaler removes a worker only if each of its Pods has a known controller or is
 /// marked as safe to evict.
-fn may_be_drained(pod: &Pod) -> Result<()> {
+fn ensure_evictable(pod: &Pod) -> Result<()> {
     const REPLICATED: [&str; 4] = ["ReplicationController", "Job", "ReplicaSet", "StatefulSet"];
     let safe = pod.annotations().get("cluster-autoscaler.kubernetes.io/safe-to-evict");
     let controller = pod.owner_references().iter().find(|o| o.controller == Some(true));
@@ -145,7 +146,7 @@ fn may_be_drained(pod: &Pod) -> Result<()> {
 
 /// Checks that the Pod is not pinned to a worker by name. Karpenter does not provision for such a Pod,
 /// and GKE Autopilot rejects it.
-fn names_no_worker(pod: &Pod) -> Result<()> {
+fn ensure_not_pinned(pod: &Pod) -> Result<()> {
     let spec = pod.spec.clone().unwrap_or_default();
     let nodes = spec.affinity.and_then(|a| a.node_affinity);
     let required = json!(nodes.and_then(|n| n.required_during_scheduling_ignored_during_execution));
@@ -156,7 +157,7 @@ fn names_no_worker(pod: &Pod) -> Result<()> {
 }
 
 /// Checks that the Pod opts out of service meshes and Velero backups.
-fn is_left_alone(pod: &Pod) -> Result<()> {
+fn ensure_opted_out(pod: &Pod) -> Result<()> {
     for (map, key, value) in [
         (pod.labels(), "sidecar.istio.io/inject", "false"),
         (pod.labels(), "istio.io/dataplane-mode", "none"),
@@ -169,8 +170,8 @@ fn is_left_alone(pod: &Pod) -> Result<()> {
 }
 
 /// Assigns a UID range to the namespace, as OpenShift does, and rejects Pods outside that range.
-async fn openshift(context: &TestContext, namespace: &str) -> Result<()> {
-    let (first, count) = IDS;
+async fn simulate_openshift(context: &TestContext, namespace: &str) -> Result<()> {
+    let (first, count) = UID_RANGE;
     let range = format!("{first}/{count}");
     let annotations =
         json!({ "openshift.io/sa.scc.uid-range": range, "openshift.io/sa.scc.supplemental-groups": range });
@@ -197,11 +198,12 @@ async fn openshift(context: &TestContext, namespace: &str) -> Result<()> {
     let (policies, bindings) = policy_apis(context);
     policies.create(&PostParams::default(), &serde_json::from_value(policy)?).await?;
     bindings.create(&PostParams::default(), &serde_json::from_value(binding)?).await?;
-    eventually("the policy to apply", LIMIT, async || refuses_others(context, namespace).await).await
+    eventually("the policy to apply", LIMIT, async || ensure_default_uid_rejected(context, namespace).await)
+        .await
 }
 
 /// Checks with a dry run that a Pod with the public Valkey images' UID is rejected.
-async fn refuses_others(context: &TestContext, namespace: &str) -> Result<()> {
+async fn ensure_default_uid_rejected(context: &TestContext, namespace: &str) -> Result<()> {
     let secured = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
     let container = json!({ "name": "a", "image": sandbox::images::PAUSE, "securityContext": secured });
     let spec = json!({ "containers": [container], "securityContext": { "runAsNonRoot": true, "runAsUser": 999,

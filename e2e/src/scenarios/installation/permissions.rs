@@ -30,7 +30,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 pub(crate) const ACCOUNT: &str = "system:serviceaccount:valkey-operator-system:valkey-cluster-operator";
 /// Permissions that never appear in the audit log. The operator does not use them directly, but the
 /// `OwnerReferencesPermissionEnforcement` admission plugin requires them to set owner references.
-const UNSEEN: [&str; 2] = ["update valkey.io/valkeyclusters/finalizers", "delete /configmaps"];
+const NEVER_AUDITED: [&str; 2] = ["update valkey.io/valkeyclusters/finalizers", "delete /configmaps"];
 /// Permissions that are needed only in rare cases, which no scenario causes reliably.
 const RARE: [(&str, &str); 1] =
     [("list /events", "when a Pod has not started after 10 s and says nothing of the reason itself")];
@@ -72,7 +72,7 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     let granted = granted();
     seen.within(&granted)?;
-    let unseen: BTreeSet<String> = UNSEEN.map(str::to_owned).into();
+    let unseen: BTreeSet<String> = NEVER_AUDITED.map(str::to_owned).into();
     let rare: BTreeSet<String> = RARE.map(|(permission, _)| permission.to_owned()).into();
     ensure!(rare.is_subset(&granted), "permissions that are rare: {}", join_permissions(&rare));
     ensure!(
@@ -112,10 +112,10 @@ fn granted() -> BTreeSet<String> {
 /// Returns permissions as `verb group/resource`.
 pub(crate) fn permission_names(all: &[rbac::Permission]) -> BTreeSet<String> {
     let each = |rbac::Permission { group, resources, verbs, .. }: &rbac::Permission| {
-        let of = |resource: &&str| {
+        let with_verbs = |resource: &&str| {
             verbs.iter().map(|verb| format!("{verb} {group}/{resource}")).collect::<Vec<_>>()
         };
-        resources.iter().flat_map(of).collect::<Vec<_>>()
+        resources.iter().flat_map(with_verbs).collect::<Vec<_>>()
     };
     all.iter().flat_map(each).collect()
 }
@@ -174,13 +174,13 @@ impl AuditedRequests {
                 && let Ok(event) = serde_json::from_str(&line)
                 && is_selected(&event)
             {
-                self.take(&event);
+                self.record(&event);
             }
         }
         Ok(())
     }
 
-    fn take(&mut self, event: &Value) {
+    fn record(&mut self, event: &Value) {
         let field = |path: &str| event.pointer(path).and_then(Value::as_str).unwrap_or_default();
         if field("/user/username") != ACCOUNT || event.get("objectRef").is_none() {
             return;
@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_watch_that_is_logged_late_belongs_to_the_pod_that_opened_it() {
+    fn attributes_late_watch_to_its_pod() {
         let watch = |pod: &str, namespace: Option<&str>| {
             json!({ "verb": "watch", "objectRef": { "resource": "pods", "namespace": namespace },
                 "user": { "username": ACCOUNT, "extra": { "authentication.kubernetes.io/pod-uid": [pod] } } })
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_the_permissions_that_it_takes() {
+    fn maps_requests_to_permissions() {
         let event = |verb: &str, decision: &str, code: u16, sub: &str| {
             let mut object = BTreeMap::from([("resource", "pods"), ("apiGroup", ""), ("namespace", "a")]);
             object.extend((!sub.is_empty()).then_some(("subresource", sub)));
@@ -256,7 +256,7 @@ mod tests {
             event("get", "forbid", 403, ""),
             external,
         ] {
-            seen.take(&event);
+            seen.record(&event);
         }
         assert_eq!(
             join_permissions(&seen.used),

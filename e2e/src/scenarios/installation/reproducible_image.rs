@@ -19,7 +19,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 async fn run(context: &TestContext) -> Result<()> {
     context.sandbox("is about the image that is made here")?;
     let (full, progress) = (context.suite == Suite::Full, context.progress.clone());
-    let (first, second) = tokio::task::spawn_blocking(move || twice(full, &progress)).await??;
+    let (first, second) = tokio::task::spawn_blocking(move || build_twice(full, &progress)).await??;
     ensure!(first == second, "two images of the same sources: {first} and {second}");
     context.say(format_args!(
         "{}: {first}",
@@ -30,7 +30,7 @@ async fn run(context: &TestContext) -> Result<()> {
 
 /// Builds two images and returns their digests. The full suite builds the second from scratch in a
 /// separate directory, which takes many minutes. Otherwise both come from the same build.
-fn twice(full: bool, progress: &Progress) -> Result<(String, String)> {
+fn build_twice(full: bool, progress: &Progress) -> Result<(String, String)> {
     let elsewhere = std::env::temp_dir().join(format!("operator-again-{}", std::process::id()));
     let first = images::operator_digest(None, progress)?;
     let second = images::operator_digest(full.then_some(elsewhere.as_path()), progress);

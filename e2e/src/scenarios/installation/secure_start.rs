@@ -27,7 +27,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const SECTION: &str = "## Create a production cluster";
-const MOST_COMMANDS: usize = 4;
+const MAX_COMMANDS: usize = 4;
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("runs cert-manager")?;
@@ -41,7 +41,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let mut blocks = fenced_blocks(readme.split_once(SECTION).context("the README has no such section")?.1);
     let ((_, values), (_, commands)) =
         blocks.next().zip(blocks.next()).context("the section has no example")?;
-    ensure!(commands.replace("\\\n", "").lines().count() <= MOST_COMMANDS, "it takes too many commands");
+    ensure!(commands.replace("\\\n", "").lines().count() <= MAX_COMMANDS, "it takes too many commands");
     let file = empty_folder(sandbox, "secure-start")?.join("shop.yaml");
     fs::write(&file, with_local_names(values, &bucket)?.to_string())?;
     let setup = format!(

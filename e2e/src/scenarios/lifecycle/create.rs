@@ -33,9 +33,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// Shard and replica counts. CI uses the first three.
 const SHAPES: [(usize, usize); 5] = [(1, 0), (3, 0), (3, 1), (3, 2), (6, 1)];
 /// The maximum median time from the last server starting to the cluster being formed.
-const FORMED: Duration = Duration::from_secs(3);
+const MAX_FORMATION_TIME: Duration = Duration::from_secs(3);
 /// Timeout for a Service to list a ready member, and for labels to be restored.
-const LISTED: Duration = Duration::from_secs(5);
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for creating any of these clusters, even on a busy machine.
 const LIMIT: Duration = Duration::from_mins(2);
 
@@ -61,7 +61,11 @@ async fn run(context: &TestContext) -> Result<()> {
         outage_report::median(answered).as_secs_f64(),
         median.as_secs_f64()
     ));
-    ensure!(median <= context.bound(FORMED), "the median is above {:?}", context.bound(FORMED));
+    ensure!(
+        median <= context.bound(MAX_FORMATION_TIME),
+        "the median is above {:?}",
+        context.bound(MAX_FORMATION_TIME)
+    );
     Ok(())
 }
 
@@ -185,17 +189,18 @@ async fn last_start(cluster: &Cluster) -> Result<Duration> {
     for (pod, addr) in cluster.addresses().await? {
         let mut node = Connection::open(&access, addr, REPLY).await?;
         let info = node.call(&["INFO", "server"], REPLY).await?;
-        let age = age(info.text().unwrap_or_default()).with_context(|| format!("{pod} tells no age"))?;
-        last = last.max(cluster.applied.elapsed().saturating_sub(age));
+        let uptime =
+            uptime(info.text().unwrap_or_default()).with_context(|| format!("{pod} tells no age"))?;
+        last = last.max(cluster.applied.elapsed().saturating_sub(uptime));
     }
     Ok(last)
 }
 
-fn age(info: &str) -> Option<Duration> {
+fn uptime(info: &str) -> Option<Duration> {
     let lines = info_fields(info);
     let number = |name: &str| lines.get(name)?.parse::<u64>().ok();
-    let since_the_second = Duration::from_micros(number("server_time_usec")? % 1_000_000);
-    Some(Duration::from_secs(number("uptime_in_seconds")?) + since_the_second)
+    let subsecond = Duration::from_micros(number("server_time_usec")? % 1_000_000);
+    Some(Duration::from_secs(number("uptime_in_seconds")?) + subsecond)
 }
 
 /// Runs `valkey-cli --cluster check` in a Pod.
@@ -220,10 +225,11 @@ async fn check_with_cli(context: &TestContext, cluster: &Cluster) -> Result<()> 
 async fn wait_for_endpoints(context: &TestContext, cluster: &Cluster, members: usize) -> Result<()> {
     let ready = "-ojsonpath={.items[*].endpoints[?(@.conditions.ready==true)].addresses[0]}";
     for service in [labels::common_name(&cluster.name), labels::nodes_name(&cluster.name)] {
-        let of = format!("-lkubernetes.io/service-name={service}");
-        eventually("the Service to list all members", context.bound(LISTED), async || {
-            let text =
-                context.kubectl(&["get", "endpointslices", "-n", &cluster.namespace, &of, ready]).await?;
+        let selector = format!("-lkubernetes.io/service-name={service}");
+        eventually("the Service to list all members", context.bound(UPDATE_TIMEOUT), async || {
+            let text = context
+                .kubectl(&["get", "endpointslices", "-n", &cluster.namespace, &selector, ready])
+                .await?;
             ensure!(
                 text.split_whitespace().count() == members,
                 "{service} lists {text:?} of {members} members"
@@ -241,9 +247,11 @@ async fn check_altered_labels(context: &TestContext, cluster: &Cluster) -> Resul
     let before = cluster.uids().await?;
     let pods = cluster.pods().await?;
     let (pod, shard) = (cluster.primary_of(1).await?, format!("{}=2", labels::SHARD_INDEX));
-    let none = format!("{}-", labels::MANAGED_BY);
-    context.kubectl(&["label", "-n", &cluster.namespace, "pod", &pod, "--overwrite", &none, &shard]).await?;
-    eventually("the Pod to have its labels again", context.bound(LISTED), async || {
+    let remove_label = format!("{}-", labels::MANAGED_BY);
+    context
+        .kubectl(&["label", "-n", &cluster.namespace, "pod", &pod, "--overwrite", &remove_label, &shard])
+        .await?;
+    eventually("the Pod to have its labels again", context.bound(UPDATE_TIMEOUT), async || {
         let now = cluster.pods().await?;
         ensure!(
             now.get(&pod).map(ResourceExt::labels) == pods.get(&pod).map(ResourceExt::labels),
@@ -273,7 +281,7 @@ async fn check_spread(context: &TestContext, cluster: &Cluster, check: &ClusterC
         (load.values().max().copied().unwrap_or(0), load.values().min().copied().unwrap_or(0));
     ensure!(most - least <= 1, "primaries over workers: {load:?}");
     let all = Api::<Node>::all(context.client.clone()).list(&ListParams::default()).await?.items;
-    let takes = |node: &Node| {
+    let is_schedulable = |node: &Node| {
         let spec = node.spec.as_ref();
         let tainted = spec
             .and_then(|s| s.taints.as_ref())
@@ -281,7 +289,7 @@ async fn check_spread(context: &TestContext, cluster: &Cluster, check: &ClusterC
         !tainted && spec.and_then(|s| s.unschedulable) != Some(true)
     };
     let copies = check.shards().iter().map(|s| 1 + s.replicas.len()).max().unwrap_or(0);
-    if all.iter().filter(|node| takes(node)).count() < copies {
+    if all.iter().filter(|node| is_schedulable(node)).count() < copies {
         let why = Skipped(format!("needs {copies} schedulable workers"));
         context.leave_out("the spread of a shard", &why.into());
         return Ok(());

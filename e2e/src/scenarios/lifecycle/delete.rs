@@ -26,13 +26,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Timeout for a deleted cluster's resources to be removed.
-const GONE: Duration = Duration::from_secs(5);
+const DELETION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much longer a namespace with a cluster may take to delete than an empty namespace.
-const LATER: Duration = Duration::from_secs(1);
-/// Like [`GONE`], but for a server that has to be killed: a 15 s grace period plus Kubernetes overhead.
-const KILLED: Duration = Duration::from_secs(20);
+const MAX_NAMESPACE_DELAY: Duration = Duration::from_secs(1);
+/// Like [`DELETION_TIMEOUT`], but for a server that has to be killed: a 15 s grace period plus Kubernetes overhead.
+const KILL_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many clusters to delete during startup, in the CI suite and the full suite.
-const YOUNG: (usize, usize) = (2, 4);
+const STARTUP_DELETIONS: (usize, usize) = (2, 4);
 /// A grace period in seconds. Unless the operator releases it, a terminating Pod waits until 15 s
 /// before the period ends.
 const SHORT_GRACE: i64 = 25;
@@ -43,7 +43,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
     for policy in [PropagationPolicy::Background, PropagationPolicy::Foreground] {
-        propagated(context, policy.clone()).await.with_context(|| format!("{policy:?}"))?;
+        check_propagation_policy(context, policy.clone()).await.with_context(|| format!("{policy:?}"))?;
     }
     check_same_name_again(context).await.context("deleted and applied again at once")?;
     check_starting_server(context).await.context("deleted while it starts")?;
@@ -71,7 +71,7 @@ fn spec(context: &TestContext) -> Value {
     json!({ "shards": shards(context), "replicas": 1 })
 }
 
-async fn made(context: &TestContext) -> Result<Cluster> {
+async fn create_ready_cluster(context: &TestContext) -> Result<Cluster> {
     let cluster = context.cluster(spec(context)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     Ok(cluster)
@@ -109,7 +109,7 @@ async fn wait_until_gone(
     .await
 }
 
-async fn emptied(cluster: &Cluster, what: &str, limit: Duration) -> Result<()> {
+async fn wait_for_no_pods(cluster: &Cluster, what: &str, limit: Duration) -> Result<()> {
     eventually(what, limit, async || {
         let left = cluster.pods().await?.len();
         ensure!(left == 0, "{left} Pods are left");
@@ -118,10 +118,10 @@ async fn emptied(cluster: &Cluster, what: &str, limit: Duration) -> Result<()> {
     .await
 }
 
-async fn propagated(context: &TestContext, policy: PropagationPolicy) -> Result<()> {
-    let cluster = made(context).await?;
+async fn check_propagation_policy(context: &TestContext, policy: PropagationPolicy) -> Result<()> {
+    let cluster = create_ready_cluster(context).await?;
     let began = delete(&cluster, policy.clone()).await?;
-    let took = wait_until_gone(context, &cluster, began, context.bound(GONE)).await?;
+    let took = wait_until_gone(context, &cluster, began, context.bound(DELETION_TIMEOUT)).await?;
     context.say(format_args!("{policy:?}: all gone after {:.1} s", took.as_secs_f64()));
     Ok(())
 }
@@ -129,7 +129,7 @@ async fn propagated(context: &TestContext, policy: PropagationPolicy) -> Result<
 /// Checks that a cluster recreated under the same name forms completely and never joins the old
 /// cluster's nodes.
 async fn check_same_name_again(context: &TestContext) -> Result<()> {
-    let cluster = made(context).await?;
+    let cluster = create_ready_cluster(context).await?;
     let before = ids(&cluster).await?;
     delete(&cluster, PropagationPolicy::Background).await?;
     let next = context.apply(&cluster.namespace, &cluster.name, spec(context)).await?;
@@ -145,7 +145,7 @@ async fn check_same_name_again(context: &TestContext) -> Result<()> {
 /// starting server does not handle SIGTERM yet.
 async fn check_starting_server(context: &TestContext) -> Result<()> {
     let mut random = StdRng::seed_from_u64(context.seed()?);
-    for _ in 0..context.times(YOUNG.0, YOUNG.1) {
+    for _ in 0..context.times(STARTUP_DELETIONS.0, STARTUP_DELETIONS.1) {
         let age = Duration::from_millis(random.random_range(0..2000));
         let cluster = context.cluster(spec(context)).await?;
         eventually("a Pod to have a worker", LIMIT, async || {
@@ -157,7 +157,7 @@ async fn check_starting_server(context: &TestContext) -> Result<()> {
         .await?;
         tokio::time::sleep(age).await;
         let began = delete(&cluster, PropagationPolicy::Background).await?;
-        let took = wait_until_gone(context, &cluster, began, context.bound(GONE)).await?;
+        let took = wait_until_gone(context, &cluster, began, context.bound(DELETION_TIMEOUT)).await?;
         context.say(format_args!(
             "deleted {} ms after its first Pod was bound: all gone after {:.1} s",
             age.as_millis(),
@@ -174,7 +174,7 @@ async fn ids(cluster: &Cluster) -> Result<Vec<String>> {
 
 /// Checks that orphaned Pods keep running, and that a new cluster with the same name never joins them.
 async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
-    let cluster = made(context).await?;
+    let cluster = create_ready_cluster(context).await?;
     let (before, uids) = (ids(&cluster).await?, cluster.uids().await?);
     delete(&cluster, PropagationPolicy::Orphan).await?;
     eventually("the cluster to be gone", LIMIT, async || {
@@ -186,7 +186,7 @@ async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
     ensure!(uids.is_subset(&left), "Pods were removed: {} of {} are left", left.len(), uids.len());
     let next = context.apply(&cluster.namespace, &cluster.name, spec(context)).await?;
     next.ready(next.applied, LIMIT).await?;
-    let mine = controlled_by(&next).await?;
+    let mine = owned_pod_addresses(&next).await?;
     let check = next.look_once(&mine).await?;
     ensure!(check.problems().is_empty(), "the new cluster: {}", check.problems().join("; "));
     let known = check.answered().flat_map(|(_, f, _)| f.view.lines.iter().map(|l| l.id.clone()));
@@ -198,7 +198,7 @@ async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
 }
 
 /// Returns the addresses of the Pods whose controller has this cluster's UID.
-async fn controlled_by(cluster: &Cluster) -> Result<Vec<std::net::SocketAddr>> {
+async fn owned_pod_addresses(cluster: &Cluster) -> Result<Vec<std::net::SocketAddr>> {
     let uid = cluster.get().await?.uid().context("a custom resource without a UID")?;
     let mine = |p: &Pod| p.owner_references().iter().any(|o| o.controller == Some(true) && o.uid == uid);
     let pods = cluster.pods().await?;
@@ -209,10 +209,10 @@ async fn controlled_by(cluster: &Cluster) -> Result<Vec<std::net::SocketAddr>> {
 /// Checks that deleting the namespace removes the Pods immediately, and takes no longer than deleting
 /// an empty namespace. Even that takes five seconds, because of a delay in the namespace controller.
 async fn check_deleted_namespace(context: &TestContext) -> Result<()> {
-    let (cluster, empty) = (made(context).await?, context.namespace().await?);
+    let (cluster, empty) = (create_ready_cluster(context).await?, context.namespace().await?);
     let pods = async {
         let began = Instant::now();
-        emptied(&cluster, "its Pods to be gone", context.bound(GONE)).await?;
+        wait_for_no_pods(&cluster, "its Pods to be gone", context.bound(DELETION_TIMEOUT)).await?;
         Ok(began.elapsed())
     };
     let ends = (delete_namespace(context, &cluster.namespace), delete_namespace(context, &empty), pods);
@@ -224,7 +224,7 @@ async fn check_deleted_namespace(context: &TestContext) -> Result<()> {
         alone.as_secs_f64()
     ));
     ensure!(
-        took < alone + context.bound(LATER),
+        took < alone + context.bound(MAX_NAMESPACE_DELAY),
         "an empty namespace is gone after {alone:?}, this one after {took:?}"
     );
     Ok(())
@@ -253,13 +253,13 @@ async fn check_hung_server(context: &TestContext) -> Result<()> {
             return Ok(());
         }
     };
-    let cluster = made(context).await?;
+    let cluster = create_ready_cluster(context).await?;
     let server = running_server(context, &cluster, &cluster.primary_of(0).await?).await?;
     let _stopped = suspend_server(sandbox, server)?;
     let api: Api<Namespace> = Api::all(context.client.clone());
     let began = Instant::now();
     api.delete(&cluster.namespace, &DeleteParams::default()).await?;
-    emptied(&cluster, "its Pods to be gone", context.bound(KILLED)).await?;
+    wait_for_no_pods(&cluster, "its Pods to be gone", context.bound(KILL_TIMEOUT)).await?;
     context.say(format_args!(
         "the namespace, with a server that hangs: Pods gone after {:.1} s",
         began.elapsed().as_secs_f64()
@@ -278,7 +278,7 @@ async fn without_operator(context: &TestContext) -> Result<()> {
     operator_install::scale_operator(&context.client, 0).await?;
     let began = delete(&cluster, PropagationPolicy::Background).await?;
     let limit = Duration::from_secs(grace.unsigned_abs()) + LEEWAY;
-    emptied(&cluster, "the Pods to be gone without an operator", limit).await?;
+    wait_for_no_pods(&cluster, "the Pods to be gone without an operator", limit).await?;
     let alone = began.elapsed();
     operator_install::scale_operator(&context.client, 2).await?;
     // The operator cleans up the remaining resources once it is back.

@@ -30,32 +30,32 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// How long the cluster is observed.
-const WATCHED: Duration = Duration::from_mins(1);
+const WATCH_DURATION: Duration = Duration::from_mins(1);
 /// How long after Ready the final events and status update may still be written.
-const QUIET: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The number of clusters in the scrape measurement.
 const CLUSTERS: u32 = 20;
-const SCRAPES: Duration = Duration::from_secs(15);
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
 /// The CPU limit as a fraction of one core. It is doubled in CI, where machines can be slow. The
 /// sandbox runs an unoptimised operator build.
-const CPU: f64 = 0.01;
+const MAX_CPU_SHARE: f64 = 0.01;
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("reads the audit log and the kernel's CPU accounting")?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, Duration::from_mins(2)).await?;
     wait_for_budgets(context, &cluster).await?;
-    tokio::time::sleep(QUIET).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let (versions, used) = (resource_versions(context, &cluster).await?, cpu_seconds(context).await?);
     let from = std::fs::metadata(sandbox.audit_log_path())?.len();
-    tokio::time::sleep(WATCHED).await;
+    tokio::time::sleep(WATCH_DURATION).await;
     let shares = cpu_shares(context, &used).await?;
     let now = self::resource_versions(context, &cluster).await?;
     let changed: Vec<_> = now.iter().filter(|(k, v)| versions.get(*k) != Some(*v)).collect();
     ensure!(now.len() == versions.len() && changed.is_empty(), "changed while settled: {changed:?}");
     let writes = operator_writes(sandbox, from, &cluster)?;
     ensure!(writes.is_empty(), "the operator wrote while settled: {}", writes.join("; "));
-    let limit = if context.suite == Suite::Full { CPU } else { 2.0 * CPU };
+    let limit = if context.suite == Suite::Full { MAX_CPU_SHARE } else { 2.0 * MAX_CPU_SHARE };
     for (pod, share) in shares {
         context.say(format_args!("{pod}: {:.2} % of a core, no write", share * 100.0));
         ensure!(share < limit, "{pod} used {:.2} % of a core", share * 100.0);
@@ -87,8 +87,8 @@ async fn measure_many_clusters(context: &TestContext, first: &Cluster) -> Result
     for (what, paths) in [("idle", &[][..]), ("scraped", &["/metrics", "/metrics/nodes"][..])] {
         let used = cpu_seconds(context).await?;
         let mut bytes = 0;
-        for _ in 0..WATCHED.as_secs() / SCRAPES.as_secs() {
-            let next = tokio::time::Instant::now() + SCRAPES;
+        for _ in 0..WATCH_DURATION.as_secs() / SCRAPE_INTERVAL.as_secs() {
+            let next = tokio::time::Instant::now() + SCRAPE_INTERVAL;
             for path in paths {
                 bytes = pages_by_pod(context, path).await?.values().map(String::len).max().unwrap_or(0);
             }
@@ -139,11 +139,11 @@ fn operator_writes(sandbox: &Sandbox, from: u64, cluster: &Cluster) -> Result<Ve
     Ok(writes.map(|event| format!("{} {}", field(&event, "/verb"), field(&event, "/requestURI"))).collect())
 }
 
-/// Returns the fraction of a core that each operator Pod used during [`WATCHED`].
+/// Returns the fraction of a core that each operator Pod used during [`WATCH_DURATION`].
 async fn cpu_shares(context: &TestContext, before: &BTreeMap<String, f64>) -> Result<Vec<(String, f64)>> {
     let now = cpu_seconds(context).await?.into_iter().map(|(pod, seconds)| {
         let before = before.get(&pod).with_context(|| format!("{pod} is new"))?;
-        Ok((pod, (seconds - before) / WATCHED.as_secs_f64()))
+        Ok((pod, (seconds - before) / WATCH_DURATION.as_secs_f64()))
     });
     now.collect()
 }

@@ -75,7 +75,7 @@ async fn run(context: &TestContext) -> Result<()> {
         return Ok(());
     }
     match context.sandbox("says which address a Pod gets") {
-        Ok(sandbox) => used_addresses(context, sandbox, &one, &namesake).await,
+        Ok(sandbox) => check_address_reuse(context, sandbox, &one, &namesake).await,
         Err(why) => {
             context.leave_out("isolation with used addresses", &why);
             Ok(())
@@ -108,7 +108,7 @@ async fn write_password(context: &TestContext, namespace: &str) -> Result<()> {
 
 /// Replaces replicas of one cluster, and gives their addresses to Pods of the other, several times
 /// in both directions.
-async fn used_addresses(
+async fn check_address_reuse(
     context: &TestContext,
     sandbox: &Sandbox,
     one: &Cluster,
@@ -118,7 +118,7 @@ async fn used_addresses(
         write(cluster).await?;
     }
     let loads = [(one, Load::start(context, one).await?), (other, Load::start(context, other).await?)];
-    let apart = async {
+    let monitor = async {
         loop {
             check_separation(one, other).await?;
             tokio::time::sleep(BETWEEN_CHECKS).await;
@@ -132,7 +132,7 @@ async fn used_addresses(
         Ok::<_, anyhow::Error>(reused)
     };
     let reused = tokio::select! {
-        met = apart => return met,
+        met = monitor => return met,
         reused = changes => reused?,
     };
     check_separation(one, other).await?;
@@ -142,7 +142,10 @@ async fn used_addresses(
         let gap = report.longest_gap();
         ensure!(gap < context.bound(GAP), "no write for {gap:?}: {}", report.summary());
         // Retry, because a replica that is being moved to another worker temporarily adds a third copy.
-        eventually("two copies of each key", LIMIT, async || own_keys(cluster, &report.run).await).await?;
+        eventually("two copies of each key", LIMIT, async || {
+            ensure_only_own_keys(cluster, &report.run).await
+        })
+        .await?;
     }
     context.say(format_args!(
         "{reused} addresses of a namesake used again: never an id, a link, a key or a write of the other"
@@ -200,14 +203,17 @@ async fn check_separation(one: &Cluster, other: &Cluster) -> Result<()> {
 /// other cluster.
 async fn check_replication(cluster: &Cluster, check: &ClusterCheck, other: &Cluster) -> Result<()> {
     let (here, there) = tokio::try_join!(cluster.addresses(), other.addresses())?;
-    let is_of = |all: &BTreeMap<String, SocketAddr>, ip: IpAddr| all.values().any(|at| at.ip() == ip);
+    let contains_ip = |all: &BTreeMap<String, SocketAddr>, ip: IpAddr| all.values().any(|at| at.ip() == ip);
     let owner = &cluster.namespace;
     for (at, facts, _) in check.answered() {
         let from = facts.replication.copies_from.as_ref().and_then(|host| host.parse::<IpAddr>().ok());
-        let strange = from.filter(|ip| !is_of(&here, *ip));
-        ensure!(strange.is_none(), "{at} of {owner} copies from {strange:?}, which is none of its own");
+        let foreign_source = from.filter(|ip| !contains_ip(&here, *ip));
+        ensure!(
+            foreign_source.is_none(),
+            "{at} of {owner} copies from {foreign_source:?}, which is none of its own"
+        );
         let to = facts.replication.replicas.iter().filter_map(|r| r.ip.parse::<IpAddr>().ok());
-        let foreign: Vec<_> = to.filter(|ip| is_of(&there, *ip)).collect();
+        let foreign: Vec<_> = to.filter(|ip| contains_ip(&there, *ip)).collect();
         ensure!(foreign.is_empty(), "{at} of {owner} passes writes on to {foreign:?} of {}", other.namespace);
     }
     Ok(())
@@ -235,7 +241,7 @@ async fn write(cluster: &Cluster) -> Result<()> {
 ///
 /// The cluster's own write checker keys are allowed, because the replicas may not have deleted them
 /// yet.
-async fn own_keys(cluster: &Cluster, run: &str) -> Result<()> {
+async fn ensure_only_own_keys(cluster: &Cluster, run: &str) -> Result<()> {
     let (own, checker) = (format!("{}:", cluster.namespace), format!("valkey-ledger:{run}:"));
     let (access, mut found) = (application_access(cluster).await?, 0);
     for (pod, at) in cluster.addresses().await? {

@@ -29,18 +29,18 @@ const CLUSTERS: usize = 10;
 const MEMBERS: usize = 6;
 /// The maximum time to form all clusters, as a multiple of the bare Pods' startup time. On two cores it
 /// measures 1.5 to 1.8, because formation follows startup and competes with Kubernetes for CPU.
-const SLOWER: f64 = 2.0;
+const MAX_SLOWDOWN: f64 = 2.0;
 /// Time for the workers to remove a round's containers, so that cleanup does not slow down the next
 /// round.
-const REST: Duration = Duration::from_secs(15);
+const COOLDOWN: Duration = Duration::from_secs(15);
 
 async fn run(context: &TestContext) -> Result<()> {
     let mut times = Vec::new();
     for _ in 0..context.times(1, 3) {
-        let bare = bare_pods(context).await?;
-        rest(context).await?;
-        let (formed, ready) = clusters(context).await?;
-        rest(context).await?;
+        let bare = time_bare_pods(context).await?;
+        cool_down(context).await?;
+        let (formed, ready) = time_clusters(context).await?;
+        cool_down(context).await?;
         context.say(format_args!(
             "bare Pods run after {bare:.1?}; formed after {formed:.1?}, Ready after {ready:.1?}"
         ));
@@ -49,20 +49,20 @@ async fn run(context: &TestContext) -> Result<()> {
     let (bare, formed) = times.into_iter().unzip();
     let (bare, formed) = (median(bare), median(formed));
     ensure!(
-        formed <= context.bound(bare.mul_f64(SLOWER)),
+        formed <= context.bound(bare.mul_f64(MAX_SLOWDOWN)),
         "medians: formed after {formed:.1?}, bare Pods after {bare:.1?}"
     );
     Ok(())
 }
 
-async fn rest(context: &TestContext) -> Result<()> {
+async fn cool_down(context: &TestContext) -> Result<()> {
     context.clean().await?;
-    tokio::time::sleep(REST).await;
+    tokio::time::sleep(COOLDOWN).await;
     Ok(())
 }
 
 /// Returns the time until all Pods are running.
-async fn bare_pods(context: &TestContext) -> Result<Duration> {
+async fn time_bare_pods(context: &TestContext) -> Result<Duration> {
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &context.namespace().await?);
     let restricted = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] },
         "runAsNonRoot": true, "runAsUser": 999, "seccompProfile": { "type": "RuntimeDefault" } });
@@ -77,7 +77,7 @@ async fn bare_pods(context: &TestContext) -> Result<Duration> {
 }
 
 /// Returns the times until all clusters are formed, and until all are Ready.
-async fn clusters(context: &TestContext) -> Result<(Duration, Duration)> {
+async fn time_clusters(context: &TestContext) -> Result<(Duration, Duration)> {
     let namespace = context.namespace().await?;
     let names: Vec<String> = (0..CLUSTERS).map(|number| format!("c{number}")).collect();
     let began = Instant::now();

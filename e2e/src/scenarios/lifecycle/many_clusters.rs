@@ -22,9 +22,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// How long the faults last before the other clusters are measured again.
-const TROUBLED: Duration = Duration::from_secs(15);
+const FAULT_DURATION: Duration = Duration::from_secs(15);
 /// The maximum factor by which the healthy clusters may slow down.
-const SLOWER: u32 = 2;
+const MAX_SLOWDOWN: u32 = 2;
 /// Durations below this always pass, because noise dominates them.
 const NOISE: Duration = Duration::from_millis(200);
 
@@ -39,7 +39,7 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     let broken = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     broken.ready(broken.applied, LIMIT).await?;
-    let before = median(served(&clusters, "allkeys-lru").await?);
+    let before = median(time_setting_changes(&clusters, "allkeys-lru").await?);
 
     let mut primaries = Vec::new();
     for shard in 0..3 {
@@ -51,21 +51,21 @@ async fn run(context: &TestContext) -> Result<()> {
         sandbox,
         running_server(context, &broken, &broken.replica_of(0, first).await?).await?,
     )?;
-    let alone = addresses.get(second).zip(workers.get(second)).context("it has no address")?;
-    let _alone = isolate_pod(sandbox, alone.1, alone.0.ip())?;
+    let isolated = addresses.get(second).zip(workers.get(second)).context("it has no address")?;
+    let _isolation = isolate_pod(sandbox, isolated.1, isolated.0.ip())?;
     kill_server(context, &broken, third).await?;
     broken
         .change(json!({ "shards": 3, "replicas": 2, "image": "docker.io/valkey/valkey:missing",
         "config": { "no-such-setting": "1" } }))
         .await?;
-    tokio::time::sleep(TROUBLED).await;
-    let during = median(served(&clusters, "allkeys-lfu").await?);
+    tokio::time::sleep(FAULT_DURATION).await;
+    let during = median(time_setting_changes(&clusters, "allkeys-lfu").await?);
 
     context.say(format_args!(
         "a live setting of each of {} clusters, median until Ready: {before:?}, beside a broken one {during:?}",
         clusters.len()
     ));
-    let factor = if context.suite == Suite::Ci { 10 * SLOWER } else { SLOWER };
+    let factor = if context.suite == Suite::Ci { 10 * MAX_SLOWDOWN } else { MAX_SLOWDOWN };
     ensure!(during <= (before * factor).max(NOISE), "{during:?} instead of {before:?}");
     Ok(())
 }
@@ -75,7 +75,7 @@ fn spec(policy: &str) -> Value {
 }
 
 /// Changes a setting of one cluster after another, and returns how long each took to be Ready.
-async fn served(clusters: &[Cluster], policy: &str) -> Result<Vec<Duration>> {
+async fn time_setting_changes(clusters: &[Cluster], policy: &str) -> Result<Vec<Duration>> {
     let mut all = Vec::new();
     for cluster in clusters {
         let began = Instant::now();

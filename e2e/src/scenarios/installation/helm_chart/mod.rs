@@ -43,7 +43,7 @@ const RELEASE: &str = "valkey-cluster-operator";
 const LATER_FIELD: &str = "/properties/status/properties/functions";
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for reading a file from the Git history.
-const GIT: Duration = Duration::from_secs(10);
+const GIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("replaces the operator by one that Helm installs")?;
@@ -58,7 +58,7 @@ async fn run(context: &TestContext) -> Result<()> {
     forget_release(sandbox)?;
     let result = async {
         check_without_cluster(context, sandbox, &helms, &folder)?;
-        releases(context, sandbox, &helms, &folder).await
+        check_releases(context, sandbox, &helms, &folder).await
     };
     let result = result.await;
     // Reinstall the operator for the other scenarios, whatever the result.
@@ -101,7 +101,12 @@ fn check_without_cluster(
     Ok(())
 }
 
-async fn releases(context: &TestContext, sandbox: &Sandbox, helms: &[Helm], folder: &Path) -> Result<()> {
+async fn check_releases(
+    context: &TestContext,
+    sandbox: &Sandbox,
+    helms: &[Helm],
+    folder: &Path,
+) -> Result<()> {
     let newest = newest_of(helms)?;
     let cluster = cluster(context, newest).await?;
     let before = cluster.uids().await?;
@@ -113,14 +118,14 @@ async fn releases(context: &TestContext, sandbox: &Sandbox, helms: &[Helm], fold
     for helm in helms {
         apply_with_kubectl(sandbox)?;
         cluster_release::check_presets(helm, sandbox, &cluster.namespace)?;
-        upgrade_and_back(context, sandbox, helm, &earlier).await?;
-        foreign_crd(sandbox, helm)?;
+        upgrade_and_roll_back(context, sandbox, helm, &earlier).await?;
+        check_foreign_crd(sandbox, helm)?;
         uninstall(context, helm).await?;
         load.flowing().await.context("without an operator")?;
         cluster_release::check_cluster_release(helm, sandbox, &cluster.namespace)?;
     }
-    install_under_another_name(context, newest, &packaged(newest, folder)?).await?;
-    same_pods(&cluster, &before).await?;
+    install_under_another_name(context, newest, &package_chart(newest, folder)?).await?;
+    ensure_same_pods(&cluster, &before).await?;
     context.say(format_args!("all releases within {:.1} s", began.elapsed().as_secs_f64()));
     load.judged(context, "operator installed by Helm", 2, GAP).await
 }
@@ -144,7 +149,7 @@ async fn install_under_another_name(context: &TestContext, helm: &Helm, chart: &
 }
 
 /// Packages the chart into this directory, as for a release, and returns the path of the archive.
-fn packaged(helm: &Helm, folder: &Path) -> Result<String> {
+fn package_chart(helm: &Helm, folder: &Path) -> Result<String> {
     let folder = folder.to_string_lossy();
     helm.run(&["package", OPERATOR, "--destination", &folder])?;
     Ok(format!("{folder}/{RELEASE}-{}.tgz", env!("CARGO_PKG_VERSION")))
@@ -162,7 +167,7 @@ async fn cluster(context: &TestContext, helm: &Helm) -> Result<Cluster> {
 }
 
 /// Installs a chart with an earlier CRD over `install.yaml`, upgrades it, and rolls back.
-async fn upgrade_and_back(
+async fn upgrade_and_roll_back(
     context: &TestContext,
     sandbox: &Sandbox,
     helm: &Helm,
@@ -184,7 +189,7 @@ async fn upgrade_and_back(
 }
 
 /// Checks that Helm does not touch a CRD that lacks this operator's label.
-fn foreign_crd(sandbox: &Sandbox, helm: &Helm) -> Result<()> {
+fn check_foreign_crd(sandbox: &Sandbox, helm: &Helm) -> Result<()> {
     let (key, value) = OPERATOR_LABEL;
     let label = |text: &str| sandbox.kubectl(["label", "crd", ValkeyCluster::crd_name(), text]);
     label(&format!("{key}-"))?;
@@ -217,7 +222,7 @@ async fn has_later_field(context: &TestContext) -> Result<bool> {
 }
 
 /// Checks that the cluster is Ready and fully replicated, with the same Pods as before.
-async fn same_pods(cluster: &Cluster, before: &BTreeSet<String>) -> Result<()> {
+async fn ensure_same_pods(cluster: &Cluster, before: &BTreeSet<String>) -> Result<()> {
     cluster.ready(Instant::now(), LIMIT).await?;
     cluster.whole(3, 1, LIMIT).await?;
     let after = cluster.uids().await?;
@@ -228,7 +233,8 @@ async fn same_pods(cluster: &Cluster, before: &BTreeSet<String>) -> Result<()> {
 /// Copies the files of the operator's chart into this directory.
 fn copy_chart(folder: &Path) -> Result<()> {
     fs::create_dir_all(folder)?;
-    run_program(Command::new("cp").arg("-rT").arg(crate::root().join(OPERATOR)).arg(folder), GIT).map(drop)
+    run_program(Command::new("cp").arg("-rT").arg(crate::root().join(OPERATOR)).arg(folder), GIT_TIMEOUT)
+        .map(drop)
 }
 
 /// Writes a copy of the chart with the CRD of an earlier version into this directory, and returns its
@@ -239,9 +245,10 @@ fn copy_chart(folder: &Path) -> Result<()> {
 fn earlier_chart(folder: &Path) -> Result<String> {
     let file = format!("{FIRST_RELEASE}:crds/{}.yaml", ValkeyCluster::crd_name());
     let mut show = Command::new("git");
-    let crd = run_program(show.args(["show", &file]).current_dir(crate::root()), GIT).map_err(|_| {
-        Skipped(format!("the history of this repository does not go back to {FIRST_RELEASE}"))
-    })?;
+    let crd =
+        run_program(show.args(["show", &file]).current_dir(crate::root()), GIT_TIMEOUT).map_err(|_| {
+            Skipped(format!("the history of this repository does not go back to {FIRST_RELEASE}"))
+        })?;
     copy_chart(folder)?;
     let kept = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep\n";
     fs::write(folder.join("earlier-crd.yaml"), crd.replacen("metadata:\n", kept, 1))?;

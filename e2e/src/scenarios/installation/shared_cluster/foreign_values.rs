@@ -95,7 +95,7 @@ fn foreign_like(text: &str) -> String {
 
 /// Returns the paths outside [`HARMLESS`] that contain the foreign value. Covers the objects that the
 /// operator creates, and the names of objects that the operator or a Pod reads.
-pub(super) fn places_reached(admitted: &DynamicObject) -> Result<BTreeSet<String>> {
+pub(super) fn unsafe_paths_reached(admitted: &DynamicObject) -> Result<BTreeSet<String>> {
     let cluster: ValkeyCluster = serde_json::from_value(serde_json::to_value(admitted)?)?;
     // The operator creates nothing for an invalid spec.
     let Ok(desired) = api::desired(&cluster) else { return Ok(BTreeSet::new()) };

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use testkit::every_field::{open_network_specs, permitted_specs};
 use valkey_cluster_operator::api::ValkeyCluster;
 
-use self::foreign_values::{places_reached, with_foreign_values};
+use self::foreign_values::{unsafe_paths_reached, with_foreign_values};
 use super::helm::{Helm, OPERATOR};
 use crate::harness::context::TestContext;
 use crate::harness::operator::operator_install::{apply_manifest, has_admission_policies};
@@ -78,8 +78,8 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let account = json!({ "shards": 1, "serviceAccountName": "valkey-member" });
     eventually("the policy to apply", LIMIT, async || author.is_refused(&account, "serviceAccounts").await)
         .await?;
-    only_the_switch(&author, &elsewhere).await?;
-    earlier_values_stay(&author).await?;
+    check_defaults(&author, &elsewhere).await?;
+    check_preexisting_cluster(&author).await?;
 
     install(PERMITTED)?;
     eventually("the new lists to apply", LIMIT, async || {
@@ -98,7 +98,7 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
 
 /// Checks the chart's defaults: an ordinary cluster is admitted, and every kind of extra permission is
 /// rejected.
-async fn only_the_switch(author: &Author, elsewhere: &Author) -> Result<()> {
+async fn check_defaults(author: &Author, elsewhere: &Author) -> Result<()> {
     let ordinary = json!({ "shards": 3, "replicas": 1, "exporter": { "enabled": true },
         "users": [{ "name": "default", "enabled": false }, { "name": "app", "passwordSecret": { "name": "valkey-users" } }],
         "backup": { "storage": { "s3": { "bucket": "backups", "secretName": "valkey-bucket" } } } });
@@ -118,7 +118,7 @@ async fn only_the_switch(author: &Author, elsewhere: &Author) -> Result<()> {
 
 /// Checks that a cluster that predates the policy can still be updated, but cannot gain new
 /// permissions.
-async fn earlier_values_stay(author: &Author) -> Result<()> {
+async fn check_preexisting_cluster(author: &Author) -> Result<()> {
     let change = async |spec: Value| {
         author
             .clusters
@@ -146,7 +146,7 @@ async fn every_field(context: &TestContext, author: &Author) -> Result<()> {
             tried += 1;
             match author.try_to_create(&changed).await? {
                 Ok(admitted) => {
-                    let reached = places_reached(&admitted)?;
+                    let reached = unsafe_paths_reached(&admitted)?;
                     ensure!(
                         reached.is_empty(),
                         "a foreign value of {field} is admitted, and reaches {reached:?}"
