@@ -8,15 +8,14 @@ use super::addresses::endpoint::Endpoint;
 use super::ids::NodeId;
 use crate::model::slots::Slots;
 
-/// The lines of a node's `CLUSTER NODES` about other nodes, by node id.
+/// A node's peers from `CLUSTER NODES`, by node ID.
 ///
-/// In a stable cluster all nodes list each other equally and share one list; each skips the line
-/// about itself. Analyses read each shared list only once, so that the cost of planning stays
-/// linear in the number of nodes.
+/// In a stable cluster all nodes report the same list, so they share one copy and each skips its own
+/// entry. Analyses read each shared list only once, which keeps planning linear in the number of nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Peers {
     pub(crate) lines: Arc<BTreeMap<NodeId, Peer>>,
-    /// The node that this is the list of, if the lines may include one about the node itself.
+    /// The reporting node's ID, if `lines` may include its own entry.
     own: Option<NodeId>,
     /// Whether the list was not read from this node but taken from nodes with the same view of the
     /// cluster.
@@ -24,31 +23,30 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Creates the list of the node `own` from lines about all nodes, including `own`.
+    /// Creates the peer list for `own` from the entries for all nodes, including `own`.
     #[must_use]
     pub fn shared(lines: Arc<BTreeMap<NodeId, Peer>>, own: NodeId) -> Self {
         Self { lines, own: Some(own), inferred: false }
     }
 
-    /// Creates the list of the node `own`, which was not asked, from the lines of nodes with the
-    /// same view of the cluster.
+    /// Creates the peer list for a node that was not queried, using entries from nodes with the same
+    /// view of the cluster.
     #[must_use]
     pub fn inferred(lines: Arc<BTreeMap<NodeId, Peer>>, own: NodeId) -> Self {
         Self { lines, own: Some(own), inferred: true }
     }
 
-    /// Whether the node itself was not asked for its list in this pass.
+    /// Whether the list was inferred rather than read from the node in this pass.
     pub fn is_inferred(&self) -> bool {
         self.inferred
     }
 
-    /// Whether both lists have the same lines about all nodes, including the lines about their own
-    /// nodes.
+    /// Whether both lists have identical entries, including those for the reporting nodes.
     pub(crate) fn says_the_same_as(&self, other: &Peers) -> bool {
         self.own.is_some() && other.own.is_some() && self.lines == other.lines
     }
 
-    /// Returns the line about this node.
+    /// Returns a peer's entry.
     pub fn get(&self, id: &NodeId) -> Option<&Peer> {
         self.lines.get(id).filter(|_| self.own.as_ref() != Some(id))
     }
@@ -58,7 +56,7 @@ impl Peers {
         self.get(id).is_some()
     }
 
-    /// Returns the lines with their node ids.
+    /// Iterates over the peers' IDs and entries.
     pub fn iter(&self) -> impl Iterator<Item = (&NodeId, &Peer)> {
         self.lines.iter().filter(|(id, _)| self.own.as_ref() != Some(id))
     }
@@ -68,7 +66,7 @@ impl Peers {
         self.iter().map(|(id, _)| id)
     }
 
-    /// Returns the lines without their node ids.
+    /// Iterates over the peers' entries.
     pub fn values(&self) -> impl Iterator<Item = &Peer> {
         self.iter().map(|(_, peer)| peer)
     }
@@ -83,22 +81,22 @@ impl Peers {
         self.iter().next().is_none()
     }
 
-    /// Returns the lines for modification. A shared list is copied first.
+    /// Returns the entries for modification. A shared list is copied first.
     pub fn lines_mut(&mut self) -> &mut BTreeMap<NodeId, Peer> {
         Arc::make_mut(&mut self.lines)
     }
 
-    /// Returns the lines, to be shared with another list.
+    /// Returns the entries for sharing with another list.
     pub fn shared_lines(&self) -> Arc<BTreeMap<NodeId, Peer>> {
         Arc::clone(&self.lines)
     }
 
-    /// Returns the lines. A shared list includes the line about the node itself.
+    /// Returns all entries. A shared list includes the reporting node's own entry.
     pub(crate) fn lines(&self) -> &BTreeMap<NodeId, Peer> {
         &self.lines
     }
 
-    /// Identifies the list: equal for nodes that share it, and only for them.
+    /// Returns a pointer that is equal for two nodes if and only if they share a list.
     pub(crate) fn list_identity(&self) -> *const BTreeMap<NodeId, Peer> {
         Arc::as_ptr(&self.lines)
     }
@@ -110,13 +108,13 @@ impl FromIterator<(NodeId, Peer)> for Peers {
     }
 }
 
-/// A line of `CLUSTER NODES` about another node.
+/// A peer's entry in `CLUSTER NODES`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are the flags of the line")]
 pub struct Peer {
     /// Address of the node's Pod; `None` if the reporting node has lost it (`noaddr`).
     pub ip: Option<IpAddr>,
-    /// The address that clients are told instead.
+    /// The address announced to clients, if it differs from the Pod IP.
     pub announced: Option<IpAddr>,
     /// Listed primary, if the node is listed as a replica.
     pub replica_of: Option<NodeId>,
@@ -132,7 +130,7 @@ pub struct Peer {
     pub suspected: bool,
     /// Whether the cluster bus link from the reporting node is open, or being opened.
     pub connected: bool,
-    /// Whether no ping from the reporting node has been waiting long for its reply.
+    /// Whether the peer is answering the reporting node's pings promptly.
     pub answers: bool,
     /// Listed host name and port for clients; `None` if the reporting node knows no host name.
     pub endpoint: Option<Arc<Endpoint>>,

@@ -8,16 +8,16 @@ use super::ids::{PodUid, Zone};
 /// Placement constraints of one Pod, in addition to those of the spec.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct PlacementConstraints {
-    /// Whether the Pod is the replacement of a member that still runs. It is then excluded from the
-    /// anti-affinity of its shard until it has a worker.
+    /// Whether the Pod replaces a member that is still running. If so, it is exempt from the shard's
+    /// anti-affinity until it is scheduled.
     pub uncounted: bool,
     /// Zones that already have their share of the shard's copies.
     pub excluded_zones: BTreeSet<Zone>,
     /// The zone that the Pod is pinned to.
     pub zone: Option<Zone>,
-    /// The member that the Pod replaces, if that member only moves to a better worker.
+    /// The member that the Pod replaces, if the only purpose is to move it to a better worker.
     pub replaces: Option<PodUid>,
-    /// Whether the Pod is a replacement that starts before its turn, in room that is free.
+    /// Whether the Pod is a replacement that is started ahead of its turn, using spare capacity.
     pub prestarted: bool,
 }
 

@@ -6,38 +6,39 @@ use std::net::IpAddr;
 use crate::model::ids::{Fingerprint, Moment, PodName, PodRef, PodUid, Revision, Shard, WorkerName, Zone};
 use crate::model::rollout::PodResources;
 
-/// Milliseconds that the Pod of an optional move gets to start, including the image pull.
+/// The startup timeout for a Pod created by an optional move, in milliseconds, including the image
+/// pull.
 const MOVE_START_MS: i64 = 120_000;
 
 /// A Pod as the API server reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are facts of their own")]
 pub struct Pod {
-    /// Its name.
+    /// The Pod name.
     pub name: PodName,
-    /// Its UID.
+    /// The Pod UID.
     pub uid: PodUid,
-    /// The shard that it was created for.
+    /// The shard that the Pod was created for.
     pub shard: Shard,
-    /// Number of the member in its shard (`valkey.io/node-index`).
+    /// The member's index within its shard (`valkey.io/node-index`).
     pub index: u16,
-    /// Revision that it was created with, or resized to.
+    /// The revision that the Pod was created with or resized to.
     pub revision: Revision,
-    /// How many Pods before it failed quickly in a row (`valkey.io/failures`). The delay before the
-    /// next one grows with it.
+    /// The number of consecutive predecessors that failed soon after starting (`valkey.io/failures`).
+    /// Determines the backoff before the next replacement.
     pub failures: u16,
-    /// The worker that it is assigned to.
+    /// The worker that the Pod is scheduled on.
     pub worker: Option<WorkerName>,
     /// Address of the Pod.
     pub ip: Option<IpAddr>,
-    /// Stage of its life cycle.
+    /// The lifecycle phase.
     pub phase: Phase,
     /// Whether `deletionTimestamp` is set.
     pub terminating: bool,
     /// When its grace period ends; `None` unless it is terminating.
     pub grace_ends: Option<Moment>,
-    /// Whether its worker shuts down or the condition `DisruptionTarget` is true. The Pod ends
-    /// soon, possibly without a `deletionTimestamp`.
+    /// Whether the worker is shutting down or the `DisruptionTarget` condition is true. The Pod will
+    /// terminate soon, possibly without a `deletionTimestamp`.
     pub disrupted: bool,
     /// Value of the readiness gate; `None` if it was never written.
     pub gate: Option<bool>,
@@ -46,32 +47,32 @@ pub struct Pod {
     pub original_config: BTreeMap<String, String>,
     /// Whether certificates are mounted, so that the node can use TLS.
     pub has_certificates: bool,
-    /// Whether DNS has a name for it. Pods of earlier releases have none.
+    /// Whether the Pod has a DNS name. Pods created by earlier releases do not.
     pub has_host_name: bool,
-    /// Whether that is the name of the Pod. Otherwise DNS can give this name to a stable address.
+    /// Whether the Pod's DNS name matches the Pod name. If not, that name is available for a stable
+    /// address.
     pub has_own_name: bool,
-    /// Whether it has an exporter. The exporter logs in with the password of the time when the Pod
-    /// was created.
+    /// Whether the Pod has an exporter. The exporter keeps using the password that was current when the
+    /// Pod was created.
     pub has_exporter: bool,
     /// The certificates that its kubelet was last notified of.
     pub notified_certificates: Option<Fingerprint>,
     /// The value of its role label; a replica has none.
     pub role_label: Option<RoleLabel>,
-    /// Placement that was requested when it was created.
+    /// The placement requested when the Pod was created.
     pub placement: PodPlacement,
-    /// Record of the labels and annotations that the spec has set on it.
+    /// A record of the labels and annotations applied from the spec.
     pub applied_metadata: String,
-    /// Whether Istio's ambient mode carries its connections.
+    /// Whether the Pod's traffic goes through Istio's ambient mesh.
     pub in_ambient_mesh: bool,
-    /// Image of the container `server` as the spec named it. A webhook may have changed the name.
+    /// The `server` container's image as given in the spec, before any webhook rewrote it.
     pub image: String,
-    /// Paths of the modules that it was created with.
+    /// Paths of the modules that the Pod was created with.
     pub module_paths: Vec<String>,
-    /// Effective memory limit of the container `server`, in bytes; `None` if there is no limit. It
-    /// may differ from the spec: a `LimitRange` or a webhook can set it, and an in-place resize
-    /// changes it.
+    /// The `server` container's effective memory limit in bytes, if any. It can differ from the spec
+    /// because of a `LimitRange`, a webhook or an in-place resize.
     pub memory_limit: Option<u64>,
-    /// The requests and limits of the container `server`.
+    /// The `server` container's requests and limits.
     pub resources: PodResources,
     /// Whether labels that identify the member are missing or changed. No decision depends on them,
     /// because name and owner contain the same information.
@@ -79,29 +80,29 @@ pub struct Pod {
     /// Whether one of its containers is not ready, such as a crashing exporter. Services then
     /// exclude the whole Pod, whatever the readiness gate says.
     pub unready: bool,
-    /// Whether its `Ready` condition is not true. That lags behind the gate, and also covers a silent kubelet.
+    /// Whether the `Ready` condition is not true. The condition lags behind the readiness gate, and
+    /// also reflects an unresponsive kubelet.
     pub lacks_ready_condition: bool,
     /// Creation time.
     pub created: Moment,
-    /// What prevents it from starting, as Kubernetes reports it.
+    /// Why the Pod cannot start, according to Kubernetes.
     pub problem: Option<PodProblem>,
-    /// Whether its node was killed: by the kernel (exit code 137, for example because of too little
-    /// memory) or by an eviction.
+    /// Whether the node was evicted or killed by the kernel (exit code 137, such as `OOMKilled`).
     pub killed: bool,
 }
 
 impl Pod {
-    /// Whether it is labelled as the primary of its shard.
+    /// Whether the Pod is labelled as its shard's primary.
     pub fn is_labelled_primary(&self) -> bool {
         self.role_label == Some(RoleLabel::Primary)
     }
 
-    /// Returns its shard and its index, by which a Service selects it.
+    /// Returns the shard and index, which Services use to select the Pod.
     pub fn place(&self) -> (Shard, u16) {
         (self.shard, self.index)
     }
 
-    /// Returns how a step refers to this Pod.
+    /// Returns a reference to this Pod for use in a step.
     pub fn reference(&self) -> PodRef {
         PodRef { name: self.name.clone(), uid: self.uid.clone(), shard: self.shard }
     }
@@ -145,12 +146,12 @@ impl Pod {
         }
     }
 
-    /// Whether the scheduler finds no worker for it.
+    /// Whether the scheduler cannot find a worker for the Pod.
     pub fn is_unschedulable(&self) -> bool {
         self.worker.is_none() && self.problem.as_ref().is_some_and(|t| t.reason == "Unschedulable")
     }
 
-    /// Whether it replaces a member that was to move, and has exited or is taking too long to start.
+    /// Whether the Pod was created to move a member, but has exited or is taking too long to start.
     pub fn is_failed_move(&self, now: Moment) -> bool {
         let has_failed = match self.phase {
             Phase::Pending => now.since(self.created) >= MOVE_START_MS,
@@ -160,8 +161,7 @@ impl Pod {
         self.placement.replaces.is_some() && has_failed
     }
 
-    /// Whether it replaces a member that was to move, and the scheduler did not give it the worker
-    /// that it was created for.
+    /// Whether the Pod was created to move a member, but was not scheduled on the requested worker.
     pub fn missed_its_worker(&self) -> bool {
         let elsewhere = self.worker.is_some() && self.worker != self.placement.requested_worker;
         self.placement.replaces.is_some() && (elsewhere || self.is_unschedulable())
@@ -173,42 +173,42 @@ impl Pod {
 pub struct PodPlacement {
     /// The worker that was requested. The Pod may run on another one.
     pub requested_worker: Option<WorkerName>,
-    /// The zone that it is pinned to.
+    /// The zone that the Pod is pinned to.
     pub pinned: Option<Zone>,
-    /// Whether the label is set that includes it in the anti-affinity of its shard.
+    /// Whether the Pod has the label that includes it in its shard's anti-affinity.
     pub has_anti_affinity_label: bool,
-    /// The member that it replaces, if that member only moves to a better worker.
+    /// The member that the Pod replaces, if the only purpose is to move it to a better worker.
     pub replaces: Option<PodUid>,
-    /// Whether it was created as a replacement before its turn.
+    /// Whether the Pod is a replacement that was created ahead of its turn.
     pub prestarted: bool,
 }
 
-/// Stage of a Pod's life cycle.
+/// A Pod's lifecycle phase.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Phase {
     /// The node has not started.
     Pending,
-    /// The node runs.
+    /// The node is running.
     Running,
-    /// The node has ended. It is not restarted, because of `restartPolicy: Never`.
+    /// The node has exited. It is not restarted, because of `restartPolicy: Never`.
     Finished {
-        /// When the node ended.
+        /// When the node exited.
         at: Moment,
         /// How long the node ran, in milliseconds.
         ran_ms: i64,
     },
 }
 
-/// A problem of a Pod, as Kubernetes reports it.
+/// A problem that Kubernetes reports for a Pod.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PodProblem {
     /// Reason, such as `ImagePullBackOff`, `Unschedulable` or `OOMKilled`.
     pub reason: String,
-    /// Message that belongs to the reason.
+    /// The accompanying message.
     pub message: String,
 }
 
-/// Returns the running Pods by address. Of two Pods with the same address, the younger one has it.
+/// Indexes the running Pods by IP address. If two Pods report the same address, the newer Pod wins.
 pub fn running_pods_by_address(pods: &BTreeMap<PodName, Pod>) -> BTreeMap<IpAddr, &Pod> {
     let mut at: BTreeMap<IpAddr, &Pod> = BTreeMap::new();
     for pod in pods.values().filter(|p| p.phase == Phase::Running) {
@@ -227,13 +227,13 @@ pub fn running_pods_by_address(pods: &BTreeMap<PodName, Pod>) -> BTreeMap<IpAddr
 pub enum RoleLabel {
     /// The primary of its shard.
     Primary,
-    /// A former primary that was replaced while it did not reply. The label tells a later operator
-    /// that its keys may differ from those of its successor.
+    /// A former primary that was replaced while unresponsive. The label tells later operator processes
+    /// that its data may have diverged from its successor's.
     Deposed,
 }
 
 impl RoleLabel {
-    /// Returns the text of the label.
+    /// Returns the label value.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Primary => "primary",
@@ -241,7 +241,7 @@ impl RoleLabel {
         }
     }
 
-    /// Returns the value with this text, if there is one.
+    /// Parses a label value.
     pub fn parse(text: &str) -> Option<Self> {
         [Self::Primary, Self::Deposed].into_iter().find(|role| role.as_str() == text)
     }

@@ -1,29 +1,29 @@
-//! Whether the passes of a cluster get anywhere. Kept in memory only: losing it reports a
-//! standstill later.
+//! Tracks whether a cluster's reconciliation is making progress. The state is kept in memory only,
+//! since losing it merely delays the report of a stall.
 //!
-//! Progress is anything new in a plan: a step or a wait that recent plans did not have. The texts
-//! of waits contain their counters, so a migration that moves slots is new in each pass.
+//! Progress is any step or wait that recent plans did not contain. Wait messages include counters, so
+//! an advancing slot migration counts as progress in every pass.
 
 use std::collections::BTreeMap;
 
 use super::ids::Moment;
 use super::plan::{BlockReason, Plan};
 
-/// How long an item of a plan is remembered after its last pass, in milliseconds. It is above the
-/// longest delay of a failed step.
+/// How long a plan item is remembered after it last appeared, in milliseconds. This exceeds the maximum
+/// backoff for a failed step.
 const REMEMBERED_MS: i64 = 60_000;
 
-/// The open items of recent plans.
+/// The pending items in recent plans.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Progress {
-    /// Item → when a plan last had it.
+    /// When each item last appeared in a plan.
     items: BTreeMap<String, Moment>,
-    /// When a plan last had a new item, and the generation of its spec.
+    /// When a new item last appeared, and the spec generation at that time.
     last: Option<(Moment, i64)>,
 }
 
 impl Progress {
-    /// Records the plan of a pass for this generation of the spec.
+    /// Records a plan for the given spec generation.
     pub fn record(&mut self, plan: &Plan, generation: i64, now: Moment) {
         let items: Vec<String> = open_items(plan).collect();
         if items.is_empty() || self.last.is_some_and(|(_, known)| known != generation) {
@@ -37,8 +37,8 @@ impl Progress {
         }
     }
 
-    /// Returns for how many milliseconds the recorded plans and this one have had nothing new, if
-    /// that is at least `least_ms`.
+    /// Returns the milliseconds since the last progress, taking `plan` into account, or `None` if that
+    /// is less than `least_ms`.
     pub fn standstill_ms(&self, plan: &Plan, generation: i64, now: Moment, least_ms: i64) -> Option<i64> {
         let (at, _) = self.last.filter(|(at, known)| *known == generation && now.since(*at) >= least_ms)?;
         let is_known = |item| self.items.get(&item).is_some_and(|seen| now.since(*seen) < REMEMBERED_MS);
@@ -46,7 +46,7 @@ impl Progress {
     }
 }
 
-/// Returns what the plan does, waits for, or delays.
+/// Returns a key for each of the plan's steps, waits and delayed actions.
 fn open_items(plan: &Plan) -> impl Iterator<Item = String> {
     let delayed = plan.blocked.iter().filter_map(|blocked| match (&blocked.failure, blocked.code) {
         (Some(failure), _) => (!failure.is_for_address).then(|| failure.activity.clone()),
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
     use crate::model::Stage;
 
-    /// Records a plan with each of these waits, one a second, and returns the last standstill.
+    /// Records one plan per second, each with one of these waits. Returns the final stall duration.
     fn standstill_s(waits: &[&str]) -> Option<i64> {
         let mut progress = Progress::default();
         let mut last = None;

@@ -1,20 +1,20 @@
-//! Changes that keep being undone: the same step succeeds again and again, although neither the spec nor the
-//! members have changed.
+//! Detects changes that keep being reverted: the same step succeeds repeatedly, although neither the
+//! spec nor the members have changed.
 
 use std::collections::BTreeMap;
 
 use super::backoff::doubled_delay;
 use super::{Moment, Proposal, Reason, Step, StepKind};
 
-/// How often a step is repeated without a delay. A lagging watch causes a few repeats too.
+/// How many times a step may run before backoff starts. A lagging watch also causes a few repeats.
 const UNDELAYED: u32 = 5;
-/// The number of repeats from which a step is reported. The delays before them add up to 15 s.
+/// The repeat count at which a step is reported. The backoff up to that point totals 15 s.
 const REPORTED: u32 = 10;
 /// The first delay in milliseconds. It doubles with each repeat.
 const FIRST_MS: i64 = 500;
 /// The longest delay in milliseconds.
 const LONGEST_MS: i64 = 30_000;
-/// Milliseconds without a repeat after which a change has lasted.
+/// A change is considered stable after this many milliseconds without a repeat.
 const LASTING_MS: i64 = 75_000;
 
 /// The recent steps that correct drift.
@@ -32,8 +32,8 @@ struct Series {
 }
 
 impl Repeats {
-    /// Forgets the changes that have lasted. After a failover or any other event, it forgets all of them, so
-    /// that a repair is never delayed.
+    /// Forgets changes that are now stable. After a failover or any other change in `circumstances`,
+    /// forgets all changes, so that a repair is never delayed.
     pub fn observe(&mut self, circumstances: u64, now: Moment) {
         let before = std::mem::replace(&mut self.circumstances, circumstances);
         self.series.retain(|_, series| before == self.circumstances && now.since(series.last) < LASTING_MS);
@@ -62,7 +62,8 @@ impl Repeats {
     }
 }
 
-/// Whether the step sets something that should then stay as it is. A fence may trip any number of times.
+/// Whether the step sets something that should not change again by itself. Fence resets are excluded,
+/// because a fence may trip any number of times.
 fn corrects_drift(proposal: &Proposal) -> bool {
     match proposal.step.kind() {
         StepKind::KeepServing => proposal.why == Reason::Settings,

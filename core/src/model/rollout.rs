@@ -6,16 +6,17 @@ use serde::{Deserialize, Serialize};
 
 use super::ids::{Moment, PodUid, Revision, Shard};
 
-/// How the Pod template reaches the Pods. By default, every Pod of another revision is replaced.
+/// How a Pod template change is rolled out. By default, every Pod with a different revision is
+/// replaced.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Rollout {
     /// The shards that `spec.canaryShards` keeps on an earlier image.
     pub held: BTreeMap<Shard, HeldImage>,
-    /// The Pods whose difference from the spec could be applied in place.
+    /// The Pods that could be brought up to date by an in-place resize.
     pub resizes: BTreeMap<PodUid, Resize>,
 }
 
-/// What the Pods of a held shard are created from.
+/// The image and revision for the Pods of a held shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeldImage {
     /// The image that replaces `spec.image`.
@@ -27,9 +28,9 @@ pub struct HeldImage {
 /// The progress of one Pod's resize.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Resize {
-    /// It has not been requested yet. The Pod's revision was computed from these resources.
+    /// The resize has not been requested yet. The Pod's revision was computed from these resources.
     Due(Resources),
-    /// The kubelet has not applied it yet.
+    /// The kubelet has not applied the resize yet.
     Requested,
     /// The container has the new resources, and only the Pod's revision is left to update.
     Applied,
@@ -48,14 +49,15 @@ pub struct Resources {
     pub requests: BTreeMap<String, String>,
 }
 
-/// The resources of a Pod's `server` container, from the cluster's spec to the kernel.
+/// The resources of a Pod's `server` container: as specified, as requested and as applied.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PodResources {
-    /// The `spec.resources` in its revision (`valkey.io/resources`). Releases up to 0.3.0 did not record them.
+    /// The `spec.resources` behind the Pod's revision (`valkey.io/resources`). Releases up to 0.3.0 did
+    /// not record them.
     pub recorded: Option<Resources>,
-    /// Those in the Pod's spec, including defaults from Kubernetes or a `LimitRange`.
+    /// The resources in the Pod spec, including defaults from Kubernetes or a `LimitRange`.
     pub requested: Resources,
-    /// Those in the container status; `None` if the kubelet cannot resize Pods.
+    /// The resources in the container status; `None` if the kubelet cannot resize Pods.
     pub applied: Option<Resources>,
     /// The operator's unfinished resize (`valkey.io/resize`).
     pub attempt: Option<ResizeAttempt>,
@@ -70,7 +72,7 @@ pub struct ResizeAttempt {
     pub to: Resources,
     /// The time of the request.
     pub since: Moment,
-    /// Why the API server rejected it.
+    /// Why the API server rejected the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rejection: Option<String>,
 }

@@ -1,9 +1,10 @@
-//! Settings that have two names. The operator uses only one of them, so that its rules agree on each setting.
+//! Setting aliases. The operator normalizes each setting to one name, so that all rules treat it
+//! consistently.
 
 use std::collections::BTreeMap;
 
-/// Each alias that `spec.config` accepts, with the name that the operator uses. That is the newer one, unless
-/// Valkey 8.0 lacks it. A test compares this list with real servers.
+/// The aliases that `spec.config` accepts, each with its canonical name. The newer name is canonical
+/// unless Valkey 8.0 lacks it. A test checks this list against real servers.
 pub const ALIASES: [(&str, &str); 13] = [
     ("commandlog-execution-slower-than", "slowlog-log-slower-than"),
     ("commandlog-slow-execution-max-len", "slowlog-max-len"),
@@ -20,12 +21,13 @@ pub const ALIASES: [(&str, &str); 13] = [
     ("zset-max-ziplist-value", "zset-max-listpack-value"),
 ];
 
-/// Returns the name that the operator uses, if `key` is an alias.
+/// Returns the canonical name if `key` is an alias.
 pub fn main_name(key: &str) -> Option<&'static str> {
     ALIASES.iter().find(|(alias, _)| *alias == key).map(|(_, name)| *name)
 }
 
-/// Renames the aliases. One that contradicts the main name stays, and is refused later.
+/// Replaces aliases with canonical names. An alias with a conflicting value is kept, so that it is
+/// rejected later.
 pub fn with_main_names(mut config: BTreeMap<String, String>) -> BTreeMap<String, String> {
     for (alias, name) in ALIASES {
         let Some(value) = config.remove(alias) else { continue };

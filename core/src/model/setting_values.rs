@@ -1,9 +1,9 @@
-//! Compares values of settings: whether Valkey treats two texts as the same value.
+//! Compares setting values the way Valkey interprets them.
 //!
-//! Measured on Valkey 8.0.1, 8.1.1 and 9.1.2 by setting each value and reading it back
-//! (`execute/valkey/settings/tests.rs`). For an unknown setting only equal texts are equal. In
-//! addition, `valkey_config::is_in_effect` compares with the text that the node showed right after
-//! a value was set.
+//! Verified on Valkey 8.0.1, 8.1.1 and 9.1.2 by setting each value and reading it back
+//! (`execute/valkey/settings/tests.rs`). Spellings that this module does not know only match if they
+//! are identical. To cover them, `valkey_config::is_in_effect` also compares against the value read
+//! back right after it was set.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,27 +14,27 @@ const CASE_SENSITIVE: [&str; 3] = ["ignore-warnings", "locale-collate", "proc-ti
 /// Flags that `A` stands for in `notify-keyspace-events`.
 const ALL_EVENTS: &str = "g$lshzxetd";
 
-/// Whether a node that shows `shown` for `key` has the value `wanted`, as far as the texts show it.
+/// Whether the value that a node reports for `key` is known to be equivalent to the desired value.
 pub fn is_same_value(key: &str, shown: &str, wanted: &str) -> bool {
     let wanted = without_quotes(wanted);
     shown == wanted
         || match key {
             "notify-keyspace-events" => parse_event_flags(shown) == parse_event_flags(wanted),
             "client-output-buffer-limit" => has_limits(shown, wanted),
-            // Valkey accepts any number and uses the nearest one in this range.
+            // Valkey accepts any number and clamps it to this range.
             "hz" => wanted.parse::<u32>().is_ok_and(|hz| hz.clamp(1, 500).to_string() == shown),
             _ if is_case_sensitive(key) => false,
             _ => normalized_words(shown).eq(normalized_words(wanted)),
         }
 }
 
-/// Returns the value without the enclosing quotes of `valkey.conf`, which are not part of it.
+/// Strips the enclosing quotes that `valkey.conf` syntax allows around a value.
 pub fn without_quotes(value: &str) -> &str {
     value.strip_prefix('"').and_then(|v| v.strip_suffix('"')).unwrap_or(value)
 }
 
-/// Whether letter case matters. It does for file names in the TLS settings; for settings of modules
-/// (with a dot in the name) it is unknown and therefore assumed.
+/// Whether a setting's value is case-sensitive. TLS file names are, and module settings (with a dot in
+/// the name) are assumed to be.
 fn is_case_sensitive(key: &str) -> bool {
     key.contains('.') || key.starts_with("tls-") || CASE_SENSITIVE.contains(&key)
 }
@@ -77,15 +77,16 @@ fn parse_event_flags(flags: &str) -> BTreeSet<char> {
     flags.replace('A', ALL_EVENTS).chars().collect()
 }
 
-/// Whether the limits in `wanted` are in force. A node shows the limits of all client classes; a
-/// value contains only those that it changes.
+/// Whether the desired buffer limits are in effect. A node reports all client classes, while the
+/// desired value lists only the classes to change.
 fn has_limits(shown: &str, wanted: &str) -> bool {
     let (shown, wanted) = (buffer_limits(shown), buffer_limits(wanted));
     let has = |(class, limit): (&String, &Vec<String>)| shown.get(class) == Some(limit);
     !wanted.is_empty() && wanted.iter().all(has)
 }
 
-/// Parses `client-output-buffer-limit`: class → hard limit and soft limit in bytes, and seconds.
+/// Parses `client-output-buffer-limit` into each class's hard limit, soft limit (both in bytes) and
+/// soft limit duration (in seconds).
 pub(super) fn buffer_limits(value: &str) -> BTreeMap<String, Vec<String>> {
     let words: Vec<String> = normalized_words(value).collect();
     let class = |name: &str| if name == "slave" { "replica".to_owned() } else { name.to_owned() };

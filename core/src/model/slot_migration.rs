@@ -1,4 +1,4 @@
-//! Slot migrations as the nodes report them, and the memory and content of a node.
+//! Slot migrations and memory usage, as reported by the nodes.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use super::slots::Slots;
 /// Valkey 9.0.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OpenSlots {
-    /// Target → slots that migrate to it from this node.
+    /// Slots migrating away from this node, by target.
     pub outgoing: BTreeMap<NodeId, Slots>,
-    /// Source → slots that migrate from it to this node.
+    /// Slots migrating to this node, by source.
     pub incoming: BTreeMap<NodeId, Slots>,
 }
 
@@ -33,7 +33,7 @@ impl OpenSlots {
 pub struct SlotMigration {
     /// Whether the reporting node is the target.
     pub incoming: bool,
-    /// The slots that migrate.
+    /// The slots being migrated.
     pub slots: Slots,
     /// The node at the other end; `None` on a replica of the target, which does not have this
     /// information.
@@ -42,8 +42,7 @@ pub struct SlotMigration {
     pub state: MigrationState,
     /// Error message of a failed migration.
     pub message: String,
-    /// Milliseconds since the last progress, by the clock of the node, with a resolution of one
-    /// second.
+    /// Milliseconds since the last progress, measured by the node with one-second resolution.
     pub age_ms: i64,
 }
 
@@ -58,10 +57,10 @@ pub enum MigrationState {
     Failed,
 }
 
-/// Memory use and content of a node. Sizes are in bytes.
+/// A node's memory usage and data statistics. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Memory {
-    /// Memory that counts towards `maxmemory`: without replication backlog and buffers.
+    /// Memory that counts towards `maxmemory`, excluding the replication backlog and buffers.
     pub used: u64,
     /// Size of keys and values.
     pub data: u64,
@@ -71,22 +70,22 @@ pub struct Memory {
     pub evicts: bool,
     /// Whether the policy evicts only keys with a TTL (`volatile-*`).
     pub is_volatile: bool,
-    /// Share of the keys that have a TTL, from 0 to 100, rounded down.
+    /// The percentage of keys that have a TTL, rounded down.
     pub expiring_percent: u8,
-    /// Number of writes refused because of too little memory since the node started.
+    /// Number of writes rejected with an OOM error since startup.
     pub refused: u64,
-    /// Number of databases, up to the last one that has a key.
+    /// Number of databases up to and including the last non-empty database.
     pub databases: u32,
     /// Number of function libraries.
     pub libraries: u64,
 }
 
 impl Memory {
-    /// Whether the node refuses writes because its memory is full.
+    /// Whether the node rejects writes because its memory is full.
     ///
-    /// A node that was full (`before`) counts as full until 10 % are free, and one that has refused
-    /// writes until 5 % are free. Client buffers count towards the limit and change constantly, so
-    /// such a node would soon refuse writes again.
+    /// A node that was full `before` counts as full until 10% is free. A node that has rejected writes
+    /// counts as full until 5% is free. Client buffers count towards the limit and fluctuate
+    /// constantly, so such a node would soon reject writes again.
     pub fn is_full(&self, before: bool) -> bool {
         let uses = |percent: u64| self.used / percent >= self.limit / 100;
         let nearly = (before && uses(90)) || (self.refused > 0 && uses(95));

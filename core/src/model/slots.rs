@@ -1,4 +1,4 @@
-//! Sets of hash slots, stored as sorted ranges with gaps between them.
+//! Sets of hash slots, stored as sorted, non-adjacent ranges.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// Number of hash slots of a Valkey cluster (cluster specification: CRC16 mod 16384).
 pub const SLOTS: u16 = 16384;
 
-/// The slots `first..=last`, both included.
+/// An inclusive range of slots.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SlotRange {
     /// The first slot.
@@ -111,7 +111,7 @@ impl Slots {
 
     /// Whether every slot of `self` is in `other`.
     pub fn is_subset(&self, other: &Slots) -> bool {
-        // Ranges have gaps between them: a covered range is covered by a single one.
+        // Ranges are never adjacent, so each range must fit within a single range of `other`.
         self.0.iter().all(|r| {
             let at = other.0.partition_point(|o| o.last < r.first);
             other.0.get(at).is_some_and(|o| o.first <= r.first && r.last <= o.last)
@@ -129,7 +129,7 @@ impl Slots {
         Self(self.common(other).collect())
     }
 
-    /// Returns the ranges that are in both sets, sorted. Each set is read once.
+    /// Returns the intersection as sorted ranges, in a single pass over both sets.
     fn common<'a>(&'a self, other: &'a Slots) -> impl Iterator<Item = SlotRange> + 'a {
         let (mut left, mut right) = (self.0.iter().peekable(), other.0.iter().peekable());
         std::iter::from_fn(move || {
@@ -227,7 +227,7 @@ impl From<Slots> for String {
     }
 }
 
-/// Returns the slot of a key. If it has a part in braces that is not empty, only that counts.
+/// Returns a key's slot. If the key has a non-empty `{hash tag}`, only the tag is hashed.
 pub fn slot_of(key: &[u8]) -> u16 {
     let after_brace = key.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();
     let tag = after_brace.iter().position(|byte| *byte == b'}').and_then(|end| after_brace.get(..end));

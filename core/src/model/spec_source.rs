@@ -5,16 +5,16 @@ use super::ids::Moment;
 /// Where a `Desired` comes from.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum SpecSource {
-    /// The spec.
+    /// The current spec.
     #[default]
     Current,
     /// The spec, whose Pod template has not produced a serving Pod yet.
     UntriedTemplate,
     /// The spec with the last Pod template that worked, for the duration of a repair.
     PreviousTemplate,
-    /// The last spec that worked. The text says why the current one is invalid.
+    /// The last working spec. Contains the current spec's validation error.
     LastWorking(String),
-    /// The valid part of an invalid spec, which is only good for failovers. The text says what is wrong.
+    /// The valid part of an invalid spec, used only for failovers. Contains the validation error.
     Partial(String),
 }
 
@@ -28,7 +28,7 @@ impl SpecSource {
     }
 }
 
-/// How much of a Pod template has produced a Pod that is in service.
+/// How much of a Pod template is known to produce a working Pod.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Proven {
     /// None of it.
@@ -39,8 +39,8 @@ pub enum Proven {
     All,
 }
 
-/// Whether repairs use the previous Pod template. The new one is tried first, because it may be the cure, such
-/// as more memory.
+/// Tracks whether repairs use the previous Pod template. The new template is tried first because it may
+/// fix the problem, for example by adding memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TemplateFallback {
     /// Whether the API server rejected the last new Pod.

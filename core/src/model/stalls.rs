@@ -6,11 +6,11 @@ use super::ids::{Moment, Shard};
 use super::plan::{Outcome, StepFailure};
 use super::step::{NodeStep, Step};
 
-/// For how many milliseconds the attempts must have failed until a migration counts as stalled. A
-/// single timeout is no reason for a rollback, which clients notice.
+/// How long a migration must keep failing to count as stalled, in milliseconds. A single timeout does
+/// not justify a rollback, which clients would notice.
 const STALLED_MS: i64 = 3000;
 
-/// The failures since the last success of each migration, by its source and its target shard.
+/// Each migration's failures since its last success, keyed by source and target shard.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Stalls(BTreeMap<(Shard, Shard), Failures>);
 

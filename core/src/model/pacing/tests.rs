@@ -11,20 +11,20 @@ const MIB: u64 = 1 << 20;
 #[derive(Clone, Copy, Debug)]
 struct Load {
     limit: u64,
-    /// Share of `maxmemory` that is used, in percent.
+    /// Memory usage as a percentage of `maxmemory`.
     fill: u64,
     /// Size of a value, in bytes.
     value: u64,
-    /// Writes in each millisecond.
+    /// Writes per millisecond.
     writes: u64,
     /// Writes that paused clients have sent, and that run at once in the next admission.
     queued: u64,
-    /// Speed of the copy, in bytes per millisecond.
+    /// The child's throughput, in bytes per millisecond.
     speed: u64,
     cautious: bool,
 }
 
-/// The result of one copy.
+/// The result of a simulated full sync.
 #[derive(Default, Debug)]
 struct Run {
     peak: u64,
@@ -34,7 +34,7 @@ struct Run {
     aborted: Option<GuardFailure>,
 }
 
-/// Runs a copy that forks after 10 ms. Each write copies three pages and its value.
+/// Simulates a full sync that forks after 10 ms. Each write copies three pages plus its value.
 fn copy(load: Load) -> Run {
     let budget = MemoryBudget::new(load.limit, &BTreeMap::new());
     let data = budget.data / 100 * load.fill;

@@ -26,72 +26,71 @@ pub enum ApiStep {
     RecordInSync(SetChanges),
     /// Creates or updates one object as the spec requires.
     Apply(Object),
-    /// Creates or updates the Service of a node, of the primary, or for the first contact from
-    /// outside.
+    /// Creates or updates a per-node Service, the primary Service or the external bootstrap Service.
     ApplyService {
-        /// Its name.
+        /// The Service name.
         name: String,
-        /// Where it leads.
+        /// What the Service routes to.
         target: ServiceTarget,
-        /// Its type.
+        /// The Service type.
         kind: ServiceKind,
-        /// What clients know of it already.
+        /// The address that clients already know, to be reused if possible.
         known: KnownAddress,
-        /// Its route; `None` if its target decides what it selects.
+        /// The route; `None` derives the selector from `target`.
         route: Option<Route>,
     },
-    /// Changes the route of such a Service, and nothing else of it.
+    /// Changes only the route of a Service.
     RouteService {
-        /// Its name.
+        /// The Service name.
         name: String,
-        /// Which Service it is.
+        /// Identifies the Service.
         target: ServiceTarget,
-        /// The new route; `None` if its target is to decide what it selects.
+        /// The new route; `None` derives the selector from `target`.
         route: Option<Route>,
     },
-    /// Sets `publishNotReadyAddresses` of such a Service.
+    /// Sets `publishNotReadyAddresses` on a Service.
     PublishUnready {
-        /// Its name.
+        /// The Service name.
         name: String,
-        /// Which Service it is.
+        /// Identifies the Service.
         target: ServiceTarget,
         /// The new value.
         publish: bool,
     },
-    /// Deletes such a Service.
+    /// Deletes a Service created by [`Self::ApplyService`].
     DeleteService {
-        /// Its name.
+        /// The Service name.
         name: String,
     },
-    /// Writes the certificates that the nodes have to load into the Secret that their Pods mount.
+    /// Writes the nodes' certificates to the Secret that their Pods mount.
     PublishCertificates(PublishedCertificates),
-    /// Creates the Pod of a member.
+    /// Creates a member Pod.
     CreatePod {
-        /// Its name.
+        /// The Pod name.
         name: PodName,
-        /// Its shard.
+        /// The Pod's shard.
         shard: Shard,
-        /// Its number in the shard.
+        /// The member's index within the shard.
         index: u16,
-        /// The worker that was chosen for it. The scheduler makes the final decision.
+        /// The preferred worker. The scheduler makes the final decision.
         worker: Option<WorkerName>,
-        /// Its placement constraints.
+        /// Additional placement constraints.
         constraints: PlacementConstraints,
-        /// How many Pods before it failed quickly in a row.
+        /// The number of consecutive predecessors that failed soon after starting.
         failures: u16,
     },
     /// Deletes a Pod with this UID.
     DeletePod {
         /// The Pod.
         pod: PodRef,
-        /// Condition of its node that must still hold.
+        /// The precondition that the Pod's node must still satisfy.
         only_if: DeletionPrecondition,
     },
     /// Requests the spec's resources for a running Pod, and records the attempt on it.
     ResizePod {
         /// The Pod.
         pod: PodRef,
-        /// The `spec.resources` in its revision.
+        /// The `spec.resources` behind the Pod's current revision.
         from: Resources,
     },
     /// Gives a resized Pod the current revision.
@@ -106,8 +105,8 @@ pub enum ApiStep {
         /// The new value.
         ready: bool,
     },
-    /// Records on a Pod the values of settings before `spec.config` first changed them on the
-    /// running node, or removes such records.
+    /// Adds or removes the Pod annotations that record each setting's value from before `spec.config`
+    /// first changed it at runtime.
     SaveOriginalSetting {
         /// The Pod.
         pod: PodRef,
@@ -115,8 +114,8 @@ pub enum ApiStep {
         /// changed.
         before: BTreeMap<String, Option<String>>,
     },
-    /// Changes an annotation of a Pod, so that its kubelet updates the mounted certificates
-    /// immediately. After a change of the Secret alone, that takes a minute or more.
+    /// Updates a Pod annotation so that the kubelet refreshes the mounted certificates immediately. A
+    /// Secret change alone takes a minute or more to propagate.
     NotifyKubelet {
         /// The Pod.
         pod: PodRef,
@@ -134,7 +133,7 @@ pub enum ApiStep {
     SetAntiAffinityLabel {
         /// The Pod.
         pod: PodRef,
-        /// Whether it is included.
+        /// Whether the Pod is included.
         counts: bool,
     },
     /// Sets the spec's labels and annotations on a Pod, and removes those that are no longer in the
@@ -145,15 +144,15 @@ pub enum ApiStep {
         /// Record of the labels and annotations that are set.
         added: String,
     },
-    /// Deletes all keys of the cluster, as the spec requests, and records for which layout it was
-    /// done.
+    /// Deletes all keys in the cluster, as the spec requests, and records the layout that triggered the
+    /// purge.
     PurgeKeys {
         /// All primaries.
         on: Vec<Target>,
-        /// The layout that the data is distributed for from then on.
+        /// The new data layout.
         shape: DataLayout,
     },
-    /// Writes new passwords of the system users into the Secret, or adds what is missing there.
+    /// Writes new system user passwords to the Secret, or fills in missing entries.
     RotatePasswords,
     /// Removes the operator's previous password from the Secret.
     DropPreviousPassword,
@@ -164,22 +163,23 @@ pub enum ApiStep {
         /// What changes.
         change: SecretChange,
     },
-    /// Creates the Pod of a transfer.
+    /// Creates a transfer Pod.
     StartTransfer(Box<Task>),
-    /// Deletes the Pod of a transfer.
+    /// Deletes a transfer Pod.
     StopTransfer {
-        /// Which of the two.
+        /// The kind of transfer.
         kind: TransferKind,
-        /// Its UID.
+        /// The Pod UID.
         uid: PodUid,
-        /// Whether to skip its grace period, for example because no kubelet will confirm its end.
+        /// Whether to skip the grace period, for example because no kubelet will confirm the
+        /// termination.
         at_once: bool,
     },
-    /// Tells the Pod of an import to stop following its source, or takes that back.
+    /// Tells an import Pod to stop following its source, or cancels that request.
     CutOver {
-        /// Its UID.
+        /// The Pod UID.
         uid: PodUid,
-        /// What it is told.
+        /// The new follow mode.
         follow: Follow,
     },
 }
@@ -216,7 +216,7 @@ impl ApiStep {
         }
     }
 
-    /// Returns the words of [`super::Step::activity`] that come before the name of the Pod.
+    /// Returns the part of [`super::Step::activity`] that precedes the Pod name.
     pub(super) fn activity(&self) -> &'static str {
         match self {
             Self::RecordInSync(_) => "Recording the in-sync replicas",
@@ -284,7 +284,7 @@ impl ApiStep {
 }
 
 impl fmt::Display for ApiStep {
-    /// Writes the text that logs and test cases show.
+    /// Formats the step for logs and test cases.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::MarkFormed => write!(f, "mark formed"),

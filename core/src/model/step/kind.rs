@@ -2,10 +2,10 @@
 
 use super::{ApiStep, NodeStep, Step};
 
-/// Defines [`StepKind`] from one line for each step: its variant, its label and what it does.
+/// Defines [`StepKind`] from a list of variants, each with a label and a description.
 macro_rules! step_kinds {
     ($($executor:ident($steps:ident) { $($kind:ident = $label:literal, $words:literal;)+ })+) => {
-        /// The kind of a step, without its values.
+        /// The kind of a step, without its parameters.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum StepKind {
             $($(#[doc = concat!($words, ".")] $kind,)+)+
@@ -15,15 +15,15 @@ macro_rules! step_kinds {
             /// All kinds.
             pub const ALL: &[Self] = &[$($(Self::$kind,)+)+];
 
-            /// Returns the value of the label `step` in metrics and logs. Released values never
-            /// change, which is why some differ from the name of the step.
+            /// Returns the `step` label value for metrics and logs. Released values never change, so
+            /// some differ from the variant name.
             pub fn label(self) -> &'static str {
                 match self {
                     $($(Self::$kind => $label,)+)+
                 }
             }
 
-            /// Returns what steps of this kind do, as a sentence without subject and full stop.
+            /// Returns a short description, such as "Deletes a Pod".
             pub fn words(self) -> &'static str {
                 match self {
                     $($(Self::$kind => $words,)+)+

@@ -5,8 +5,7 @@ use crate::model::addresses::announcement::ENDPOINT_TYPE;
 use crate::model::full_sync::SyncPermission;
 use crate::model::ids::{NodeId, Shard};
 
-/// Order of execution: the steps of one lane run one after another, different lanes run in
-/// parallel.
+/// A group of steps that run sequentially. Different lanes run concurrently.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ExecutionLane {
     /// Runs before all other lanes, and the pass continues even if it fails: replacing a dead
@@ -14,11 +13,11 @@ pub enum ExecutionLane {
     Urgent,
     /// Runs before the remaining lanes. If a step fails, those that [need it](Step::is_needed_by) are skipped.
     First,
-    /// The change of the in-sync sets, for which writers may be waiting.
+    /// Updates to the in-sync sets, which writes may be waiting for.
     InSync,
-    /// Steps about one dead node.
+    /// Steps that concern one dead node.
     DeadNode(NodeId),
-    /// Steps of one shard.
+    /// Steps that concern one shard.
     Shard(Shard),
     /// Steps that no other step depends on.
     Independent,
@@ -49,8 +48,8 @@ impl Step {
         }
     }
 
-    /// Whether `later` must not run unless this step of the first lane is done. The running nodes depend on none of
-    /// these objects, so one that the API server rejects does not hold back their recovery.
+    /// Whether `later` must be skipped if this step in the `First` lane does not succeed. Running nodes
+    /// do not depend on these objects, so a rejected object never blocks their recovery.
     pub fn is_needed_by(&self, later: &Step) -> bool {
         match self {
             Step::Api(ApiStep::MarkFormed) => {
@@ -71,9 +70,10 @@ impl Step {
         }
     }
 
-    /// Whether the other steps of the lane continue if this one is not done.
+    /// Whether the rest of the lane continues if this step does not succeed.
     ///
-    /// Without its guard a full sync waits, whereas a slot migration would fork all the same.
+    /// `GuardFork` qualifies only for full syncs. Without a guard, a full sync waits, but a slot
+    /// migration would fork anyway.
     pub fn may_fail_alone(&self) -> bool {
         matches!(
             self,

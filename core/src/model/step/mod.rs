@@ -1,8 +1,8 @@
-//! A step is one effect on the cluster. It can be repeated safely, and it contains the
-//! preconditions that are checked again when it is executed.
+//! A step is a single change to the cluster. It is safe to retry, and carries preconditions that are
+//! rechecked at execution time.
 //!
-//! Steps are split by their executor. Each executor matches on all steps of its type, so that a new
-//! step does not compile before it can be executed.
+//! Steps are grouped by executor. Each executor matches exhaustively on its step type, so a new step
+//! does not compile until it is implemented.
 
 mod api;
 mod kind;
@@ -27,7 +27,7 @@ pub use preconditions::{DeathEvidence, DeletionPrecondition, FailoverBasis, Stop
 pub use set_change::{NodeSettings, SetChange, SetChanges};
 pub use target::{Clients, Object, Target};
 
-/// One effect on the cluster.
+/// A single change to the cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Step {
     /// A request to the Kubernetes API server.
@@ -45,8 +45,8 @@ impl Step {
         }
     }
 
-    /// Returns the key under which failures of the step are recorded. It contains the kind of the
-    /// step and its object, but no values that change from pass to pass.
+    /// Returns the key under which the step's failures are recorded. It identifies the kind of step and
+    /// its target, and is stable across reconciliations.
     pub fn backoff_key(&self) -> String {
         match self {
             Self::Api(step) => step.backoff_key(),
@@ -54,8 +54,7 @@ impl Step {
         }
     }
 
-    /// Returns what the step does, as the subject of a sentence for users. It has no values that
-    /// change from pass to pass.
+    /// Returns a user-facing phrase such as "Deleting Pod NAME". It is stable across reconciliations.
     pub fn activity(&self) -> String {
         let what = match self {
             Self::Api(step) => step.activity(),
@@ -64,13 +63,13 @@ impl Step {
         self.member().map_or_else(|| what.to_owned(), |(pod, _)| format!("{what} {pod}"))
     }
 
-    /// Whether the step only starts or ends a backup or the journal. That is no change of the cluster, which
-    /// stays Ready whatever becomes of the step.
+    /// Whether the step only starts or stops a backup or the journal. Such steps do not change the
+    /// cluster, which stays Ready regardless of their outcome.
     pub fn is_for_backup(&self) -> bool {
         matches!(self.transfer_kind(), Some(TransferKind::Backup | TransferKind::Journal(_)))
     }
 
-    /// Returns the kind of the Pod of a transfer that the step starts or ends.
+    /// Returns the kind of transfer Pod that the step starts or stops.
     pub fn transfer_kind(&self) -> Option<TransferKind> {
         match self {
             Self::Api(ApiStep::StartTransfer(task)) => Some(task.work.kind()),
@@ -79,8 +78,8 @@ impl Step {
         }
     }
 
-    /// Whether the step only provides a stable address. Clients can use those of the Pods without
-    /// it, so the cluster stays Ready if it fails.
+    /// Whether the step only maintains a stable address. Clients can fall back to Pod IPs, so the
+    /// cluster stays Ready if the step fails.
     pub fn is_for_address(&self) -> bool {
         match self {
             Self::Api(ApiStep::ApplyService { kind, route, .. }) => !kind.is_external() && route.is_some(),
@@ -92,13 +91,13 @@ impl Step {
         }
     }
 
-    /// Whether the step creates a replacement before its turn. That only saves time, so it is no
-    /// problem of the cluster if the step is refused.
+    /// Whether the step creates a replacement ahead of its turn. This is only an optimization, so a
+    /// rejection is not reported as a cluster problem.
     pub fn is_prestart(&self) -> bool {
         matches!(self, Self::Api(ApiStep::CreatePod { constraints, .. }) if constraints.prestarted)
     }
 
-    /// Returns the worker, if the step creates a Pod only to improve the spread.
+    /// Returns the target worker if the step creates a Pod only to improve placement.
     pub fn move_target(&self) -> Option<&WorkerName> {
         match self {
             Self::Api(ApiStep::CreatePod { constraints, worker, .. }) if constraints.replaces.is_some() => {
@@ -118,8 +117,8 @@ impl Step {
         matches!(self, Self::Node(NodeStep::KeepServing { .. } | NodeStep::HoldWrites { .. }))
     }
 
-    /// Whether the step is safe without the Lease: the votes of the other primaries decide it, or
-    /// its rule has taken the role of this process into account.
+    /// Whether the step is safe without the Lease, because the other primaries vote on it or its rule
+    /// has already accounted for this process's leadership state.
     pub fn needs_no_lease(&self) -> bool {
         self.keeps_serving()
             || matches!(self, Self::Node(NodeStep::ForceFailover { by, .. }) if by.needs_votes())

@@ -16,20 +16,20 @@ use crate::model::tls_mode::TlsMode;
 /// A step that sends commands to Valkey nodes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum NodeStep {
-    /// Starts a slot migration (source and target have Valkey 9.0 or later). If several databases
-    /// have keys, the slots migrate key by key instead.
+    /// Starts an atomic slot migration, which needs Valkey 9.0 or later on both ends. If several
+    /// databases have keys, the slots migrate key by key instead.
     MigrateSlots {
-        /// The present owner.
+        /// The current owner.
         on: Target,
         /// The new owner.
         to: Target,
         /// The slots.
         slots: Slots,
     },
-    /// Migrates slots key by key for a limited time: first those already in migration, then further
-    /// ones (source or target is older than Valkey 9.0).
+    /// Migrates slots key by key for a limited time, starting with partly migrated slots. Used when
+    /// either end is older than Valkey 9.0.
     MigrateSlotsByKey {
-        /// The present owner.
+        /// The current owner.
         on: Target,
         /// The new owner.
         to: Target,
@@ -44,14 +44,14 @@ pub enum NodeStep {
         to: Target,
         /// The slots.
         slots: Slots,
-        /// A slot stays open if the target has more bytes of it.
+        /// A slot is not rolled back if the target already holds more than this many bytes of it.
         most_bytes: u64,
     },
     /// Assigns slots to the target of their key-by-key migration, because the source and all its
     /// replicas are dead.
     ///
-    /// The keys that have arrived are all that is left of these slots. If the source were removed
-    /// from the lists first, Valkey would end the migration and the slots would have no owner.
+    /// The keys that have already arrived are all that is left of these slots. If the source were
+    /// forgotten first, Valkey would cancel the migration and leave the slots without an owner.
     ClaimImportedSlots {
         /// The target of the migration.
         on: Target,
@@ -62,9 +62,9 @@ pub enum NodeStep {
         /// The slots.
         slots: Slots,
     },
-    /// Ends key-by-key migrations that only replicas list, or a primary that was one of them. If the client
-    /// disconnects, a primary can pass the command on to its replicas without executing it itself
-    /// (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
+    /// Clears key-by-key migration state that exists only on replicas, or on a primary that inherited
+    /// it as a replica. If the client disconnects, a primary can replicate `CLUSTER SETSLOT` without
+    /// executing it itself (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
     ClearMigrationState {
         /// The primary.
         on: Target,
@@ -89,8 +89,7 @@ pub enum NodeStep {
         /// cluster.
         only_empty: bool,
     },
-    /// Enables the replication user. The operator adopts the process with it: from then on the node
-    /// can replicate and be replicated.
+    /// Adopts a node by enabling its replication user. From then on, it can take part in replication.
     EnableReplication {
         /// The node.
         on: Target,
@@ -112,7 +111,7 @@ pub enum NodeStep {
         /// The user.
         user: String,
     },
-    /// Sets the present password that a replica uses for its primary. Open connections are kept.
+    /// Updates the password that a replica sends to its primary. Open connections are kept.
     UpdateReplicationPassword {
         /// The node.
         on: Target,
@@ -123,13 +122,12 @@ pub enum NodeStep {
         on: Target,
         /// The library.
         name: String,
-        /// Digest of the node's library of this name at the time of planning; `None` if there was
-        /// none.
+        /// The library's digest on the node at planning time; `None` if it was not loaded.
         was: Option<LibraryDigest>,
-        /// The node that has the wanted version; `None` deletes the library.
+        /// The node that has the desired version; `None` deletes the library.
         from: Option<Target>,
     },
-    /// Assigns slots without an owner to a node.
+    /// Assigns unowned slots to a node.
     AssignSlots {
         /// The node.
         on: Target,
@@ -143,18 +141,18 @@ pub enum NodeStep {
         /// The epoch, unique in the cluster.
         epoch: u64,
     },
-    /// Opens the fence of a node, or suspends or restores its node timeout.
+    /// Resets a node's fence, or suspends or restores its node timeout.
     KeepServing {
         /// The node.
         on: Target,
-        /// The settings that do it.
+        /// The settings to apply.
         settings: BTreeMap<String, String>,
     },
     /// Pauses writes on a replica, in case Valkey elects it before its primary has stopped accepting them.
     HoldWrites {
         /// The replica.
         on: Target,
-        /// The milliseconds after which the node lifts the pause.
+        /// The length of the pause, in milliseconds.
         ms: u64,
     },
     /// Gives a primary a config epoch above all others.
@@ -162,11 +160,11 @@ pub enum NodeStep {
         /// The primary.
         on: Target,
     },
-    /// Raises the config epochs of primaries in turn, until all are above this one.
+    /// Raises the primaries' config epochs one by one until all exceed `above`.
     RaiseEpochs {
         /// The primaries.
         on: Vec<Target>,
-        /// The highest epoch that an election behind a cut can give.
+        /// The highest epoch that an election on the other side of a partition could produce.
         above: u64,
     },
     /// Sends `CLUSTER MEET` to a node, so that it joins other nodes.
@@ -183,36 +181,37 @@ pub enum NodeStep {
         /// Its primary.
         primary: NodeId,
     },
-    /// Starts or renews the guard that paces the writers of a primary, so that its forks fit into
-    /// its memory limit. The guard ends by itself after the copy.
+    /// Starts or renews a primary's fork guard, which throttles writes to keep forks within the memory
+    /// limit. The guard stops by itself when the transfer finishes.
     GuardFork {
         /// The primary.
         on: Target,
-        /// What a fork has to fit into.
+        /// The memory limits that the fork must stay within.
         limits: ForkLimits,
         /// Whether the guard also allows a full sync.
         sync: SyncPermission,
     },
-    /// Marks a replica as stale: it is not elected, and asks for no further sync.
+    /// Marks a replica as stale, so that it cannot be elected and requests no more syncs.
     MarkStale {
         /// The replica.
         on: Target,
-        /// Its primary, which disconnects it if it waits for a fork.
+        /// Its primary, which disconnects the replica if it is waiting for a fork.
         primary: Target,
-        /// Whether it is stale whatever its link does. Otherwise it must still wait for a fork.
+        /// Whether the replica is a deposed primary, which is stale regardless of its link state. Any
+        /// other replica is only marked if it is still waiting for a fork.
         deposed: bool,
     },
-    /// Removes the mark from a stale copy that has become a primary. The writes that it lacks are
-    /// lost.
+    /// Removes the stale mark from a copy that has become a primary, accepting the loss of its missing
+    /// writes.
     AcceptStale {
         /// The node.
         on: Target,
     },
-    /// Ends the process of a podless node.
+    /// Shuts down a node whose Pod no longer exists.
     Shutdown {
-        /// Id of the node.
+        /// The node ID.
         id: NodeId,
-        /// Its address.
+        /// The node's address.
         at: IpAddr,
     },
     /// Retires a replica: it cannot be elected any more. Can be undone.
@@ -225,36 +224,34 @@ pub enum NodeStep {
         /// The node.
         on: Target,
     },
-    /// Makes a replica the primary of its shard while the present primary pauses writes, so that no
-    /// write is lost.
+    /// Performs a planned failover: promotes a replica while the current primary pauses writes, so that
+    /// no write is lost.
     HandOver {
         /// The new primary.
         on: Target,
-        /// The present primary.
+        /// The current primary.
         from: Target,
     },
-    /// Closes connections of applications.
+    /// Closes application connections.
     CloseClients {
         /// The node.
         on: Target,
-        /// Which of them.
+        /// Which connections to close.
         which: Clients,
     },
-    /// Enables the users that a planned failover for standalone clients has disabled.
+    /// Re-enables the users that were disabled during a planned failover for standalone clients.
     AdmitClients {
         /// The node.
         on: Target,
     },
-    /// Lets the process of a terminating Pod end; its preStop hook waits for this. Cannot be
-    /// undone.
+    /// Lets the node in a terminating Pod exit, by releasing its preStop hook. Cannot be undone.
     AllowTermination {
         /// The node.
         on: Target,
         /// Condition that must still hold; `None` if the whole cluster is deleted.
         only_if: Option<DeletionPrecondition>,
     },
-    /// Makes a replica the primary in place of a dead one, without waiting for Valkey's own
-    /// election.
+    /// Promotes a replica to replace a dead primary, without waiting for Valkey's own election.
     ForceFailover {
         /// The replica.
         on: Target,
@@ -264,20 +261,21 @@ pub enum NodeStep {
         at: Option<IpAddr>,
         /// Why the failover may be forced.
         by: FailoverBasis,
-        /// Replication offset of the replica when it was last seen in sync. A lower one now means
-        /// that its data was replaced since.
+        /// The replica's offset when it was last seen in sync. If the current offset is lower, its data
+        /// has since been replaced.
         offset: u64,
-        /// Other nodes that the guard asks again. They include all other replicas of the primary.
+        /// The nodes to query when rechecking the preconditions, including all of the primary's other
+        /// replicas.
         witnesses: Vec<Target>,
     },
-    /// Removes a dead node that is still listed with slots, because no copy of their data is left,
-    /// or because its claim blocks that of its successor.
+    /// Forgets a dead node that is still listed with slots, because no copy of its data is left or
+    /// because its slot claim blocks its successor.
     ForgetLostPrimary {
-        /// Id of the dead node.
+        /// The dead node's ID.
         id: NodeId,
         /// Listed address of the dead node.
         at: Option<IpAddr>,
-        /// The nodes that remove it from their lists.
+        /// The nodes that must forget it.
         on: Vec<Target>,
     },
     /// Assigns orphaned slots to a member, and makes all other nodes accept it as the owner.
@@ -287,19 +285,19 @@ pub enum NodeStep {
         /// The slots.
         slots: Slots,
     },
-    /// Gives a primary the slots back that it has given up, and that others still list for it.
+    /// Gives a primary back the slots that it has dropped but that its peers still attribute to it.
     RestoreSlots {
         /// The node.
         on: Target,
         /// The slots.
         slots: Slots,
     },
-    /// Removes a dead node from the lists of all nodes.
+    /// Makes all nodes forget a dead node.
     Forget {
-        /// Id of the dead node.
+        /// The dead node's ID.
         id: NodeId,
-        /// The nodes that remove it. Shared, because in a large cluster the same nodes may have to
-        /// remove many dead ones.
+        /// The nodes that must forget it. The list is shared between steps, because a large cluster may
+        /// have many dead nodes.
         on: Arc<[Target]>,
     },
 }
@@ -346,7 +344,7 @@ impl NodeStep {
         }
     }
 
-    /// Returns the words of [`super::Step::activity`] that come before the name of the Pod.
+    /// Returns the part of [`super::Step::activity`] that precedes the Pod name.
     pub(super) fn activity(&self) -> &'static str {
         match self {
             Self::MigrateSlots { .. } | Self::MigrateSlotsByKey { .. } => "Migrating slots from",

@@ -6,7 +6,7 @@ use super::node::{NodeStep, settings_text};
 use super::target::{Clients, Target};
 
 impl fmt::Display for NodeStep {
-    /// Leaves out the rules of a user, because they contain password hashes.
+    /// Omits ACL rules, because they contain password hashes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::MigrateSlots { on, to, slots } => write!(f, "migrate {} to {} {slots}", on.pod, to.pod),

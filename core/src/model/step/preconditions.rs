@@ -1,5 +1,5 @@
-//! Preconditions of a forced failover and of the deletion of a Pod. The guards check them again
-//! immediately before the step is executed.
+//! Preconditions for forced failovers and Pod deletions. The executor's guards recheck them immediately
+//! before the step runs.
 
 /// Why a failover may be forced. The guard checks it again.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -7,14 +7,14 @@ pub enum FailoverBasis {
     /// The primary's address refuses connections, and all its replicas and at least one other node
     /// have lost the connection to it. The other primaries vote.
     ConnectionRefused,
-    /// The primary is unreachable, and the majority of the slot owners suspects that it failed.
-    /// They vote.
+    /// The primary is unreachable, and a majority of the slot owners suspect that it has failed. The
+    /// other primaries vote.
     MajoritySuspects,
-    /// The primary's host acknowledges nothing, and its replicas and the majority of the slot
-    /// owners wait for its reply to a ping. They vote.
+    /// The primary's host has stopped acknowledging TCP packets, and pings from its replicas and a
+    /// majority of the slot owners are unanswered. The other primaries vote.
     HostUnreachable,
-    /// The primary's worker or zone is lost, and too few slot owners are left to vote. The primary
-    /// may still run, so only the holder of the Lease may replace it.
+    /// The primary's worker or zone is lost, and too few slot owners are left to vote. The primary may
+    /// still be running, so only the Lease holder may replace it.
     WithoutMajority(StopEvidence),
     /// The primary is proven dead, and too few slot owners are left to vote, or they refuse their
     /// votes.
@@ -30,15 +30,15 @@ impl FailoverBasis {
     }
 }
 
-/// Why a primary that may still run does not go on accepting writes.
+/// Evidence that a primary has stopped taking writes, even though it may still be running.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum StopEvidence {
     /// Its fence was armed or recorded, and it has lost a replica that the fence needs.
     Fence,
-    /// It has reached no majority of the slot owners for longer than the node timeout.
+    /// It has been unable to reach a majority of the slot owners for longer than the node timeout.
     Minority,
-    /// Kubernetes has given up its worker, and has removed it from the Services. Clients on its
-    /// side of a cut may still write to it.
+    /// Kubernetes considers its worker lost and has removed the Pod from Service endpoints. Clients on
+    /// the same side of a partition may still write to it.
     WorkerNotReady,
 }
 
@@ -46,14 +46,13 @@ pub enum StopEvidence {
 /// object prove nothing.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DeathEvidence {
-    /// The kubelet reports that the container has ended.
+    /// The kubelet reports that the container has exited.
     ContainerExited,
     /// The worker was removed from the Kubernetes cluster.
     WorkerRemoved,
     /// The worker is tainted as out of service.
     OutOfService,
-    /// The address refuses connections of the operator, and another node has lost the connection as
-    /// well.
+    /// The address refuses the operator's connections, and another node has lost its connection too.
     Refused,
     /// A user has declared the node dead by its id, and no node is connected to it.
     DeclaredByUser,
@@ -64,29 +63,28 @@ pub enum DeathEvidence {
 /// Why a Pod is safe to delete. The guard checks it again.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DeletionPrecondition {
-    /// Its node never started or has ended.
+    /// The node never started or has exited.
     NotRunning,
-    /// Its node lists no other node, owns no slots and has no keys.
+    /// The node has no peers, slots or keys.
     Unused,
-    /// Its node owns no slots and has no keys. It may list other nodes.
+    /// The node has no slots or keys, but may have peers.
     Empty,
-    /// Its node lists no other node and has no keys. Slots that it claims have another owner.
+    /// The node has no peers or keys, and any slots that it claims have another owner.
     Isolated,
-    /// Its node owns no slots and replicates from no slot owner. Its keys belong to other nodes.
+    /// The node neither owns slots nor replicates a slot owner. Its keys belong to other nodes.
     Obsolete,
     /// Its worker has been unreachable for a long time or is tainted as out of service. Its node is
     /// unreachable and owns no slots according to all other nodes.
     Unreachable,
-    /// Its node is unreachable, and its shard is complete without it or was given up. The Pod gets
-    /// some seconds to terminate properly.
+    /// The node is unreachable, and its shard is either complete without it or was given up. The Pod
+    /// gets a grace period of a few seconds.
     Unresponsive,
-    /// Its node is a retired replica, and its primary still sends every write to this number of
-    /// others.
+    /// The node is a retired replica, and its primary still has enough other replicas online.
     Retired {
         /// Number of other replicas that must be online.
         others: u16,
     },
-    /// Its node is a replica, and its primary still sends every write to this number of others.
+    /// The node is a replica, and its primary still has enough other replicas online.
     Replaced {
         /// Number of other replicas that must be online.
         others: u16,

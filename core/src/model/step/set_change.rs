@@ -13,14 +13,14 @@ pub type NodeSettings = (Target, BTreeMap<String, String>);
 /// A change to one shard's set. The fields are in the order in which they take effect.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct SetChange {
-    /// What the API server must still have.
+    /// The record that must still be in the status for the change to apply.
     pub from: Option<InSyncSet>,
     /// Settings that satisfy both the old and the new set.
     pub tighten: Vec<NodeSettings>,
     /// The node that must still be the primary. Otherwise, a replica could be dropped for having lost a
     /// primary that has just crashed.
     pub primary: Option<Target>,
-    /// The replicas that must have caught up with it.
+    /// The replicas that must have caught up with the primary.
     pub joining: Vec<Target>,
     /// The new record.
     pub to: Option<InSyncSet>,
@@ -32,7 +32,7 @@ pub struct SetChange {
 pub type SetChanges = BTreeMap<Shard, SetChange>;
 
 impl SetChange {
-    /// Puts the new record among these.
+    /// Updates the shard's entry in `sets` to the new record.
     pub fn apply_to(&self, sets: &mut InSyncSets, shard: Shard) {
         match &self.to {
             Some(set) => sets.insert(shard, set.clone()),
