@@ -1,5 +1,5 @@
-//! The command line of the `ledger` program: starts a write checker, waits for its end, prints the
-//! report and sets the exit code.
+//! The `ledger` CLI: runs a write checker until it is stopped, prints the report and sets the exit
+//! code.
 
 use std::fmt::Write as _;
 use std::io::{IsTerminal as _, Write as _};
@@ -22,7 +22,7 @@ use crate::{LaneKind, Limits, Options, WriteChecker, WriteCheckerHandle, WriteRe
 /// The exit code of a run that exceeds a limit. Exit code 1 means that the write checker could not
 /// run.
 const LIMIT_BROKEN: u8 = 3;
-/// One year: a run without `--duration` lasts until it is stopped.
+/// One year, which stands in for "until stopped" when `--duration` is not set.
 const ENDLESS: Duration = Duration::from_hours(24 * 365);
 
 /// Writes to every part of a Valkey cluster and reports lost acknowledged writes, the longest gap,
@@ -96,7 +96,7 @@ fn duration(text: &str) -> Result<Duration, String> {
 }
 
 impl Cli {
-    /// Runs the program until it ends.
+    /// Runs the write checker to completion and returns the exit code.
     ///
     /// # Errors
     /// If the write checker could not run or its report could not be written.
@@ -195,7 +195,7 @@ async fn any_signal(signals: &mut [Signal; 2]) {
     }
 }
 
-/// Returns the next line of standard input. Waits forever if standard input is not read.
+/// Returns the next line of standard input. Never completes if `--stdin` is off or the input is closed.
 async fn next_line(commands: &mut Option<Lines<BufReader<Stdin>>>) -> Option<String> {
     match commands {
         Some(lines) => lines.next_line().await.ok().flatten(),
@@ -222,7 +222,7 @@ fn print_flowing(name: &str, result: Result<()>) {
     }
 }
 
-/// Prints the status line, which is overwritten every second. Only on a terminal.
+/// Updates the status line in place, if stderr is a terminal.
 fn print_status(handle: &WriteCheckerHandle) {
     if !std::io::stderr().is_terminal() {
         return;
@@ -236,7 +236,7 @@ fn print_status(handle: &WriteCheckerHandle) {
         let _ = write!(line, ", {} lanes have lost writes", plain.regressed);
     }
     eprint!("\r\x1b[K{line}");
-    // A missing status line does no harm.
+    // The status line is best effort.
     let _ = std::io::stderr().flush();
 }
 

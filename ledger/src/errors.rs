@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::resp::Fault;
 
-/// How many different messages of the kind `other` are kept.
+/// Maximum number of distinct messages kept for [`ErrorKind::Other`].
 const MAX_SENTENCES: usize = 8;
 
 /// The reason why a write was not acknowledged.
@@ -15,11 +15,11 @@ const MAX_SENTENCES: usize = 8;
 pub enum ErrorKind {
     /// Another node owns the slot; the write is sent again there. A redirect, not a failure.
     Moved,
-    /// The slot is in migration; the write is sent to the target. A redirect, not a failure.
+    /// The slot is migrating, and the write is resent to the target. A redirect, not a failure.
     Ask,
     /// The cluster, or this slot, is not available.
     ClusterDown,
-    /// The slot is in migration, and the node does not have all keys of the command.
+    /// The slot is migrating, and the node has only some of the command's keys.
     TryAgain,
     /// The node is loading its data set.
     Loading,
@@ -35,8 +35,7 @@ pub enum ErrorKind {
     Other,
 }
 
-/// The first word of the error that the write checker creates if too few replicas confirmed a write
-/// in time.
+/// The code of the synthetic error for a write that too few replicas confirmed in time.
 pub(crate) const UNCONFIRMED: &str = "UNCONFIRMED";
 
 impl ErrorKind {
@@ -45,7 +44,7 @@ impl ErrorKind {
         matches!(self, Self::Moved | Self::Ask)
     }
 
-    /// Returns the kind of an error reply, by its first word.
+    /// Classifies an error reply by its first word.
     pub fn of_reply(text: &str) -> Self {
         match text.split(' ').next().unwrap_or_default() {
             "MOVED" => Self::Moved,
@@ -58,7 +57,7 @@ impl ErrorKind {
         }
     }
 
-    /// Returns the kind of a command without a reply.
+    /// Classifies a connection-level failure.
     pub fn of_fault(fault: &Fault) -> Self {
         match fault {
             Fault::Refused => Self::Refused,
@@ -69,12 +68,12 @@ impl ErrorKind {
     }
 }
 
-/// Errors by kind, and the messages of the kind `other`.
+/// Error counts by kind, with sample messages for [`ErrorKind::Other`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Errors {
     /// The number of errors of each kind.
     pub by_kind: BTreeMap<ErrorKind, u64>,
-    /// Different messages of the kind `other`, the first eight.
+    /// The first eight distinct messages for [`ErrorKind::Other`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub sentences: BTreeSet<String>,
 }
@@ -88,7 +87,7 @@ impl Errors {
         }
     }
 
-    /// Adds the errors of another lane.
+    /// Merges in another lane's errors.
     pub fn merge(&mut self, other: &Self) {
         for (kind, count) in &other.by_kind {
             *self.by_kind.entry(*kind).or_default() += count;
@@ -110,7 +109,7 @@ impl Errors {
         self.by_kind.iter().filter(|(kind, _)| !kind.is_redirect()).map(|(_, count)| count).sum()
     }
 
-    /// Returns a short text, such as `MOVED 1, timeout 2` or `none`.
+    /// Returns a short summary, such as `MOVED 1, timeout 2` or `none`.
     pub fn summary(&self) -> String {
         let parts: Vec<_> =
             self.by_kind.iter().map(|(kind, count)| format!("{} {count}", kind.name())).collect();

@@ -1,4 +1,5 @@
-//! Starts all lanes together, waits for their progress, stops them and reads the counters back.
+//! The write checker's lifecycle: starting the lanes, waiting for progress, stopping, and reading the
+//! counters back.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -24,17 +25,17 @@ use crate::writers::router::{Router, Routes};
 
 /// How long to wait for the first slot map from a seed.
 const FIRST_ANSWER: Duration = Duration::from_secs(10);
-/// The time-out of [`WriteCheckerHandle::wait_flowing`].
+/// Timeout for [`WriteCheckerHandle::wait_flowing`].
 const FLOWING: Duration = Duration::from_secs(30);
-/// The pause between two reads of the progress counters.
+/// Interval at which the progress counters are polled.
 const POLL: Duration = Duration::from_millis(2);
 
 /// See [`WriteChecker::start`].
 #[derive(Debug)]
 pub struct WriteChecker;
 
-/// A running write checker. If it is dropped without [`WriteCheckerHandle::stop`], its lanes end
-/// and no counter is read back.
+/// A running write checker. Dropping it without calling [`WriteCheckerHandle::stop`] cancels the lanes
+/// and skips the read-back.
 pub struct WriteCheckerHandle {
     options: Options,
     run: String,
@@ -54,8 +55,8 @@ impl WriteChecker {
     /// Starts all lanes as soon as a seed has returned a slot map.
     ///
     /// # Errors
-    /// If the options are invalid, or no seed returns a slot map within 10 s and the time for a
-    /// tunnel. The error contains the last failure.
+    /// If the options are invalid, or no seed returns a slot map within 10 s plus the tunnel setup
+    /// time. The error contains the last failure.
     pub async fn start(options: Options) -> Result<WriteCheckerHandle> {
         options.check()?;
         let directory = Directory(options.address_map.clone());
@@ -122,8 +123,8 @@ impl WriteCheckerHandle {
         Ok(())
     }
 
-    /// Creates the recorder of a lane, and returns when its first write is due. The first writes of
-    /// lanes of a kind are spread over one interval.
+    /// Creates a lane's recorder and returns it with the time of the lane's first write. Lanes of the
+    /// same kind are staggered across one write interval.
     fn start_recorder(&mut self, lane: &Lane, count: u16) -> Result<(Recorder, Instant)> {
         let interval = self.options.interval();
         let phase = interval * u32::from(lane.index) / u32::from(count.max(1));
@@ -135,7 +136,7 @@ impl WriteCheckerHandle {
         Ok((recorder, self.zero + phase))
     }
 
-    /// Records this moment in the report, under this name.
+    /// Adds a named timestamp to the report.
     pub fn mark(&self, name: &str) {
         let mark = Mark { name: name.to_owned(), at_ms: as_milliseconds(self.zero.elapsed()) };
         if let Ok(mut marks) = self.marks.lock() {
@@ -148,7 +149,7 @@ impl WriteCheckerHandle {
         self.zero.elapsed()
     }
 
-    /// Returns the progress of all lanes of a kind.
+    /// Returns the combined progress of all lanes of the given kind.
     pub fn counters(&self, kind: LaneKind) -> Counters {
         Counters::of(&self.lanes, kind)
     }
@@ -158,18 +159,20 @@ impl WriteCheckerHandle {
         self.lanes.iter().map(LaneCounters::from).collect()
     }
 
-    /// Waits until every plain lane has had a write acknowledged that was sent after this call.
+    /// Waits until every plain lane has completed a write that was sent after this call.
     ///
     /// # Errors
-    /// After 30 s and the time for a tunnel: the slots of the lanes without such a write.
+    /// If any lanes are still stalled after 30 s plus the tunnel setup time. The error lists their
+    /// slots.
     pub async fn wait_flowing(&self) -> Result<()> {
         self.wait_flowing_within(FLOWING + self.options.access.tunnel_setup).await
     }
 
-    /// [`WriteCheckerHandle::wait_flowing`] for the first writes, which a server must not refuse.
+    /// Like [`WriteCheckerHandle::wait_flowing`], but fails fast if the initial writes are rejected.
     ///
     /// # Errors
-    /// At once, with the error of a server that refuses a lane without an acknowledged write.
+    /// On timeout, or as soon as a server rejects a write on a lane that has not yet had a write
+    /// acknowledged.
     pub async fn wait_started(&self) -> Result<()> {
         let refused = async {
             loop {
@@ -185,10 +188,10 @@ impl WriteCheckerHandle {
         }
     }
 
-    /// [`WriteCheckerHandle::wait_flowing`] with another time-out.
+    /// Like [`WriteCheckerHandle::wait_flowing`], with a custom timeout.
     ///
     /// # Errors
-    /// After `limit`: the slots of the lanes without such a write.
+    /// If any lanes are still stalled after `limit`. The error lists their slots.
     pub async fn wait_flowing_within(&self, limit: Duration) -> Result<()> {
         let plain = || self.lanes.iter().filter(|live| live.lane.kind == LaneKind::Plain);
         // Wait for two more writes: the first may have been sent before this call.
@@ -212,7 +215,7 @@ impl WriteCheckerHandle {
     /// and returns the report.
     ///
     /// # Errors
-    /// If the task of a lane panicked.
+    /// If a lane's task panicked.
     pub async fn stop(mut self) -> Result<WriteReport> {
         self.stop.cancel();
         let duration_ms = as_milliseconds(self.zero.elapsed());

@@ -1,13 +1,12 @@
-//! Computes the result of one lane: acknowledged writes, lost writes and gaps. No input or output:
-//! the caller passes each event with its time.
+//! Computes one lane's acknowledged writes, lost writes and gaps. Performs no I/O: the caller passes in
+//! timestamped events.
 //!
-//! A lane increments counters, one write at a time. Each connection has its own field, so that at
-//! most the last write of a field has an unknown outcome. Replication and failover preserve a
-//! prefix of the writes of a node.
+//! A lane increments counters in a hash, one write at a time. Each connection has its own field, so
+//! only the last write to a field can have an unknown outcome. Replication and failover always preserve
+//! a prefix of a node's writes.
 //!
-//! If a counter is lower than its last acknowledged value, the difference is therefore the exact
-//! number of lost writes. A write that was applied without an acknowledgement cannot hide a lost
-//! write of another connection.
+//! If a counter is below its last acknowledged value, the difference is therefore the exact number of
+//! lost writes. A write that was applied but not acknowledged cannot mask a loss on another connection.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,29 +15,28 @@ use hdrhistogram::{CreationError, Histogram};
 
 use crate::errors::{ErrorKind, Errors};
 
-/// How many gaps are kept individually. Further gaps only count for the number and the longest.
+/// Maximum number of gaps stored. Later gaps only update the gap count and the longest gap.
 const MAX_GAPS: usize = 10_000;
-/// The longest latency that is measured, in microseconds: one hour.
+/// The latency histogram's upper bound, in microseconds (one hour).
 const MAX_LATENCY: u64 = 3_600_000_000;
 
-/// A gap in the acknowledged writes of a lane. Times are offsets from the start of the write
-/// checker.
+/// A gap in a lane's acknowledged writes. Times are relative to the start of the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Gap {
     /// When the last write before the gap was acknowledged.
     pub start: Duration,
-    /// The time until the next acknowledged write, minus the interval of the lane.
+    /// The time until the next acknowledged write, minus the write interval.
     pub length: Duration,
-    /// Whether the gap had not ended when the write checker stopped.
+    /// Whether the gap was still ongoing when the write checker stopped.
     pub open: bool,
-    /// The errors of the lane during the gap.
+    /// The errors that occurred during the gap.
     pub errors: Errors,
 }
 
 /// A counter that went backwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Regression {
-    /// When it was detected, since the start of the write checker.
+    /// When the regression was detected, relative to the start of the run.
     pub at: Duration,
     /// The last acknowledged value.
     pub acknowledged: u64,
@@ -46,7 +44,7 @@ pub(crate) struct Regression {
     pub found: u64,
 }
 
-/// The writes of one connection, which has its own field.
+/// Write statistics for one connection and its counter field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Segment {
     /// Acknowledged writes that the counter should still contain.
@@ -70,15 +68,15 @@ pub(crate) struct LaneRecord {
     last_ack: Duration,
     acked: u64,
     since_ack: Errors,
-    /// Whether the time until the first acknowledged write is a gap.
+    /// Whether the time before the first acknowledged write counts as a gap.
     pub counts_start: bool,
-    /// Gaps of at least the minimum length, the first ten thousand.
+    /// The first 10,000 gaps that reached the minimum length.
     pub gaps: Vec<Gap>,
-    /// The number of gaps of at least the minimum length.
+    /// The number of gaps that reached the minimum length.
     pub gap_count: u64,
     /// The longest gap, even if it is below the minimum length.
     pub longest_gap: Duration,
-    /// All errors of the lane.
+    /// All errors on the lane.
     pub errors: Errors,
     /// Counters that went backwards during the run.
     pub regressions: Vec<Regression>,
@@ -88,29 +86,29 @@ pub(crate) struct LaneRecord {
     pub per_second: Vec<u64>,
 }
 
-/// The sums of a lane after the read-back.
+/// A lane's totals after the read-back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LaneSums {
     /// Acknowledged writes.
     pub acked: u64,
     /// Acknowledged writes that are proven to be lost.
     pub lost: u64,
-    /// The upper bound of the lost writes. Higher than `lost` only if a counter that lost writes
-    /// also has a write with an unknown outcome.
+    /// An upper bound on the lost writes. It exceeds `lost` only if a counter that lost writes also has
+    /// a write with an unknown outcome.
     pub lost_at_most: u64,
-    /// Writes that were applied without an acknowledgement (a time-out, a broken connection). Not a
-    /// loss.
+    /// Writes that were applied but not acknowledged, due to a timeout or broken connection. They do
+    /// not count as lost.
     pub unacknowledged: u64,
     /// Writes without a reply, applied or not.
     pub uncertain: u64,
 }
 
 impl LaneRecord {
-    /// Creates a record that begins at `start`, an offset from the start of the write checker.
-    /// Writes are due every `interval`; gaps shorter than `floor` are not kept.
+    /// Creates a record that begins at `start`, relative to the start of the run. Writes are due every
+    /// `interval`, and gaps shorter than `floor` are not stored.
     ///
     /// # Errors
-    /// If the histogram cannot be created. Its bounds are constants.
+    /// If the histogram cannot be created, which its constant bounds rule out.
     pub(crate) fn new(start: Duration, interval: Duration, floor: Duration) -> Result<Self, CreationError> {
         Ok(Self {
             interval,
@@ -130,8 +128,8 @@ impl LaneRecord {
         })
     }
 
-    /// Records that the counter of connection `field` was acknowledged with `value` at `at`,
-    /// `latency` after the first attempt.
+    /// Records an acknowledged write that raised counter `field` to `value`. `latency` is measured from
+    /// the first attempt.
     pub(crate) fn acknowledged(&mut self, field: u32, value: u64, at: Duration, latency: Duration) {
         if self.acked == 0 && !self.counts_start {
             self.last_ack = at;
@@ -153,8 +151,7 @@ impl LaneRecord {
         segment.last = value;
     }
 
-    /// Records a failed write. `sent` is the connection on which it may have been applied
-    /// nevertheless.
+    /// Records a failed write. If it may still have been applied, `sent` is its counter field.
     pub(crate) fn failed(&mut self, kind: ErrorKind, sentence: &str, sent: Option<u32>) {
         self.errors.add(kind, sentence);
         self.since_ack.add(kind, sentence);
@@ -163,8 +160,8 @@ impl LaneRecord {
         }
     }
 
-    /// Records that the counter of an earlier connection was read during the run, and detects lost
-    /// writes. They are only counted as lost at the read-back.
+    /// Records a mid-run read of an earlier connection's counter, and flags a regression if it went
+    /// backwards. The writes are not counted as lost until the final read-back.
     pub(crate) fn glimpsed(&mut self, field: u32, found: u64, at: Duration) {
         if let Some(acknowledged) =
             self.segments.get(&field).map(|segment| segment.last).filter(|last| found < *last)
@@ -178,8 +175,8 @@ impl LaneRecord {
         self.close_gap(at, true);
     }
 
-    /// Compares the final values of all counters with the acknowledged ones. A missing counter has
-    /// the value 0.
+    /// Compares each counter's final value with its last acknowledged value. A missing counter is
+    /// treated as 0.
     pub(crate) fn read_back(&mut self, counters: &BTreeMap<u32, u64>) {
         for (field, segment) in &mut self.segments {
             let found = counters.get(field).copied().unwrap_or_default();
@@ -192,7 +189,7 @@ impl LaneRecord {
         }
     }
 
-    /// Returns the sums over all connections.
+    /// Returns the totals across all connections.
     pub(crate) fn balance(&self) -> LaneSums {
         let mut balance = LaneSums { acked: self.acked, ..LaneSums::default() };
         for segment in self.segments.values() {

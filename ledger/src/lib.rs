@@ -1,11 +1,11 @@
-//! The write ledger: writes to every part of a Valkey cluster and afterwards reports which
-//! acknowledged writes were lost.
+//! The write checker: writes to every shard of a Valkey cluster, then reports which acknowledged writes
+//! were lost.
 //!
 //! It writes counters under its own keys, reads them back and removes them; it changes nothing else
 //! in the cluster. A *lane* is one sequence of writes to one key:
 //!
-//! * *Plain* lanes have their own routing, with short time-outs and without the hidden retries of a
-//!   library. The limits apply to them.
+//! * *Plain* lanes do their own routing, with short timeouts and no hidden retries. All [`Limits`]
+//!   apply to them.
 //! * *Client* lanes use a client library and show what an application sees. Only their lost writes
 //!   count towards the limits.
 //!

@@ -1,4 +1,4 @@
-//! Durations as the reports have them.
+//! Converts between durations and the fractional milliseconds used in reports.
 
 use std::time::Duration;
 

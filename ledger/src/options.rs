@@ -1,4 +1,4 @@
-//! The options of a ledger: defaults and validation.
+//! Write checker options, with their defaults and validation.
 
 use std::time::Duration;
 
@@ -7,18 +7,17 @@ use anyhow::{Result, ensure};
 use crate::resp::{Access, SLOTS, tag_for};
 use crate::topology::AddressMap;
 
-/// Returns the number of client lanes beside the plain lanes of a scenario. Two are enough to show
-/// what an application sees, and take little CPU time from the plain lanes. None if a write
-/// must reach replicas, because the library does not wait for them.
+/// Returns how many client lanes a scenario should run. Two are enough to show what an application
+/// sees, without taking much CPU from the plain lanes. Returns zero if writes need replica
+/// confirmation, which the library does not wait for.
 pub fn client_lanes(copies: u16) -> u16 {
     if copies == 0 { 2 } else { 0 }
 }
 
-/// The options of a write checker. [`Options::new`] sets the defaults.
+/// Write checker options. [`Options::new`] sets the defaults.
 #[derive(Clone)]
 pub struct Options {
-    /// The first nodes to connect to, as `host:port`. Names are resolved, and all addresses of a
-    /// name are used.
+    /// Seed nodes, as `host:port`. If a name resolves to several addresses, all of them are used.
     pub seeds: Vec<String>,
     /// How to connect and log in to the nodes.
     pub access: Access,
@@ -32,26 +31,26 @@ pub struct Options {
     /// Writes per second on each lane. The default of 250 is one write every 4 ms, which is the
     /// resolution of gaps.
     pub rate: f64,
-    /// How many replicas must have a write before it counts as acknowledged (`WAIT`). With 0, the
-    /// reply of the primary is enough. With 1, an acknowledged write is on two nodes, and is lost
-    /// only if both are.
+    /// How many replicas must confirm a write (`WAIT`) before it counts as acknowledged. With 0, the
+    /// primary's reply is enough. With 1, an acknowledged write is on two nodes and is only lost if
+    /// both fail.
     pub copies: u16,
     /// The connection and command timeout for plain lanes.
     pub timeout: Duration,
     /// Gaps shorter than this are not listed.
     pub floor: Duration,
-    /// The time-out for reading the counters back at the end.
+    /// The timeout for reading the counters back at the end.
     pub read_back_within: Duration,
     /// Whether to leave the counters in the cluster.
     pub keep_keys: bool,
-    /// The beginning of each key, for users that may write only some keys. It must not contain `{`,
-    /// which would begin a hash tag.
+    /// A prefix for all keys, for users whose ACL restricts key patterns. It must not contain `{`,
+    /// which would start a hash tag.
     pub key_prefix: String,
-    /// Whether the time until the first acknowledged write of a lane counts as a gap.
+    /// Whether the time before a lane's first acknowledged write counts as a gap.
     pub counts_start: bool,
 }
 
-/// The limits that a successful run must keep.
+/// The limits that a run must stay within to succeed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     /// The longest gap allowed on a plain lane.
@@ -83,7 +82,7 @@ impl Options {
     }
 
     /// # Errors
-    /// If an option is invalid: a sentence with a valid alternative.
+    /// If an option is invalid. The error explains how to fix it.
     pub fn check(&self) -> Result<()> {
         ensure!(!self.seeds.is_empty(), "no seeds: specify at least one node as host:port");
         for seed in &self.seeds {
@@ -107,7 +106,7 @@ impl Options {
         Ok(())
     }
 
-    /// Returns the time between two writes of one lane.
+    /// Returns the interval between a lane's writes.
     pub(crate) fn interval(&self) -> Duration {
         Duration::from_secs_f64(1.0 / self.rate)
     }
@@ -117,13 +116,13 @@ impl Options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LaneKind {
-    /// Uses the routing of the write checker. The limits apply to it.
+    /// Uses the write checker's own routing. All limits apply.
     Plain,
     /// Uses a client library.
     Client,
 }
 
-/// The key of a lane, and its slot.
+/// A lane's key and slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Lane {
     pub kind: LaneKind,
@@ -133,8 +132,8 @@ pub(crate) struct Lane {
 }
 
 impl Lane {
-    /// Returns `count` lanes, each in the middle of an equal part of the slots. The keys contain
-    /// `run` and are unique to it.
+    /// Divides the slots into `count` equal ranges and returns a lane for the middle of each. The keys
+    /// contain the run ID, so they are unique per run.
     pub(crate) fn spread(kind: LaneKind, count: u16, prefix: &str, run: &str) -> Vec<Self> {
         let name = match kind {
             LaneKind::Plain => "plain",

@@ -1,5 +1,4 @@
-//! Progress of running lanes: counters that a lane writes and that other tasks may read at any
-//! time.
+//! Live progress counters, which lanes update and other tasks may read at any time.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -18,8 +17,8 @@ pub(crate) struct AtomicCounters {
     failures: AtomicU64,
     regressed: AtomicBool,
     longest_gap_us: AtomicU64,
-    /// The first reply to a write that is an error without a kind of its own. A connection that
-    /// could not be opened is no refusal: the next attempt may succeed.
+    /// The first unclassified error for a write that was actually sent. Connection failures are
+    /// excluded, since they may be transient.
     refusal: OnceLock<String>,
 }
 
@@ -30,7 +29,7 @@ pub(crate) struct LiveLane {
     pub counters: Arc<AtomicCounters>,
 }
 
-/// The progress of all lanes of a kind.
+/// The combined progress of all lanes of one kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Acknowledged writes.
@@ -39,7 +38,7 @@ pub struct Counters {
     pub failures: u64,
     /// The number of lanes with a counter that went backwards.
     pub regressed: u64,
-    /// The longest gap that has ended.
+    /// The longest completed gap.
     pub longest_gap: Duration,
 }
 
@@ -48,15 +47,15 @@ pub struct Counters {
 pub struct LaneCounters {
     /// Plain or client.
     pub kind: LaneKind,
-    /// The slot that it writes to.
+    /// The slot that the lane writes to.
     pub slot: u16,
-    /// Its key.
+    /// The lane's key.
     pub key: String,
     /// Acknowledged writes.
     pub acked: u64,
 }
 
-/// Keeps the record of a lane and its progress counters up to date.
+/// Updates a lane's record and its progress counters together.
 pub(crate) struct Recorder {
     pub record: LaneRecord,
     counters: Arc<AtomicCounters>,
@@ -106,7 +105,7 @@ impl LiveLane {
         Self { lane, counters: Arc::default() }
     }
 
-    /// Returns why the lane was refused, as long as it has no acknowledged write.
+    /// Returns the first rejection, unless the lane has had a write acknowledged.
     pub(crate) fn first_refusal(&self) -> Option<&String> {
         self.counters.refusal.get().filter(|_| self.acked() == 0)
     }

@@ -1,5 +1,4 @@
-//! The report of a finished ledger: results per lane, sums, time windows, and the check against
-//! limits.
+//! The write checker's final report: per-lane results, totals, time windows and limit checks.
 
 use std::time::Duration;
 
@@ -12,7 +11,8 @@ use crate::milliseconds::{as_milliseconds, from_ms};
 use crate::options::{Lane, LaneKind, Limits};
 use crate::scheduling_delay::Control;
 
-/// The report of a run. All times are in milliseconds, as offsets from its start.
+/// The report for one run. Times are in milliseconds, and timestamps are relative to the start of the
+/// run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct WriteReport {
     /// The random id of this run, which is part of every key.
@@ -21,30 +21,30 @@ pub struct WriteReport {
     pub started: String,
     /// The duration of the run.
     pub duration_ms: f64,
-    /// The named moments of the run.
+    /// The marks set during the run.
     pub marks: Vec<Mark>,
-    /// The sums of the plain lanes, to which the limits apply.
+    /// Totals for the plain lanes, to which the limits apply.
     pub judged: Totals,
-    /// The sums of the client lanes, if there were any.
+    /// Totals for the client lanes, if there were any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<Totals>,
-    /// How long the write checker itself was not scheduled. This part of a gap says nothing about
-    /// the cluster.
+    /// The write checker's own scheduling delays, which lengthen gaps but are not caused by the
+    /// cluster.
     pub control: Control,
     /// The results of every lane.
     pub lanes: Vec<LaneReport>,
 }
 
-/// A named moment of the run.
+/// A named timestamp.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Mark {
-    /// Its name.
+    /// The mark's name.
     pub name: String,
     /// When it was set.
     pub at_ms: f64,
 }
 
-/// The sums of all lanes of one kind.
+/// Totals for all lanes of one kind.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Totals {
     /// The number of lanes.
@@ -53,15 +53,13 @@ pub struct Totals {
     pub acked: u64,
     /// Acknowledged writes that are proven to be lost.
     pub lost: u64,
-    /// The upper bound of the lost writes. A counter that lost writes may also contain one with an
-    /// unknown outcome.
+    /// An upper bound on the lost writes, since a write with an unknown outcome can mask a lost write.
     pub lost_at_most: u64,
     /// Writes that were applied without an acknowledgement. Not a loss.
     pub unacknowledged: u64,
     /// Writes without a reply, applied or not.
     pub uncertain: u64,
-    /// Acknowledged writes of lanes that could not be read back. It is unknown whether they are
-    /// lost.
+    /// Acknowledged writes on lanes that could not be read back. They may or may not be lost.
     pub unread: u64,
     /// The number of gaps.
     pub gaps: u64,
@@ -80,9 +78,9 @@ pub struct Totals {
 pub struct Latency {
     /// Median.
     pub p50_ms: f64,
-    /// 99 % of the writes are faster.
+    /// 99th percentile.
     pub p99_ms: f64,
-    /// 99.9 % of the writes are faster.
+    /// 99.9th percentile.
     pub p999_ms: f64,
     /// Maximum.
     pub max_ms: f64,
@@ -91,26 +89,26 @@ pub struct Latency {
 /// The results of one lane.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LaneReport {
-    /// Its number among the lanes of its kind, from 0.
+    /// The zero-based index among lanes of the same kind.
     pub lane: u16,
     /// Plain or client.
     pub kind: LaneKind,
-    /// The slot that it writes to.
+    /// The slot that the lane writes to.
     pub slot: u16,
-    /// Its key: a hash with one counter per connection.
+    /// The lane's key, which holds a hash with one counter per connection.
     pub key: String,
     /// Acknowledged writes.
     pub acked: u64,
     /// Acknowledged writes that are proven to be lost.
     pub lost: u64,
-    /// The upper bound of the lost writes.
+    /// An upper bound on the lost writes.
     pub lost_at_most: u64,
     /// Writes that were applied without an acknowledgement.
     pub unacknowledged: u64,
     /// Writes without a reply, applied or not.
     pub uncertain: u64,
-    /// The reason why its counters could not be read back. `lost` then only contains what was
-    /// detected during the run.
+    /// Why the counters could not be read back. If set, `lost` only covers losses detected during the
+    /// run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unread: Option<String>,
     /// The longest gap.
@@ -133,12 +131,12 @@ pub struct LaneReport {
 pub struct GapReport {
     /// When the last write before the gap was acknowledged.
     pub start_ms: f64,
-    /// The time until the next acknowledged write, minus the interval of the lane.
+    /// The time until the next acknowledged write, minus the write interval.
     pub length_ms: f64,
-    /// Whether the gap had not ended at the end of the run.
+    /// Whether the gap was still ongoing at the end of the run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub open: bool,
-    /// The errors of the lane during the gap.
+    /// The errors that occurred during the gap.
     pub errors: Errors,
 }
 
@@ -153,19 +151,19 @@ pub struct RegressionReport {
     pub found: u64,
 }
 
-/// The plain lanes between two moments.
+/// Gap statistics for the plain lanes within a time window.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Window {
-    /// The longest gap that overlaps the window, in milliseconds. Its whole length counts.
+    /// The full length of the longest gap that overlaps the window, in milliseconds.
     pub longest_gap_ms: f64,
     /// The number of gaps that overlap the window.
     pub gaps: usize,
 }
 
 impl WriteReport {
-    /// Returns the acknowledged writes that are proven to be lost, on any lane. The retries of a
-    /// client library can hide a lost write, but never cause a false one: the node had counted up
-    /// to every acknowledged value.
+    /// Returns the number of acknowledged writes proven lost, across all lanes. A client library's
+    /// retries can mask a loss but cannot cause a false positive, because the counter really did reach
+    /// every acknowledged value.
     pub fn lost(&self) -> u64 {
         self.judged.lost + self.client.as_ref().map_or(0, |client| client.lost)
     }
@@ -180,7 +178,7 @@ impl WriteReport {
         self.lanes.iter().filter(|lane| lane.kind == LaneKind::Plain)
     }
 
-    /// Returns when the first mark of this name was set, in milliseconds.
+    /// Returns the time of the first mark with this name, in milliseconds.
     pub fn mark_ms(&self, name: &str) -> Option<f64> {
         self.marks.iter().find(|mark| mark.name == name).map(|mark| mark.at_ms)
     }
@@ -194,8 +192,8 @@ impl WriteReport {
         Window { longest_gap_ms, gaps: gaps.len() }
     }
 
-    /// Returns the exceeded limits as sentences. Empty if all are kept. A limit for lost writes is
-    /// also exceeded if a plain lane could not be read back.
+    /// Returns a message for each exceeded limit. A plain lane that could not be read back counts as
+    /// exceeding the limit on lost writes.
     pub fn verdict(&self, limits: &Limits) -> Vec<String> {
         let mut broken = Vec::new();
         let judged = &self.judged;
@@ -227,14 +225,14 @@ impl WriteReport {
     }
 }
 
-/// A lane that has ended. It was read back unless `unread` gives a reason.
+/// A finished lane. `unread` holds the error if its read-back failed.
 pub(crate) struct EndedLane {
     pub lane: Lane,
     pub record: LaneRecord,
     pub unread: Option<String>,
 }
 
-/// Returns the sums of the lanes of one kind.
+/// Returns the totals for all lanes of one kind.
 pub(crate) fn lane_totals(lanes: &[EndedLane], kind: LaneKind) -> Totals {
     let mut totals = Totals::default();
     let mut latency: Option<Histogram<u64>> = None;

@@ -1,6 +1,6 @@
-//! Measures how long the write checker itself was not scheduled. A timer with the interval of a
-//! lane does nothing else: if it fires late, the process did not run, and no lane could write. This
-//! part of a gap is not caused by the cluster.
+//! Measures the write checker's own scheduling delays, using an idle timer that ticks at the write
+//! interval. A late tick means that the process was not running, so that part of a write gap is not the
+//! cluster's fault.
 
 use std::time::Duration;
 
@@ -10,22 +10,22 @@ use tokio_util::sync::CancellationToken;
 
 use crate::milliseconds::as_milliseconds;
 
-/// How many stalls are kept individually.
+/// Maximum number of stalls stored.
 const MAX_STALLS: usize = 1000;
 
-/// The scheduling delays of a run, measured without any node.
+/// A run's scheduling delays. This is a control measurement that involves no Valkey node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Control {
-    /// The longest time that the process did not run, minus the interval of a lane.
+    /// The longest time that the process did not run, minus the write interval.
     pub longest_stall_ms: f64,
-    /// The stalls of at least the minimum length, the first thousand.
+    /// The first 1,000 stalls that reached the minimum length.
     pub stalls: Vec<Stall>,
 }
 
-/// A time during which the process did not run.
+/// A period during which the process did not run.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Stall {
-    /// The last tick before it, since the start of the write checker.
+    /// The time of the last tick before the stall, relative to the start of the run.
     pub start_ms: f64,
     /// The delay of the next tick.
     pub length_ms: f64,
@@ -40,7 +40,8 @@ impl Control {
     }
 }
 
-/// Measures the delay of a tick every `every` from `zero` on, until `stop` is cancelled.
+/// Ticks at the interval `every` and records how late each tick is, until `stop` is cancelled.
+/// Timestamps are relative to `zero`.
 pub(crate) async fn measure_delay(
     zero: Instant,
     every: Duration,

@@ -1,4 +1,4 @@
-//! Formats a report as text: a table of lanes, a table of sums, and the longest gaps.
+//! Formats a report as text: per-lane results, totals and the longest gaps.
 
 use std::fmt::Write as _;
 
@@ -8,13 +8,13 @@ use tabled::settings::Style;
 use crate::options::LaneKind;
 use crate::report::{GapReport, LaneReport, Totals, WriteReport};
 
-/// Up to this number, all lanes are listed. Above it, only lanes with lost writes or errors.
+/// With more lanes than this, only lanes with lost writes or errors are listed.
 const ALL_LANES: usize = 24;
 /// How many gaps are listed.
 const GAPS: usize = 10;
 
 impl WriteReport {
-    /// Returns a readable summary of several lines.
+    /// Returns a human-readable, multi-line summary.
     pub fn summary(&self) -> String {
         let mut text = format!("{}\n{}\n", self.lane_table(), self.totals_table());
         for line in self.longest_gaps() {

@@ -1,9 +1,9 @@
-//! Finds the slot owners: asks reachable nodes for CLUSTER SLOTS and publishes the result to the
-//! lanes.
+//! Discovers the slot owners by polling reachable nodes with `CLUSTER SLOTS`, and publishes the result
+//! to the lanes.
 //!
-//! The result is only a hint for lanes that wait for an unreachable node; the redirects of the
-//! nodes decide. The reply of a single node is therefore published at once. An outdated hint costs
-//! one redirect.
+//! The result is only a hint for lanes that are stuck on an unreachable node, and redirects remain
+//! authoritative. Any single node's reply is therefore published immediately, since a stale hint only
+//! costs one redirect.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -19,14 +19,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::resp::{Access, Connection, Endpoint, SlotMap};
 
-/// The time between two rounds while all lanes make progress.
+/// The polling interval while all lanes are making progress.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The time between two rounds while a lane makes no progress. Below the resolution of the write
-/// checker, which is 5 ms.
+/// The polling interval while a lane is stalled. It is below the write checker's 5 ms resolution.
 const FAST_INTERVAL: Duration = Duration::from_millis(4);
-/// How many nodes are asked in one round. Nodes with a pending request are not asked again.
+/// Number of nodes queried per round. Nodes with a pending request are skipped.
 const ASKED_AT_ONCE: usize = 3;
-/// A node that is in no slot map and unreachable for this long is removed.
+/// How long a node that is no longer in the slot map may be unreachable before it is forgotten.
 const FORGET_AFTER: Duration = Duration::from_mins(1);
 
 /// Translates an announced endpoint into an address that is reachable from here.
@@ -57,14 +56,14 @@ pub(crate) struct Hint {
 }
 
 impl Hint {
-    /// Returns the address of the owner of this slot.
+    /// Returns the address of the slot's owner.
     pub(crate) fn owner(&self, slot: u16) -> Option<SocketAddr> {
         let (_, (last, addr)) = self.owners.range(..=slot).next_back()?;
         (*last >= slot).then_some(*addr)
     }
 }
 
-/// The number of lanes without progress.
+/// Counts the stalled lanes.
 #[derive(Debug, Default)]
 pub(crate) struct Trouble {
     lanes: AtomicUsize,
@@ -72,7 +71,7 @@ pub(crate) struct Trouble {
 }
 
 impl Trouble {
-    /// Counts one more lane without progress, until the guard is dropped.
+    /// Registers a stalled lane until the guard is dropped.
     pub(crate) fn enter(self: &Arc<Self>) -> TroubleGuard {
         if self.lanes.fetch_add(1, Ordering::Relaxed) == 0 {
             self.began.notify_one();
@@ -95,12 +94,13 @@ impl Drop for TroubleGuard {
     }
 }
 
-/// What lanes receive from the topology task, and send to it.
+/// The channels between the lanes and the topology task.
 #[derive(Clone, Debug)]
 pub(crate) struct Hints {
     pub current: watch::Receiver<Hint>,
     pub trouble: Arc<Trouble>,
-    /// Sends the targets of redirects: all nodes known before may be gone a moment later.
+    /// Reports redirect targets to the topology task, since all previously known nodes may be about to
+    /// disappear.
     pub redirects: mpsc::UnboundedSender<SocketAddr>,
 }
 
@@ -116,7 +116,7 @@ enum Finished {
     Resolved(BTreeSet<SocketAddr>),
 }
 
-/// The task that asks the nodes.
+/// The task that polls the nodes for the slot map.
 pub(crate) struct Topology {
     seeds: Vec<String>,
     access: Access,
@@ -134,7 +134,7 @@ pub(crate) struct Topology {
 }
 
 impl Topology {
-    /// Creates the task with these seeds (`host:port`, names are resolved). `limit` is the time-out
+    /// Creates the task with these seeds (`host:port`, names are resolved). `limit` is the timeout
     /// for each request.
     pub(crate) fn new(seeds: Vec<String>, access: Access, directory: Directory, limit: Duration) -> Self {
         Self {
@@ -154,18 +154,18 @@ impl Topology {
         }
     }
 
-    /// Returns what the lanes need.
+    /// Returns the lanes' end of the channels.
     pub(crate) fn hints(&self) -> Hints {
         let (trouble, redirects) = (Arc::clone(&self.trouble), self.redirects.0.clone());
         Hints { current: self.hints.subscribe(), trouble, redirects }
     }
 
-    /// Returns the error of the last request, for the message if there is never a reply.
+    /// Subscribes to the latest request error, which is reported if no seed ever replies.
     pub(crate) fn last_failure(&self) -> watch::Receiver<String> {
         self.last_failure.subscribe()
     }
 
-    /// Asks nodes until `stop` is cancelled.
+    /// Polls the nodes until `stop` is cancelled.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let trouble = Arc::clone(&self.trouble);
         let mut due = Instant::now();
@@ -255,7 +255,7 @@ impl Topology {
         }
     }
 
-    /// Adds these nodes. Returns whether one of them is new.
+    /// Adds the given nodes and returns whether any were new.
     fn learn(&mut self, addrs: &BTreeSet<SocketAddr>) -> bool {
         let before = self.known.len();
         for addr in addrs {

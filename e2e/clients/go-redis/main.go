@@ -1,8 +1,8 @@
-// Writes and reads keys of all shards through go-redis, and counts what an application notices.
+// Writes and reads keys on all shards using go-redis, and reports errors, delays and lost writes.
 //
-// HOST is the name for the first contact, CA the certificate authority in PEM format. VALKEY_USER
-// and VALKEY_PASSWORD are the login, if there is one. Each line of the input is answered with the
-// figures since the previous answer, as JSON. At the end of the input, every key is read once more.
+// HOST is the seed host name and CA is the CA certificate in PEM format. VALKEY_USER and
+// VALKEY_PASSWORD are optional credentials. For each line on stdin, prints the statistics since the
+// previous report as JSON. At EOF, reads every key back once more.
 package main
 
 import (
@@ -24,9 +24,9 @@ import (
 
 const (
 	lanes = 4
-	// Of each lane.
+	// Keys per lane (concurrent writer).
 	keys = 250
-	// Between two writes of a lane.
+	// Delay between a lane's writes.
 	pause = 20 * time.Millisecond
 )
 
@@ -99,7 +99,7 @@ func (l *load) check(key string, acknowledged map[string]string) {
 	}
 }
 
-// Repeats a command until it succeeds. Every error counts.
+// Retries a command until it succeeds, counting every error.
 func (l *load) untilDone(command func(context.Context) error) {
 	began := time.Now()
 	for err := command(context.Background()); err != nil; err = command(context.Background()) {

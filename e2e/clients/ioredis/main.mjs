@@ -1,16 +1,16 @@
-// Writes and reads keys of all shards through ioredis, and counts what an application notices.
+// Writes and reads keys on all shards using ioredis, and reports errors, delays and lost writes.
 //
-// HOST is the name for the first contact, CA the certificate authority in PEM format. VALKEY_USER
-// and VALKEY_PASSWORD are the login, if there is one. Each line of the input is answered with the
-// figures since the previous answer, as JSON. At the end of the input, every key is read once more.
+// HOST is the seed host name and CA is the CA certificate in PEM format. VALKEY_USER and
+// VALKEY_PASSWORD are optional credentials. For each line on stdin, prints the statistics since the
+// previous report as JSON. At EOF, reads every key back once more.
 
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster } from "ioredis";
 
 const LANES = 4;
-const KEYS = 250; // of each lane
-const PAUSE = 20; // milliseconds between two writes of a lane
+const KEYS = 250; // per lane (concurrent writer)
+const PAUSE = 20; // milliseconds between a lane's writes
 
 const client = new Cluster([{ host: process.env.HOST, port: 6379 }], {
   // Without this, the name of the Service is replaced by an address, which no certificate contains.
@@ -35,7 +35,7 @@ function clear() {
   figures = { writes: 0, lost: 0, longest_ms: 0, errors: {} };
 }
 
-// Repeats a command until it succeeds. Every error counts.
+// Retries a command until it succeeds, counting every error.
 async function untilDone(command) {
   const began = performance.now();
   for (;;) {

@@ -1,8 +1,8 @@
-"""Writes and reads keys of all shards through valkey-py, and counts what an application notices.
+"""Writes and reads keys on all shards using valkey-py, and reports errors, delays and lost writes.
 
-HOST is the name for the first contact, CA the certificate authority in PEM format. VALKEY_USER
-and VALKEY_PASSWORD are the login, if there is one. Each line of the input is answered with the
-figures since the previous answer, as JSON. At the end of the input, every key is read once more.
+HOST is the seed host name and CA is the CA certificate in PEM format. VALKEY_USER and
+VALKEY_PASSWORD are optional credentials. For each line on stdin, prints the statistics since the
+previous report as JSON. At EOF, reads every key back once more.
 """
 
 import asyncio
@@ -16,8 +16,8 @@ from itertools import count
 from valkey.asyncio import ValkeyCluster
 
 LANES = 4
-KEYS = 250  # of each lane
-PAUSE = 0.02  # seconds between two writes of a lane
+KEYS = 250  # per lane (concurrent writer)
+PAUSE = 0.02  # seconds between a lane's writes
 
 
 class Load:
@@ -44,7 +44,7 @@ class Load:
         self.errors = Counter()
 
     async def until_done(self, command, *arguments):
-        """Repeats a command until it succeeds. Every error counts."""
+        """Retries a command until it succeeds, counting every error."""
         began = time.monotonic()
         while True:
             try:

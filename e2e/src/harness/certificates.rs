@@ -111,7 +111,7 @@ impl Pki {
     /// does.
     ///
     /// # Errors
-    /// If the API server refuses the request.
+    /// If the API server rejects the request.
     pub(crate) async fn issue(&self, client: &Client, ca: &Ca) -> Result<()> {
         self.sign(client, ca, &request("valkey", &self.dns)?).await
     }
@@ -119,7 +119,7 @@ impl Pki {
     /// Like [`Pki::issue`], but uses the first CA and adds a DNS name.
     ///
     /// # Errors
-    /// If the API server refuses the request.
+    /// If the API server rejects the request.
     pub(crate) async fn issue_also_for(&self, client: &Client, name: &str) -> Result<()> {
         let names = [self.dns.as_slice(), &[name.to_owned()]].concat();
         self.sign(client, &self.first, &request("valkey", &names)?).await
@@ -128,7 +128,7 @@ impl Pki {
     /// Like [`Pki::issue`], but the certificate expires on the date `days` days from now.
     ///
     /// # Errors
-    /// If the API server refuses the request.
+    /// If the API server rejects the request.
     pub(crate) async fn issue_until(&self, client: &Client, ca: &Ca, days: i64) -> Result<()> {
         let end = Timestamp::now().to_zoned(TimeZone::UTC).date().checked_add(days.days())?;
         let mut request = request("valkey", &self.dns)?;
@@ -176,7 +176,7 @@ impl Pki {
     /// Writes these entries into the Secret.
     ///
     /// # Errors
-    /// If the API server refuses the request.
+    /// If the API server rejects the request.
     pub(crate) async fn write(&self, client: &Client, entries: Value) -> Result<()> {
         let body = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": self.secret },
             "type": "Opaque", "stringData": entries });
@@ -188,7 +188,7 @@ impl Pki {
     /// Deletes the Secret.
     ///
     /// # Errors
-    /// If the API server refuses the request.
+    /// If the API server rejects the request.
     pub(crate) async fn delete(&self, client: &Client) -> Result<()> {
         let api: Api<Secret> = Api::namespaced(client.clone(), &self.namespace);
         api.delete(&self.secret, &DeleteParams::default()).await?;

@@ -253,7 +253,7 @@ impl TestContext {
     /// Creates a cluster in a new namespace.
     ///
     /// # Errors
-    /// If the API server refuses it.
+    /// If the API server rejects it.
     pub async fn cluster(&self, spec: Value) -> Result<Cluster> {
         let namespace = self.namespace().await?;
         self.apply(&namespace, "demo", spec).await
@@ -262,7 +262,7 @@ impl TestContext {
     /// Applies a spec under this name, with TLS if the whole run uses it.
     ///
     /// # Errors
-    /// If the API server refuses the request.
+    /// If the API server rejects the request.
     pub async fn apply(&self, namespace: &str, name: &str, spec: Value) -> Result<Cluster> {
         self.create(namespace, name, spec, self.tls).await
     }

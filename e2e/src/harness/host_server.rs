@@ -53,7 +53,7 @@ impl HostServer {
 
 impl Drop for HostServer {
     fn drop(&mut self) {
-        // This fails if the process has already ended.
+        // This fails if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

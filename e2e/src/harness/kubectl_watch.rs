@@ -47,7 +47,7 @@ impl KubectlWatch {
     }
 
     fn stop(&mut self) {
-        // This fails if kubectl has already ended.
+        // This fails if kubectl has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

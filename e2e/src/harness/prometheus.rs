@@ -37,7 +37,7 @@ const SHORTEST_MS: u32 = 5000;
 const EVALUATIONS: &str = "1s";
 /// Timeout for new Pods to be scraped. Prometheus reloads its targets every 5 s.
 const FOUND: Duration = Duration::from_secs(30);
-/// Limit for a query.
+/// Timeout for a query.
 const ANSWER: Duration = Duration::from_secs(10);
 /// Timeout for the alert unit tests, which take 6 s on an idle machine.
 const TESTS: Duration = Duration::from_mins(3);
@@ -172,7 +172,7 @@ impl Prometheus {
 
 impl Drop for Prometheus {
     fn drop(&mut self) {
-        // This fails if the process has already ended.
+        // This fails if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

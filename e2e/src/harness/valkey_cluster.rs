@@ -59,7 +59,7 @@ impl Cluster {
     /// Issues a certificate. TLS is enabled the next time a spec is applied.
     ///
     /// # Errors
-    /// If the API server refuses the request.
+    /// If the API server rejects the request.
     pub(crate) async fn certify(&mut self) -> Result<()> {
         let pki = Pki::new(&self.namespace, &self.name)?;
         pki.issue(&self.client, pki.first()).await?;
@@ -85,7 +85,7 @@ impl Cluster {
     /// Applies a new spec, like `kubectl apply --server-side`.
     ///
     /// # Errors
-    /// If the API server refuses the request.
+    /// If the API server rejects the request.
     pub async fn change(&self, mut spec: Value) -> Result<()> {
         if let Some(pki) = &self.pki
             && let Some(spec) = spec.as_object_mut()

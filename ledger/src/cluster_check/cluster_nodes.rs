@@ -1,44 +1,45 @@
-//! Parses the reply of CLUSTER NODES: the view that one node has of all nodes.
+//! Parses `CLUSTER NODES` replies, which give one node's view of the cluster.
 
 use crate::resp::Endpoint;
 
-/// The reply of one node (the viewer) to CLUSTER NODES.
+/// The `CLUSTER NODES` reply from one node, called the viewer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
     /// One line per node that the viewer knows, itself included.
     pub lines: Vec<ViewLine>,
 }
 
-/// One line of a view.
+/// One node's entry in a view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ViewLine {
     /// The node's id.
     pub id: String,
-    /// The address that it announces; `None` if the viewer does not know it.
+    /// The node's announced address, or `None` if the viewer does not know it.
     pub place: Option<Endpoint>,
-    /// Whether the line is about the viewer itself.
+    /// Whether this entry describes the viewer itself.
     pub myself: bool,
-    /// Whether it is a primary, with or without slots.
+    /// Whether the node is a primary, with or without slots.
     pub primary: bool,
-    /// The id of its primary, for a replica.
+    /// For a replica, its primary's ID.
     pub replica_of: Option<String>,
-    /// The flags of the viewer for a problem with it: `fail?`, `fail`, `handshake`, `noaddr`.
+    /// The flags that indicate a problem: `fail?`, `fail`, `handshake` or `noaddr`.
     pub trouble: Vec<String>,
-    /// Its config epoch; for a replica, the one of its primary.
+    /// The node's config epoch. For a replica, this is its primary's epoch.
     pub epoch: u64,
-    /// Whether the link to it on the cluster bus is up.
+    /// Whether the viewer's cluster bus link to the node is up.
     pub linked: bool,
-    /// Its slots, as ranges, both ends inclusive.
+    /// The node's slots, as inclusive ranges.
     pub slots: Vec<(u16, u16)>,
-    /// Slots in migration, as printed: `[7->-id]`. Only in the viewer's own line.
+    /// Migrating or importing slots, verbatim, such as `[7->-id]`. Only the viewer's own entry has
+    /// them.
     pub open: Vec<String>,
 }
 
 impl View {
-    /// Parses the reply of CLUSTER NODES.
+    /// Parses a `CLUSTER NODES` reply.
     ///
     /// # Errors
-    /// The first line that cannot be parsed.
+    /// If a line cannot be parsed. The error quotes the first such line.
     pub fn read(text: &str) -> Result<Self, String> {
         let lines = text.lines().filter(|line| !line.trim().is_empty());
         let lines =
@@ -51,7 +52,7 @@ impl View {
         self.lines.iter().find(|line| line.myself)
     }
 
-    /// Returns the line about this node.
+    /// Returns the entry for the given node ID.
     pub fn of(&self, id: &str) -> Option<&ViewLine> {
         self.lines.iter().find(|line| line.id == id)
     }
@@ -90,7 +91,7 @@ impl ViewLine {
         })
     }
 
-    /// Returns the number of slots that it owns.
+    /// Returns the number of slots that the node owns.
     pub fn slot_count(&self) -> usize {
         self.slots.iter().map(|(first, last)| usize::from(last.saturating_sub(*first)) + 1).sum()
     }
@@ -100,8 +101,8 @@ impl ViewLine {
 mod tests {
     use super::*;
 
-    /// From a cluster of Valkey 9.1.2 with 3 primaries and 3 replicas. The third primary was
-    /// killed, and one slot is in migration.
+    /// From a Valkey 9.1.2 cluster with 3 primaries and 3 replicas. The third primary was killed, and
+    /// one slot is migrating.
     const TEXT: &str = "\
 9e0f86d4 127.0.1.1:7000@17000,,shard-id=aa myself,master - 0 0 1 connected 0-5459 5460 [5460->-77a1]
 77a1 127.0.1.2:7000@17000,host-2 master - 0 1700000000 2 connected 5461-10922

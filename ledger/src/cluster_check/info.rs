@@ -1,17 +1,17 @@
-//! Parses the replies of INFO and CLUSTER INFO: replication, loading and the state of the cluster.
+//! Parses the replication, loading and cluster state from `INFO` and `CLUSTER INFO` replies.
 
 use std::collections::BTreeMap;
 
-/// A replica as its primary lists it.
+/// A replica's entry in its primary's `INFO replication`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// The address that it replicates from.
+    /// The replica's IP, as seen by the primary.
     pub ip: String,
-    /// Its client port.
+    /// The replica's client port.
     pub port: u16,
-    /// `online` as soon as it has the data set.
+    /// The replication state, which is `online` once the initial sync is complete.
     pub state: String,
-    /// The replication offset that it has acknowledged.
+    /// The last replication offset that the replica acknowledged.
     pub offset: u64,
 }
 
@@ -19,30 +19,30 @@ pub struct Listed {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "four independent facts, each one line of INFO")]
 pub struct Replication {
-    /// Whether it is a primary.
+    /// Whether the node is a primary.
     pub primary: bool,
-    /// The address of its primary, as the node reports it; `None` on a primary.
+    /// The host of the node's primary, or `None` on a primary.
     pub copies_from: Option<String>,
     /// Whether the link to its primary is up; false on a primary.
     pub link_up: bool,
-    /// Whether it is receiving a full copy.
+    /// Whether the node is receiving a full sync.
     pub syncing: bool,
-    /// Whether it is loading a data set, from its disk or from the network.
+    /// Whether the node is loading a data set from disk or the network.
     pub loading: bool,
-    /// The replicas that are connected to it.
+    /// The connected replicas.
     pub replicas: Vec<Listed>,
-    /// Its replication offset: the end of its own stream, or how far it has read that of its
-    /// primary.
+    /// The replication offset: how much of the stream a primary has written, or a replica has
+    /// processed.
     pub offset: u64,
 }
 
-/// Splits the reply of INFO or CLUSTER INFO into its `name:value` lines.
+/// Splits an `INFO` or `CLUSTER INFO` reply into its `name:value` fields.
 pub fn info_fields(text: &str) -> BTreeMap<&str, &str> {
     text.lines().filter_map(|line| line.trim_end().split_once(':')).collect()
 }
 
 impl Replication {
-    /// Parses the reply of `INFO replication persistence`.
+    /// Parses an `INFO replication persistence` reply.
     pub fn read(text: &str) -> Self {
         let lines = info_fields(text);
         let yes = |name: &str| lines.get(name).is_some_and(|value| *value != "0");
@@ -59,7 +59,7 @@ impl Replication {
         }
     }
 
-    /// Returns the reason why this replica is not in sync, as it reports it; `None` if it is.
+    /// Returns why this replica considers itself out of sync, or `None` if it is in sync.
     pub fn behind(&self) -> Option<&'static str> {
         match self {
             Self { primary: true, .. } => Some("reports that it is a primary"),

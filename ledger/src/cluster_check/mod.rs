@@ -1,9 +1,8 @@
 //! Cluster check: queries every node directly and reports whether the cluster is healthy, and which
 //! node has which role.
 //!
-//! Uses the replies of the nodes only: neither Kubernetes nor any code of the operator, not even
-//! its parsers. Tests can therefore compare the operator's view with an independent one. The check
-//! only reads.
+//! The check is read-only and relies solely on the nodes' replies. It uses neither Kubernetes nor any
+//! operator code, not even the parsers, so tests can verify the operator's view independently.
 
 mod cluster_nodes;
 mod info;
@@ -26,24 +25,24 @@ pub use crate::cluster_check::probe::{Answer, NodeFacts, Prober};
 pub use crate::cluster_check::redundancy_sampler::{History, Sample, Sampler, SamplerHandle, Second};
 pub use crate::cluster_check::verdict::{ClusterCheck, Expected, Replica, Shard};
 
-/// The time-out for one node in a single check.
+/// Per-node timeout in a single check.
 const ANSWER: Duration = Duration::from_millis(500);
-/// The pause between two checks while waiting.
+/// Delay between checks while waiting.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How many problems an error message lists.
 const NAMED: usize = 12;
 
 impl ClusterCheck {
-    /// Queries all nodes once. The time-out for each is 500 ms plus the slack of the connection.
+    /// Queries all nodes once, with a timeout of 500 ms plus [`Access::slack`].
     pub async fn run(access: &Access, nodes: &[SocketAddr]) -> Self {
         Self { seen: Prober::patient(access.clone()).ask(nodes).await }
     }
 
-    /// Repeats the check until there are no problems and everything is as expected. Also returns
-    /// how long that took.
+    /// Repeats the check until the cluster is healthy and matches `expected`. Also returns how long
+    /// that took.
     ///
     /// # Errors
-    /// After `limit`: the problems of the last check.
+    /// On timeout. The error lists the problems found by the last check.
     pub async fn wait(
         access: &Access,
         nodes: &[SocketAddr],

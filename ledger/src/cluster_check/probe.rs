@@ -1,5 +1,5 @@
-//! Queries all nodes at the same time, with a time-out for each, over connections that stay open.
-//! Only reads.
+//! Sends read-only queries to all nodes concurrently, over persistent connections and with a per-node
+//! timeout.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,24 +14,24 @@ use crate::resp::{Access, Connection, Fault, Reply};
 /// What one node reports about itself and the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeFacts {
-    /// The id of its shard, which a primary and its replicas share.
+    /// The shard ID, which a primary and its replicas share.
     pub shard: String,
-    /// Its view of all nodes.
+    /// The node's view of the cluster.
     pub view: View,
-    /// Whether it reports `cluster_state:ok`.
+    /// Whether the node reports `cluster_state:ok`.
     pub state_ok: bool,
-    /// Its view of its own replication.
+    /// The node's replication state.
     pub replication: Replication,
-    /// Its cluster-node-timeout in milliseconds; `None` if it may not be read.
+    /// `cluster-node-timeout` in milliseconds, or `None` without permission to read it.
     pub node_timeout_ms: Option<u64>,
 }
 
 /// The result of querying one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It answered all commands.
+    /// The node replied to all commands.
     Answered(Box<NodeFacts>),
-    /// It did not answer, for this reason.
+    /// The query failed for the given reason.
     Silent(String),
 }
 
@@ -44,18 +44,18 @@ pub struct Prober {
 }
 
 impl Prober {
-    /// Creates one that allows each node `limit` to connect and `limit` to reply.
+    /// Creates a prober that uses `limit` as both the connect timeout and the reply timeout.
     pub fn new(access: Access, limit: Duration) -> Self {
         Self { access, limit, connections: BTreeMap::new() }
     }
 
-    /// Creates one with the time-out of a single check: 500 ms plus the slack of the connection.
+    /// Creates a prober with the default timeout of 500 ms plus [`Access::slack`].
     pub fn patient(access: Access) -> Self {
         let limit = super::ANSWER + access.slack;
         Self::new(access, limit)
     }
 
-    /// Queries all nodes at the same time.
+    /// Queries all nodes concurrently.
     pub async fn ask(&mut self, nodes: &[SocketAddr]) -> BTreeMap<SocketAddr, Answer> {
         let mut kept = std::mem::take(&mut self.connections);
         let (access, limit) = (&self.access, self.limit);
@@ -88,8 +88,8 @@ async fn ask_one(
         match connection.pipeline(&COMMANDS, limit).await {
             Ok(replies) => return Ok((facts(&replies)?, connection)),
             Err(timeout @ Fault::Timeout(_)) => return Err(timeout.to_string()),
-            // A broken old connection says nothing about the node, which may have been replaced at
-            // the same address: connect again.
+            // Reconnect. The cached connection may only be broken because the node was replaced at the
+            // same address.
             Err(_) => {}
         }
     }

@@ -1,6 +1,5 @@
-//! Records the redundancy over time: checks all nodes at an interval in the background and keeps a
-//! summary of each check. An unreachable node does not delay the next check, which runs in
-//! parallel. Only reads.
+//! Records each shard's redundancy over time by running the read-only cluster check periodically in the
+//! background. Checks may overlap, so an unreachable node does not delay the next sample.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -20,40 +19,40 @@ use super::verdict::{ClusterCheck, short_id};
 use crate::AddressMap;
 use crate::resp::{Access, SLOTS};
 
-/// The time-out for one node.
+/// Per-node timeout.
 const ANSWER: Duration = Duration::from_millis(250);
-/// How many checks may run at the same time, so that one that waits for an unreachable node does
-/// not delay the next.
+/// Maximum number of concurrent checks. They overlap while waiting for an unreachable node.
 const MAX_PARALLEL: usize = 4;
 
 /// The summary of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sample {
-    /// When the check began, since the start of the sampler.
+    /// When the check began, relative to the sampler's start.
     pub at: Duration,
     /// Whether every node knew every other node, and all agreed.
     pub formed: bool,
-    /// The number of slots with exactly one owner that answered.
+    /// The number of slots with exactly one responsive owner.
     pub covered: usize,
-    /// The number of copies in sync, the primary included, of each shard with slots, by shard id.
+    /// The number of in-sync copies, including the primary, keyed by shard ID. Shards without slots are
+    /// omitted.
     pub copies: BTreeMap<String, usize>,
-    /// The number of problems, and the first of them.
+    /// The number of problems, and the first problem's description.
     pub problems: (usize, Option<String>),
 }
 
-/// All samples of a sampler.
+/// The samples collected during a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// The samples, ordered by time.
     pub samples: Vec<Sample>,
-    /// When the sampler was stopped, since its start.
+    /// When the sampler was stopped, relative to its start.
     pub end: Duration,
 }
 
-/// One second of a history.
+/// The worst values sampled during one second.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Second {
-    /// The number of the second, from 0.
+    /// Whole seconds since the start.
     pub second: u64,
     /// The lowest number of copies of each shard in this second.
     pub copies: BTreeMap<String, usize>,
@@ -78,12 +77,12 @@ pub struct SamplerHandle {
 }
 
 impl Sampler {
-    /// The usual time between the starts of two checks.
+    /// The default sampling interval.
     pub const INTERVAL: Duration = Duration::from_millis(100);
 
-    /// Starts to sample `nodes`. With `follow`, every node that one of them knows is sampled too,
-    /// because Pods come and go during a scenario. The map translates announced endpoints; those
-    /// without a translation are ignored.
+    /// Starts sampling `nodes`. If `follow` is set, peers discovered through `CLUSTER NODES` are
+    /// sampled too, since Pods come and go during a scenario. `follow` maps their announced endpoints
+    /// to addresses, and unmapped endpoints are ignored.
     pub fn start(
         access: Access,
         nodes: Vec<SocketAddr>,
@@ -117,7 +116,7 @@ impl Sampler {
 struct Work {
     access: Access,
     limit: Duration,
-    /// Probes that are not in use, with their open connections.
+    /// A pool of idle probers with their open connections.
     idle: Mutex<Vec<Prober>>,
     given: watch::Receiver<Vec<SocketAddr>>,
     follow: Option<AddressMap>,
@@ -156,8 +155,8 @@ impl Work {
         }
     }
 
-    /// Inserts the sample in order of time: a check that waited for an unreachable node ends after
-    /// later ones. Returns whether it is the newest.
+    /// Inserts a sample in chronological order and returns whether it is the newest. Checks finish out
+    /// of order when they wait for an unreachable node.
     fn keep(&self, sample: Sample) -> bool {
         let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         let place = samples.partition_point(|other| other.at <= sample.at);
@@ -177,7 +176,7 @@ impl Work {
 }
 
 impl SamplerHandle {
-    /// Replaces the nodes to sample. With `follow`, the nodes that they know are added.
+    /// Replaces the nodes to sample. With `follow`, their peers are sampled too.
     pub fn set_nodes(&self, nodes: Vec<SocketAddr>) {
         self.nodes.send_replace(nodes);
     }
@@ -187,7 +186,7 @@ impl SamplerHandle {
         self.latest.borrow().clone()
     }
 
-    /// Returns the time since the start, which is also the clock of the samples.
+    /// Returns the time since the start, on the same clock as the samples.
     pub fn elapsed(&self) -> Duration {
         self.zero.elapsed()
     }
@@ -195,7 +194,7 @@ impl SamplerHandle {
     /// Stops the sampler and returns its history.
     ///
     /// # Errors
-    /// If the task of the sampler panicked.
+    /// If the sampler task panicked.
     pub async fn stop(mut self) -> Result<History> {
         self.stop.cancel();
         (&mut self.task).await.context("the sampler died")?;
@@ -235,8 +234,8 @@ impl History {
         self.samples.iter().find(|sample| sample.formed && sample.covered == usize::from(SLOTS)).map(|s| s.at)
     }
 
-    /// Returns for how long each shard had fewer than `wanted` copies in sync, in total. Shards
-    /// that always had enough are left out. A sample is valid until the next one.
+    /// Returns the total time that each shard had fewer than `wanted` copies in sync, omitting shards
+    /// that always had enough. Each sample is assumed to hold until the next.
     pub fn below(&self, wanted: usize) -> BTreeMap<String, Duration> {
         let mut below = BTreeMap::new();
         for (sample, lasted) in self.lasting() {
@@ -264,8 +263,8 @@ impl History {
         longest
     }
 
-    /// Returns for how long at least one slot had no owner that answered, or several, after the
-    /// cluster was first formed.
+    /// Returns the total time after formation during which some slot did not have exactly one
+    /// responsive owner.
     pub fn uncovered(&self) -> Duration {
         let since = self.first_formed().unwrap_or(self.end);
         let holes =
@@ -273,7 +272,7 @@ impl History {
         holes.map(|(_, lasted)| lasted).sum()
     }
 
-    /// Returns the history by seconds. Seconds without a sample are left out.
+    /// Aggregates the history per second, omitting seconds without a sample.
     pub fn by_second(&self) -> Vec<Second> {
         let mut seconds: BTreeMap<u64, Second> = BTreeMap::new();
         for sample in &self.samples {
@@ -291,7 +290,7 @@ impl History {
         seconds.into_values().collect()
     }
 
-    /// Returns a table of the seconds. Consecutive equal seconds share a row.
+    /// Formats the per-second history as a table, merging consecutive identical rows.
     pub fn summary(&self) -> String {
         let mut builder = Builder::default();
         builder.push_record(["SECONDS", "FORMED", "SLOTS", "COPIES IN SYNC (fewest)"]);

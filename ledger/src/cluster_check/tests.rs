@@ -1,4 +1,4 @@
-//! Tests of the cluster check, on replies in the format of Valkey.
+//! Tests the cluster check against canned Valkey replies.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,8 +9,8 @@ fn addr(n: usize) -> SocketAddr {
     format!("127.0.1.{n}:7000").parse().unwrap()
 }
 
-/// Returns the line about node `n` of a cluster of 4, as seen by `viewer`. Nodes 1 and 2 are
-/// primaries, 3 and 4 their replicas.
+/// Returns node `n`'s `CLUSTER NODES` line as seen by `viewer`. Nodes 1 and 2 are primaries, and 3 and
+/// 4 are their replicas.
 fn line(n: usize, viewer: usize) -> String {
     let (role, slots) = match n {
         1 => ("master -", " 0-8191"),
@@ -59,7 +59,7 @@ fn problems(change: impl FnOnce(&mut BTreeMap<usize, NodeFacts>)) -> Vec<String>
     check(&nodes).problems()
 }
 
-/// Replaces text in the view of one node.
+/// Replaces text in one node's view.
 fn edit(nodes: &mut BTreeMap<usize, NodeFacts>, viewer: usize, from: &str, to: &str) {
     let text: String = (1..=4).map(|n| line(n, viewer)).collect();
     assert!(text.contains(from), "{text}");

@@ -1,5 +1,4 @@
-//! Evaluates the replies of all nodes: whether the cluster is healthy, and which node has which
-//! role.
+//! Evaluates the nodes' replies to determine the cluster's health and each node's role.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -9,7 +8,7 @@ use super::info::Listed;
 use super::probe::{Answer, NodeFacts};
 use crate::resp::{Endpoint, SLOTS};
 
-/// The replies of all nodes at one moment.
+/// A snapshot of all nodes' replies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterCheck {
     /// The result of querying each node.
@@ -19,44 +18,44 @@ pub struct ClusterCheck {
 /// A slot owner and its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shard {
-    /// The shard id, which a failover does not change. The node id of the owner if no node of the
-    /// shard answers.
+    /// The shard ID, which is stable across failovers. Falls back to the primary's node ID if the whole
+    /// shard is unresponsive.
     pub id: String,
-    /// The node id of the owner.
+    /// The primary's node ID.
     pub primary: String,
-    /// The address at which the owner was queried; `None` if it did not answer.
+    /// The address at which the primary was queried, or `None` if it is unresponsive.
     pub primary_addr: Option<SocketAddr>,
-    /// How many slots it owns.
+    /// The number of slots that the shard owns.
     pub slots: usize,
-    /// All replicas of the owner that answered.
+    /// The responsive replicas.
     pub replicas: Vec<Replica>,
 }
 
 /// A replica of a slot owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// Its node id.
+    /// The node ID.
     pub id: String,
-    /// The address at which it was queried.
+    /// The address at which the replica was queried.
     pub addr: SocketAddr,
-    /// Why it is not in sync; `None` if it is.
+    /// Why the replica is out of sync, or `None` if it is in sync.
     pub behind: Option<String>,
 }
 
-/// The expected shape of the cluster, in addition to being healthy.
+/// Expectations to check in addition to the cluster's health.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expected {
     /// The number of primaries with slots.
     pub shards: Option<usize>,
-    /// The number of replicas in sync of each shard.
+    /// The number of in-sync replicas per shard.
     pub replicas: Option<usize>,
     /// The value of cluster-node-timeout on every node, in milliseconds.
     pub node_timeout_ms: Option<u64>,
 }
 
 impl Shard {
-    /// Returns the number of copies that are up to date: the primary and its replicas in sync. Zero
-    /// if the primary did not answer, because it is then unknown what its replicas lack.
+    /// Counts the primary and its in-sync replicas. Returns zero if the primary is unresponsive,
+    /// because the replicas could then be missing writes.
     pub fn copies(&self) -> usize {
         if self.primary_addr.is_none() {
             return 0;
@@ -74,8 +73,8 @@ impl ClusterCheck {
         })
     }
 
-    /// Returns the slot owners with their replicas, sorted by shard id. An owner that did not
-    /// answer is taken from the views of the others.
+    /// Returns the shards that own slots, sorted by shard ID. Unresponsive primaries are inferred from
+    /// the other nodes' views.
     pub fn shards(&self) -> Vec<Shard> {
         let mut shards: BTreeMap<&str, Shard> = BTreeMap::new();
         for (addr, facts, me) in self.answered().filter(|(_, _, me)| me.primary && !me.slots.is_empty()) {
@@ -103,7 +102,8 @@ impl ClusterCheck {
         let followers =
             self.answered().filter(|(_, _, me)| me.replica_of.as_deref() == Some(owner.id.as_str()));
         let replicas = followers.map(|(addr, facts, me)| {
-            // A node that announces a Service replicates from the address at which it was asked.
+            // A node that announces a Service address still replicates from its Pod address, which is
+            // where we queried it.
             let asked = Endpoint { host: addr.ip().to_string(), port: addr.port() };
             let places = [me.place.as_ref(), Some(&asked)];
             let online =
@@ -121,8 +121,8 @@ impl ClusterCheck {
         self.owner_counts().into_iter().filter(|count| *count == 1).count()
     }
 
-    /// Returns for each slot how many nodes report it as their own. The sampler asks for this
-    /// several times in each check.
+    /// Returns the number of nodes that claim each slot. This must be cheap, since the sampler calls it
+    /// several times per check.
     fn owner_counts(&self) -> Vec<u16> {
         let mut counts = vec![0; usize::from(SLOTS)];
         for (first, last) in self.owners().flat_map(|(_, me)| &me.slots) {
@@ -136,13 +136,13 @@ impl ClusterCheck {
         self.answered().filter(|(_, _, me)| me.primary).map(|(addr, _, me)| (addr, me))
     }
 
-    /// Returns whether all nodes answered, know each other without problems, and agree on roles and
+    /// Returns whether all nodes are responsive, see each other as healthy, and agree on roles and
     /// slots.
     pub fn formed(&self) -> bool {
         !self.seen.is_empty() && self.unreachable().is_empty() && self.disagreements().is_empty()
     }
 
-    /// Returns all problems as sentences. Empty for a healthy cluster.
+    /// Returns a description of each problem. The list is empty for a healthy cluster.
     pub fn problems(&self) -> Vec<String> {
         let parts = [
             self.unreachable(),
@@ -265,8 +265,8 @@ impl ClusterCheck {
     }
 }
 
-/// Returns how the view that `viewer` has of the node at `addr` differs from what that node reports
-/// about itself.
+/// Compares `viewer`'s entry for the node at `addr` with that node's own entry, and returns the
+/// differences.
 fn differences(viewer: SocketAddr, addr: SocketAddr, line: &ViewLine, me: &ViewLine) -> Vec<String> {
     let mut differences = Vec::new();
     if !line.trouble.is_empty() {
@@ -291,9 +291,9 @@ fn differences(viewer: SocketAddr, addr: SocketAddr, line: &ViewLine, me: &ViewL
     differences
 }
 
-/// Returns whether the primary lists this replica as online. The port matters only if several
-/// replicas share an IP address: during a switch to TLS, the announced port depends on the
-/// connection that asks.
+/// Returns whether the primary lists this replica as online. Ports are only compared if several
+/// replicas share an IP, because during a switch to TLS the announced port depends on whether the
+/// querying connection uses TLS.
 fn is_online(place: Option<&Endpoint>, listed: &[Listed]) -> bool {
     let Some(place) = place else { return false };
     let here: Vec<_> = listed.iter().filter(|l| l.ip == place.host).collect();

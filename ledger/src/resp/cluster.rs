@@ -1,12 +1,11 @@
-//! Parses the replies of the cluster protocol: redirects and the slot map. Also computes the slot
-//! of a key.
+//! Cluster protocol support: redirects, the slot map and key hashing.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::parser::Reply;
 
-/// The number of hash slots of a cluster, fixed by the protocol.
+/// The number of hash slots, fixed by the protocol.
 pub const SLOTS: u16 = 16_384;
 
 /// An address that a node announces: a host, usually an IP address, and a port.
@@ -29,8 +28,8 @@ impl fmt::Display for Endpoint {
 }
 
 impl Endpoint {
-    /// Parses `host:port`. The last colon separates them, and brackets around an IPv6 address are
-    /// removed. An empty host stands for the node that sent the text, which is `said_by`.
+    /// Parses `host:port`, splitting at the last colon and stripping IPv6 brackets. An empty host
+    /// refers to the replying node, `said_by`.
     pub fn read(text: &str, said_by: &str) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -39,12 +38,12 @@ impl Endpoint {
     }
 }
 
-/// The redirect of an error reply.
+/// A `MOVED` or `ASK` redirect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Redirect {
     /// This node owns the slot now.
     Moved(Endpoint),
-    /// Only this command, after ASKING, goes to this node.
+    /// Retry just this command on the given node, preceded by `ASKING`.
     Ask(Endpoint),
 }
 
@@ -71,22 +70,22 @@ pub struct SlotRange {
     pub last: u16,
     /// The node that accepts writes.
     pub primary: Endpoint,
-    /// The other nodes of the shard.
+    /// The shard's replicas.
     pub replicas: Vec<Endpoint>,
 }
 
-/// The reply of one node to CLUSTER SLOTS, by first slot.
+/// One node's `CLUSTER SLOTS` reply, keyed by each range's first slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SlotMap {
     ranges: BTreeMap<u16, SlotRange>,
 }
 
 impl SlotMap {
-    /// Parses the reply of CLUSTER SLOTS. Rows without a usable primary are left out: a node that
-    /// has just started can know a slot owner without knowing its address.
+    /// Parses a `CLUSTER SLOTS` reply. Rows without a usable primary are skipped, since a newly started
+    /// node may know a slot's owner but not its address.
     ///
     /// # Errors
-    /// If the reply does not have the format of CLUSTER SLOTS.
+    /// If the reply is malformed.
     pub fn read(reply: &Reply, said_by: &str) -> Result<Self, String> {
         let rows = reply.items().ok_or_else(|| format!("CLUSTER SLOTS returned {reply:?}"))?;
         let mut ranges = BTreeMap::new();
@@ -108,7 +107,7 @@ impl SlotMap {
         (range.last >= slot).then_some(range)
     }
 
-    /// Returns all rows, by first slot.
+    /// Returns all rows in slot order.
     pub fn ranges(&self) -> impl Iterator<Item = &SlotRange> {
         self.ranges.values()
     }
@@ -137,8 +136,8 @@ pub fn key_slot(key: &str) -> u16 {
     crc16::State::<crc16::XMODEM>::calculate(hashed.as_bytes()) % SLOTS
 }
 
-/// Returns the smallest number, as text, that hashes to this slot. Takes about 16,000 attempts,
-/// which are a few milliseconds.
+/// Returns the smallest decimal number that hashes to this slot. The search takes about 16,000
+/// attempts, or a few milliseconds.
 pub fn tag_for(slot: u16) -> String {
     let wanted = slot % SLOTS;
     (0..=u32::MAX).map(|n| n.to_string()).find(|tag| key_slot(tag) == wanted).unwrap_or_default()
@@ -158,7 +157,7 @@ mod tests {
 
     #[test]
     fn slots_of_keys_are_those_of_the_specification() {
-        // The check value of appendix A of the cluster specification.
+        // The test vector from appendix A of the cluster specification.
         assert_eq!(crc16::State::<crc16::XMODEM>::calculate(b"123456789"), 0x31C3);
         assert_eq!(key_slot("123456789"), 0x31C3 % SLOTS);
         assert_eq!(key_slot("{user1000}.following"), key_slot("{user1000}.followers"));

@@ -1,4 +1,4 @@
-//! A connection to one node: sends commands in order, with a time-out for every wait. Sockets are
+//! A connection to one node: sends commands in order, with a timeout for every wait. Sockets are
 //! opened only through the given connector.
 
 use std::fmt;
@@ -14,9 +14,9 @@ use tokio::time::timeout;
 
 use super::parser::{Reply, encode_command, parse_reply};
 
-/// How long a port-forward may take to reach its node. It needs several requests to the API server,
-/// the kubelet and the container runtime. Callers that give up sooner and try again keep a busy API
-/// server from ever completing one.
+/// Timeout for a port-forward to reach its node, which takes several requests to the API server, the
+/// kubelet and the container runtime. With a shorter timeout and retries, a busy API server would never
+/// finish setting up any port-forward.
 const PORT_FORWARD_SETUP: Duration = Duration::from_secs(20);
 
 /// A byte stream to a node, over any transport.
@@ -57,7 +57,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// How to reach the nodes, and the credentials.
+/// Connection settings: how to reach the nodes and authenticate.
 #[derive(Clone)]
 pub struct Access {
     /// Opens the connections.
@@ -66,11 +66,10 @@ pub struct Access {
     pub relayed: bool,
     /// The user and password.
     pub credentials: Credentials,
-    /// The time that the connection itself can add to any reply: zero for a local socket, some
-    /// seconds through an API server. Callers add it to their time-outs.
+    /// Extra latency that the transport may add to any reply: zero for a local socket, or a few seconds
+    /// through an API server. Callers add it to their timeouts.
     pub slack: Duration,
-    /// The time that a tunnel may take to reach the node, in addition to the time-out of a connect.
-    /// Zero if the connector needs no tunnel.
+    /// Extra connect timeout for setting up a tunnel. Zero if the connector needs no tunnel.
     pub tunnel_setup: Duration,
 }
 
@@ -110,8 +109,7 @@ impl fmt::Debug for Access {
     }
 }
 
-/// The reason why a command got no reply. An error reply of the node is a [`Reply::Error`], not a
-/// fault.
+/// Why a command got no reply. An error reply from the node is a [`Reply::Error`], not a fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// Connection refused: no process listens on the port.
@@ -123,13 +121,13 @@ pub enum Fault {
     /// No reply in time.
     #[error("no reply within {0:?}")]
     Timeout(Duration),
-    /// The node refused the credentials.
+    /// The node rejected the credentials.
     #[error("authentication failed: {0}; check the user and password")]
     Denied(String),
     /// The received bytes are not RESP2.
     #[error("not a Valkey server: it sent {0}")]
     Protocol(String),
-    /// Any other error of the operating system.
+    /// Any other I/O error.
     #[error("{0}")]
     Other(String),
 }
@@ -147,7 +145,7 @@ impl From<io::Error> for Fault {
     }
 }
 
-/// An open connection after the login. Drop it after a fault: it cannot be used again.
+/// An open, authenticated connection. It cannot be reused after a fault.
 pub struct Connection {
     stream: Socket,
     received: Vec<u8>,
@@ -160,10 +158,10 @@ impl fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// Connects and logs in, within `limit` for both and the time for a tunnel.
+    /// Connects and authenticates, within a total of `limit` plus the tunnel setup time.
     ///
     /// # Errors
-    /// A [`Fault`]; `Denied` if the node refuses the credentials.
+    /// A [`Fault`]; `Denied` if the node rejects the credentials.
     pub async fn open(access: &Access, addr: SocketAddr, limit: Duration) -> Result<Self, Fault> {
         let limit = limit + access.tunnel_setup;
         timeout(limit, Self::connect(access, addr)).await.unwrap_or(Err(Fault::Timeout(limit)))
@@ -178,7 +176,8 @@ impl Connection {
                 return Err(Fault::Denied(text));
             }
         } else if !access.tunnel_setup.is_zero() {
-            // A tunnel is handed over before it reaches the node. Any reply proves that it does.
+            // The connector returns a tunnel before it has reached the node. Any reply proves that it
+            // is established.
             this.exchange(&["PING"]).await?;
         }
         Ok(this)
@@ -187,7 +186,7 @@ impl Connection {
     /// Sends one command and waits at most `limit` for its reply.
     ///
     /// # Errors
-    /// A [`Fault`] if there is no reply. The command may have been executed nevertheless.
+    /// A [`Fault`] if there is no reply. The command may still have been executed.
     pub async fn call<A: AsRef<str>>(&mut self, args: &[A], limit: Duration) -> Result<Reply, Fault> {
         timeout(limit, self.exchange(args)).await.unwrap_or(Err(Fault::Timeout(limit)))
     }
@@ -213,7 +212,7 @@ impl Connection {
         timeout(limit, work).await.unwrap_or(Err(Fault::Timeout(limit)))
     }
 
-    /// With TLS, a part of the bytes can wait in this process until it is flushed.
+    /// Writes and flushes `bytes`. Without the flush, TLS could leave data buffered.
     async fn send(&mut self, bytes: &[u8]) -> Result<(), Fault> {
         self.stream.write_all(bytes).await?;
         Ok(self.stream.flush().await?)
@@ -247,8 +246,8 @@ mod tests {
 
     const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 6379);
 
-    /// Returns a connector to a node that replies to each command with its name. Opening the stream
-    /// takes `delay`, and the node is reached after as much time again.
+    /// Returns a connector to a fake node that echoes each command's name. Opening the stream takes
+    /// `delay`, and the node starts replying after another `delay`.
     fn echo(delay: Duration) -> Connector {
         Arc::new(move |_| {
             Box::pin(async move {
@@ -258,7 +257,7 @@ mod tests {
                     tokio::time::sleep(delay).await;
                     let (read, mut write) = tokio::io::split(far);
                     let mut lines = tokio::io::BufReader::new(read).lines();
-                    // Each command is an array of one word: three lines.
+                    // Each command is a one-element array, which takes three lines.
                     while let (Ok(Some(_)), Ok(Some(_)), Ok(Some(word))) =
                         (lines.next_line().await, lines.next_line().await, lines.next_line().await)
                     {

@@ -1,8 +1,8 @@
-//! A small RESP2 client for the plain lanes of the write checker and for the cluster check.
+//! A minimal RESP2 client for the write checker's plain lanes and the cluster check.
 //!
-//! It knows only the protocol: key slots, redirects and the slot map. It shares no code with the
-//! operator, so that a bug in the operator cannot hide itself here. It never retries, reconnects or
-//! follows a redirect on its own.
+//! It implements only the protocol: key slots, redirects and the slot map. It shares no code with the
+//! operator, so a shared bug cannot mask itself. It never retries, reconnects or follows a redirect on
+//! its own.
 
 mod cluster;
 mod connection;

@@ -41,8 +41,7 @@ impl Reply {
         }
     }
 
-    /// Returns the number of an integer reply, or of a string that contains one: a counter is read
-    /// back as a string.
+    /// Returns the value of an integer reply or a numeric string. Counters are read back as strings.
     pub fn number(&self) -> Option<i64> {
         match self {
             Self::Integer(number) => Some(*number),
@@ -65,7 +64,7 @@ impl Reply {
 /// incomplete.
 ///
 /// # Errors
-/// The unexpected bytes, or the exceeded limit.
+/// If the input is not valid RESP2 or exceeds a size limit.
 pub fn parse_reply(bytes: &[u8]) -> Result<Option<(Reply, usize)>, String> {
     let mut cursor = Cursor { bytes, at: 0 };
     Ok(cursor.reply(0)?.map(|reply| (reply, cursor.at)))

@@ -1,4 +1,4 @@
-//! Connections with TLS, on top of any other connector.
+//! Layers TLS on top of any connector.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use tokio_rustls::TlsConnector;
 
 use super::connection::{Connector, Socket};
 
-/// Returns a connector that adds TLS to `over`. The certificate of the node must contain `name`.
+/// Returns a connector that adds TLS to `over`. The node's certificate must be valid for `name`.
 pub fn tls_connector(over: Connector, config: Arc<ClientConfig>, name: ServerName<'static>) -> Connector {
     let tls = TlsConnector::from(config);
     Arc::new(move |addr| {
@@ -23,8 +23,8 @@ pub fn tls_connector(over: Connector, config: Arc<ClientConfig>, name: ServerNam
     })
 }
 
-/// Returns a connector that uses TLS only if the node requires it at that moment. It sends a
-/// command in plain text first, which a node that expects TLS does not answer.
+/// Returns a connector that uses TLS only if the node currently requires it. It probes with a plaintext
+/// command, which a TLS listener does not answer.
 pub fn plain_or_tls_connector(plain: Connector, tls: Connector) -> Connector {
     Arc::new(move |addr| {
         let (plain, tls) = (Arc::clone(&plain), Arc::clone(&tls));

@@ -1,6 +1,6 @@
-//! Client lanes: write through the cluster client of the `redis` crate with its default settings,
-//! as an application would. They are reported beside the plain lanes. Only their lost writes count
-//! for the limits, because the library retries on its own.
+//! Client lanes, which write through the `redis` crate's cluster client with default settings, as an
+//! application would. They are reported alongside the plain lanes, but only their lost writes count
+//! towards the limits, because the library retries internally.
 
 use std::time::Duration;
 
@@ -16,18 +16,18 @@ use crate::progress_counters::Recorder;
 use crate::resp::Credentials;
 use crate::writers::relay::Relays;
 
-/// The pause between two attempts to create the client.
+/// Delay between attempts to create the client.
 const RECONNECT: Duration = Duration::from_millis(100);
-/// The time-out for one call of the library, its retries included.
+/// Timeout for one library call, including its retries.
 const GIVE_UP: Duration = Duration::from_secs(5);
 
 /// How long to wait for the reply to the last write after the write checker is stopped.
 const LAST_ANSWER: Duration = Duration::from_secs(1);
 
-/// Creates the client of the library.
+/// Creates `redis` cluster clients.
 #[derive(Clone)]
 pub(crate) struct ClientMaker {
-    /// As `host:port`.
+    /// Seed nodes, as `host:port`.
     pub seeds: Vec<String>,
     pub credentials: Credentials,
     /// Set only if the library cannot connect to the nodes directly.
@@ -62,8 +62,8 @@ pub(crate) struct ClientLane {
 impl ClientLane {
     /// Writes until `stop` is cancelled. The first write is due at `due`.
     pub(crate) async fn run(mut self, mut due: Instant, stop: CancellationToken) -> Self {
-        // Begin a new field after each write with an unknown outcome, as on a plain lane. The
-        // connections of the library are not visible.
+        // Switch to a new counter field after each write with an unknown outcome. Plain lanes use one
+        // field per connection, but the library hides its connections.
         let (mut field, mut connection, mut begun) = (1_u32, None, None);
         while !stop.is_cancelled() {
             tokio::select! {
@@ -109,7 +109,7 @@ impl ClientLane {
         let mut command = redis::cmd("HINCRBY");
         command.arg(&self.lane.key).arg(field).arg(1);
         let Ok(result) = tokio::time::timeout(GIVE_UP, command.query_async(&mut connection)).await else {
-            // The library hangs: drop the client, and create a new one for the next attempt.
+            // The library is stuck. Drop the client, so that the next attempt recreates it.
             let sentence = format!("the library did not respond within {GIVE_UP:?}");
             return Err(Attempt { kind: ErrorKind::Timeout, sentence, sent: true });
         };
@@ -118,8 +118,8 @@ impl ClientLane {
     }
 }
 
-/// Waits until the write checker has been stopped for a while: the last write may still get its
-/// reply.
+/// Completes a grace period after the write checker is stopped, so that the last write can still get
+/// its reply.
 async fn stopped_for_long(stop: &CancellationToken) {
     stop.cancelled().await;
     sleep(LAST_ANSWER).await;

@@ -1,4 +1,4 @@
-//! The lanes that write, and how they find the owner of a slot.
+//! The lane implementations and their command routing.
 
 pub(crate) mod library_writer;
 pub(crate) mod plain_writer;

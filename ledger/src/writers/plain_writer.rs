@@ -1,5 +1,5 @@
-//! Plain lanes: increment one counter after the other on schedule, and repeat each write until it
-//! is acknowledged.
+//! Plain lanes, which increment a counter at a fixed rate and retry each write until it is
+//! acknowledged.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,16 +14,17 @@ use crate::progress_counters::Recorder;
 use crate::resp::Reply;
 use crate::writers::router::{Miss, Router};
 
-/// The pause after a failed attempt. With the timer resolution of 1 ms, it stays below 5 ms.
+/// Delay before a retry. Even with the timer's 1 ms granularity, it stays below the write checker's 5
+/// ms resolution.
 const RETRY: Duration = Duration::from_millis(1);
 
-/// A lane that uses the routing of the write checker.
+/// A lane that uses the write checker's own routing.
 pub(crate) struct PlainLane {
     pub lane: Lane,
     pub router: Router,
     pub recorder: Recorder,
     pub interval: Duration,
-    /// How many replicas must have a write.
+    /// How many replicas must confirm a write.
     pub copies: u16,
 }
 
@@ -66,8 +67,8 @@ impl PlainLane {
         }
     }
 
-    /// Checks after a change of connection whether the new owner has the acknowledged writes of the
-    /// earlier connection. Tries once: the read-back at the end decides.
+    /// After reconnecting, checks that the slot's owner has the writes acknowledged on the previous
+    /// connection. This is best effort, since the final read-back is authoritative.
     async fn check_earlier_field(&mut self, field: u32) {
         let key = &self.lane.key;
         let command = |_| vec!["HGET".into(), key.clone(), field.to_string()];
@@ -82,7 +83,7 @@ impl PlainLane {
 /// Reads all counters of a key from the owner of its slot, and retries until `deadline`.
 ///
 /// # Errors
-/// The error of the last attempt.
+/// The last attempt's error, once the deadline has passed.
 pub(crate) async fn read_counters(
     router: &mut Router,
     key: &str,
@@ -103,7 +104,7 @@ pub(crate) async fn read_counters(
     }
 }
 
-/// Removes a key. Gives up after three attempts, because a remaining counter does no harm.
+/// Removes a key. Gives up after three attempts, because a leftover counter is harmless.
 pub(crate) async fn remove_key(router: &mut Router, key: &str) {
     for _ in 0..3 {
         if router.call(&|_| vec!["UNLINK".into(), key.to_owned()]).await.is_ok() {

@@ -1,5 +1,6 @@
-//! Relays for a client library that opens its own sockets, to nodes that only a connector can
-//! reach. Each node gets a port on 127.0.0.1, which the library finds through its name resolver.
+//! Local TCP relays that let a client library, which opens its own sockets, reach nodes through a
+//! connector. Each node gets a port on 127.0.0.1, which the library finds through a custom DNS
+//! resolver.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +16,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::resp::{Connector, Endpoint, Socket};
 use crate::topology::Directory;
 
-/// The relays to all nodes that were resolved so far. They end with the last clone.
+/// The relays for all nodes resolved so far. They stop when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Relays(Arc<Inner>);
 
@@ -84,7 +85,7 @@ async fn serve(listener: TcpListener, node: SocketAddr, connector: Connector, en
 }
 
 async fn pass(mut near: TcpStream, far: impl Future<Output = io::Result<Socket>>) {
-    // If the node refuses the connection, close the connection of the library.
+    // If the node is unreachable, close the library's connection.
     let Ok(mut far) = far.await else { return };
     let _ = near.set_nodelay(true);
     // If one side closes, close the other. The library reports the error.

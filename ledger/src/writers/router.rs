@@ -1,6 +1,5 @@
-//! Routing of the plain lanes: finds the node for the next command of one slot. Each call is one
-//! attempt. A router keeps at most two connections: to the owner, and to the target of an ASK
-//! redirect.
+//! Routes a plain lane's commands to its slot's owner. Each call makes a single attempt. A router keeps
+//! at most two connections: one to the owner, and one to the target of an ASK redirect.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -13,21 +12,21 @@ use crate::errors::{ErrorKind, UNCONFIRMED};
 use crate::resp::{Access, Connection, Fault, Redirect, Reply};
 use crate::topology::{Directory, Hints, TroubleGuard};
 
-/// How long an attempt waits before hints about another owner can end it.
+/// How long an attempt runs before a hint about a new owner can abort it.
 const HINT_DELAY: Duration = Duration::from_millis(3);
-/// How many redirects in a row are followed without a pause.
+/// How many consecutive redirects are followed without a delay.
 const MAX_REDIRECTS: u32 = 3;
 
-/// Builds a command for the connection with this number.
+/// Builds a command, given the number of the connection that will send it.
 type Command<'a> = &'a (dyn Fn(u32) -> Vec<String> + Sync);
 
-/// What all routers of a write checker share.
+/// State shared by all of a write checker's routers.
 #[derive(Clone)]
 pub(crate) struct Routes {
     pub access: Access,
     pub directory: Directory,
     pub hints: Hints,
-    /// The time-out for each connect and each command.
+    /// Connect and command timeout.
     pub limit: Duration,
 }
 
@@ -36,15 +35,15 @@ pub(crate) struct Routes {
 pub(crate) struct Miss {
     pub kind: ErrorKind,
     pub sentence: String,
-    /// The connection on which the command may have been executed nevertheless.
+    /// The connection number, if the command may have been executed despite the failure.
     pub sent: Option<u32>,
-    /// Whether the next attempt may follow without a pause.
+    /// Whether to retry without a delay.
     pub at_once: bool,
 }
 
 impl Miss {
-    /// Sets the connection for a write that too few replicas confirmed: it was executed
-    /// nevertheless.
+    /// Records the connection number if too few replicas confirmed the write, since the primary did
+    /// execute it.
     fn on(self, number: u32) -> Self {
         let sent = if self.kind == ErrorKind::Unconfirmed { Some(number) } else { self.sent };
         Self { sent, ..self }
@@ -58,11 +57,11 @@ struct Wire {
     connection: Connection,
 }
 
-/// Routes the commands of one slot.
+/// Routes the commands for one slot.
 pub(crate) struct Router {
     slot: u16,
     routes: Routes,
-    /// The address of the owner, if it is known.
+    /// The slot owner's address, if known.
     owner: Option<SocketAddr>,
     /// The connection to the owner.
     main: Option<Wire>,
@@ -74,9 +73,9 @@ pub(crate) struct Router {
     hops: u32,
     /// How many connections have been opened.
     opened: u32,
-    /// Set while this lane makes no progress.
+    /// Held while this lane is stalled.
     guard: Option<TroubleGuard>,
-    /// How many replicas must have the current write.
+    /// How many replicas must confirm the current write.
     copies: u16,
 }
 
@@ -136,9 +135,9 @@ impl Router {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let commands = [args.as_slice()];
         let work = exchange(&mut wire.connection, &commands, self.copies, limit);
-        // During a hand-over, a node delays writes and then replies MOVED. Abandoning the write
-        // earlier would only leave its outcome unknown. The first attempt therefore waits for the
-        // whole time-out, as any client would.
+        // During a planned failover, the primary pauses writes and then replies MOVED. Abandoning the
+        // write early would leave its outcome unknown, so the first attempt waits for the full timeout,
+        // as any client would.
         let answer = if self.guard.is_some() { self.racing(addr, work).await } else { work.await };
         match answer {
             Ok(Reply::Error(text)) => {
@@ -199,14 +198,13 @@ impl Router {
     async fn open(&mut self, addr: SocketAddr) -> Result<Wire, Miss> {
         let (access, limit) = (self.routes.access.clone(), self.routes.limit);
         let connection = self.racing(addr, Connection::open(&access, addr, limit)).await;
-        // The command was not sent yet: do not retry at once after a failed connect.
+        // The command has not been sent. Wait briefly before retrying a failed connect.
         let connection = connection.map_err(|fault| Miss { at_once: false, ..unanswered(addr, &fault) })?;
         self.opened += 1;
         Ok(Wire { number: self.opened, addr, connection })
     }
 
-    /// Waits for `work`. If a hint names another owner of the slot in the meantime, an unreachable
-    /// node is abandoned.
+    /// Awaits `work`, but gives up on a slow node as soon as a hint reports a different slot owner.
     async fn racing<T>(
         &mut self,
         addr: SocketAddr,
@@ -250,7 +248,7 @@ impl Router {
             Some(Redirect::Moved(place)) => {
                 self.owner = self.routes.directory.locate(&place).await;
                 if let Some(owner) = self.owner {
-                    // This fails only while the write checker ends.
+                    // This only fails during shutdown.
                     let _ = self.routes.hints.redirects.send(owner);
                 }
                 at_once = true;
@@ -265,8 +263,8 @@ impl Router {
     }
 }
 
-/// Returns the reply to the last of these commands. If `copies` is set, it is an error unless so
-/// many replicas confirm the write in time.
+/// Sends the commands and returns the last command's reply. If fewer than `copies` replicas confirm the
+/// write in time, returns an error reply instead.
 async fn exchange(
     connection: &mut Connection,
     commands: &[&[&str]],
@@ -290,6 +288,7 @@ async fn exchange(
 }
 
 fn unanswered(addr: SocketAddr, fault: &Fault) -> Miss {
-    // Reconnect at once after a broken connection. A time-out has already waited long enough.
+    // Retry immediately: a broken connection can simply be reopened, and a timeout has already caused a
+    // delay.
     Miss { kind: ErrorKind::of_fault(fault), sentence: format!("{addr}: {fault}"), sent: None, at_once: true }
 }

@@ -1,6 +1,7 @@
 //! Certificate authorities for tests. They issue certificates as cert-manager does for a cluster.
 //!
-//! All certificates stay valid, unless a test asks for another time: tests run at any date.
+//! Certificates effectively never expire unless a test sets an expiry date, so tests do not depend on
+//! the current date.
 
 use rcgen::{BasicConstraints, DnType, Error, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 pub use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
@@ -8,19 +9,20 @@ pub use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
 /// A certificate authority.
 pub struct Ca {
     issuer: Issuer<'static, KeyPair>,
-    /// Its certificate, PEM.
+    /// The CA certificate in PEM format.
     pub pem: String,
 }
 
 /// An issued certificate.
 pub struct Issued {
-    /// The certificate, PEM.
+    /// The certificate in PEM format.
     pub pem: String,
-    /// Its private key, PEM.
+    /// The private key in PEM format.
     pub key: String,
 }
 
-/// Returns a certificate request for servers and clients with these DNS names.
+/// Returns a certificate request for the given DNS names, valid for both server and client
+/// authentication.
 ///
 /// # Errors
 /// If a name is not a DNS name.
@@ -29,13 +31,13 @@ pub fn request(common_name: &str, dns: &[String]) -> Result<CertificateParams, E
     params.distinguished_name.push(DnType::CommonName, common_name);
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    // Python refuses certificates without it from 3.13 on.
+    // Python 3.13 and later reject certificates without this extension.
     params.use_authority_key_identifier_extension = true;
     Ok(params)
 }
 
 impl Ca {
-    /// Creates a root.
+    /// Creates a root CA.
     ///
     /// # Errors
     /// If a key cannot be generated.
@@ -43,7 +45,7 @@ impl Ca {
         Self::root(Self::params(name))
     }
 
-    /// Creates a root that expires at the beginning of this year.
+    /// Creates a root CA that expires on 1 January of `year`.
     ///
     /// # Errors
     /// If a key cannot be generated.
@@ -53,7 +55,7 @@ impl Ca {
         Self::root(params)
     }
 
-    /// Creates an intermediate authority that this one has signed.
+    /// Creates an intermediate CA signed by this CA.
     ///
     /// # Errors
     /// If a key cannot be generated.

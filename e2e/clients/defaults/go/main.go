@@ -1,4 +1,4 @@
-// Executes the lines of the input with go-redis. See ../README.md.
+// Runs commands from stdin using go-redis. See ../README.md.
 package main
 
 import (
@@ -27,7 +27,7 @@ func connect() *redis.ClusterClient {
 	return redis.NewClusterClient(options)
 }
 
-// giveUpEarly ends a connection whose packets are not acknowledged for 5 s.
+// giveUpEarly makes a connection close if its packets go unacknowledged for 5 s.
 func giveUpEarly(_, _ string, connection syscall.RawConn) error {
 	const tcpUserTimeout = 18
 	return connection.Control(func(socket uintptr) {

@@ -8,7 +8,7 @@ import java.util.function.BiConsumer;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 
-/** Executes the lines of the input with the clients of one library. See ../README.md. */
+/** Runs commands from stdin using a client library. See ../README.md. */
 final class Driver {
     static final String HOST = System.getenv("HOST");
     static final String USER = System.getenv("VALKEY_USER");

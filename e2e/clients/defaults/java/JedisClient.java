@@ -27,7 +27,7 @@ public class JedisClient {
                 .build();
     }
 
-    /** Subscribes again after each error, which Jedis leaves to the application. */
+    /** Resubscribes after each error, which Jedis leaves to the application. */
     private static void listen(RedisClusterClient valkey) {
         while (true) {
             try {

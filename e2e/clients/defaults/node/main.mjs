@@ -1,4 +1,4 @@
-// Executes the lines of the input with the library that the first argument names. See ../README.md.
+// Runs commands from stdin using the library named by the first argument. See ../README.md.
 
 import { createInterface } from "node:readline";
 
@@ -6,7 +6,7 @@ const { HOST: host, CHANNEL: channel, VALKEY_USER: username, VALKEY_PASSWORD: pa
 const port = 6379;
 const onMessage = () => console.log("message");
 
-// Each returns a client, which subscribes if it gets a listener.
+// Client factories by library. Passing a listener creates a subscriber.
 const libraries = {
   async ioredis(listener) {
     const { Cluster } = await import("ioredis");

@@ -1,4 +1,4 @@
-"""Executes the lines of the input with redis-py. See ../README.md."""
+"""Runs commands from stdin using redis-py. See ../README.md."""
 
 import os
 import sys
@@ -22,7 +22,7 @@ def say(line: str) -> None:
 
 
 def listen(client: RedisCluster) -> None:
-    """Goes on after each error, which redis-py leaves to the application."""
+    """Resumes listening after each error, which redis-py leaves to the application."""
     subscription = client.pubsub(ignore_subscribe_messages=True)
     subscription.subscribe(os.environ["CHANNEL"])
     while True:

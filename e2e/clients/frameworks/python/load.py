@@ -1,4 +1,4 @@
-"""What the Python programs share. See ../README.md."""
+"""Shared helpers for the Python programs. See ../README.md."""
 
 import itertools
 import os

@@ -46,7 +46,7 @@ pub(crate) struct Findings {
     pub(crate) lost: usize,
     /// The number of lost writes that all replicas had confirmed.
     pub(crate) lost_although_confirmed: usize,
-    /// The number of writes that were refused with `NOREPLICAS`.
+    /// The number of writes that were rejected with `NOREPLICAS`.
     pub(crate) fenced: usize,
 }
 

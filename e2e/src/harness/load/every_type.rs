@@ -65,7 +65,7 @@ impl Contents {
         let mut all = BTreeMap::new();
         for address in servers {
             let mut server = Connection::open(access, address, ANSWER).await?;
-            // A standalone server refuses this, and does not need it.
+            // A standalone server rejects this, and does not need it.
             server.call(&["READONLY"], ANSWER).await?;
             let script = server.call(&["SCRIPT", "LOAD", DIGEST], ANSWER).await?;
             let script = script.text().with_context(|| format!("SCRIPT LOAD: {script:?}"))?;

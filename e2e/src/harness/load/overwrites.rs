@@ -15,7 +15,7 @@ use crate::harness::wait::{TICK, eventually};
 
 /// Reply timeout, after which the client refreshes its slot map.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Limit for the first acknowledged write.
+/// Timeout for the first acknowledged write.
 const START: Duration = Duration::from_secs(30);
 
 /// The running client, which stops on drop.

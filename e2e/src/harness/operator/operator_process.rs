@@ -112,7 +112,7 @@ impl OperatorProcess {
 
 impl Drop for OperatorProcess {
     fn drop(&mut self) {
-        // This fails if the process has already ended.
+        // This fails if the process has already exited.
         let _ = self.kill();
     }
 }

@@ -1,4 +1,4 @@
--- Returns a hash of the type, the time to live and the content of KEYS[1].
+-- Returns a digest of the type, TTL and content of KEYS[1].
 local key = KEYS[1]
 local kind = redis.call('TYPE', key).ok
 local digest = ''
@@ -24,7 +24,7 @@ elseif kind == 'list' then
 elseif kind == 'set' then
   add(sorted(redis.call('SMEMBERS', key)))
 elseif kind == 'zset' then
-  -- Versions print the same score in different ways.
+  -- Score formatting differs between Valkey versions.
   for _, item in ipairs(redis.call('ZRANGE', key, 0, -1, 'WITHSCORES')) do add(tonumber(item) or item) end
 elseif kind == 'hash' then
   for _, field in ipairs(sorted(redis.call('HKEYS', key))) do

@@ -18,6 +18,6 @@ redis.call('PEXPIREAT', key .. ':set', later + size)
 redis.call('XGROUP', 'CREATE', key .. ':stream', 'group', '0')
 redis.call('XREADGROUP', 'GROUP', 'group', 'consumer', 'COUNT', 3, 'STREAMS', key .. ':stream', '>')
 redis.call('XACK', key .. ':stream', 'group', '1-1')
--- Only Valkey 9.0 and later have a time to live for a field.
+-- Hash field TTLs require Valkey 9.0 or later.
 redis.pcall('HPEXPIREAT', key .. ':hash', later, 'FIELDS', 1, 'field1')
 return 1
