@@ -1,8 +1,8 @@
-//! Scenarios: what a user would do, on a real Kubernetes, judged by what a user would see. Each
-//! scenario has a file, and is named like it.
+//! End-to-end scenarios. Each acts as a user would on a real Kubernetes cluster, and checks what that
+//! user would see. A scenario is named after its file.
 //!
-//! A scenario has its own namespace, which is removed at its end. It fails with a sentence; what
-//! led there is in the operator's log, whose tail is shown with it.
+//! Each scenario gets its own namespace, which is deleted afterwards. A failure prints an error message
+//! and the tail of the operator's log.
 
 mod aliases;
 pub(crate) mod balance;
@@ -146,31 +146,40 @@ pub fn all_scenarios() -> Vec<Scenario> {
         operator::killed_during_changes::SCENARIO,
         operator::external_cluster::SCENARIO,
         plugin::plugin_commands::SCENARIO,
-        // The last of the busy ones, when the others have ended: its twelve nodes need both cores.
+        // Last among the CPU-heavy scenarios, so that it runs after the others finish. Its twelve nodes
+        // need both cores.
         rollout::required_spread::SCENARIO,
         plugin::broken_installations::SCENARIO,
         installation::reproducible_image::SCENARIO,
         installation::namespaced_install::SCENARIO,
         installation::helm_chart::SCENARIO,
-        // After all others: it judges what they made the operator do.
+        // Runs last, because it audits the operator's requests from all the other scenarios.
         installation::permissions::SCENARIO,
     ]
 }
 
-/// Scenarios that only the full suite runs, unless they are named. An autoscaler decides in minutes
-/// what `scale_shards` does at once, and two builds of an image take minutes. Simulated runs and
-/// scripts on real processes cover what `chaos`, `scale_under_load` and `killed_during_scaling`
-/// look for. `client_libraries` needs three more languages, and `many_at_once` the whole machine.
-/// Simulated scripts have the shapes of `required_spread`, and `module_keys` takes four minutes.
-/// Tests of the plans and on real processes cover lineages, failed backups, restores and refills,
-/// points in time, a frozen guard, a stuck slot, the removal of `spec.balance` and a switch of the addresses.
-/// `balance_traffic` stands for the other two measures, `external_gateway` for the other ways
-/// from outside, `drain` for `worker_replacement`, and `changes_when_full` for `scale_large_data`.
-/// `many_clusters` compares two times, which says little on a busy machine. `manual` repeats the
-/// changes of the other scenarios in the words of the manual. `promtool` tests the rules of `alerts`,
-/// and the test `tls_switch` makes the changes of `tls_on_and_off` on real servers. `external_gateway`
-/// has clients that verify `host_names`. Plans and expected objects cover `pod_template`, plans cover
-/// `taints`, and simulated runs cover `purge_keys` and `canary`. `secure_start` has to compile cert-manager.
+/// Scenarios that CI skips unless they are selected by name. Each is expensive or covered elsewhere:
+///
+/// * Too slow: `autoscaler` takes minutes to do what `scale_shards` does immediately,
+///   `reproducible_image` builds twice, and `module_keys` takes four minutes.
+///
+/// * Too demanding: `client_libraries` needs three more language toolchains, `secure_start` compiles
+///   cert-manager, and `many_at_once` needs the whole machine. `many_clusters` compares timings, which
+///   are unreliable on a busy machine.
+///
+/// * Covered by the simulation: `required_spread`, `purge_keys` and `canary`. Together with scripted
+///   tests on real processes, it also covers `chaos`, `scale_under_load` and `killed_during_scaling`.
+///
+/// * Covered by planner tests and tests on real processes: backup lineages, failed backups, restores,
+///   refills, point-in-time recovery, a frozen fork guard, a stuck slot, removing `spec.balance`, and
+///   switching addresses.
+///
+/// * Covered by other tests: `alerts` by `promtool`, `tls_on_and_off` by `tls_switch` on real servers,
+///   `taints` by planner tests, and `pod_template` by planner tests and golden files.
+///
+/// * Covered by other scenarios: CPU and memory balancing by `balance_traffic`, `host_names` and the
+///   other external access modes by `external_gateway`, `worker_replacement` by `drain`, and
+///   `scale_large_data` by `changes_when_full`. `manual` repeats changes that other scenarios make.
 const FULL_ONLY: [&str; 41] = [
     "alerts",
     "autoscaler",
@@ -215,8 +224,8 @@ const FULL_ONLY: [&str; 41] = [
     "worker_replacement",
 ];
 
-/// Scenarios that mostly wait, and can run beside any other. The rest start Pods or move data all
-/// the time, and need [`CORES`] each.
+/// Scenarios that mostly wait, and so can run alongside any other. The rest constantly start Pods or
+/// move data, and need [`CORES`] cores each.
 const WAITING: [&str; 33] = [
     "alerts",
     "broken_installations",
@@ -252,10 +261,10 @@ const WAITING: [&str; 33] = [
     "valkey_io_manifests",
     "worker_failure",
 ];
-/// With two busy scenarios on this many cores, healthy nodes reply too late for the checks.
+/// If two CPU-heavy scenarios share this many cores, healthy nodes reply too slowly for the checks.
 const CORES: usize = 2;
 
-/// Whether a scenario runs: those that are named, or those of the suite.
+/// Whether a scenario is in `names` or, if no names are given, part of the suite.
 fn is_selected(name: &str, names: &[String], suite: Suite) -> bool {
     if names.is_empty() {
         suite == Suite::Full || !FULL_ONLY.contains(&name)
@@ -264,15 +273,15 @@ fn is_selected(name: &str, names: &[String], suite: Suite) -> bool {
     }
 }
 
-/// Whether this selection includes the scenario that runs earlier operators.
+/// Whether this selection includes the scenario that runs earlier operator releases.
 pub fn runs_earlier_operators(names: &[String], suite: Suite) -> bool {
     is_selected(operator::operator_upgrade::SCENARIO.name(), names, suite)
 }
 
-/// Checks that these are names or aliases of scenarios.
+/// Checks that every name is a scenario or an alias.
 ///
 /// # Errors
-/// Which is not, and which there are.
+/// If a name is unknown. The error lists the valid names.
 pub fn check_names(names: &[String]) -> Result<()> {
     let scenarios = all_scenarios();
     if let Some(wrong) = names.iter().find(|n| !scenarios.iter().any(|s| s.name() == resolve_alias(n))) {
@@ -282,14 +291,14 @@ pub fn check_names(names: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// What became of a scenario.
+/// The outcome of a scenario.
 #[derive(Debug)]
 pub enum Outcome {
-    /// It showed what it is about.
+    /// All checks passed.
     Passed,
-    /// It did not.
+    /// The scenario failed with this error.
     Failed(anyhow::Error),
-    /// It cannot run on this context, for this reason.
+    /// The scenario cannot run in this environment, for the given reason.
     Skipped(String),
 }
 
@@ -305,33 +314,32 @@ impl Outcome {
     }
 }
 
-/// A scenario that has run.
+/// The result of running a scenario.
 #[derive(Debug)]
 pub struct TestResult {
-    /// Its name.
+    /// The scenario's name.
     pub scenario: &'static str,
-    /// What became of it.
+    /// Whether it passed, failed or was skipped.
     pub outcome: Outcome,
     /// How long it took.
     pub took: Duration,
-    /// How long it took to take away what it had made.
+    /// How long the cleanup took.
     pub cleaned: Duration,
 }
 
-/// The longest that one scenario may take: a bound, not an expectation.
+/// Returns the timeout for a single scenario, which is far above the expected duration.
 const fn limit(suite: Suite, names: &[String]) -> Duration {
     match (suite, names) {
         (Suite::Ci, []) => Duration::from_mins(15),
-        // Some scenarios have dozens of cases of a minute each, which a user can ask for by name.
+        // Some scenarios have dozens of one-minute cases, which users can select by name.
         _ => Duration::from_mins(90),
     }
 }
 
-/// Runs the scenarios of these names, or all of the suite, and returns what became of each.
+/// Runs the named scenarios, or the whole suite if `names` is empty, and returns their results.
 ///
-/// Each context runs one scenario at a time, and then takes the next one that has not begun.
-/// Scenarios drain workers and stop the operator, so they cannot share a Kubernetes. This blocks
-/// the thread.
+/// Each context takes scenarios from a shared queue, one at a time. Scenarios drain workers and stop
+/// the operator, so they cannot share a Kubernetes cluster. This function blocks the calling thread.
 pub fn run(names: &[String], contexts: &[TestContext]) -> Vec<TestResult> {
     let Some(first) = contexts.first() else { return Vec::new() };
     let selected =
@@ -348,9 +356,8 @@ pub fn run(names: &[String], contexts: &[TestContext]) -> Vec<TestResult> {
     results
 }
 
-/// Runs each scenario on a free context: busy ones first, on as many contexts as the machine has
-/// cores for. A context has a thread of its own, since scenarios block theirs while they run other
-/// programs.
+/// Runs each scenario on a free context. CPU-heavy scenarios go first, on as many contexts as the cores
+/// allow. Each context has its own thread, because scenarios block while running subprocesses.
 fn side_by_side(scenarios: &[Scenario], contexts: &[TestContext], limit: Duration) -> Vec<TestResult> {
     let (waiting, busy): (VecDeque<_>, VecDeque<_>) =
         scenarios.iter().partition(|scenario| WAITING.contains(&scenario.name()));
@@ -374,7 +381,7 @@ fn side_by_side(scenarios: &[Scenario], contexts: &[TestContext], limit: Duratio
     })
 }
 
-/// Runs one scenario and removes what it has made.
+/// Runs one scenario and cleans up after it.
 async fn run_scenario(scenario: &Scenario, context: &TestContext, limit: Duration) -> TestResult {
     let progress = &context.progress;
     context.begin(scenario.name());
@@ -409,7 +416,7 @@ async fn run_scenario(scenario: &Scenario, context: &TestContext, limit: Duratio
 mod tests {
     use super::*;
 
-    /// The names that releases accept for `cargo sandbox test NAME`.
+    /// The names that released versions accept in `cargo sandbox test NAME`.
     const RELEASED: &str = "\
         alerts alone at_once bad_input big busy_api by_hand chaos check clients control_plane crash \
         create delete drain evict exporter foreign formation full full_inputs full_pairs gitops heal \

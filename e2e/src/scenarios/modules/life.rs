@@ -1,4 +1,4 @@
-//! Takes a cluster from the addition of a module through every change to its restore.
+//! Tests the full lifecycle of a cluster with a module, from adding the module to restoring a backup.
 
 use std::time::{Duration, Instant};
 
@@ -20,19 +20,20 @@ use crate::harness::wait::eventually;
 use crate::scenarios::full_nodes::trial::{Trial, spec_with_memory_limit, with_field};
 use crate::scenarios::transfer::steps::{back_up, delete_cluster, patch, restoring_spec};
 
-/// The port on which the nodes of the module `search` talk to each other.
+/// The `search` module's node-to-node port.
 const SEARCH_PORT: u16 = 26673;
-/// The share of `maxmemory` that full nodes use, in percent. The write load needs the rest.
+/// The percentage of `maxmemory` that full nodes are filled to. The write load needs the rest.
 const FULL: u64 = 70;
-/// How long a new shard without indexes is watched. With them, it gets its first slots within 1 s.
+/// How long to check that a new shard without indexes gets no slots. With indexes, it gets its first
+/// slots within 1 s.
 const WATCHED: Duration = Duration::from_secs(3);
 
-/// What differs between the runs.
+/// The parameters of a lifecycle run.
 #[derive(Clone, Copy)]
 pub(super) struct Life {
-    /// The line of Valkey at the start.
+    /// The initial Valkey minor version.
     pub(super) line: &'static str,
-    /// The line to which it is upgraded at the end.
+    /// The minor version to upgrade to at the end.
     pub(super) upgrade: Option<&'static str>,
     /// Whether the nodes have a memory limit, and are filled with notes.
     pub(super) is_full: bool,
@@ -85,7 +86,7 @@ impl Life {
     }
 }
 
-/// Checks that every node has the argument and the setting of the spec.
+/// Checks that every node has the module argument and setting from the spec.
 async fn ensure_configured(cluster: &Cluster) -> Result<()> {
     for (pod, address) in cluster.addresses().await? {
         let mut server = Server::at(cluster, address).await?;
@@ -98,7 +99,7 @@ async fn ensure_configured(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Returns the peers of each rule of the network policy that opens the port of `search`.
+/// Returns the peers of each network policy rule that opens the search port.
 async fn search_peers(subject: &Subject<'_>) -> Result<Vec<Value>> {
     let Cluster { namespace, name, .. } = &subject.cluster;
     let policies = Api::<NetworkPolicy>::namespaced(subject.trial.context.client.clone(), namespace);
@@ -110,7 +111,7 @@ async fn search_peers(subject: &Subject<'_>) -> Result<Vec<Value>> {
     Ok(opening.map(|rule| json!(rule.from)).collect())
 }
 
-/// Checks that the policy opens the port of `search` to the members and to nobody else.
+/// Checks that the policy opens the search port only to members.
 async fn ensure_search_port(subject: &Subject<'_>) -> Result<()> {
     let uid = subject.cluster.get().await?.uid();
     let members = json!([{ "podSelector": { "matchLabels": { labels::CLUSTER_UID: uid } } }]);
@@ -119,7 +120,7 @@ async fn ensure_search_port(subject: &Subject<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Requests a hand-over to a replica that is filling its indexes, which has to wait for the end of that.
+/// Checks that a planned failover waits until the target replica has finished building its indexes.
 async fn hand_over_awaits_indexes(subject: &Subject<'_>) -> Result<()> {
     let (cluster, limit) = (&subject.cluster, subject.trial.limit);
     cluster.whole(2, 1, limit).await?;
@@ -143,7 +144,8 @@ async fn hand_over_awaits_indexes(subject: &Subject<'_>) -> Result<()> {
     patch(cluster, request(None)).await
 }
 
-/// Creates an index on both shards and adds a third one, which must wait for the index.
+/// Creates an index on both shards, then adds a third shard, which must not get slots until it has the
+/// index.
 async fn scale_out(subject: &mut Subject<'_>) -> Result<()> {
     for shard in 0..2 {
         Server::primary(&subject.cluster, shard).await?.call(&["FT.CREATE", "products"]).await?;
@@ -161,13 +163,13 @@ async fn scale_out(subject: &mut Subject<'_>) -> Result<()> {
             ensure!(owners == 2, "{owners} shards have slots while the new one has no index");
             tokio::time::sleep(WATCHED / 10).await;
         }
-        // The real module learns this from the other shards.
+        // The real module would copy the index definition from the other shards.
         primary.call(&["FT.CREATE", "products"]).await.map(drop)
     };
     subject.under_writes("scale-out", 0, scale).await
 }
 
-/// Connects to the node of shard 2 that has a replica.
+/// Connects to shard 2's primary, identified as the node that has a replica.
 async fn new_primary(cluster: &Cluster) -> Result<Server> {
     let is_new = |shard: Option<&String>| shard.is_some_and(|shard| shard == "2");
     for (name, pod) in cluster.pods().await? {
@@ -186,7 +188,7 @@ fn waits_for_indexes(cr: &ValkeyCluster) -> bool {
     delayed.any(|step| step.message.contains("indexes"))
 }
 
-/// Restores a backup into three shards: first without the module, which is refused, then with it.
+/// Restores a backup into three shards: first without the module, which must fail, then with it.
 async fn back_up_and_restore(subject: &Subject<'_>, volume: &BackupStorage) -> Result<()> {
     let Trial { context, namespace, limit, .. } = subject.trial;
     back_up(&subject.cluster).await?;

@@ -1,6 +1,8 @@
-//! Modules: their keys survive every change, also the attempt to remove their module.
+//! Scenarios for Valkey modules. A module's keys survive every change, including an attempt to remove
+//! the module.
 //!
-//! The module is `note_module.c` of the testkit. It also stands in for the module `search`.
+//! The test module is testkit's `note_module.c`, and its keys are called notes. It also stands in for
+//! the `search` module.
 
 mod life;
 pub(crate) mod module_keys;

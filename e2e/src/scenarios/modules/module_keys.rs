@@ -1,4 +1,4 @@
-//! The keys of a module are kept through every change of a cluster of the newest Valkey.
+//! Tests that a module's keys survive every cluster change on the latest Valkey version.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Limit for each wait.
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Modules on Valkey 8.1 and 9.1: all changes on empty and on full nodes, and the rare cases.
+//! Tests modules on Valkey 8.1 and 9.1: every change on both empty and full nodes, plus edge cases.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The lines of Valkey, the newest last.
+/// The Valkey minor versions, newest last.
 const LINES: [&str; 2] = ["8.1", "9.1"];
 
 #[derive(Clone, Copy)]
@@ -63,7 +63,7 @@ impl Case for Row {
         format!("{kind}-{}", self.line)
     }
 
-    /// CI does not run this scenario, and whoever names it wants all of it.
+    /// Always true, because CI skips this scenario and selecting it by name should run every case.
     fn is_quick(&self) -> bool {
         true
     }
@@ -86,8 +86,9 @@ impl Case for Row {
     }
 }
 
-/// A replica with keys misses more than the backlog has. With this module, as with those for JSON
-/// and Bloom filters, it cannot load a full sync beside its keys. The shard must heal anyway.
+/// Makes a replica with data fall behind the backlog. With this module, as with the JSON and Bloom
+/// filter modules, a replica cannot load a full sync while keeping its old keys. The shard must still
+/// recover.
 async fn second_sync(trial: &Trial<'_>, line: &str, has_limit: bool) -> Result<()> {
     let spec =
         if has_limit { spec_with_memory_limit(1, 1, "256Mi") } else { json!({ "shards": 1, "replicas": 1 }) };

@@ -1,4 +1,4 @@
-//! Keys of the test module: writes them as an application does, and reads them from every copy.
+//! Writes notes (the test module's keys) as an application would, and verifies them on every copy.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -15,20 +15,20 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// Limit for a pipeline on a busy machine, and for a replica to catch up.
+/// Timeout for a pipeline on a busy machine, and for a replica to catch up.
 const ANSWER: Duration = Duration::from_secs(30);
-/// Limit for a single write. One that takes longer does not count as acknowledged.
+/// Timeout for a single write. Slower writes do not count as acknowledged.
 const WRITE: Duration = Duration::from_secs(2);
 /// The pause after each write.
 const PAUSE: Duration = Duration::from_millis(10);
-/// The bytes of a note of the writer.
+/// The size of the continuous writer's notes, in bytes.
 const SMALL: usize = 24;
-/// The bytes of a note that fills a node.
+/// The size of the notes used to fill a node, in bytes.
 const LARGE: usize = 12_000;
-/// Notes in one pipeline.
+/// The number of notes per pipeline.
 const BATCH: usize = 50;
 
-/// One key, which is only ever written with one text.
+/// A key whose value is derived from its number and never changes.
 #[derive(Clone, Copy)]
 struct Note {
     number: usize,
@@ -62,8 +62,8 @@ impl Notes {
         Note { number: self.attempts, bytes }
     }
 
-    /// Writes one note after the other, for as long as `goes_on` is true. A note counts once so
-    /// many replicas have it. Refusals are expected: the module may be missing, or a primary dead.
+    /// Writes notes one at a time while `goes_on` is true. A note counts once `copies` replicas have
+    /// it. Errors are expected, because the module may be missing or a primary may be dead.
     pub(super) async fn write_while(&mut self, cluster: &Cluster, copies: u16, goes_on: &Cell<bool>) {
         let mut client = Client { cluster, node: None, connections: BTreeMap::new() };
         while goes_on.get() {
@@ -76,7 +76,7 @@ impl Notes {
         }
     }
 
-    /// Writes a batch of large notes, and waits for so many replicas.
+    /// Writes a batch of large notes and waits for `copies` replicas to confirm it.
     pub(super) async fn write_batch(&mut self, pipelines: &mut Pipelines, copies: u64) -> Result<()> {
         let notes: Vec<Note> = (0..BATCH).map(|_| self.next_note(LARGE)).collect();
         let pairs: Vec<_> = notes.iter().map(|note| (note.key(), note.text())).collect();
@@ -91,7 +91,7 @@ impl Notes {
         pipelines.wait_for_replicas(copies).await
     }
 
-    /// Writes large notes until the primary of shard 0 uses this share of its `maxmemory`.
+    /// Writes large notes until shard 0's primary uses `percent` of its `maxmemory`.
     pub(super) async fn fill(&mut self, cluster: &Cluster, percent: u64) -> Result<()> {
         let (mut pipelines, mut primary) =
             (Pipelines::new(cluster, ANSWER).await?, Server::primary(cluster, 0).await?);
@@ -106,7 +106,8 @@ impl Notes {
         }
     }
 
-    /// Checks that each note is on its primary, and on every replica of that. No slot may move.
+    /// Checks that each note is on its primary and on all of that shard's replicas. Must not be called
+    /// during a slot migration.
     pub(super) async fn ensure_kept(&self, cluster: &Cluster) -> Result<()> {
         let (owners, mut found) = (Pipelines::new(cluster, ANSWER).await?, 0);
         let routes = cluster.routes().await?;
@@ -160,7 +161,7 @@ async fn read_notes(cluster: &Cluster, node: SocketAddr, notes: &[Note]) -> Resu
 /// A client that follows redirects.
 struct Client<'a> {
     cluster: &'a Cluster,
-    /// The node that it asks first.
+    /// The node that each write is sent to first.
     node: Option<SocketAddr>,
     connections: BTreeMap<SocketAddr, Connection>,
 }
@@ -200,7 +201,7 @@ impl Client<'_> {
         self.node.context("no Pod has an address")
     }
 
-    /// Forgets all nodes, since one may be gone or have a reply on its way.
+    /// Drops all connections, since a node may be gone or a reply may still be in flight.
     fn start_again(&mut self) {
         self.node = None;
         self.connections.clear();

@@ -1,4 +1,5 @@
-//! Removes a module from the spec: with its keys, without any, and with keys that come late.
+//! Removes a module from the spec when it has keys, when it has none, and when its first keys arrive
+//! during the removal.
 
 use std::time::Duration;
 
@@ -15,10 +16,10 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::full_nodes::trial::Trial;
 
-/// How long the operator may go on trying, before the notes are read.
+/// How long to let the operator retry before the notes are verified.
 const TRYING: Duration = Duration::from_secs(2);
 
-/// Takes the module of the notes out of the spec, which leaves `rest`, and puts it back.
+/// Removes the note module from the spec, leaving only `rest`, and then adds it back.
 pub(super) async fn attempt_removal(subject: &mut Subject<'_>, rest: Modules) -> Result<()> {
     let (without, trial) = (rest.in_spec(&subject.spec), subject.trial);
     let remove = async |cluster: &Cluster| {
@@ -29,7 +30,7 @@ pub(super) async fn attempt_removal(subject: &mut Subject<'_>, rest: Modules) ->
     put_back(subject).await
 }
 
-/// Waits until the status names the module, and lets the operator try again.
+/// Waits until the status reports the missing module, then gives the operator time to retry.
 async fn wait_for_refusal(trial: &Trial<'_>, cluster: &Cluster) -> Result<()> {
     let message = eventually("the status to name the module", trial.limit, async || {
         let ValkeyClusterStatus { reason, message, .. } = cluster.get().await?.status.unwrap_or_default();
@@ -41,20 +42,21 @@ async fn wait_for_refusal(trial: &Trial<'_>, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the notes are served while the removal is refused, and that the former spec heals.
+/// Checks that the notes are still served while the removal is blocked, and that reverting the spec
+/// restores the cluster.
 async fn put_back(subject: &mut Subject<'_>) -> Result<()> {
     subject.notes.ensure_served(&subject.cluster).await.context("while the module is not in the spec")?;
     subject.change("putting the module back", subject.spec.clone()).await
 }
 
-/// A shard without replicas keeps its only node.
+/// Checks that a blocked removal keeps the only node of a shard without replicas.
 pub(super) async fn without_replicas(trial: &Trial<'_>, line: &str) -> Result<()> {
     let mut subject = Subject::create(trial, line, &json!({ "shards": 2, "replicas": 0 })).await?;
     subject.change("adding the module", Modules::Note.in_spec(&subject.spec)).await?;
     attempt_removal(&mut subject, Modules::None).await
 }
 
-/// A module whose keys were all deleted can be removed.
+/// Checks that a module can be removed once all its keys are deleted.
 pub(super) async fn without_keys(trial: &Trial<'_>, line: &str) -> Result<()> {
     let spec = Modules::Note.in_spec(&json!({ "shards": 1, "replicas": 1 }));
     let Subject { cluster, spec, .. } = Subject::create(trial, line, &spec).await?;
@@ -74,15 +76,15 @@ pub(super) async fn without_keys(trial: &Trial<'_>, line: &str) -> Result<()> {
     Ok(())
 }
 
-/// The first notes are written when the only replica lacks the module and is in sync. Such a
-/// replica would confirm them, and have none.
+/// Writes the first notes while the only replica is in sync but lacks the module. Such a replica would
+/// acknowledge the writes without storing them.
 pub(super) async fn with_late_keys(trial: &Trial<'_>, line: &str) -> Result<()> {
     let spec = Modules::Note.in_spec(&json!({ "shards": 1, "replicas": 1 }));
     let mut subject = Subject::create(trial, line, &spec).await?;
     let (cluster, limit) = (&subject.cluster, trial.limit);
     Server::primary(cluster, 0).await?.call(&["SET", "plain", "text"]).await?;
 
-    // The quota admits the first replacement only, so that the primary has to stay.
+    // The quota allows only the first replacement Pod, so the primary cannot be replaced yet.
     quota::limit_pods(trial.context, &trial.namespace, 3).await?;
     cluster.change(Modules::None.in_spec(&subject.spec)).await?;
     eventually("the first replacement", limit, async || {
@@ -109,7 +111,7 @@ pub(super) async fn with_late_keys(trial: &Trial<'_>, line: &str) -> Result<()> 
     put_back(&mut subject).await
 }
 
-/// Checks that there are just a primary with the module, and a replica in sync without it.
+/// Checks that the shard consists of a primary with the module and an in-sync replica without it.
 async fn ensure_mixed(cluster: &Cluster) -> Result<()> {
     ensure!(cluster.pods().await?.len() == 2, "the former replica is still there");
     let primary = cluster.primary_of(0).await?;

@@ -20,7 +20,7 @@ const SEARCH_PATH: &str = "/usr/lib/valkey/libsearch.so";
 pub(super) const LABEL: &str = r#"two "words" $(POD_NAME) $HOME \n --port"#;
 /// A setting of the module, with a value that is not its default.
 pub(super) const SETTING: (&str, &str) = ("note.max-length", "20000");
-/// How long notes are written after a change, so that some are even if none could be before.
+/// How long to keep writing notes after a change, so that some succeed even if none could during it.
 const AFTERWARDS: Duration = Duration::from_millis(300);
 
 /// Which modules a spec has.
@@ -33,7 +33,7 @@ pub(super) enum Modules {
 }
 
 impl Modules {
-    /// Returns a spec with these modules, and with the settings that they have.
+    /// Returns a copy of `spec` with these modules and their settings.
     pub(super) fn in_spec(self, spec: &Value) -> Value {
         let note = json!({ "path": NOTE_PATH, "args": ["--label", LABEL] });
         let search = json!({ "path": SEARCH_PATH, "args": ["--search", "--use-coordinator"] });
@@ -47,8 +47,8 @@ impl Modules {
     }
 }
 
-/// Gives the workers an image of this line of Valkey that has the files of both modules, and
-/// returns its name.
+/// Loads an image with the given Valkey minor version and both modules onto the workers, and returns
+/// its name.
 pub(super) fn load_image(context: &TestContext, line: &str) -> Result<String> {
     let sandbox = context.sandbox("gives the workers an image with a module")?;
     tokio::task::block_in_place(|| {
@@ -61,7 +61,7 @@ pub(super) fn load_image(context: &TestContext, line: &str) -> Result<String> {
     })
 }
 
-/// A cluster, its present spec, and the notes that it must have.
+/// The cluster under test, its current spec, and the notes that it must contain.
 pub(super) struct Subject<'a> {
     pub(super) trial: &'a Trial<'a>,
     pub(super) cluster: Cluster,
@@ -70,20 +70,20 @@ pub(super) struct Subject<'a> {
 }
 
 impl<'a> Subject<'a> {
-    /// Creates a cluster of this line of Valkey, and waits until it is whole.
+    /// Creates a cluster with the given Valkey minor version, and waits until it is fully replicated.
     pub(super) async fn create(trial: &'a Trial<'a>, line: &str, spec: &Value) -> Result<Self> {
         let spec = with_field(spec, "image", load_image(trial.context, line)?);
         Ok(Self { trial, cluster: trial.cluster(spec.clone()).await?, spec, notes: Notes::default() })
     }
 
-    /// Applies a spec under writes.
+    /// Applies a spec under write load.
     pub(super) async fn change(&mut self, what: &str, spec: Value) -> Result<()> {
         self.spec = spec.clone();
         self.under_writes(what, 0, async |cluster| cluster.change(spec).await).await
     }
 
-    /// Does something while strings and notes are written, and waits until the cluster is whole.
-    /// No write may be lost that the primary and so many replicas have acknowledged.
+    /// Runs `act` while strings and notes are written, and waits for the cluster to fully recover. No
+    /// write that the primary and `copies` replicas acknowledged may be lost.
     pub(super) async fn under_writes(
         &mut self,
         what: &str,
@@ -104,7 +104,7 @@ impl<'a> Subject<'a> {
         Ok(())
     }
 
-    /// Does something while strings and notes are written, checks the strings, and returns how long
+    /// Runs `act` while strings and notes are written, verifies only the strings, and returns how long
     /// it took.
     pub(super) async fn beside_writes(
         &mut self,

@@ -1,4 +1,4 @@
-//! Uses the sandbox like an external cluster: through its kubeconfig on 127.0.0.1 and nothing else.
+//! Treats the sandbox as an external Kubernetes cluster, using only its kubeconfig on 127.0.0.1.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
-/// Limit until the missing image is reported; the kubelet does so within seconds.
+/// Timeout for the missing image to be reported. The kubelet does so within seconds.
 const NAMED: Duration = Duration::from_secs(30);
 /// An image that no registry has.
 const NO_IMAGE: &str = "localhost/no-such-ledger:1";
@@ -83,7 +83,7 @@ async fn replaced(external_context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the error message contains the command that helps.
+/// Checks that the error for a missing write checker image includes the command to load it.
 async fn unpullable(external_context: &TestContext, lost: &ExternalCluster) -> Result<()> {
     let namespace = external_context.namespace().await?;
     let node = "127.0.0.1:6379".parse()?;

@@ -1,5 +1,5 @@
-//! Kills the operator at any moment of an upgrade and of a drain, and restarts it at once. The
-//! result is always the same, and no acknowledged write is lost.
+//! Kills and immediately restarts the operator at random points during an upgrade and a drain. Each
+//! change must still complete without losing acknowledged writes.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ const CHANGE: Duration = Duration::from_secs(8);
 /// Number of kills during one change.
 const KILLS: usize = 3;
 const LIMIT: Duration = Duration::from_mins(4);
-/// One version under two names, so that every Pod is replaced and nothing else changes.
+/// Two tags for the same version, so that every Pod is replaced and nothing else changes.
 const ONE: &str = "docker.io/valkey/valkey:9.1.2";
 const OTHER: &str = "docker.io/valkey/valkey:9.1";
 

@@ -1,5 +1,5 @@
-//! Kills the operator at any moment of a creation, and restarts it at once. The result is always
-//! the same.
+//! Kills and immediately restarts the operator at random points during cluster creation, which must
+//! still complete.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Time over which the kills are spread; a creation takes about half as long.
+/// The period over which the kills are spread. Creating a cluster takes about half as long.
 const CREATION: Duration = Duration::from_secs(9);
 /// Number of kills during one creation.
 const KILLS: usize = 3;

@@ -1,6 +1,5 @@
-//! Kills processes while slots move under a write load: the operator at random moments of
-//! scale-outs and scale-ins, and a primary that gives or takes slots. The result is always the
-//! same.
+//! Kills processes during slot migration under write load: the operator at random points of scale-outs
+//! and scale-ins, then a migration's source and target. Scaling must still complete.
 
 use std::time::{Duration, Instant};
 
@@ -25,12 +24,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Approximate duration of a change of the shards, over which the kills are spread.
+/// Approximate duration of a scaling operation, over which the kills are spread.
 const CHANGE: Duration = Duration::from_secs(6);
-/// Bytes of each key.
+/// The size of each value, in bytes.
 const SIZE: usize = 2000;
-/// Writes that may be lost when a primary is killed before it replicates them: at most one in
-/// flight on each lane of its own slots. All shards together hardly have more than these.
+/// The number of writes that a killed primary may lose before replicating them: at most one in flight
+/// per write checker connection to its slots. That is close to the number of connections across all
+/// shards.
 const IN_FLIGHT: u64 = 12;
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -39,7 +39,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
-    // 30 MB move each time, one sixteenth of that key by key.
+    // Each change migrates 30 MB. The key-by-key run below migrates about a sixteenth of that.
     let filled = Filled::new(context, json!({ "shards": 3, "replicas": 1 }), 60_000).await?;
     for round in 0..context.times(3, 30) {
         let shards = if round % 2 == 0 { 4 } else { 3 };
@@ -58,7 +58,7 @@ async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> 
     Ok(())
 }
 
-/// A cluster that contains this many keys.
+/// A cluster and the number of keys written to it.
 struct Filled {
     cluster: Cluster,
     count: usize,
@@ -72,7 +72,7 @@ impl Filled {
         Ok(Self { cluster, count })
     }
 
-    /// Kills the source of a slot migration, then the target of another one.
+    /// Kills the source of one slot migration, then the target of another.
     async fn primaries(&self, context: &TestContext) -> Result<()> {
         let cluster = &self.cluster;
         for (end, what) in [(End::Source, "a source killed"), (End::Target, "the target killed")] {
@@ -90,7 +90,7 @@ impl Filled {
         Ok(())
     }
 
-    /// Waits for the end of a change, and judges it.
+    /// Waits for scaling to finish and verifies the result.
     async fn ended(
         &self,
         context: &TestContext,

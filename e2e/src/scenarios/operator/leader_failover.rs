@@ -1,4 +1,4 @@
-//! Deletes the leading operator in the middle of a creation; the other one continues where it was.
+//! Deletes the operator leader during cluster creation. The standby picks up where it left off.
 
 use std::time::{Duration, Instant};
 
@@ -20,8 +20,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Limit for the rest of the creation. The lease has to expire first, because its holder could not
-/// release it.
+/// The maximum time to finish creating the cluster. The Lease must expire first, because the old leader
+/// could not release it.
 const TAKEN: Duration = Duration::from_secs(20);
 const LIMIT: Duration = Duration::from_mins(2);
 

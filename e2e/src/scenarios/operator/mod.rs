@@ -1,4 +1,4 @@
-//! Scenarios of the operator itself: its restarts, upgrades and absence.
+//! Scenarios for the operator itself: restarts, upgrades and downtime.
 
 pub(crate) mod external_cluster;
 pub(crate) mod killed_during_changes;

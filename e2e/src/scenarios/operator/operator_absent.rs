@@ -1,5 +1,4 @@
-//! Evicts primaries while no operator runs, and measures what is lost and for how long the shard
-//! does not accept writes.
+//! Evicts primaries while the operator is down, and measures lost writes and the write gap.
 
 use std::time::{Duration, Instant};
 
@@ -21,11 +20,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
-/// Grace period in seconds. A Pod that no operator releases waits until 15 s before its end.
+/// A grace period in seconds. Unless the operator releases it, a terminating Pod waits until 15 s
+/// before the period ends.
 const SHORT_GRACE: u16 = 20;
 /// The node timeout in milliseconds.
 const NODE_TIMEOUT: &str = "2000";
-/// Limit for Valkey's own election after a crash (measured: at most twice the node timeout).
+/// The maximum write gap for Valkey's own election after a crash (measured: at most twice the node
+/// timeout).
 const ELECTED: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {

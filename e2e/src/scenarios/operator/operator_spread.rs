@@ -1,4 +1,4 @@
-//! The operator's Pods share a worker while it is the only one, and move apart once there is another.
+//! The operator's Pods share a worker while only one is schedulable, and spread out once another is.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

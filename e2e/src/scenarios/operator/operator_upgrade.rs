@@ -1,5 +1,5 @@
-//! Upgrades the operator itself while an application writes: no Pod is replaced, and the new
-//! version takes over what the earlier one wrote.
+//! Upgrades the operator under write load. No Pod is replaced, and the new version adopts the old
+//! version's resources.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -33,16 +33,16 @@ use crate::scenarios::transfer::steps::patch;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "another build of the operator takes over under a write load what an earlier one left: the same Pods, no gap",
+    about: "a new operator version adopts an old release's clusters under write load, without replacing Pods",
     run: |context| run(context).boxed_local(),
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
-/// Limit for a reply of a node.
+/// Timeout for a node's reply.
 const ANSWER: Duration = Duration::from_secs(5);
-/// A line that an earlier operator may have written into `valkey.conf`, and this one does not.
+/// A `valkey.conf` line that stands in for an old release's configuration.
 const EARLIER: &str = "# An earlier operator wrote this line.\n";
-/// A right that the operator's own user did not have then.
+/// An ACL permission that the operator's user lacked in old releases.
 const NEW_PERMISSION: &str = "client|kill";
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -61,7 +61,8 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Writes what earlier versions left while no operator runs, then starts this version twice.
+/// Simulates an old release's resources while the operator is stopped, then starts and restarts the
+/// current version.
 async fn by_hand(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -70,7 +71,7 @@ async fn by_hand(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     operator_install::scale_operator(&context.client, 0).await?;
     let written = leave_as_an_earlier_one(context, &cluster).await;
     let began = Instant::now();
-    // Start this scenario's operator again, whatever the result.
+    // Restart the operator, whatever the result.
     operator_install::scale_operator(&context.client, 2).await?;
     written?;
     operator_install::restart_operator(sandbox, &context.client).await?;
@@ -83,8 +84,8 @@ async fn by_hand(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     load.judged(context, "operator replaced", 2, GAP).await
 }
 
-/// Creates a cluster with an earlier version of the operator, then starts this one: the Pods stay
-/// the same, and it can change the cluster.
+/// Creates a cluster with an old release, then starts the current version. The Pods must stay the same,
+/// and the cluster must still scale.
 async fn taken_over(context: &TestContext, sandbox: &Sandbox, program: &std::path::Path) -> Result<()> {
     operator_install::scale_operator(&context.client, 0).await?;
     let earlier = OperatorProcess::start(sandbox, program)?;
@@ -113,8 +114,8 @@ async fn taken_over(context: &TestContext, sandbox: &Sandbox, program: &std::pat
     load.judged(context, "taken over from an earlier build, and a shard more", 2, GAP).await
 }
 
-/// Fills a cache that an earlier version has created, then starts this one. The nodes get the
-/// memory budget, and keep their Pods and all their keys.
+/// Fills a cache created by an old release, then starts the current version. The nodes must get the
+/// memory budget settings while keeping their Pods and all their keys.
 async fn full_cache_taken_over(
     context: &TestContext,
     sandbox: &Sandbox,
@@ -128,7 +129,7 @@ async fn full_cache_taken_over(
         let spec = json!({ "shards": 3, "replicas": 1, "resources": resources, "config": config });
         let cluster = context.cluster(spec).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
-        // At exactly `maxmemory`, the buffers of any new connection displace a few keys.
+        // At exactly `maxmemory`, any new connection's buffers would evict a few keys.
         BulkData::of(Values::Strings(12_000)).fill(&cluster, Level::Percent(98)).await?;
         Ok::<_, anyhow::Error>((cluster.uids().await?, count_keys(&cluster).await?, cluster))
     };
@@ -153,9 +154,9 @@ async fn full_cache_taken_over(
     Ok(())
 }
 
-/// Checks that the cluster is Ready and whole, with the same Pods as before.
+/// Checks that the cluster is Ready and fully replicated, with the same Pods as before.
 async fn same_pods(cluster: &Cluster, before: &BTreeSet<String>, began: Instant) -> Result<()> {
-    // A new generation, because the earlier operator's Ready condition proves nothing about this one.
+    // Bump the generation, so that `Ready` comes from the new operator and not the old one.
     patch(cluster, json!({ "spec": { "config": { "acllog-max-len": "129" } } })).await?;
     cluster.ready(began, LIMIT).await?;
     cluster.whole(3, 1, LIMIT).await?;
@@ -165,9 +166,9 @@ async fn same_pods(cluster: &Cluster, before: &BTreeSet<String>, began: Instant)
     Ok(())
 }
 
-/// Changes a cluster to what earlier versions left. It has another text in the ConfigMap, no
-/// network policy, one disruption budget for all shards, no `shape` and `selector` in the status, no role labels, and nodes on which the
-/// operator's own user has fewer permissions.
+/// Makes the cluster look as if an old release managed it: different ConfigMap contents, no network
+/// policy, one disruption budget for all shards, no `shape` or `selector` in the status, no role
+/// labels, and fewer ACL permissions for the operator's user.
 async fn leave_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Result<()> {
     write_as_an_earlier_one(context, cluster).await?;
     policies(context, cluster).delete(&labels::common_name(&cluster.name), &DeleteParams::default()).await?;
@@ -192,7 +193,7 @@ async fn leave_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Re
     Ok(())
 }
 
-/// Writes the text of another version into the ConfigMap, with the operator's field manager.
+/// Writes an old release's configuration to the ConfigMap, using the operator's field manager.
 async fn write_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let name = labels::common_name(&cluster.name);
@@ -208,8 +209,8 @@ async fn write_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Re
     Ok(())
 }
 
-/// Checks that the ConfigMap, the policy, the budgets, the status and the permissions of the operator's user
-/// are those of this version.
+/// Checks that the ConfigMap, network policy, disruption budgets, status and ACL permissions match the
+/// current version.
 async fn is_ours(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let name = labels::common_name(&cluster.name);
@@ -239,8 +240,7 @@ fn policies(context: &TestContext, cluster: &Cluster) -> Api<NetworkPolicy> {
     Api::namespaced(context.client.clone(), &cluster.namespace)
 }
 
-/// Sends a command to a node with the operator's login. Returns the texts of the reply, one per
-/// line.
+/// Sends a command to a node as the operator's user. Returns the reply's strings, one per line.
 async fn ask(cluster: &Cluster, pod: &str, command: &[&str]) -> Result<String> {
     let at = cluster.address(pod).await?;
     let mut connection = Connection::open(&cluster.access().await?, at, ANSWER).await?;

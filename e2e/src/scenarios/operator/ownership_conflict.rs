@@ -1,5 +1,5 @@
-//! Tests that objects of another manager are left untouched, even if they have names that the
-//! operator uses.
+//! Tests that another manager's objects are left untouched, even if their names conflict with the
+//! operator's.
 
 use std::time::{Duration, Instant};
 
@@ -78,7 +78,8 @@ async fn config_map(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Selectors are restored, and an added port is left.
+/// Edits the operator's own objects. Changed selectors must be restored, and an added port must be
+/// kept.
 async fn own_objects(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 1, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -106,7 +107,7 @@ async fn own_objects(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Tests a foreign Pod that has the name which the first Pod would get.
+/// Tests a foreign Pod that has taken the first member's name.
 async fn pod(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &namespace);

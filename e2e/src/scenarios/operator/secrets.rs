@@ -1,5 +1,4 @@
-//! Checks that secrets stay in Secrets: none is in the operator's log, in an event, or in another
-//! readable object of a cluster.
+//! Checks that no password leaks into the operator's log, events, or a cluster's non-Secret objects.
 
 use anyhow::{Result, ensure};
 use valkey_cluster_operator::resources::Credentials;
@@ -8,15 +7,15 @@ use crate::harness::context::TestContext;
 use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 
-/// Shorter secrets could be in a text by chance.
+/// Shorter secrets could match unrelated text by chance.
 const LEAST: usize = 12;
-/// What a user without access to Secrets may read.
+/// The resources that a user without Secret access can read.
 const OBJECTS: &str = "vkc,pods,services,configmaps,events";
 
 /// Searches for these secrets, and for the passwords of the cluster's system users.
 ///
 /// # Errors
-/// If a secret is found, with the place. The secret is not repeated.
+/// If a secret is found. The error says where, but does not include the secret.
 pub(crate) async fn check_no_secret_leaks(
     context: &TestContext,
     cluster: &Cluster,

@@ -1,5 +1,5 @@
-//! Breaks an installation in the ways that users meet, and expects `kubectl valkey check` to name
-//! each with the next step.
+//! Breaks an installation in common ways, and expects `kubectl valkey check` to report each problem
+//! with a next step.
 
 use std::time::Duration;
 
@@ -26,17 +26,17 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Limit until a fault is found. A lease ends 15 s after its leader.
+/// Timeout for a problem to be reported. The Lease expires 15 s after the leader stops.
 const FOUND: Duration = Duration::from_mins(1);
-/// Name of the CRD of this operator.
+/// This operator's CRD, as a kubectl resource name.
 const DEFINITION: &str = "crd/valkeyclusters.valkey.io";
 
-/// What `check` has to say about a healthy cluster of this scenario.
+/// The warnings that `check` is expected to give for this scenario's healthy cluster.
 const WARNINGS: [&str; 4] =
     ["(KnownFault)", "there are no backups", "there is no memory limit", "no password is needed"];
 
-/// Changes of the installation by kubectl, and what `check` says then. They add up: the operator is
-/// installed again afterwards.
+/// kubectl commands that break the installation, each with the expected finding. They are cumulative,
+/// and the operator is reinstalled afterwards.
 const CHANGES: [(&[&str], &str); 5] = [
     (&["delete", "clusterrolebinding", "valkey-cluster-operator"], "the operator is missing permissions"),
     (
@@ -79,7 +79,7 @@ fn spec(memory: &str) -> Value {
     json!({ "shards": 1, "replicas": 1, "config": { "maxmemory": memory } })
 }
 
-/// A line of the result.
+/// One finding from `check`.
 #[derive(Debug)]
 struct Found {
     level: String,
@@ -98,7 +98,7 @@ fn findings(plugin: &Plugin) -> Result<Vec<Found>> {
     Ok(found.collect())
 }
 
-/// Waits until a failure or warning has this text, and checks that it names a next step.
+/// Waits for a failure or warning that contains `text`, and checks that it suggests a next step.
 pub(super) async fn names(context: &TestContext, plugin: &Plugin, text: &str) -> Result<()> {
     let wanted = format!("the finding {text:?}");
     let found = eventually(&wanted, FOUND, async || {
@@ -112,7 +112,8 @@ pub(super) async fn names(context: &TestContext, plugin: &Plugin, text: &str) ->
     Ok(())
 }
 
-/// Adds objects that leave the cluster healthy, and would stop its next repair and its next drain.
+/// Adds a quota and a disruption budget that leave the cluster healthy but would block its next repair
+/// or drain.
 async fn next_repair(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let budget = ["pdb", "other", "--selector=valkey.io/cluster=demo", "--max-unavailable=1"];
     for (object, text) in
@@ -170,7 +171,8 @@ async fn broken_installation(context: &TestContext, plugin: &Plugin) -> Result<(
     let named = names(context, plugin, "2 operators manage the same clusters").await;
     deployments.delete("second", &DeleteParams::default()).await?;
     named?;
-    // First, or the scenario `permissions` would find requests that were refused.
+    // Stop the operator before removing its permissions, or the `permissions` scenario would find
+    // denied requests.
     operator_install::scale_operator(&context.client, 0).await?;
     names(context, plugin, "it is scaled to 0").await?;
     let waited = plugin.output(&["status", "demo", "--until", "Ready", "--timeout", "2s"])?;

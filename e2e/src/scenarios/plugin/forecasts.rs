@@ -1,4 +1,4 @@
-//! Asks `kubectl valkey plan` what changes cost, makes them, and compares.
+//! Compares the predictions of `kubectl valkey plan` with what each change actually does.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -16,8 +16,8 @@ use crate::harness::load::test_data::{count_keys, write_keys};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// Changes, each as an argument of `plan --set`, and the shards and replicas that it leads to. The
-/// CI suite makes those that cost least time.
+/// Each change as a `plan --set` argument, with the resulting shard and replica counts. CI runs only
+/// the fastest.
 const CHANGES: [(&str, u16, u16); 8] = [
     ("config.maxmemory-policy=allkeys-lru", 3, 1),
     ("image=docker.io/valkey/valkey:9.1", 3, 1),
@@ -29,7 +29,7 @@ const CHANGES: [(&str, u16, u16); 8] = [
     ("networking.tls.certificates.server.secretName=demo-tls", 3, 1),
 ];
 
-/// Asks what changes cost, makes them, and compares.
+/// Applies each change and compares its cost with the prediction.
 pub(super) async fn check_forecasts(context: &TestContext, plugin: &Plugin, cluster: &Cluster) -> Result<()> {
     let mut cluster = cluster.clone();
     let mut spec = json!({ "shards": 3, "replicas": 1 });
@@ -54,15 +54,15 @@ pub(super) async fn check_forecasts(context: &TestContext, plugin: &Plugin, clus
 /// What a change does to a cluster.
 #[derive(Debug, PartialEq, Eq)]
 struct Cost {
-    /// Pods that end.
+    /// The number of Pods deleted.
     ended: usize,
-    /// Pods that start.
+    /// The number of Pods created.
     started: usize,
-    /// Slots that get another shard.
+    /// The number of slots migrated.
     moved: u16,
 }
 
-/// Asks what a change costs, and makes it. Returns both costs.
+/// Plans and applies a change. Returns the predicted and the actual cost.
 async fn forecast_and_apply(
     plugin: &Plugin,
     cluster: &Cluster,
@@ -90,7 +90,7 @@ async fn forecast_and_apply(
     Ok((said, Cost { ended, started, moved: moved_slots(&slots, &owners(cluster).await?) }))
 }
 
-/// Checks that the plugin says when a change drops all keys.
+/// Checks that `plan` warns when a change drops all keys.
 async fn check_purge_forecast(plugin: &Plugin, cluster: &Cluster, mut spec: Value) -> Result<()> {
     let changes = ["purgeKeysOnRebalance=true", "shards=2"];
     let words = ["plan", "demo", "-o", "json", "--set", changes[0], "--set", changes[1]];
@@ -105,21 +105,21 @@ async fn check_purge_forecast(plugin: &Plugin, cluster: &Cluster, mut spec: Valu
     Ok(())
 }
 
-/// Makes changes in the notation of `--set`.
+/// Applies `--set` assignments to `spec`.
 fn assign(spec: &mut Value, changes: &[&str]) -> Result<()> {
     let parsed = changes.iter().map(|change| change.parse::<Assignment>().map_err(anyhow::Error::msg));
     change::add_assignments(spec, &parsed.collect::<Result<Vec<_>>>()?);
     Ok(())
 }
 
-/// Returns the slots of each shard, as the status has them.
+/// Returns each shard's slots according to the status.
 async fn owners(cluster: &Cluster) -> Result<BTreeMap<i32, Slots>> {
     let status = cluster.get().await?.status.unwrap_or_default();
     let slots = |text: &str| text.parse::<Slots>().map_err(|why| anyhow::anyhow!("{text}: {why}"));
     status.topology.iter().map(|t| Ok((t.shard, slots(&t.slots)?))).collect()
 }
 
-/// Returns how many slots have another shard now.
+/// Returns how many slots moved to a different shard.
 fn moved_slots(before: &BTreeMap<i32, Slots>, now: &BTreeMap<i32, Slots>) -> u16 {
     let none = Slots::none();
     now.iter().map(|(shard, slots)| slots.minus(before.get(shard).unwrap_or(&none)).len()).sum()

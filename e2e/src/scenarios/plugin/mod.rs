@@ -1,4 +1,4 @@
-//! Scenarios of `kubectl valkey`.
+//! Scenarios for `kubectl valkey`.
 
 pub(crate) mod broken_installations;
 pub(crate) mod forecasts;

@@ -1,5 +1,5 @@
-//! `kubectl valkey`: each command with exactly the permissions that it names, without any, with a wrong
-//! name, without an operator, and with a cluster of another operator.
+//! Runs each `kubectl valkey` command with exactly its documented permissions, with no permissions,
+//! with a wrong cluster name, with the operator down, and against another operator's cluster.
 
 use std::time::{Duration, Instant};
 
@@ -26,9 +26,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run_all(context).boxed_local(),
 };
 
-/// Exit code of the plugin if a cluster cannot be read.
+/// The plugin's exit code when it cannot read a cluster.
 const UNREADABLE: i32 = 3;
-/// Commands, their arguments after the name of the cluster, and their exit codes.
+/// Each command, the arguments that follow the cluster name, and the expected exit code.
 const COMMANDS: [(&str, &[&str], i32); 14] = [
     ("status", &[], 0),
     ("plan", &["--set", "shards=4"], 0),
@@ -37,7 +37,7 @@ const COMMANDS: [(&str, &[&str], i32); 14] = [
     ("resume", &[], 0),
     ("rotate-passwords", &[], 0),
     ("failover", &["0"], 0),
-    // Such a node does not exist.
+    // No node has this ID.
     ("gone", &["0123456789012345678901234567890123456789"], 1),
     ("cli", &["--", "PING"], 0),
     ("logs", &["--tail", "1"], 0),
@@ -63,7 +63,7 @@ async fn run_all(context: &TestContext) -> Result<()> {
     like_kubectl(&plugin)?;
     flushed(context, &plugin)?;
     check_forecasts(context, &plugin, &cluster).await?;
-    // The worker stays cordoned, so that no member is on its way back when the operator stops.
+    // Keep the worker cordoned, so that no member is moving back to it when the operator stops.
     let worker = cluster.workers().await?.into_values().min().context("no worker")?;
     let result = async {
         drained(context, &plugin, &worker)?;
@@ -96,7 +96,7 @@ async fn with_its_permissions(
     let mut role: Role = serde_saphyr::from_str(&plugin.run(&["rights", command])?)?;
     role.metadata.name = Some(ACCOUNT.to_owned());
     roles.create(&PostParams::default(), &role).await?;
-    // The API server learns of a new Role within moments.
+    // A new Role takes a moment to propagate.
     let result = eventually("the permissions to take effect", Duration::from_secs(5), async || {
         let done = plugin.visit(&words)?;
         let said = String::from_utf8_lossy(&done.stderr);
@@ -113,7 +113,7 @@ async fn with_its_permissions(
     result
 }
 
-/// A wrong name is answered with similar ones, and a wrong command by its name.
+/// Checks that a misspelled cluster name or command gets a suggestion.
 fn wrong_names(plugin: &Plugin) -> Result<()> {
     all_refuse(plugin, "dmo", "similar names: demo")?;
     ends_with(plugin, &["status", "dmo"], UNREADABLE, &plugin.namespace)?;
@@ -124,7 +124,7 @@ fn wrong_names(plugin: &Plugin) -> Result<()> {
     plugin.run(&["status", "demo", "--until", "Ready", "--timeout", "60s"]).map(drop)
 }
 
-/// The API server accepts the options of kubectl, and `valkey-cli` gets all of a pipe.
+/// Checks that kubectl's impersonation flags work, and that piped input reaches `valkey-cli`.
 fn like_kubectl(plugin: &Plugin) -> Result<()> {
     ends_with(
         plugin,
@@ -139,7 +139,7 @@ fn like_kubectl(plugin: &Plugin) -> Result<()> {
     Ok(())
 }
 
-/// Checks the exit code of a command, and that its errors contain a text.
+/// Checks a command's exit code, and that its stderr contains `expected`.
 fn ends_with(plugin: &Plugin, words: &[&str], code: i32, expected: &str) -> Result<()> {
     let done = plugin.output(words)?;
     let said = String::from_utf8_lossy(&done.stderr);
@@ -151,20 +151,21 @@ fn ends_with(plugin: &Plugin, words: &[&str], code: i32, expected: &str) -> Resu
     Ok(())
 }
 
-/// Checks that every command refuses a name with this text.
+/// Checks that every command rejects the cluster `name` with the `expected` message.
 fn all_refuse(plugin: &Plugin, name: &str, expected: &str) -> Result<()> {
     COMMANDS.into_iter().try_for_each(|(command, more, _)| {
         ends_with(plugin, &[&[command, name], more].concat(), UNREADABLE, expected)
     })
 }
 
-/// Without an operator, commands that read still work, and requests end with the next step.
+/// Checks that while the operator is down, read-only commands still work and the others time out with a
+/// suggested next step.
 fn without_operator(plugin: &Plugin) -> Result<()> {
     for (command, more, _) in COMMANDS {
         let words = [&[command, "demo"], more].concat();
         match command {
             "check" => ends_with(plugin, &words, 1, "")?,
-            // The status still has the answer about the node of `COMMANDS`.
+            // Use a new node ID, because the status still holds the result for the ID in `COMMANDS`.
             "gone" => times_out(plugin, &[command, "demo", &"f".repeat(40)])?,
             "pause" | "resume" | "rotate-passwords" | "failover" | "restart" => times_out(plugin, &words)?,
             _ => ends_with(plugin, &words, 0, "")?,
@@ -177,8 +178,8 @@ fn times_out(plugin: &Plugin, words: &[&str]) -> Result<()> {
     ends_with(plugin, &[words, &["--timeout", "1s"]].concat(), 1, "kubectl valkey check demo")
 }
 
-/// Plays another operator of the same kind, which writes the status of its clusters. No command
-/// changes such a cluster.
+/// Simulates another operator that manages the same resource kind, by writing a cluster's status. No
+/// command may modify that cluster.
 async fn of_another_operator(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let theirs = Cluster::existing(context.kubernetes(), &context.client, &plugin.namespace, "theirs");
     theirs.change(json!({ "shards": 1 })).await?;
@@ -191,7 +192,7 @@ async fn of_another_operator(context: &TestContext, plugin: &Plugin) -> Result<(
     Ok(())
 }
 
-/// A user deletes the keys of a shard while the probe writes, which it reports.
+/// Flushes a shard while `probe` writes, and checks that it reports the lost writes.
 fn flushed(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let flush =
         ["kubectl", "valkey", "-n", &plugin.namespace, "cli", "demo", "--shard", "0", "--", "FLUSHALL"];

@@ -1,4 +1,4 @@
-//! Builds `kubectl valkey`, and runs it through kubectl: as administrator, or with few permissions.
+//! Builds `kubectl valkey` and runs it through kubectl, as an administrator or as a restricted account.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -17,20 +17,21 @@ use crate::harness::context::TestContext;
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::terminal_recording::Recorded;
 
-/// The name of the account and of its Role.
+/// The name of the restricted service account and its Role.
 pub(super) const ACCOUNT: &str = "visitor";
 
-/// The program, and the kubectl that finds it on the PATH.
+/// The plugin binary, and a kubectl that finds it on the `PATH`.
 pub(crate) struct Plugin {
     sandbox: Sandbox,
     path: String,
     pub(super) namespace: String,
-    /// The kubeconfig files of both accounts.
+    /// The administrator's kubeconfig.
     pub(crate) administrator: PathBuf,
     visitor: PathBuf,
 }
 
-/// Builds the program with the features that its dependencies have already.
+/// Builds the plugin. Selecting the other packages too keeps dependency features the same and avoids a
+/// rebuild.
 ///
 /// # Errors
 /// If it does not compile.
@@ -43,10 +44,10 @@ fn build() -> Result<PathBuf> {
 }
 
 impl Plugin {
-    /// Creates an account without permissions beside the administrator.
+    /// Builds the plugin and creates a service account with no permissions.
     ///
     /// # Errors
-    /// If the API server refuses.
+    /// If the build or an API request fails.
     pub(crate) async fn new(context: &TestContext, sandbox: &Sandbox, namespace: &str) -> Result<Self> {
         let program = tokio::task::block_in_place(build)?;
         let kubectl = sandbox.instance().path("bin");
@@ -96,13 +97,13 @@ impl Plugin {
     /// Runs a command as administrator, whatever its exit code.
     ///
     /// # Errors
-    /// If it does not end.
+    /// If it times out.
     pub(crate) fn output(&self, words: &[&str]) -> Result<Output> {
         let mut command = self.command(words);
         tokio::task::block_in_place(|| run_for_output(&mut command, LIMIT, None))
     }
 
-    /// Returns what the documentation shows of an upgrade.
+    /// Returns the command whose output is recorded during an upgrade for the documentation.
     pub(super) fn upgrade(&self) -> Recorded<'_> {
         let words = ["status", "demo", "-w"];
         Recorded {
@@ -113,7 +114,7 @@ impl Plugin {
         }
     }
 
-    /// Runs a command with the account that has only the permissions of its Role.
+    /// Runs a command as the restricted account.
     pub(super) fn visit(&self, words: &[&str]) -> Result<Output> {
         let mut command = self.command(words);
         command.env("KUBECONFIG", &self.visitor);

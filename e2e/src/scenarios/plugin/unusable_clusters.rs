@@ -1,5 +1,6 @@
-//! Changes a cluster so that it stays Ready while clients cannot use it, and expects `kubectl valkey
-//! check` to name each cause. Also shows a team its hot slots without access to the operator.
+//! Misconfigures a cluster so that it stays Ready while clients cannot use it, and expects
+//! `kubectl valkey check` to report each cause. Also checks that a team can see its hot slots without
+//! access to the operator.
 
 use std::time::{Duration, Instant};
 
@@ -32,7 +33,7 @@ fn spec() -> Value {
         "networking": { "discovery": { "preferredEndpointType": "Hostname" } } })
 }
 
-/// Changes of the spec, and what `check` says about each.
+/// Spec mistakes, each with the findings expected from `check`.
 fn mistakes() -> Vec<(Value, &'static [&'static str])> {
     let only = |commands: Value| json!([{ "name": "app", "commands": commands, "keys": { "readWrite": ["*"] } }, { "name": "default", "enabled": false }]);
     let misspelt = json!([{ "podSelector": { "matchLabels": { "app": "shpo" } } }]);
@@ -81,7 +82,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Waits until `check` succeeds with these texts, and leaves nothing unchecked.
+/// Waits until `check` succeeds, prints all of `texts` and skips nothing.
 async fn is_usable(plugin: &Plugin, texts: &[&str]) -> Result<()> {
     eventually("a client to work", LIMIT, async || {
         let checked = plugin.run(&["check", "demo", "--verbose"])?;
@@ -91,7 +92,8 @@ async fn is_usable(plugin: &Plugin, texts: &[&str]) -> Result<()> {
     .await
 }
 
-/// `plan` and `check` share this trial, and `plan` starts no backup.
+/// Checks that unreachable storage endpoints are reported. Uses `plan`, which shares this check with
+/// `check` but starts no backup.
 async fn storage_without_a_server(context: &TestContext, plugin: &Plugin) -> Result<()> {
     context.kubectl(&["create", "service", "clusterip", "s3", "--tcp=9000", "-n", &plugin.namespace]).await?;
     for (endpoint, expected) in [
@@ -106,7 +108,8 @@ async fn storage_without_a_server(context: &TestContext, plugin: &Plugin) -> Res
     Ok(())
 }
 
-/// The client has to use the TLS port and the address of a Service, as an application does.
+/// Checks that the plugin's test client connects over TLS through the Service addresses, as an
+/// application would.
 async fn stable_addresses_with_tls(
     context: &TestContext,
     sandbox: &Sandbox,
@@ -143,7 +146,7 @@ async fn stable_addresses_with_tls(
     patch(&cluster, json!({ "spec": { "paused": null } })).await
 }
 
-/// The account has the role `edit` in its own namespace, and nothing else.
+/// Checks that `top --slots` works with only the `edit` role in the cluster's namespace.
 async fn hot_slots_without_the_operator(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let account = format!("--serviceaccount={}:{ACCOUNT}", plugin.namespace);
     context
