@@ -225,8 +225,8 @@ const FULL_ONLY: [&str; 41] = [
 ];
 
 /// Scenarios that mostly wait, and so can run alongside any other. The rest constantly start Pods or
-/// move data, and need [`CORES`] cores each.
-const WAITING: [&str; 33] = [
+/// move data, and need [`CORES_PER_SCENARIO`] cores each.
+const MOSTLY_IDLE: [&str; 33] = [
     "alerts",
     "broken_installations",
     "busy_api_server",
@@ -262,7 +262,7 @@ const WAITING: [&str; 33] = [
     "worker_failure",
 ];
 /// If two CPU-heavy scenarios share this many cores, healthy nodes reply too slowly for the checks.
-const CORES: usize = 2;
+const CORES_PER_SCENARIO: usize = 2;
 
 /// Whether a scenario is in `names` or, if no names are given, part of the suite.
 fn is_selected(name: &str, names: &[String], suite: Suite) -> bool {
@@ -347,22 +347,23 @@ pub fn run(names: &[String], contexts: &[TestContext]) -> Vec<TestResult> {
     let (last, others): (Vec<_>, Vec<_>) =
         selected.partition(|scenario| scenario.name() == installation::permissions::SCENARIO.name());
     let limit = limit(first.suite, names);
-    let mut results = side_by_side(&others, contexts, limit);
+    let mut results = run_concurrently(&others, contexts, limit);
     if names.is_empty() {
         let sandboxes = contexts.iter().filter_map(|context| context.kubernetes().sandbox());
         first.suite_audit_logs.get_or_init(|| sandboxes.map(Sandbox::audit_log_path).collect());
     }
-    results.extend(side_by_side(&last, std::slice::from_ref(first), limit));
+    results.extend(run_concurrently(&last, std::slice::from_ref(first), limit));
     results
 }
 
 /// Runs each scenario on a free context. CPU-heavy scenarios go first, on as many contexts as the cores
 /// allow. Each context has its own thread, because scenarios block while running subprocesses.
-fn side_by_side(scenarios: &[Scenario], contexts: &[TestContext], limit: Duration) -> Vec<TestResult> {
+fn run_concurrently(scenarios: &[Scenario], contexts: &[TestContext], limit: Duration) -> Vec<TestResult> {
     let (waiting, busy): (VecDeque<_>, VecDeque<_>) =
-        scenarios.iter().partition(|scenario| WAITING.contains(&scenario.name()));
+        scenarios.iter().partition(|scenario| MOSTLY_IDLE.contains(&scenario.name()));
     let (waiting, busy) = (Mutex::new(waiting), Mutex::new(busy));
-    let busy_contexts = std::thread::available_parallelism().map_or(1, |cores| (cores.get() / CORES).max(1));
+    let busy_contexts =
+        std::thread::available_parallelism().map_or(1, |cores| (cores.get() / CORES_PER_SCENARIO).max(1));
     let next = |number: usize| {
         let scenario = if number < busy_contexts { lock(&busy).pop_front() } else { None };
         scenario.or_else(|| lock(&waiting).pop_front())
@@ -426,22 +427,22 @@ mod tests {
         tls-switch upgrade users worker worker_upgrade";
 
     #[test]
-    fn the_lists_name_scenarios() {
+    fn listed_scenarios_exist() {
         let names: Vec<&str> = all_scenarios().iter().map(Scenario::name).collect();
-        for listed in WAITING.into_iter().chain(FULL_ONLY) {
+        for listed in MOSTLY_IDLE.into_iter().chain(FULL_ONLY) {
             assert!(names.contains(&listed), "there is no scenario {listed}");
         }
     }
 
     #[test]
-    fn a_name_selects_only_its_scenario() {
+    fn name_selects_only_its_scenario() {
         for scenario in all_scenarios() {
             assert_eq!(selected_by(scenario.name()), [scenario.name()]);
         }
     }
 
     #[test]
-    fn every_released_name_selects_one_scenario() {
+    fn released_names_still_resolve() {
         for name in RELEASED.split_whitespace() {
             check_names(&[name.to_owned()]).unwrap();
             assert_eq!(selected_by(name).len(), 1, "{name}");
@@ -450,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_name_is_refused_with_the_list_of_scenarios() {
+    fn unknown_name_error_lists_scenarios() {
         let error = check_names(&["lost".to_owned()]).unwrap_err().to_string();
         assert!(
             error.starts_with("there is no scenario \"lost\"") && error.contains("lost_member"),

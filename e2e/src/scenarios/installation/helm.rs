@@ -63,10 +63,10 @@ impl Helm {
     pub(super) fn is_refused(&self, arguments: &[&str], expected: &str) -> Result<()> {
         let output =
             tokio::task::block_in_place(|| run_for_output(&mut self.command(arguments), LIMIT, None))?;
-        let said = String::from_utf8_lossy(&output.stderr);
+        let message = String::from_utf8_lossy(&output.stderr);
         let command = format!("Helm {:?}: `helm {}`", self.version, arguments.join(" "));
         ensure!(!output.status.success(), "{command} has succeeded");
-        ensure!(said.contains(expected), "{command} does not say {expected:?}: {said}");
+        ensure!(message.contains(expected), "{command} does not say {expected:?}: {message}");
         Ok(())
     }
 }

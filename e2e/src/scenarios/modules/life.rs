@@ -23,23 +23,23 @@ use crate::scenarios::transfer::steps::{back_up, delete_cluster, patch, restorin
 /// The `search` module's node-to-node port.
 const SEARCH_PORT: u16 = 26673;
 /// The percentage of `maxmemory` that full nodes are filled to. The write load needs the rest.
-const FULL: u64 = 70;
+const FILL_PERCENT: u64 = 70;
 /// How long to check that a new shard without indexes gets no slots. With indexes, it gets its first
 /// slots within 1 s.
-const WATCHED: Duration = Duration::from_secs(3);
+const WATCH_DURATION: Duration = Duration::from_secs(3);
 
 /// The parameters of a lifecycle run.
 #[derive(Clone, Copy)]
-pub(super) struct Life {
+pub(super) struct Lifecycle {
     /// The initial Valkey minor version.
-    pub(super) line: &'static str,
+    pub(super) version: &'static str,
     /// The minor version to upgrade to at the end.
     pub(super) upgrade: Option<&'static str>,
     /// Whether the nodes have a memory limit, and are filled with notes.
     pub(super) is_full: bool,
 }
 
-impl Life {
+impl Lifecycle {
     pub(super) async fn run(self, trial: &Trial<'_>) -> Result<()> {
         let context = trial.context;
         let volume = BackupStorage::volume(context, &trial.namespace, "backups", None).await?;
@@ -49,13 +49,13 @@ impl Life {
             json!({ "shards": 2, "replicas": 1 })
         };
         let spec = with_field(&spec, "backup", json!({ "storage": volume.spec }));
-        let mut subject = Subject::create(trial, self.line, &spec).await?;
+        let mut subject = Subject::create(trial, self.version, &spec).await?;
         ensure!(search_peers(&subject).await?.is_empty(), "port {SEARCH_PORT} is open without modules");
 
         // The writer does not wait for Ready, so a replica without the module may get notes.
         subject.change("adding the module", Modules::Note.in_spec(&subject.spec)).await?;
         if self.is_full {
-            subject.notes.fill(&subject.cluster, FULL).await?;
+            subject.notes.fill(&subject.cluster, FILL_PERCENT).await?;
         }
         let before = subject.cluster.uids().await?;
         subject
@@ -72,15 +72,15 @@ impl Life {
             kill_server(context, cluster, &primary).await?;
             wait_for_new_primary(cluster, 0, &primary).await.map(drop)
         };
-        subject.under_writes("crash of a primary", 1, crash).await?;
-        hand_over_awaits_indexes(&subject).await?;
+        subject.run_and_verify("crash of a primary", 1, crash).await?;
+        check_failover_waits_for_indexes(&subject).await?;
         scale_out(&mut subject).await?;
         ensure_configured(&subject.cluster).await?;
         subject.change("scale-in", with_field(&subject.spec, "shards", 2)).await?;
         attempt_removal(&mut subject, Modules::Search).await?;
-        if let Some(line) = self.upgrade {
-            let spec = with_field(&subject.spec, "image", load_image(context, line)?);
-            subject.change(&format!("upgrade to {line}"), spec).await?;
+        if let Some(version) = self.upgrade {
+            let spec = with_field(&subject.spec, "image", load_image(context, version)?);
+            subject.change(&format!("upgrade to {version}"), spec).await?;
         }
         back_up_and_restore(&subject, &volume).await
     }
@@ -121,7 +121,7 @@ async fn ensure_search_port(subject: &Subject<'_>) -> Result<()> {
 }
 
 /// Checks that a planned failover waits until the target replica has finished building its indexes.
-async fn hand_over_awaits_indexes(subject: &Subject<'_>) -> Result<()> {
+async fn check_failover_waits_for_indexes(subject: &Subject<'_>) -> Result<()> {
     let (cluster, limit) = (&subject.cluster, subject.trial.limit);
     cluster.whole(2, 1, limit).await?;
     let primary = cluster.primary_of(0).await?;
@@ -158,15 +158,15 @@ async fn scale_out(subject: &mut Subject<'_>) -> Result<()> {
         let mut primary = primary.await?;
         cluster.says("the status to name the indexes", limit, waits_for_indexes).await?;
         let began = Instant::now();
-        while began.elapsed() < WATCHED {
+        while began.elapsed() < WATCH_DURATION {
             let owners = cluster.check().await?.shards().iter().filter(|shard| shard.slots > 0).count();
             ensure!(owners == 2, "{owners} shards have slots while the new one has no index");
-            tokio::time::sleep(WATCHED / 10).await;
+            tokio::time::sleep(WATCH_DURATION / 10).await;
         }
         // The real module would copy the index definition from the other shards.
         primary.call(&["FT.CREATE", "products"]).await.map(drop)
     };
-    subject.under_writes("scale-out", 0, scale).await
+    subject.run_and_verify("scale-out", 0, scale).await
 }
 
 /// Connects to shard 2's primary, identified as the node that has a replica.

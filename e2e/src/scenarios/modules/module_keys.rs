@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::FutureExt;
 
-use super::life::Life;
+use super::life::Lifecycle;
 use crate::harness::context::TestContext;
 use crate::scenarios::full_nodes::trial::Trial;
 use crate::scenarios::scenario::Scenario;
@@ -21,5 +21,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
     context.sandbox("gives the workers an image with a module")?;
-    Life { line: "9.1", upgrade: None, is_full: false }.run(&Trial::begin(context, LIMIT).await?).await
+    Lifecycle { version: "9.1", upgrade: None, is_full: false }
+        .run(&Trial::begin(context, LIMIT).await?)
+        .await
 }

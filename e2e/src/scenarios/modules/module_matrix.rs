@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use futures::FutureExt;
 use serde_json::json;
 
-use super::life::Life;
+use super::life::Lifecycle;
 use super::removal;
 use super::subject::{Modules, Subject};
 use crate::harness::context::TestContext;
@@ -24,11 +24,11 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The Valkey minor versions, newest last.
-const LINES: [&str; 2] = ["8.1", "9.1"];
+const VERSIONS: [&str; 2] = ["8.1", "9.1"];
 
 #[derive(Clone, Copy)]
 enum Kind {
-    Life { is_full: bool },
+    Lifecycle { is_full: bool },
     NoReplicas,
     LateKeys,
     NoKeys,
@@ -37,30 +37,30 @@ enum Kind {
 
 struct Row {
     kind: Kind,
-    line: &'static str,
+    version: &'static str,
 }
 
 async fn run(context: &TestContext) -> Result<()> {
     context.sandbox("gives the workers an image with a module")?;
-    let lives = [false, true].map(|is_full| Kind::Life { is_full });
+    let lifecycles = [false, true].map(|is_full| Kind::Lifecycle { is_full });
     let syncs = [true, false].map(|has_limit| Kind::SecondSync { has_limit });
-    let kinds = lives.into_iter().chain([Kind::NoReplicas, Kind::LateKeys, Kind::NoKeys]).chain(syncs);
-    let rows: Vec<Row> = kinds.flat_map(|kind| LINES.map(|line| Row { kind, line })).collect();
+    let kinds = lifecycles.into_iter().chain([Kind::NoReplicas, Kind::LateKeys, Kind::NoKeys]).chain(syncs);
+    let rows: Vec<Row> = kinds.flat_map(|kind| VERSIONS.map(|version| Row { kind, version })).collect();
     run_selected(context, &rows).await
 }
 
 impl Case for Row {
     fn name(&self) -> String {
         let kind = match self.kind {
-            Kind::Life { is_full: false } => "life-empty",
-            Kind::Life { is_full: true } => "life-full",
+            Kind::Lifecycle { is_full: false } => "life-empty",
+            Kind::Lifecycle { is_full: true } => "life-full",
             Kind::NoReplicas => "removal-alone",
             Kind::LateKeys => "removal-late",
             Kind::NoKeys => "removal-unused",
             Kind::SecondSync { has_limit: true } => "resync-limited",
             Kind::SecondSync { has_limit: false } => "resync-unlimited",
         };
-        format!("{kind}-{}", self.line)
+        format!("{kind}-{}", self.version)
     }
 
     /// Always true, because CI skips this scenario and selecting it by name should run every case.
@@ -69,19 +69,21 @@ impl Case for Row {
     }
 
     fn limit(&self) -> Duration {
-        if matches!(self.kind, Kind::Life { .. }) { LIMIT } else { Duration::from_mins(1) }
+        if matches!(self.kind, Kind::Lifecycle { .. }) { LIMIT } else { Duration::from_mins(1) }
     }
 
     async fn run(&self, trial: &Trial<'_>) -> Result<()> {
-        let (line, [_, newest]) = (self.line, LINES);
+        let (version, [_, newest]) = (self.version, VERSIONS);
         match self.kind {
-            Kind::Life { is_full } => {
-                Life { line, upgrade: (line != newest).then_some(newest), is_full }.run(trial).await
+            Kind::Lifecycle { is_full } => {
+                Lifecycle { version, upgrade: (version != newest).then_some(newest), is_full }
+                    .run(trial)
+                    .await
             }
-            Kind::NoReplicas => removal::without_replicas(trial, line).await,
-            Kind::LateKeys => removal::with_late_keys(trial, line).await,
-            Kind::NoKeys => removal::without_keys(trial, line).await,
-            Kind::SecondSync { has_limit } => second_sync(trial, line, has_limit).await,
+            Kind::NoReplicas => removal::without_replicas(trial, version).await,
+            Kind::LateKeys => removal::with_late_keys(trial, version).await,
+            Kind::NoKeys => removal::without_keys(trial, version).await,
+            Kind::SecondSync { has_limit } => second_sync(trial, version, has_limit).await,
         }
     }
 }
@@ -89,11 +91,11 @@ impl Case for Row {
 /// Makes a replica with data fall behind the backlog. With this module, as with the JSON and Bloom
 /// filter modules, a replica cannot load a full sync while keeping its old keys. The shard must still
 /// recover.
-async fn second_sync(trial: &Trial<'_>, line: &str, has_limit: bool) -> Result<()> {
+async fn second_sync(trial: &Trial<'_>, version: &str, has_limit: bool) -> Result<()> {
     let spec =
         if has_limit { spec_with_memory_limit(1, 1, "256Mi") } else { json!({ "shards": 1, "replicas": 1 }) };
     let spec = Modules::Note.in_spec(&spec);
-    let Subject { cluster, mut notes, .. } = Subject::create(trial, line, &spec).await?;
+    let Subject { cluster, mut notes, .. } = Subject::create(trial, version, &spec).await?;
     let mut pipelines = Pipelines::new(&cluster, trial.limit).await?;
     notes.write_batch(&mut pipelines, 1).await?;
     let name = cluster.primary_of(0).await?;

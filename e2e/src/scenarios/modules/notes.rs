@@ -16,9 +16,9 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
 /// Timeout for a pipeline on a busy machine, and for a replica to catch up.
-const ANSWER: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for a single write. Slower writes do not count as acknowledged.
-const WRITE: Duration = Duration::from_secs(2);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after each write.
 const PAUSE: Duration = Duration::from_millis(10);
 /// The size of the continuous writer's notes, in bytes.
@@ -62,15 +62,15 @@ impl Notes {
         Note { number: self.attempts, bytes }
     }
 
-    /// Writes notes one at a time while `goes_on` is true. A note counts once `copies` replicas have
+    /// Writes notes one at a time while `keep_writing` is true. A note counts once `copies` replicas have
     /// it. Errors are expected, because the module may be missing or a primary may be dead.
-    pub(super) async fn write_while(&mut self, cluster: &Cluster, copies: u16, goes_on: &Cell<bool>) {
+    pub(super) async fn write_while(&mut self, cluster: &Cluster, copies: u16, keep_writing: &Cell<bool>) {
         let mut client = Client { cluster, node: None, connections: BTreeMap::new() };
-        while goes_on.get() {
+        while keep_writing.get() {
             let note = self.next_note(SMALL);
             match client.write(note, copies).await {
                 Ok(()) => self.acknowledged.push(note),
-                Err(_) => client.start_again(),
+                Err(_) => client.reset(),
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -94,12 +94,12 @@ impl Notes {
     /// Writes large notes until shard 0's primary uses `percent` of its `maxmemory`.
     pub(super) async fn fill(&mut self, cluster: &Cluster, percent: u64) -> Result<()> {
         let (mut pipelines, mut primary) =
-            (Pipelines::new(cluster, ANSWER).await?, Server::primary(cluster, 0).await?);
+            (Pipelines::new(cluster, REPLY_TIMEOUT).await?, Server::primary(cluster, 0).await?);
         let replicas = u64::try_from(cluster.get().await?.spec.replicas)?;
         loop {
-            let [used, apart, most] =
+            let [used, not_counted, maxmemory] =
                 primary.info(["used_memory", "mem_not_counted_for_evict", "maxmemory"]).await?;
-            if used.saturating_sub(apart) * 100 >= most * percent {
+            if used.saturating_sub(not_counted) * 100 >= maxmemory * percent {
                 return Ok(());
             }
             self.write_batch(&mut pipelines, replicas).await?;
@@ -109,7 +109,7 @@ impl Notes {
     /// Checks that each note is on its primary and on all of that shard's replicas. Must not be called
     /// during a slot migration.
     pub(super) async fn ensure_kept(&self, cluster: &Cluster) -> Result<()> {
-        let (owners, mut found) = (Pipelines::new(cluster, ANSWER).await?, 0);
+        let (owners, mut found) = (Pipelines::new(cluster, REPLY_TIMEOUT).await?, 0);
         let routes = cluster.routes().await?;
         let pod_of = |note: &Note| routes.pod_behind(&owners.owner(key_slot(&note.key()))?.ip().to_string());
         for shard in cluster.check().await?.shards() {
@@ -119,7 +119,7 @@ impl Notes {
             read_notes(cluster, primary, &own).await?;
             for replica in &shard.replicas {
                 let has_all = async || read_notes(cluster, replica.addr, &own).await;
-                eventually("a replica to have all notes", ANSWER, has_all).await?;
+                eventually("a replica to have all notes", REPLY_TIMEOUT, has_all).await?;
             }
             found += own.len();
         }
@@ -129,7 +129,8 @@ impl Notes {
 
     /// Checks that each note is on its primary.
     pub(super) async fn ensure_served(&self, cluster: &Cluster) -> Result<()> {
-        let (owners, mut by_owner) = (Pipelines::new(cluster, ANSWER).await?, BTreeMap::<_, Vec<_>>::new());
+        let (owners, mut by_owner) =
+            (Pipelines::new(cluster, REPLY_TIMEOUT).await?, BTreeMap::<_, Vec<_>>::new());
         for note in &self.acknowledged {
             let owner = owners.owner(key_slot(&note.key())).context("a slot has no owner")?;
             by_owner.entry(owner).or_default().push(*note);
@@ -143,13 +144,13 @@ impl Notes {
 
 /// Checks that a node has these notes.
 async fn read_notes(cluster: &Cluster, node: SocketAddr, notes: &[Note]) -> Result<()> {
-    let mut connection = Connection::open(&cluster.open_access(), node, ANSWER).await?;
-    connection.call(&["READONLY"], ANSWER).await?;
+    let mut connection = Connection::open(&cluster.open_access(), node, REPLY_TIMEOUT).await?;
+    connection.call(&["READONLY"], REPLY_TIMEOUT).await?;
     for batch in notes.chunks(BATCH) {
         let keys: Vec<String> = batch.iter().map(|note| note.key()).collect();
         let commands: Vec<[&str; 2]> = keys.iter().map(|key| ["NOTE.GET", key]).collect();
         let commands: Vec<&[&str]> = commands.iter().map(<[_; 2]>::as_slice).collect();
-        for (note, reply) in batch.iter().zip(connection.pipeline(&commands, ANSWER).await?) {
+        for (note, reply) in batch.iter().zip(connection.pipeline(&commands, REPLY_TIMEOUT).await?) {
             let what =
                 || reply.error().unwrap_or(if reply.text().is_some() { "another text" } else { "nil" });
             ensure!(reply.text() == Some(&note.text()), "{node} answers for {} with {}", note.key(), what());
@@ -167,20 +168,20 @@ struct Client<'a> {
 }
 
 impl Client<'_> {
-    async fn write(&mut self, wanted: Note, copies: u16) -> Result<()> {
-        let (key, text, copies_text) = (wanted.key(), wanted.text(), copies.to_string());
+    async fn write(&mut self, new_note: Note, copies: u16) -> Result<()> {
+        let (key, text, copies_text) = (new_note.key(), new_note.text(), copies.to_string());
         let (mut node, mut first) = (self.first_node().await?, "PING");
         for _ in 0..4 {
             let connection = match self.connections.entry(node) {
                 Entry::Occupied(open) => open.into_mut(),
                 Entry::Vacant(new) => {
-                    new.insert(Connection::open(&self.cluster.open_access(), node, WRITE).await?)
+                    new.insert(Connection::open(&self.cluster.open_access(), node, WRITE_TIMEOUT).await?)
                 }
             };
-            let replies = connection.pipeline(&[&[first], &["NOTE.SET", &key, &text]], WRITE).await?;
+            let replies = connection.pipeline(&[&[first], &["NOTE.SET", &key, &text]], WRITE_TIMEOUT).await?;
             let Some(error) = replies.last().context("there is no reply")?.error() else {
                 if copies > 0 {
-                    let confirmed = connection.call(&["WAIT", &copies_text, "500"], WRITE).await?;
+                    let confirmed = connection.call(&["WAIT", &copies_text, "500"], WRITE_TIMEOUT).await?;
                     ensure!(confirmed.number() >= Some(copies.into()), "no replica confirms it");
                 }
                 return Ok(());
@@ -202,7 +203,7 @@ impl Client<'_> {
     }
 
     /// Drops all connections, since a node may be gone or a reply may still be in flight.
-    fn start_again(&mut self) {
+    fn reset(&mut self) {
         self.node = None;
         self.connections.clear();
     }

@@ -17,7 +17,7 @@ use crate::harness::wait::eventually;
 use crate::scenarios::full_nodes::trial::Trial;
 
 /// How long to let the operator retry before the notes are verified.
-const TRYING: Duration = Duration::from_secs(2);
+const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 /// Removes the note module from the spec, leaving only `rest`, and then adds it back.
 pub(super) async fn attempt_removal(subject: &mut Subject<'_>, rest: Modules) -> Result<()> {
@@ -26,8 +26,8 @@ pub(super) async fn attempt_removal(subject: &mut Subject<'_>, rest: Modules) ->
         cluster.change(without).await?;
         wait_for_refusal(trial, cluster).await
     };
-    subject.beside_writes("attempt to remove the module", 0, remove).await?;
-    put_back(subject).await
+    subject.run_with_writes("attempt to remove the module", 0, remove).await?;
+    restore_module(subject).await
 }
 
 /// Waits until the status reports the missing module, then gives the operator time to retry.
@@ -38,28 +38,28 @@ async fn wait_for_refusal(trial: &Trial<'_>, cluster: &Cluster) -> Result<()> {
         Ok(message)
     });
     trial.context.say(message.await?);
-    tokio::time::sleep(TRYING).await;
+    tokio::time::sleep(RETRY_PERIOD).await;
     Ok(())
 }
 
 /// Checks that the notes are still served while the removal is blocked, and that reverting the spec
 /// restores the cluster.
-async fn put_back(subject: &mut Subject<'_>) -> Result<()> {
+async fn restore_module(subject: &mut Subject<'_>) -> Result<()> {
     subject.notes.ensure_served(&subject.cluster).await.context("while the module is not in the spec")?;
     subject.change("putting the module back", subject.spec.clone()).await
 }
 
 /// Checks that a blocked removal keeps the only node of a shard without replicas.
-pub(super) async fn without_replicas(trial: &Trial<'_>, line: &str) -> Result<()> {
-    let mut subject = Subject::create(trial, line, &json!({ "shards": 2, "replicas": 0 })).await?;
+pub(super) async fn without_replicas(trial: &Trial<'_>, version: &str) -> Result<()> {
+    let mut subject = Subject::create(trial, version, &json!({ "shards": 2, "replicas": 0 })).await?;
     subject.change("adding the module", Modules::Note.in_spec(&subject.spec)).await?;
     attempt_removal(&mut subject, Modules::None).await
 }
 
 /// Checks that a module can be removed once all its keys are deleted.
-pub(super) async fn without_keys(trial: &Trial<'_>, line: &str) -> Result<()> {
+pub(super) async fn without_keys(trial: &Trial<'_>, version: &str) -> Result<()> {
     let spec = Modules::Note.in_spec(&json!({ "shards": 1, "replicas": 1 }));
-    let Subject { cluster, spec, .. } = Subject::create(trial, line, &spec).await?;
+    let Subject { cluster, spec, .. } = Subject::create(trial, version, &spec).await?;
     let mut primary = Server::primary(&cluster, 0).await?;
     primary.call(&["NOTE.SET", "brief", "text"]).await?;
     primary.call(&["DEL", "brief"]).await?;
@@ -78,9 +78,9 @@ pub(super) async fn without_keys(trial: &Trial<'_>, line: &str) -> Result<()> {
 
 /// Writes the first notes while the only replica is in sync but lacks the module. Such a replica would
 /// acknowledge the writes without storing them.
-pub(super) async fn with_late_keys(trial: &Trial<'_>, line: &str) -> Result<()> {
+pub(super) async fn with_late_keys(trial: &Trial<'_>, version: &str) -> Result<()> {
     let spec = Modules::Note.in_spec(&json!({ "shards": 1, "replicas": 1 }));
-    let mut subject = Subject::create(trial, line, &spec).await?;
+    let mut subject = Subject::create(trial, version, &spec).await?;
     let (cluster, limit) = (&subject.cluster, trial.limit);
     Server::primary(cluster, 0).await?.call(&["SET", "plain", "text"]).await?;
 
@@ -96,7 +96,7 @@ pub(super) async fn with_late_keys(trial: &Trial<'_>, line: &str) -> Result<()> 
     eventually("the only replica to lack the module", limit, async || ensure_mixed(cluster).await).await?;
     ensure!(count_keys(cluster).await? == 1, "the cluster has other keys than the string");
 
-    let go_on = async |cluster: &Cluster| {
+    let resume_update = async |cluster: &Cluster| {
         eventually("the primary to have a note", limit, async || {
             let scan = ["SCAN", "0", "COUNT", "1000000", "TYPE", "note-text"];
             let reply = Server::primary(cluster, 0).await?.call(&scan).await?;
@@ -107,8 +107,8 @@ pub(super) async fn with_late_keys(trial: &Trial<'_>, line: &str) -> Result<()> 
         quota::remove_limit(trial.context, &trial.namespace).await?;
         wait_for_refusal(trial, cluster).await
     };
-    subject.beside_writes("first notes beside a replica without the module", 0, go_on).await?;
-    put_back(&mut subject).await
+    subject.run_with_writes("first notes beside a replica without the module", 0, resume_update).await?;
+    restore_module(&mut subject).await
 }
 
 /// Checks that the shard consists of a primary with the module and an in-sync replica without it.

@@ -21,7 +21,7 @@ pub(super) const LABEL: &str = r#"two "words" $(POD_NAME) $HOME \n --port"#;
 /// A setting of the module, with a value that is not its default.
 pub(super) const SETTING: (&str, &str) = ("note.max-length", "20000");
 /// How long to keep writing notes after a change, so that some succeed even if none could during it.
-const AFTERWARDS: Duration = Duration::from_millis(300);
+const EXTRA_WRITE_TIME: Duration = Duration::from_millis(300);
 
 /// Which modules a spec has.
 #[derive(Clone, Copy)]
@@ -49,7 +49,7 @@ impl Modules {
 
 /// Loads an image with the given Valkey minor version and both modules onto the workers, and returns
 /// its name.
-pub(super) fn load_image(context: &TestContext, line: &str) -> Result<String> {
+pub(super) fn load_image(context: &TestContext, version: &str) -> Result<String> {
     let sandbox = context.sandbox("gives the workers an image with a module")?;
     tokio::task::block_in_place(|| {
         let folder = tempfile::tempdir()?;
@@ -57,7 +57,7 @@ pub(super) fn load_image(context: &TestContext, line: &str) -> Result<String> {
         compile_note_module(&path);
         let module = std::fs::read(path)?;
         let files = BTreeMap::from([NOTE_PATH, SEARCH_PATH].map(|path| (path, module.as_slice())));
-        sandbox.load_valkey_with_files(line, &files)
+        sandbox.load_valkey_with_files(version, &files)
     })
 }
 
@@ -71,20 +71,20 @@ pub(super) struct Subject<'a> {
 
 impl<'a> Subject<'a> {
     /// Creates a cluster with the given Valkey minor version, and waits until it is fully replicated.
-    pub(super) async fn create(trial: &'a Trial<'a>, line: &str, spec: &Value) -> Result<Self> {
-        let spec = with_field(spec, "image", load_image(trial.context, line)?);
+    pub(super) async fn create(trial: &'a Trial<'a>, version: &str, spec: &Value) -> Result<Self> {
+        let spec = with_field(spec, "image", load_image(trial.context, version)?);
         Ok(Self { trial, cluster: trial.cluster(spec.clone()).await?, spec, notes: Notes::default() })
     }
 
     /// Applies a spec under write load.
     pub(super) async fn change(&mut self, what: &str, spec: Value) -> Result<()> {
         self.spec = spec.clone();
-        self.under_writes(what, 0, async |cluster| cluster.change(spec).await).await
+        self.run_and_verify(what, 0, async |cluster| cluster.change(spec).await).await
     }
 
     /// Runs `act` while strings and notes are written, and waits for the cluster to fully recover. No
     /// write that the primary and `copies` replicas acknowledged may be lost.
-    pub(super) async fn under_writes(
+    pub(super) async fn run_and_verify(
         &mut self,
         what: &str,
         copies: u16,
@@ -95,7 +95,7 @@ impl<'a> Subject<'a> {
             act(cluster).await?;
             trial.wait_until_whole(cluster).await
         };
-        let took = self.beside_writes(what, copies, until_whole).await?.as_secs_f64();
+        let took = self.run_with_writes(what, copies, until_whole).await?.as_secs_f64();
         self.notes.ensure_kept(&self.cluster).await.context(what.to_owned())?;
         let (all, new) = (self.notes.count(), self.notes.count() - before);
         trial
@@ -106,7 +106,7 @@ impl<'a> Subject<'a> {
 
     /// Runs `act` while strings and notes are written, verifies only the strings, and returns how long
     /// it took.
-    pub(super) async fn beside_writes(
+    pub(super) async fn run_with_writes(
         &mut self,
         what: &str,
         copies: u16,
@@ -117,14 +117,14 @@ impl<'a> Subject<'a> {
             0 => Load::start(context, cluster).await?,
             _ => Load::confirmed(context, cluster).await?,
         };
-        let (began, goes_on) = (Instant::now(), Cell::new(true));
+        let (began, keep_writing) = (Instant::now(), Cell::new(true));
         let acting = async {
             let took = act(cluster).await.map(|()| began.elapsed());
-            tokio::time::sleep(AFTERWARDS).await;
-            goes_on.set(false);
+            tokio::time::sleep(EXTRA_WRITE_TIME).await;
+            keep_writing.set(false);
             took
         };
-        let (took, ()) = tokio::join!(acting, self.notes.write_while(cluster, copies, &goes_on));
+        let (took, ()) = tokio::join!(acting, self.notes.write_while(cluster, copies, &keep_writing));
         let took = took.context(what.to_owned())?;
         let (report, _) = load.end(context, what).await?;
         ensure!(report.lost() == 0, "{what}: acknowledged writes are lost: {}", report.summary());

@@ -23,7 +23,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for the missing image to be reported. The kubelet does so within seconds.
-const NAMED: Duration = Duration::from_secs(30);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// An image that no registry has.
 const NO_IMAGE: &str = "localhost/no-such-ledger:1";
 
@@ -31,7 +31,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("treats the sandbox as an external cluster")?;
     let options = Options { kubeconfig: Some(sandbox.kubeconfig()), ..Options::default() };
     let external = ExternalCluster::open(options.clone(), &context.progress).await?;
-    let lost = ExternalCluster::open(
+    let without_image = ExternalCluster::open(
         Options { ledger_image: Some(NO_IMAGE.to_owned()), ..options },
         &context.progress,
     )
@@ -43,20 +43,20 @@ async fn run(context: &TestContext) -> Result<()> {
         context.progress.clone(),
     );
     external_context.begin(SCENARIO.name());
-    let result = check(&external_context, &lost).await;
+    let result = check(&external_context, &without_image).await;
     let cleaned = external_context.clean().await;
     result.and(cleaned)
 }
 
-async fn check(external_context: &TestContext, lost: &ExternalCluster) -> Result<()> {
+async fn check(external_context: &TestContext, without_image: &ExternalCluster) -> Result<()> {
     ensure!(external_context.sandbox("must not be at hand here").is_err(), "the sandbox is within reach");
     create::create_and_check(external_context, 3, 1).await.context("a creation")?;
-    replaced(external_context).await.context("a replica is deleted under a write load")?;
-    unpullable(external_context, lost).await.context("an image that does not exist")
+    check_replica_replacement(external_context).await.context("a replica is deleted under a write load")?;
+    check_missing_image(external_context, without_image).await.context("an image that does not exist")
 }
 
 /// Replaces a replica while the write checker's Pod writes, and reads its report.
-async fn replaced(external_context: &TestContext) -> Result<()> {
+async fn check_replica_replacement(external_context: &TestContext) -> Result<()> {
     let cluster = external_context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let load = Load::start(external_context, &cluster).await?;
@@ -84,16 +84,16 @@ async fn replaced(external_context: &TestContext) -> Result<()> {
 }
 
 /// Checks that the error for a missing write checker image includes the command to load it.
-async fn unpullable(external_context: &TestContext, lost: &ExternalCluster) -> Result<()> {
+async fn check_missing_image(external_context: &TestContext, without_image: &ExternalCluster) -> Result<()> {
     let namespace = external_context.namespace().await?;
     let node = "127.0.0.1:6379".parse()?;
     let began = std::time::Instant::now();
-    let Err(error) = WriteCheckerPod::start(lost, &namespace, &[node], 0).await else {
+    let Err(error) = WriteCheckerPod::start(without_image, &namespace, &[node], 0).await else {
         bail!("{NO_IMAGE} was found");
     };
     let text = format!("{error:#}");
     ensure!(text.contains(NO_IMAGE) && text.contains("kind load image-archive"), "it says: {text}");
-    ensure!(began.elapsed() < NAMED, "it was said after {:?}", began.elapsed());
+    ensure!(began.elapsed() < REPORT_TIMEOUT, "it was said after {:?}", began.elapsed());
     external_context.say(text);
     Ok(())
 }

@@ -21,13 +21,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Approximate duration of an upgrade or a drain, over which the kills are spread.
-const CHANGE: Duration = Duration::from_secs(8);
+const KILL_WINDOW: Duration = Duration::from_secs(8);
 /// Number of kills during one change.
 const KILLS: usize = 3;
 const LIMIT: Duration = Duration::from_mins(4);
 /// Two tags for the same version, so that every Pod is replaced and nothing else changes.
-const ONE: &str = "docker.io/valkey/valkey:9.1.2";
-const OTHER: &str = "docker.io/valkey/valkey:9.1";
+const IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
+const IMAGE_ALIAS: &str = "docker.io/valkey/valkey:9.1";
 
 async fn run(context: &TestContext) -> Result<()> {
     let why = "kills an operator that runs beside the cluster, in its network";
@@ -35,12 +35,12 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
-    let cluster = context.cluster(spec(ONE)).await?;
+    let cluster = context.cluster(spec(IMAGE)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let workers = context.workers().await?;
     let load = Load::start(context, &cluster).await?;
     for round in 0..context.times(1, 5) {
-        let image = if round % 2 == 0 { OTHER } else { ONE };
+        let image = if round % 2 == 0 { IMAGE_ALIAS } else { IMAGE };
         let killed = upgrade(&cluster, image, victim).await.with_context(|| format!("upgrade {round}"))?;
         context.say(format_args!("round {round}: upgraded, {killed}"));
         let worker = workers.get(round % workers.len().max(1)).context("no worker")?;
@@ -60,7 +60,7 @@ fn spec(image: &str) -> Value {
 async fn upgrade(cluster: &Cluster, image: &str, victim: &mut RestartingOperator<'_>) -> Result<String> {
     let began = Instant::now();
     cluster.change(spec(image)).await?;
-    let killed = victim.killed(KILLS, CHANGE).await?;
+    let killed = victim.killed(KILLS, KILL_WINDOW).await?;
     let result = async {
         cluster.ready(began, LIMIT).await?;
         cluster.whole(3, 1, LIMIT).await?;
@@ -82,7 +82,7 @@ async fn drain(
     victim: &mut RestartingOperator<'_>,
 ) -> Result<String> {
     let arguments = ["drain", worker, "--ignore-daemonsets", "--timeout=170s"];
-    let (drained, killed) = tokio::join!(context.kubectl(&arguments), victim.killed(KILLS, CHANGE));
+    let (drained, killed) = tokio::join!(context.kubectl(&arguments), victim.killed(KILLS, KILL_WINDOW));
     let killed = killed?;
     let result = async {
         drained?;

@@ -18,20 +18,20 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The period over which the kills are spread. Creating a cluster takes about half as long.
-const CREATION: Duration = Duration::from_secs(9);
+const KILL_WINDOW: Duration = Duration::from_secs(9);
 /// Number of kills during one creation.
 const KILLS: usize = 3;
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
     let why = "kills an operator that runs beside the cluster, in its network";
-    with_victim(context, why, async |victim| creations(context, victim).await).await
+    with_victim(context, why, async |victim| create_clusters(context, victim).await).await
 }
 
-async fn creations(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
+async fn create_clusters(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
     for round in 0..context.times(1, 20) {
         let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
-        let killed = victim.killed(KILLS, CREATION).await?;
+        let killed = victim.killed(KILLS, KILL_WINDOW).await?;
         let ready = cluster.ready(cluster.applied, LIMIT).await.with_context(|| killed.clone())?;
         cluster.whole(3, 1, LIMIT).await.with_context(|| killed.clone())?;
         let pods = cluster.pods().await?.len();

@@ -25,7 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Approximate duration of a scaling operation, over which the kills are spread.
-const CHANGE: Duration = Duration::from_secs(6);
+const KILL_WINDOW: Duration = Duration::from_secs(6);
 /// The size of each value, in bytes.
 const SIZE: usize = 2000;
 /// The number of writes that a killed primary may lose before replicating them: at most one in flight
@@ -40,31 +40,35 @@ async fn run(context: &TestContext) -> Result<()> {
 
 async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
     // Each change migrates 30 MB. The key-by-key run below migrates about a sixteenth of that.
-    let filled = Filled::new(context, json!({ "shards": 3, "replicas": 1 }), 60_000).await?;
+    let filled = FilledCluster::new(context, json!({ "shards": 3, "replicas": 1 }), 60_000).await?;
     for round in 0..context.times(3, 30) {
         let shards = if round % 2 == 0 { 4 } else { 3 };
         let load = Load::start(context, &filled.cluster).await?;
         kubectl_scale(context, &filled.cluster, shards).await?;
-        let killed = victim.killed(1, CHANGE).await?;
+        let killed = victim.killed(1, KILL_WINDOW).await?;
         filled
-            .ended(context, load, shards, (&format!("to {shards} shards, the operator {killed}"), 0))
+            .verify_scaled(context, load, shards, (&format!("to {shards} shards, the operator {killed}"), 0))
             .await?;
     }
-    filled.primaries(context).await?;
+    filled.kill_source_and_target(context).await?;
     for _ in 0..context.times(0, 1) {
         let old = json!({ "shards": 3, "replicas": 1, "image": OLD_IMAGE });
-        Filled::new(context, old, 4_000).await?.primaries(context).await.context(OLD_IMAGE)?;
+        FilledCluster::new(context, old, 4_000)
+            .await?
+            .kill_source_and_target(context)
+            .await
+            .context(OLD_IMAGE)?;
     }
     Ok(())
 }
 
 /// A cluster and the number of keys written to it.
-struct Filled {
+struct FilledCluster {
     cluster: Cluster,
     count: usize,
 }
 
-impl Filled {
+impl FilledCluster {
     async fn new(context: &TestContext, spec: Value, count: usize) -> Result<Self> {
         let cluster = context.cluster(spec).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
@@ -73,7 +77,7 @@ impl Filled {
     }
 
     /// Kills the source of one slot migration, then the target of another.
-    async fn primaries(&self, context: &TestContext) -> Result<()> {
+    async fn kill_source_and_target(&self, context: &TestContext) -> Result<()> {
         let cluster = &self.cluster;
         for (end, what) in [(End::Source, "a source killed"), (End::Target, "the target killed")] {
             // Start from three shards, whatever the previous rounds have left.
@@ -85,13 +89,13 @@ impl Filled {
             migration_interrupted::kill_during_migration(context, cluster, (0, 3), end)
                 .await
                 .context(what)?;
-            self.ended(context, load, 4, (what, IN_FLIGHT)).await?;
+            self.verify_scaled(context, load, 4, (what, IN_FLIGHT)).await?;
         }
         Ok(())
     }
 
     /// Waits for scaling to finish and verifies the result.
-    async fn ended(
+    async fn verify_scaled(
         &self,
         context: &TestContext,
         load: Load,
@@ -106,9 +110,16 @@ impl Filled {
         check_even_slots(cluster, shards).await.with_context(|| what.to_owned())?;
         let (report, _) = load.end(context, what).await?;
         ensure!(report.lost() <= may_lose, "{what}: {} acknowledged writes are lost", report.lost());
-        let there = count_keys(cluster).await?;
-        ensure!(usize::try_from(there)? >= self.count, "{what}: {there} keys are left of {}", self.count);
-        context.say(format_args!("{what}: whole {:.1} s later, {there} keys", began.elapsed().as_secs_f64()));
+        let remaining = count_keys(cluster).await?;
+        ensure!(
+            usize::try_from(remaining)? >= self.count,
+            "{what}: {remaining} keys are left of {}",
+            self.count
+        );
+        context.say(format_args!(
+            "{what}: whole {:.1} s later, {remaining} keys",
+            began.elapsed().as_secs_f64()
+        ));
         Ok(())
     }
 }

@@ -22,7 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The maximum time to finish creating the cluster. The Lease must expire first, because the old leader
 /// could not release it.
-const TAKEN: Duration = Duration::from_secs(20);
+const MAX_TAKEOVER_TIME: Duration = Duration::from_secs(20);
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -37,18 +37,22 @@ async fn run(context: &TestContext) -> Result<()> {
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), operator_install::NAMESPACE);
     let lost = Instant::now();
     pods.delete(&leader, &DeleteParams::default().grace_period(0)).await?;
-    let begun = cluster.uids().await?;
+    let initial_pods = cluster.uids().await?;
     let ready = cluster.ready(lost, LIMIT).await?;
     cluster.whole(3, 1, LIMIT).await?;
     let now = cluster.uids().await?;
     ensure!(now.len() == 6, "there are {} Pods", now.len());
-    ensure!(begun.is_subset(&now), "Pods of the first operator were replaced by the second");
+    ensure!(initial_pods.is_subset(&now), "Pods of the first operator were replaced by the second");
     let next = operator_install::leader_pod(&context.client).await?;
     ensure!(next != leader, "{leader} still holds the lease");
     context.say(format_args!(
         "{next} finished what {leader} began, Ready {:.1} s after its loss",
         ready.as_secs_f64()
     ));
-    ensure!(ready < context.bound(TAKEN), "that is more than {:?}", context.bound(TAKEN));
+    ensure!(
+        ready < context.bound(MAX_TAKEOVER_TIME),
+        "that is more than {:?}",
+        context.bound(MAX_TAKEOVER_TIME)
+    );
     operator_install::scale_operator(&context.client, 2).await
 }

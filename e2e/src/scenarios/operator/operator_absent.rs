@@ -27,18 +27,18 @@ const SHORT_GRACE: u16 = 20;
 const NODE_TIMEOUT: &str = "2000";
 /// The maximum write gap for Valkey's own election after a crash (measured: at most twice the node
 /// timeout).
-const ELECTED: Duration = Duration::from_secs(5);
+const ELECTION_GAP: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
     context.own_operator("stops the operator").await?;
-    evicted(context, "docker.io/valkey/valkey:9.1.2", 1).await?;
+    evict_primary(context, "docker.io/valkey/valkey:9.1.2", 1).await?;
     if context.suite == Suite::Full {
-        evicted(context, "docker.io/valkey/valkey:8.1.1", 3).await?;
+        evict_primary(context, "docker.io/valkey/valkey:8.1.1", 3).await?;
     }
     Ok(())
 }
 
-async fn evicted(context: &TestContext, image: &str, shards: usize) -> Result<()> {
+async fn evict_primary(context: &TestContext, image: &str, shards: usize) -> Result<()> {
     let spec = json!({ "shards": shards, "replicas": 1, "image": image, "terminationGracePeriodSeconds": SHORT_GRACE,
         "config": { "cluster-node-timeout": NODE_TIMEOUT } });
     let cluster = context.cluster(spec).await?;
@@ -48,7 +48,7 @@ async fn evicted(context: &TestContext, image: &str, shards: usize) -> Result<()
     operator_install::scale_operator(&context.client, 0).await?;
     load.mark("evicted");
     let began = Instant::now();
-    let alone = async {
+    let result = async {
         cluster.pod_api().evict(&primary, &EvictParams::default()).await?;
         eventually("the Pod to be gone", LIMIT, async || {
             ensure!(!cluster.pods().await?.contains_key(&primary), "{primary} is still there");
@@ -59,12 +59,12 @@ async fn evicted(context: &TestContext, image: &str, shards: usize) -> Result<()
     .await;
     load.flowing().await?;
     operator_install::scale_operator(&context.client, 2).await?;
-    let gone = alone?;
+    let gone = result?;
     cluster.whole(shards, 1, LIMIT).await?;
     let what = format!("{image} without an operator, gone after {:.1} s", gone.as_secs_f64());
     let (report, _) = load.end(context, &what).await?;
     let gap = report.longest_gap();
-    ensure!(gap < context.bound(ELECTED), "the longest gap is {gap:?}: {}", report.summary());
+    ensure!(gap < context.bound(ELECTION_GAP), "the longest gap is {gap:?}: {}", report.summary());
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
     Ok(())
 }

@@ -34,15 +34,15 @@ async fn run(context: &TestContext) -> Result<()> {
     wait_for_workers(context, 2).await
 }
 
-async fn wait_for_workers(context: &TestContext, wanted: usize) -> Result<()> {
-    eventually(&format!("two running operator Pods on {wanted} workers"), LIMIT, async || {
+async fn wait_for_workers(context: &TestContext, expected: usize) -> Result<()> {
+    eventually(&format!("two running operator Pods on {expected} workers"), LIMIT, async || {
         let mut pods = operator_pods(&context.client).await?;
         pods.retain(|pod| {
             pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"))
         });
         let workers: BTreeSet<_> =
             pods.iter().filter_map(|pod| pod.spec.as_ref()?.node_name.as_ref()).collect();
-        ensure!(pods.len() == 2 && workers.len() == wanted, "{} run on {workers:?}", pods.len());
+        ensure!(pods.len() == 2 && workers.len() == expected, "{} run on {workers:?}", pods.len());
         Ok(())
     })
     .await

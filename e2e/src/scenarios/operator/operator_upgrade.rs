@@ -39,44 +39,45 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for a node's reply.
-const ANSWER: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A `valkey.conf` line that stands in for an old release's configuration.
-const EARLIER: &str = "# An earlier operator wrote this line.\n";
+const OLD_CONFIG_LINE: &str = "# An earlier operator wrote this line.\n";
 /// An ACL permission that the operator's user lacked in old releases.
 const NEW_PERMISSION: &str = "client|kill";
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("replaces the operator, with whatever else it looks after")?;
-    by_hand(context, sandbox).await.context("what an earlier build may have left")?;
+    upgrade_from_simulated_release(context, sandbox).await.context("what an earlier build may have left")?;
     for earlier in previous_release::taken_over_in(context.suite) {
         let what = format!("the upgrade from {:.8}", earlier.commit);
         let program = previous_release::earlier_program(&earlier, None, &context.progress);
         let Some(program) = context.unless_skipped(&what, program)? else { continue };
         context.say(&what);
         context.clean().await?;
-        taken_over(context, sandbox, &program).await.with_context(|| what.clone())?;
+        upgrade_from_release(context, sandbox, &program).await.with_context(|| what.clone())?;
         context.clean().await?;
-        full_cache_taken_over(context, sandbox, &program).await.context("a full cache").context(what)?;
+        upgrade_with_full_cache(context, sandbox, &program).await.context("a full cache").context(what)?;
     }
     Ok(())
 }
 
 /// Simulates an old release's resources while the operator is stopped, then starts and restarts the
 /// current version.
-async fn by_hand(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
+async fn upgrade_from_simulated_release(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let before = cluster.uids().await?;
     let load = Load::start(context, &cluster).await?;
     operator_install::scale_operator(&context.client, 0).await?;
-    let written = leave_as_an_earlier_one(context, &cluster).await;
+    let written = simulate_old_release(context, &cluster).await;
     let began = Instant::now();
     // Restart the operator, whatever the result.
     operator_install::scale_operator(&context.client, 2).await?;
     written?;
     operator_install::restart_operator(sandbox, &context.client).await?;
-    eventually("everything to be this operator's", LIMIT, async || is_ours(context, &cluster).await).await?;
-    same_pods(&cluster, &before, began).await?;
+    eventually("everything to be this operator's", LIMIT, async || assert_migrated(context, &cluster).await)
+        .await?;
+    ensure_same_pods(&cluster, &before, began).await?;
     context.say(format_args!(
         "replaced twice within {:.1} s: the same six Pods, and nothing is left of what an earlier one wrote",
         began.elapsed().as_secs_f64()
@@ -86,23 +87,28 @@ async fn by_hand(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
 
 /// Creates a cluster with an old release, then starts the current version. The Pods must stay the same,
 /// and the cluster must still scale.
-async fn taken_over(context: &TestContext, sandbox: &Sandbox, program: &std::path::Path) -> Result<()> {
+async fn upgrade_from_release(
+    context: &TestContext,
+    sandbox: &Sandbox,
+    program: &std::path::Path,
+) -> Result<()> {
     operator_install::scale_operator(&context.client, 0).await?;
     let earlier = OperatorProcess::start(sandbox, program)?;
-    let made = async {
+    let created = async {
         let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
         let load = Load::start(context, &cluster).await?;
         Ok::<_, anyhow::Error>((cluster.uids().await?, cluster, load))
     };
-    let made = made.await;
+    let created = created.await;
     drop(earlier);
     operator_install::release_lease(&context.client).await?;
     let began = Instant::now();
     operator_install::scale_operator(&context.client, 2).await?;
-    let (before, cluster, load) = made?;
-    eventually("everything to be this operator's", LIMIT, async || is_ours(context, &cluster).await).await?;
-    same_pods(&cluster, &before, began).await?;
+    let (before, cluster, load) = created?;
+    eventually("everything to be this operator's", LIMIT, async || assert_migrated(context, &cluster).await)
+        .await?;
+    ensure_same_pods(&cluster, &before, began).await?;
     context
         .say(format_args!("taken over from an earlier build within {:.1} s", began.elapsed().as_secs_f64()));
     let began = Instant::now();
@@ -116,14 +122,14 @@ async fn taken_over(context: &TestContext, sandbox: &Sandbox, program: &std::pat
 
 /// Fills a cache created by an old release, then starts the current version. The nodes must get the
 /// memory budget settings while keeping their Pods and all their keys.
-async fn full_cache_taken_over(
+async fn upgrade_with_full_cache(
     context: &TestContext,
     sandbox: &Sandbox,
     program: &std::path::Path,
 ) -> Result<()> {
     operator_install::scale_operator(&context.client, 0).await?;
     let earlier = OperatorProcess::start(sandbox, program)?;
-    let made = async {
+    let created = async {
         let (resources, config) =
             (json!({ "limits": { "memory": "128Mi" } }), json!({ "maxmemory-policy": "allkeys-lru" }));
         let spec = json!({ "shards": 3, "replicas": 1, "resources": resources, "config": config });
@@ -133,21 +139,21 @@ async fn full_cache_taken_over(
         BulkData::of(Values::Strings(12_000)).fill(&cluster, Level::Percent(98)).await?;
         Ok::<_, anyhow::Error>((cluster.uids().await?, count_keys(&cluster).await?, cluster))
     };
-    let made = made.await;
+    let created = created.await;
     drop(earlier);
     operator_install::release_lease(&context.client).await?;
     let began = Instant::now();
     operator_install::scale_operator(&context.client, 2).await?;
-    let (pods, before, cluster) = made?;
+    let (pods, before, cluster) = created?;
     eventually("a limit for the clients of every node", LIMIT, async || {
         for pod in cluster.addresses().await?.into_keys() {
-            let limit = ask(&cluster, &pod, &["CONFIG", "GET", "maxmemory-clients"]).await?;
+            let limit = query_node(&cluster, &pod, &["CONFIG", "GET", "maxmemory-clients"]).await?;
             ensure!(limit.lines().last().is_some_and(|bytes| bytes != "0"), "{pod} has {limit}");
         }
         Ok(())
     })
     .await?;
-    same_pods(&cluster, &pods, began).await?;
+    ensure_same_pods(&cluster, &pods, began).await?;
     let after = count_keys(&cluster).await?;
     ensure!(after == before, "{after} of {before} keys are left");
     context.say(format_args!("a full cache of an earlier build has the memory budget, and all {after} keys"));
@@ -155,7 +161,7 @@ async fn full_cache_taken_over(
 }
 
 /// Checks that the cluster is Ready and fully replicated, with the same Pods as before.
-async fn same_pods(cluster: &Cluster, before: &BTreeSet<String>, began: Instant) -> Result<()> {
+async fn ensure_same_pods(cluster: &Cluster, before: &BTreeSet<String>, began: Instant) -> Result<()> {
     // Bump the generation, so that `Ready` comes from the new operator and not the old one.
     patch(cluster, json!({ "spec": { "config": { "acllog-max-len": "129" } } })).await?;
     cluster.ready(began, LIMIT).await?;
@@ -169,8 +175,8 @@ async fn same_pods(cluster: &Cluster, before: &BTreeSet<String>, began: Instant)
 /// Makes the cluster look as if an old release managed it: different ConfigMap contents, no network
 /// policy, one disruption budget for all shards, no `shape` or `selector` in the status, no role
 /// labels, and fewer ACL permissions for the operator's user.
-async fn leave_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    write_as_an_earlier_one(context, cluster).await?;
+async fn simulate_old_release(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    write_old_config_map(context, cluster).await?;
     policies(context, cluster).delete(&labels::common_name(&cluster.name), &DeleteParams::default()).await?;
     let budgets = budgets(context, cluster);
     let for_all = json!({ "spec": { "minAvailable": 5, "selector": { "matchLabels": { labels::SHARD_INDEX: null } } } });
@@ -180,27 +186,27 @@ async fn leave_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Re
     for shard in [Shard(1), Shard(2)] {
         budgets.delete(&labels::budget_name(&cluster.name, shard), &DeleteParams::default()).await?;
     }
-    let less = Patch::Merge(json!({ "status": { "shape": null, "selector": null } }));
-    cluster.api().patch_status(&cluster.name, &PatchParams::default(), &less).await?;
+    let old_status = Patch::Merge(json!({ "status": { "shape": null, "selector": null } }));
+    cluster.api().patch_status(&cluster.name, &PatchParams::default(), &old_status).await?;
     for pod in cluster.primaries().await? {
         let bare = Patch::Merge(json!({ "metadata": { "labels": { labels::ROLE: null } } }));
         cluster.pod_api().patch_metadata(&pod, &PatchParams::default(), &bare).await?;
     }
     let narrower = format!("-{NEW_PERMISSION}");
     for pod in cluster.addresses().await?.into_keys() {
-        ask(cluster, &pod, &["ACL", "SETUSER", OPERATOR_USER, &narrower]).await?;
+        query_node(cluster, &pod, &["ACL", "SETUSER", OPERATOR_USER, &narrower]).await?;
     }
     Ok(())
 }
 
 /// Writes an old release's configuration to the ConfigMap, using the operator's field manager.
-async fn write_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn write_old_config_map(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let name = labels::common_name(&cluster.name);
     let live = maps.get(&name).await?;
     let mut data = live.data.context("an empty ConfigMap")?;
     for text in data.values_mut() {
-        text.insert_str(0, EARLIER);
+        text.insert_str(0, OLD_CONFIG_LINE);
     }
     let metadata = json!({ "name": name, "labels": live.metadata.labels, "annotations": live.metadata.annotations,
         "ownerReferences": live.metadata.owner_references });
@@ -211,7 +217,7 @@ async fn write_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Re
 
 /// Checks that the ConfigMap, network policy, disruption budgets, status and ACL permissions match the
 /// current version.
-async fn is_ours(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn assert_migrated(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let name = labels::common_name(&cluster.name);
     let text = serde_json::to_string(&maps.get(&name).await?.data)?;
@@ -225,7 +231,7 @@ async fn is_ours(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let status = cluster.get().await?.status.unwrap_or_default();
     ensure!(status.shape.is_some() && status.selector.is_some(), "the status lacks fields: {status:?}");
     for pod in cluster.addresses().await?.into_keys() {
-        let users = ask(cluster, &pod, &["ACL", "LIST"]).await?;
+        let users = query_node(cluster, &pod, &["ACL", "LIST"]).await?;
         let own = users.lines().find(|l| l.starts_with(&format!("user {OPERATOR_USER} ")));
         ensure!(own.is_some_and(|l| l.contains(NEW_PERMISSION)), "{pod} says of the operator's user {own:?}");
     }
@@ -241,10 +247,10 @@ fn policies(context: &TestContext, cluster: &Cluster) -> Api<NetworkPolicy> {
 }
 
 /// Sends a command to a node as the operator's user. Returns the reply's strings, one per line.
-async fn ask(cluster: &Cluster, pod: &str, command: &[&str]) -> Result<String> {
+async fn query_node(cluster: &Cluster, pod: &str, command: &[&str]) -> Result<String> {
     let at = cluster.address(pod).await?;
-    let mut connection = Connection::open(&cluster.access().await?, at, ANSWER).await?;
-    let answer = connection.call(command, ANSWER).await?;
+    let mut connection = Connection::open(&cluster.access().await?, at, REPLY_TIMEOUT).await?;
+    let answer = connection.call(command, REPLY_TIMEOUT).await?;
     ensure!(answer.error().is_none(), "{pod}: {:?}", answer.error());
     let items = answer.items().unwrap_or_default();
     Ok(items.iter().filter_map(|item| item.text()).collect::<Vec<_>>().join("\n"))

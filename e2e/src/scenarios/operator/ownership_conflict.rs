@@ -27,7 +27,7 @@ const REASON: &str = "ForeignOperator";
 async fn run(context: &TestContext) -> Result<()> {
     service(context).await.context("a Service of another manager")?;
     config_map(context).await.context("a ConfigMap without a label or an owner")?;
-    own_objects(context).await.context("changes of the operator's own objects")?;
+    check_edited_objects(context).await.context("changes of the operator's own objects")?;
     match context.sandbox("has a Pod of an image that only the sandbox has") {
         Ok(_) => pod(context).await.context("a Pod of another manager"),
         Err(why) => {
@@ -42,7 +42,7 @@ fn metadata(name: &str) -> Value {
 }
 
 /// Checks that nothing is created while another manager holds the name.
-async fn blocked(cluster: &Cluster, words: &str) -> Result<()> {
+async fn ensure_blocked(cluster: &Cluster, words: &str) -> Result<()> {
     let foreign = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.reason == REASON && s.message.contains(words))
     };
@@ -55,11 +55,11 @@ async fn service(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let api: Api<Service> = Api::namespaced(context.client.clone(), &namespace);
     let object = json!({ "metadata": metadata("valkey-demo"), "spec": { "ports": [{ "port": 80 }] } });
-    let made = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
+    let created = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
     let cluster = context.apply(&namespace, "demo", json!({ "shards": 1 })).await?;
-    blocked(&cluster, "other-manager").await?;
+    ensure_blocked(&cluster, "other-manager").await?;
     let after = api.get("valkey-demo").await?;
-    ensure!(after.resource_version() == made.resource_version(), "the Service was changed");
+    ensure!(after.resource_version() == created.resource_version(), "the Service was changed");
     let freed = Instant::now();
     api.delete("valkey-demo", &DeleteParams::default()).await?;
     let took = cluster.ready(freed, LIMIT).await?;
@@ -71,16 +71,16 @@ async fn config_map(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let api: Api<ConfigMap> = Api::namespaced(context.client.clone(), &namespace);
     let object = json!({ "metadata": { "name": "valkey-demo" }, "data": { "theirs": "yes" } });
-    let made = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
+    let created = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
     let cluster = context.apply(&namespace, "demo", json!({ "shards": 1 })).await?;
-    blocked(&cluster, "ConfigMap valkey-demo").await?;
-    ensure!(api.get("valkey-demo").await?.resource_version() == made.resource_version(), "it was changed");
+    ensure_blocked(&cluster, "ConfigMap valkey-demo").await?;
+    ensure!(api.get("valkey-demo").await?.resource_version() == created.resource_version(), "it was changed");
     Ok(())
 }
 
 /// Edits the operator's own objects. Changed selectors must be restored, and an added port must be
 /// kept.
-async fn own_objects(context: &TestContext) -> Result<()> {
+async fn check_edited_objects(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 1, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let kubectl = async |verb: &str, kind: &str, more: &[&str]| {
@@ -116,11 +116,11 @@ async fn pod(context: &TestContext) -> Result<()> {
     let spec = json!({ "containers": [container], "terminationGracePeriodSeconds": 0,
         "securityContext": { "runAsNonRoot": true, "runAsUser": 65532, "seccompProfile": { "type": "RuntimeDefault" } } });
     let object = json!({ "metadata": metadata("valkey-demo-0-0"), "spec": spec });
-    let made = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
+    let created = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
     let cluster = context.apply(&namespace, "demo", json!({ "shards": 3 })).await?;
     let took = cluster.ready(cluster.applied, LIMIT).await?;
     cluster.whole(3, 0, LIMIT).await?;
-    ensure!(api.get("valkey-demo-0-0").await?.uid() == made.uid(), "the foreign Pod was replaced");
+    ensure!(api.get("valkey-demo-0-0").await?.uid() == created.uid(), "the foreign Pod was replaced");
     let pods = cluster.pods().await?;
     let names: Vec<&String> = pods.keys().collect();
     ensure!(!pods.contains_key("valkey-demo-0-0"), "the foreign Pod was adopted");

@@ -8,7 +8,7 @@ use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 
 /// Shorter secrets could match unrelated text by chance.
-const LEAST: usize = 12;
+const MIN_SECRET_LENGTH: usize = 12;
 /// The resources that a user without Secret access can read.
 const OBJECTS: &str = "vkc,pods,services,configmaps,events";
 
@@ -24,7 +24,10 @@ pub(crate) async fn check_no_secret_leaks(
     let known = Credentials::from_secret(&cluster.secret().await?).map_err(anyhow::Error::msg)?;
     let system = [known.operator, known.replication, known.exporter];
     let secrets: Vec<&String> = system.iter().chain(others).collect();
-    ensure!(secrets.iter().all(|secret| secret.len() >= LEAST), "a secret is too short to be looked for");
+    ensure!(
+        secrets.iter().all(|secret| secret.len() >= MIN_SECRET_LENGTH),
+        "a secret is too short to be looked for"
+    );
     let log = context
         .kubectl(&["logs", "-n", operator_install::NAMESPACE, "-l", operator_install::SELECTOR, "--tail=-1"])
         .await?;

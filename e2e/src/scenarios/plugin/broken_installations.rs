@@ -27,9 +27,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Timeout for a problem to be reported. The Lease expires 15 s after the leader stops.
-const FOUND: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// This operator's CRD, as a kubectl resource name.
-const DEFINITION: &str = "crd/valkeyclusters.valkey.io";
+const CRD: &str = "crd/valkeyclusters.valkey.io";
 
 /// The warnings that `check` is expected to give for this scenario's healthy cluster.
 const WARNINGS: [&str; 4] =
@@ -42,7 +42,7 @@ const CHANGES: [(&[&str], &str); 5] = [
     (
         &[
             "patch",
-            DEFINITION,
+            CRD,
             "--type=json",
             r#"-p=[{"op":"remove","path":"/spec/versions/0/schema/openAPIV3Schema/properties/status/properties/functions"}]"#,
         ],
@@ -50,7 +50,7 @@ const CHANGES: [(&[&str], &str); 5] = [
     ),
     (&["cordon", "w1", "w2", "w3"], "Pods are on cordoned workers"),
     (&["delete", "-n", NAMESPACE, "deployment", DEPLOYMENT], "no operator is installed"),
-    (&["label", DEFINITION, "--overwrite", "valkey.io/operator=other"], "belongs to another operator"),
+    (&["label", CRD, "--overwrite", "valkey.io/operator=other"], "belongs to another operator"),
 ];
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -58,16 +58,16 @@ async fn run(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let cluster = context.apply_tls(&namespace, "demo", spec("32mb")).await?;
     let plugin = Plugin::new(context, sandbox, &namespace).await?;
-    cluster.ready(cluster.applied, FOUND).await?;
-    let is_expected = |f: &Found| f.level == "ok" || WARNINGS.iter().any(|text| f.text.contains(text));
-    eventually("Kubernetes to count the members as Ready", FOUND, async || {
+    cluster.ready(cluster.applied, TIMEOUT).await?;
+    let is_expected = |f: &Finding| f.level == "ok" || WARNINGS.iter().any(|text| f.text.contains(text));
+    eventually("Kubernetes to count the members as Ready", TIMEOUT, async || {
         let all = findings(&plugin)?;
         ensure!(all.iter().all(is_expected), "a healthy installation: {all:?}");
         ensure!(all.iter().any(|f| f.text.ends_with("follow a redirect")), "no client was tried: {all:?}");
         Ok(())
     })
     .await?;
-    next_repair(context, &plugin).await?;
+    check_latent_problems(context, &plugin).await?;
     broken_cluster(context, sandbox, &plugin, &cluster).await?;
     let result = broken_installation(context, &plugin).await;
     context.kubectl(&["uncordon", "w1", "w2", "w3"]).await?;
@@ -81,30 +81,30 @@ fn spec(memory: &str) -> Value {
 
 /// One finding from `check`.
 #[derive(Debug)]
-struct Found {
+struct Finding {
     level: String,
     text: String,
     next: String,
 }
 
-fn findings(plugin: &Plugin) -> Result<Vec<Found>> {
+fn findings(plugin: &Plugin) -> Result<Vec<Finding>> {
     let output = plugin.output(&["check", "demo", "-o", "json"])?;
     let all: Vec<Value> = serde_json::from_slice(&output.stdout)
         .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
     let found = all.iter().map(|finding| {
         let field = |name| finding.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
-        Found { level: field("level"), text: field("text"), next: field("next") }
+        Finding { level: field("level"), text: field("text"), next: field("next") }
     });
     Ok(found.collect())
 }
 
 /// Waits for a failure or warning that contains `text`, and checks that it suggests a next step.
-pub(super) async fn names(context: &TestContext, plugin: &Plugin, text: &str) -> Result<()> {
-    let wanted = format!("the finding {text:?}");
-    let found = eventually(&wanted, FOUND, async || {
+pub(super) async fn wait_for_finding(context: &TestContext, plugin: &Plugin, text: &str) -> Result<()> {
+    let description = format!("the finding {text:?}");
+    let found = eventually(&description, TIMEOUT, async || {
         let mut all = findings(plugin)?;
-        let place = all.iter().position(|f| f.text.contains(text) && f.level != "ok");
-        place.map(|place| all.swap_remove(place)).with_context(|| format!("{all:?}"))
+        let index = all.iter().position(|f| f.text.contains(text) && f.level != "ok");
+        index.map(|index| all.swap_remove(index)).with_context(|| format!("{all:?}"))
     });
     let found = found.await?;
     ensure!(!found.next.is_empty(), "no next step: {found:?}");
@@ -114,13 +114,13 @@ pub(super) async fn names(context: &TestContext, plugin: &Plugin, text: &str) ->
 
 /// Adds a quota and a disruption budget that leave the cluster healthy but would block its next repair
 /// or drain.
-async fn next_repair(context: &TestContext, plugin: &Plugin) -> Result<()> {
+async fn check_latent_problems(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let budget = ["pdb", "other", "--selector=valkey.io/cluster=demo", "--max-unavailable=1"];
     for (object, text) in
         [(&["quota", "other", "--hard=pods=2"][..], "cannot create its Pod"), (&budget, "cannot evict a Pod")]
     {
         context.kubectl(&[&["create", "-n", &plugin.namespace], object].concat()).await?;
-        names(context, plugin, text).await?;
+        wait_for_finding(context, plugin, text).await?;
     }
     context.kubectl(&["delete", "-n", &plugin.namespace, "quota,pdb", "other"]).await.map(drop)
 }
@@ -133,19 +133,19 @@ async fn broken_cluster(
 ) -> Result<()> {
     let error = write_keys(context, cluster, 50_000, 1000).await.err().context("50 MB fit into 32 MB")?;
     ensure!(format!("{error:#}").contains("OOM"), "{error:#}");
-    names(context, plugin, "of maxmemory is in use").await?;
+    wait_for_finding(context, plugin, "of maxmemory is in use").await?;
 
     let mut wrong = spec("128mb");
     let fields = wrong.as_object_mut().context("a spec is an object")?;
     fields.insert("image".to_owned(), json!("docker.io/valkey/valkey:missing"));
     cluster.change(wrong).await?;
-    names(context, plugin, "ImagePullBackOff").await?;
+    wait_for_finding(context, plugin, "ImagePullBackOff").await?;
     cluster.change(spec("128mb")).await?;
-    cluster.ready(std::time::Instant::now(), FOUND).await?;
+    cluster.ready(std::time::Instant::now(), TIMEOUT).await?;
 
     let pki = cluster.pki.as_ref().context("the cluster has no TLS")?;
     pki.issue_until(&context.client, pki.first(), -1).await?;
-    names(context, plugin, "tls.crt expired on").await?;
+    wait_for_finding(context, plugin, "tls.crt expired on").await?;
     pki.issue(&context.client, pki.first()).await?;
 
     let replica = cluster.replica_of(0, &cluster.primary_of(0).await?).await?;
@@ -153,9 +153,9 @@ async fn broken_cluster(
     let at = addresses.get(&replica).zip(workers.get(&replica)).context("it has no address")?;
     // The other nodes still reach it over the cluster bus, so the operator does not replace it, and
     // the fault lasts until it is repaired.
-    let cut = block_port(sandbox, at.1, at.0.ip(), CLIENT_PORT)?;
-    names(context, plugin, "network: ").await?;
-    cut.repair()
+    let firewall = block_port(sandbox, at.1, at.0.ip(), CLIENT_PORT)?;
+    wait_for_finding(context, plugin, "network: ").await?;
+    firewall.repair()
 }
 
 async fn broken_installation(context: &TestContext, plugin: &Plugin) -> Result<()> {
@@ -168,18 +168,18 @@ async fn broken_installation(context: &TestContext, plugin: &Plugin) -> Result<(
         spec.replicas = Some(0);
     }
     deployments.create(&PostParams::default(), &second).await?;
-    let named = names(context, plugin, "2 operators manage the same clusters").await;
+    let reported = wait_for_finding(context, plugin, "2 operators manage the same clusters").await;
     deployments.delete("second", &DeleteParams::default()).await?;
-    named?;
+    reported?;
     // Stop the operator before removing its permissions, or the `permissions` scenario would find
     // denied requests.
     operator_install::scale_operator(&context.client, 0).await?;
-    names(context, plugin, "it is scaled to 0").await?;
+    wait_for_finding(context, plugin, "it is scaled to 0").await?;
     let waited = plugin.output(&["status", "demo", "--until", "Ready", "--timeout", "2s"])?;
     ensure!(waited.status.code() == Some(1), "an old status counts as Ready: {waited:?}");
     for (change, text) in CHANGES {
         context.kubectl(change).await?;
-        names(context, plugin, text).await?;
+        wait_for_finding(context, plugin, text).await?;
     }
     Ok(())
 }

@@ -38,14 +38,14 @@ pub(super) async fn check_forecasts(context: &TestContext, plugin: &Plugin, clus
             cluster.certify().await?;
         }
         let began = Instant::now();
-        let making = forecast_and_apply(plugin, &cluster, &mut spec, change, (shards, replicas));
-        let (said, was) = if change.starts_with("image=") {
-            plugin.upgrade().during(context, making).await?
+        let applying = forecast_and_apply(plugin, &cluster, &mut spec, change, (shards, replicas));
+        let (predicted, actual) = if change.starts_with("image=") {
+            plugin.upgrade().during(context, applying).await?
         } else {
-            making.await?
+            applying.await?
         };
-        ensure!(said == was, "{change}: plan said {said:?}, and it was {was:?}");
-        context.say(format_args!("{change}: {was:?}, {:.1} s", began.elapsed().as_secs_f64()));
+        ensure!(predicted == actual, "{change}: plan said {predicted:?}, and it was {actual:?}");
+        context.say(format_args!("{change}: {actual:?}, {:.1} s", began.elapsed().as_secs_f64()));
     }
     write_keys(context, &cluster, 100, 10).await?;
     check_purge_forecast(plugin, &cluster, spec).await
@@ -70,10 +70,13 @@ async fn forecast_and_apply(
     change: &str,
     (shards, replicas): (u16, u16),
 ) -> Result<(Cost, Cost)> {
-    let said: Forecast =
+    let predicted: Forecast =
         serde_json::from_str(&plugin.run(&["plan", "demo", "--set", change, "-o", "json"])?)?;
-    let said =
-        Cost { ended: said.replaced + said.removed, started: said.replaced + said.added, moved: said.slots };
+    let predicted = Cost {
+        ended: predicted.replaced + predicted.removed,
+        started: predicted.replaced + predicted.added,
+        moved: predicted.slots,
+    };
     let (pods, slots) = (cluster.uids().await?, owners(cluster).await?);
     assign(spec, &[change])?;
     cluster.change(spec.clone()).await?;
@@ -87,16 +90,16 @@ async fn forecast_and_apply(
     });
     let now = now.await?;
     let (ended, started) = (pods.difference(&now).count(), now.difference(&pods).count());
-    Ok((said, Cost { ended, started, moved: moved_slots(&slots, &owners(cluster).await?) }))
+    Ok((predicted, Cost { ended, started, moved: moved_slots(&slots, &owners(cluster).await?) }))
 }
 
 /// Checks that `plan` warns when a change drops all keys.
 async fn check_purge_forecast(plugin: &Plugin, cluster: &Cluster, mut spec: Value) -> Result<()> {
     let changes = ["purgeKeysOnRebalance=true", "shards=2"];
     let words = ["plan", "demo", "-o", "json", "--set", changes[0], "--set", changes[1]];
-    let said: Forecast = serde_json::from_str(&plugin.run(&words)?)?;
+    let predicted: Forecast = serde_json::from_str(&plugin.run(&words)?)?;
     let before = count_keys(cluster).await?;
-    ensure!(said.drops_keys && before > 0, "{before} keys, and plan said {said:?}");
+    ensure!(predicted.drops_keys && before > 0, "{before} keys, and plan said {predicted:?}");
     assign(&mut spec, &changes)?;
     cluster.change(spec).await?;
     plugin.run(&["status", "demo", "--until", "Ready"])?;

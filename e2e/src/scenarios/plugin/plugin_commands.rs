@@ -53,23 +53,23 @@ async fn run_all(context: &TestContext) -> Result<()> {
     let plugin = Plugin::new(context, sandbox, &cluster.namespace).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let began = Instant::now();
-    for (command, more, code) in COMMANDS {
-        with_its_permissions(&plugin, context, command, more, code).await.with_context(|| command)?;
+    for (command, extra_args, code) in COMMANDS {
+        check_permissions(&plugin, context, command, extra_args, code).await.with_context(|| command)?;
     }
     context.say(format_args!("{} commands in {:.1} s", COMMANDS.len(), began.elapsed().as_secs_f64()));
     // Pods from before the restart must not count as the cost of a later change.
     settled(&cluster).await?;
     wrong_names(&plugin)?;
-    like_kubectl(&plugin)?;
-    flushed(context, &plugin)?;
+    check_kubectl_conventions(&plugin)?;
+    probe_during_flush(context, &plugin)?;
     check_forecasts(context, &plugin, &cluster).await?;
     // Keep the worker cordoned, so that no member is moving back to it when the operator stops.
     let worker = cluster.workers().await?.into_values().min().context("no worker")?;
     let result = async {
-        drained(context, &plugin, &worker)?;
+        probe_during_drain(context, &plugin, &worker)?;
         cluster.ready(began, LIMIT).await?;
         operator_install::scale_operator(&context.client, 0).await?;
-        of_another_operator(context, &plugin).await?;
+        check_foreign_cluster(context, &plugin).await?;
         without_operator(&plugin)
     };
     let result = result.await;
@@ -79,34 +79,37 @@ async fn run_all(context: &TestContext) -> Result<()> {
 }
 
 /// Runs a command without permissions, and with exactly those that `rights` prints.
-async fn with_its_permissions(
+async fn check_permissions(
     plugin: &Plugin,
     context: &TestContext,
     command: &str,
-    more: &[&str],
+    extra_args: &[&str],
     code: i32,
 ) -> Result<()> {
-    let words = [&[command, "demo"], more].concat();
-    let refused = plugin.visit(&words)?;
-    let said = String::from_utf8_lossy(&refused.stderr);
-    let explained =
-        said.contains("requires permission to get valkeyclusters") && said.contains("kubectl valkey rights");
-    ensure!(refused.status.code() == Some(UNREADABLE) && explained, "without permissions: {said}");
+    let words = [&[command, "demo"], extra_args].concat();
+    let refused = plugin.run_restricted(&words)?;
+    let printed = String::from_utf8_lossy(&refused.stderr);
+    let explained = printed.contains("requires permission to get valkeyclusters")
+        && printed.contains("kubectl valkey rights");
+    ensure!(refused.status.code() == Some(UNREADABLE) && explained, "without permissions: {printed}");
     let roles: Api<Role> = Api::namespaced(context.client.clone(), &plugin.namespace);
     let mut role: Role = serde_saphyr::from_str(&plugin.run(&["rights", command])?)?;
     role.metadata.name = Some(ACCOUNT.to_owned());
     roles.create(&PostParams::default(), &role).await?;
     // A new Role takes a moment to propagate.
     let result = eventually("the permissions to take effect", Duration::from_secs(5), async || {
-        let done = plugin.visit(&words)?;
-        let said = String::from_utf8_lossy(&done.stderr);
-        ensure!(done.status.code() == Some(code), "{}: {said}", done.status);
+        let done = plugin.run_restricted(&words)?;
+        let printed = String::from_utf8_lossy(&done.stderr);
+        ensure!(done.status.code() == Some(code), "{}: {printed}", done.status);
         Ok(())
     });
     let result = result.await;
     roles.delete(ACCOUNT, &DeleteParams::default()).await?;
     eventually("the API server to forget the Role", LIMIT, async || {
-        ensure!(plugin.visit(&["status", "demo"])?.status.code() == Some(UNREADABLE), "it still applies");
+        ensure!(
+            plugin.run_restricted(&["status", "demo"])?.status.code() == Some(UNREADABLE),
+            "it still applies"
+        );
         Ok(())
     })
     .await?;
@@ -115,18 +118,18 @@ async fn with_its_permissions(
 
 /// Checks that a misspelled cluster name or command gets a suggestion.
 fn wrong_names(plugin: &Plugin) -> Result<()> {
-    all_refuse(plugin, "dmo", "similar names: demo")?;
-    ends_with(plugin, &["status", "dmo"], UNREADABLE, &plugin.namespace)?;
-    ends_with(plugin, &["statsu", "demo"], 2, "status")?;
-    ends_with(plugin, &["plan", "demo", "--set", "shards"], 2, "shards=5")?;
+    expect_all_reject(plugin, "dmo", "similar names: demo")?;
+    expect_exit(plugin, &["status", "dmo"], UNREADABLE, &plugin.namespace)?;
+    expect_exit(plugin, &["statsu", "demo"], 2, "status")?;
+    expect_exit(plugin, &["plan", "demo", "--set", "shards"], 2, "shards=5")?;
     let all = plugin.run(&["status", "-A"])?;
     ensure!(all.contains("demo"), "{all}");
     plugin.run(&["status", "demo", "--until", "Ready", "--timeout", "60s"]).map(drop)
 }
 
 /// Checks that kubectl's impersonation flags work, and that piped input reaches `valkey-cli`.
-fn like_kubectl(plugin: &Plugin) -> Result<()> {
-    ends_with(
+fn check_kubectl_conventions(plugin: &Plugin) -> Result<()> {
+    expect_exit(
         plugin,
         &["status", "demo", "--as", "nobody"],
         UNREADABLE,
@@ -140,71 +143,71 @@ fn like_kubectl(plugin: &Plugin) -> Result<()> {
 }
 
 /// Checks a command's exit code, and that its stderr contains `expected`.
-fn ends_with(plugin: &Plugin, words: &[&str], code: i32, expected: &str) -> Result<()> {
+fn expect_exit(plugin: &Plugin, words: &[&str], code: i32, expected: &str) -> Result<()> {
     let done = plugin.output(words)?;
-    let said = String::from_utf8_lossy(&done.stderr);
+    let printed = String::from_utf8_lossy(&done.stderr);
     ensure!(
-        done.status.code() == Some(code) && said.contains(expected),
-        "{words:?}: {}: {said}",
+        done.status.code() == Some(code) && printed.contains(expected),
+        "{words:?}: {}: {printed}",
         done.status
     );
     Ok(())
 }
 
 /// Checks that every command rejects the cluster `name` with the `expected` message.
-fn all_refuse(plugin: &Plugin, name: &str, expected: &str) -> Result<()> {
-    COMMANDS.into_iter().try_for_each(|(command, more, _)| {
-        ends_with(plugin, &[&[command, name], more].concat(), UNREADABLE, expected)
+fn expect_all_reject(plugin: &Plugin, name: &str, expected: &str) -> Result<()> {
+    COMMANDS.into_iter().try_for_each(|(command, extra_args, _)| {
+        expect_exit(plugin, &[&[command, name], extra_args].concat(), UNREADABLE, expected)
     })
 }
 
 /// Checks that while the operator is down, read-only commands still work and the others time out with a
 /// suggested next step.
 fn without_operator(plugin: &Plugin) -> Result<()> {
-    for (command, more, _) in COMMANDS {
-        let words = [&[command, "demo"], more].concat();
+    for (command, extra_args, _) in COMMANDS {
+        let words = [&[command, "demo"], extra_args].concat();
         match command {
-            "check" => ends_with(plugin, &words, 1, "")?,
+            "check" => expect_exit(plugin, &words, 1, "")?,
             // Use a new node ID, because the status still holds the result for the ID in `COMMANDS`.
             "gone" => times_out(plugin, &[command, "demo", &"f".repeat(40)])?,
             "pause" | "resume" | "rotate-passwords" | "failover" | "restart" => times_out(plugin, &words)?,
-            _ => ends_with(plugin, &words, 0, "")?,
+            _ => expect_exit(plugin, &words, 0, "")?,
         }
     }
     Ok(())
 }
 
 fn times_out(plugin: &Plugin, words: &[&str]) -> Result<()> {
-    ends_with(plugin, &[words, &["--timeout", "1s"]].concat(), 1, "kubectl valkey check demo")
+    expect_exit(plugin, &[words, &["--timeout", "1s"]].concat(), 1, "kubectl valkey check demo")
 }
 
 /// Simulates another operator that manages the same resource kind, by writing a cluster's status. No
 /// command may modify that cluster.
-async fn of_another_operator(context: &TestContext, plugin: &Plugin) -> Result<()> {
+async fn check_foreign_cluster(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let theirs = Cluster::existing(context.kubernetes(), &context.client, &plugin.namespace, "theirs");
     theirs.change(json!({ "shards": 1 })).await?;
     let manager = PatchParams { field_manager: Some("manager".to_owned()), ..PatchParams::default() };
     let status = Patch::Merge(json!({ "status": { "state": "Ready" } }));
     let before = theirs.api().patch_status(&theirs.name, &manager, &status).await?;
-    all_refuse(plugin, &theirs.name, "belongs to another operator")?;
+    expect_all_reject(plugin, &theirs.name, "belongs to another operator")?;
     ensure!(theirs.get().await?.metadata == before.metadata, "a command has changed the cluster");
     theirs.api().delete(&theirs.name, &DeleteParams::default()).await?;
     Ok(())
 }
 
 /// Flushes a shard while `probe` writes, and checks that it reports the lost writes.
-fn flushed(context: &TestContext, plugin: &Plugin) -> Result<()> {
+fn probe_during_flush(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let flush =
         ["kubectl", "valkey", "-n", &plugin.namespace, "cli", "demo", "--shard", "0", "--", "FLUSHALL"];
     let done = plugin.output(&[&["probe", "demo", "--for", "1s", "--while"], &flush[..]].concat())?;
-    let said = String::from_utf8_lossy(&done.stdout).into_owned();
-    ensure!(done.status.code() == Some(1) && !said.contains("  0 lost  "), "{}: {said}", done.status);
-    context.say(format_args!("after FLUSHALL on a shard: {}", said.lines().last().unwrap_or_default()));
+    let printed = String::from_utf8_lossy(&done.stdout).into_owned();
+    ensure!(done.status.code() == Some(1) && !printed.contains("  0 lost  "), "{}: {printed}", done.status);
+    context.say(format_args!("after FLUSHALL on a shard: {}", printed.lines().last().unwrap_or_default()));
     Ok(())
 }
 
 /// Drains a worker while the probe writes.
-fn drained(context: &TestContext, plugin: &Plugin, worker: &str) -> Result<()> {
+fn probe_during_drain(context: &TestContext, plugin: &Plugin, worker: &str) -> Result<()> {
     let drain = ["kubectl", "drain", worker, "--ignore-daemonsets", "--timeout=100s"];
     let result = plugin.run(&[&["probe", "demo", "--for", "1s", "--while"], &drain[..]].concat())?;
     let line = result.lines().last().unwrap_or_default();

@@ -27,7 +27,7 @@ pub(crate) struct Plugin {
     pub(super) namespace: String,
     /// The administrator's kubeconfig.
     pub(crate) administrator: PathBuf,
-    visitor: PathBuf,
+    restricted_kubeconfig: PathBuf,
 }
 
 /// Builds the plugin. Selecting the other packages too keeps dependency features the same and avoids a
@@ -72,14 +72,14 @@ impl Plugin {
         sandbox::instance::write_atomically(&administrator, &serde_json::to_vec(&config)?)?;
         let user = config.pointer_mut("/users/0/user").context("a kubeconfig without a user")?;
         *user = json!({ "token": token.trim() });
-        let visitor = sandbox.instance().path(format!("{namespace}.kubeconfig"));
-        sandbox::instance::write_atomically(&visitor, &serde_json::to_vec(&config)?)?;
+        let restricted_kubeconfig = sandbox.instance().path(format!("{namespace}.kubeconfig"));
+        sandbox::instance::write_atomically(&restricted_kubeconfig, &serde_json::to_vec(&config)?)?;
         Ok(Self {
             sandbox: Sandbox::open(sandbox.instance().name())?,
             path,
             namespace: namespace.to_owned(),
             administrator,
-            visitor,
+            restricted_kubeconfig,
         })
     }
 
@@ -115,9 +115,9 @@ impl Plugin {
     }
 
     /// Runs a command as the restricted account.
-    pub(super) fn visit(&self, words: &[&str]) -> Result<Output> {
+    pub(super) fn run_restricted(&self, words: &[&str]) -> Result<Output> {
         let mut command = self.command(words);
-        command.env("KUBECONFIG", &self.visitor);
+        command.env("KUBECONFIG", &self.restricted_kubeconfig);
         tokio::task::block_in_place(|| run_for_output(&mut command, LIMIT, None))
     }
 

@@ -9,7 +9,7 @@ use futures::FutureExt;
 use sandbox::Sandbox;
 use serde_json::{Value, json};
 
-use super::broken_installations::names;
+use super::broken_installations::wait_for_finding;
 use super::program::{ACCOUNT, Plugin};
 use crate::harness::certificates::Pki;
 use crate::harness::context::TestContext;
@@ -62,20 +62,21 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.apply(&namespace, "demo", spec()).await?;
     let plugin = Plugin::new(context, sandbox, &namespace).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    is_usable(&plugin, &["can log in as app", "follow a redirect", "all primaries accept writes"]).await?;
-    hot_slots_without_the_operator(context, &plugin).await?;
-    password_that_no_node_has(context, &plugin, &cluster).await?;
+    wait_until_usable(&plugin, &["can log in as app", "follow a redirect", "all primaries accept writes"])
+        .await?;
+    check_hot_slots_as_tenant(context, &plugin).await?;
+    check_unapplied_password(context, &plugin, &cluster).await?;
     for (change, texts) in mistakes() {
         let mut wrong = spec();
         json_patch::merge(&mut wrong, &change);
         cluster.change(wrong).await?;
         for text in texts {
-            names(context, &plugin, text).await?;
+            wait_for_finding(context, &plugin, text).await?;
         }
         cluster.change(spec()).await?;
         cluster.ready(Instant::now(), LIMIT).await?;
     }
-    storage_without_a_server(context, &plugin).await?;
+    check_unreachable_storage(context, &plugin).await?;
     for client_auth in ["Optional", "Required"] {
         stable_addresses_with_tls(context, sandbox, client_auth).await?;
     }
@@ -83,7 +84,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Waits until `check` succeeds, prints all of `texts` and skips nothing.
-async fn is_usable(plugin: &Plugin, texts: &[&str]) -> Result<()> {
+async fn wait_until_usable(plugin: &Plugin, texts: &[&str]) -> Result<()> {
     eventually("a client to work", LIMIT, async || {
         let checked = plugin.run(&["check", "demo", "--verbose"])?;
         ensure!(texts.iter().chain(&[" 0 unchecked"]).all(|text| checked.contains(text)), "{checked}");
@@ -94,7 +95,7 @@ async fn is_usable(plugin: &Plugin, texts: &[&str]) -> Result<()> {
 
 /// Checks that unreachable storage endpoints are reported. Uses `plan`, which shares this check with
 /// `check` but starts no backup.
-async fn storage_without_a_server(context: &TestContext, plugin: &Plugin) -> Result<()> {
+async fn check_unreachable_storage(context: &TestContext, plugin: &Plugin) -> Result<()> {
     context.kubectl(&["create", "service", "clusterip", "s3", "--tcp=9000", "-n", &plugin.namespace]).await?;
     for (endpoint, expected) in [
         ("http://s3:9000", "has no ready endpoint"),
@@ -126,10 +127,10 @@ async fn stable_addresses_with_tls(
     let cluster = context.apply(&namespace, "demo", json!({ "shards": 2, "networking": networking })).await?;
     let plugin = Plugin::new(context, sandbox, &namespace).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    is_usable(&plugin, &["a client can reach 3 endpoints"]).await?;
+    wait_until_usable(&plugin, &["a client can reach 3 endpoints"]).await?;
 
     patch(&cluster, json!({ "spec": { "paused": true } })).await?;
-    names(context, &plugin, "the cluster is paused").await?;
+    wait_for_finding(context, &plugin, "the cluster is paused").await?;
     let nowhere = r#"{"spec": {"ports": [{"port": 6379, "targetPort": 1}]}}"#;
     let arguments = [
         "patch",
@@ -142,19 +143,19 @@ async fn stable_addresses_with_tls(
         &namespace,
     ];
     let address = context.kubectl(&arguments).await?;
-    names(context, &plugin, &format!("cannot connect to {}:6379", address.trim())).await?;
+    wait_for_finding(context, &plugin, &format!("cannot connect to {}:6379", address.trim())).await?;
     patch(&cluster, json!({ "spec": { "paused": null } })).await
 }
 
 /// Checks that `top --slots` works with only the `edit` role in the cluster's namespace.
-async fn hot_slots_without_the_operator(context: &TestContext, plugin: &Plugin) -> Result<()> {
+async fn check_hot_slots_as_tenant(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let account = format!("--serviceaccount={}:{ACCOUNT}", plugin.namespace);
     context
         .kubectl(&["create", "rolebinding", "team", "--clusterrole=edit", &account, "-n", &plugin.namespace])
         .await?;
     plugin.run(&["cli", "demo", "--user", "app", "--", "set", "shop:{a}", "1"])?;
     eventually("the slot of the key to be shown", LIMIT, async || {
-        let shown = plugin.visit(&["top", "demo", "--slots"])?;
+        let shown = plugin.run_restricted(&["top", "demo", "--slots"])?;
         let text = String::from_utf8_lossy(&shown.stdout);
         ensure!(shown.status.success() && text.contains("getkeysinslot 15495 10"), "{shown:?}");
         Ok(())
@@ -162,11 +163,11 @@ async fn hot_slots_without_the_operator(context: &TestContext, plugin: &Plugin) 
     .await
 }
 
-async fn password_that_no_node_has(context: &TestContext, plugin: &Plugin, cluster: &Cluster) -> Result<()> {
+async fn check_unapplied_password(context: &TestContext, plugin: &Plugin, cluster: &Cluster) -> Result<()> {
     patch(cluster, json!({ "spec": { "paused": true } })).await?;
-    names(context, plugin, "the cluster is paused").await?;
+    wait_for_finding(context, plugin, "the cluster is paused").await?;
     let changed = r#"{"stringData": {"app": "second"}}"#;
     context.kubectl(&["patch", "secret", "demo-users", "-p", changed, "-n", &plugin.namespace]).await?;
-    names(context, plugin, "rejects the password in the Secret for user app").await?;
+    wait_for_finding(context, plugin, "rejects the password in the Secret for user app").await?;
     patch(cluster, json!({ "spec": { "paused": null } })).await
 }
