@@ -1,4 +1,4 @@
-//! Updates what is remembered about addresses and about the connections of clients.
+//! Updates the history of addresses and client connections.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,14 @@ use crate::model::node::{NodeReport, one_per_peer_list};
 use crate::model::pod::Pod;
 use crate::model::snapshot::Snapshot;
 
-/// Returns the members that reply.
+/// Returns the responsive members.
 fn members(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
     s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)))
 }
 
-/// Records what an earlier operator may have left undone on the nodes that respond for the first time. A node with a
-/// role label may still have a primary's clients, and any node may have some that came through the primary Service.
+/// Initializes the history for nodes seen for the first time, assuming that a previous operator process
+/// left work unfinished. A node with a role label may still have clients that expect a primary, and any
+/// node may have clients from the primary Service.
 fn record_new_nodes(past: &mut ClientHistory, s: &Snapshot) {
     for (pod, node) in members(s).filter(|(_, node)| !past.announced.contains_key(&node.id)) {
         let was_primary = pod.role_label.is_some();
@@ -47,12 +48,12 @@ pub(super) fn record_clients(past: &mut ClientHistory, s: &Snapshot) {
     record_work_of_leader(past, s);
 }
 
-/// Milliseconds after which a standby assumes that the leader has closed the connections that were
-/// due. That is twice the time after which it would have taken the Lease from a dead one.
+/// How long until a standby assumes that the leader has performed any pending client disconnects, in
+/// milliseconds. This is twice the time it takes to acquire the Lease from a dead leader.
 const LEFT_TO_LEADER_MS: i64 = 30_000;
 
-/// Keeps a standby from waiting for what the leader has long done, and from repeating it when it
-/// takes over. No node reports when it has closed its connections.
+/// On a standby, marks old client disconnects as done, so that it neither waits for them nor repeats
+/// them when it becomes the leader. Nodes do not report when they last disconnected their clients.
 fn record_work_of_leader(past: &mut ClientHistory, s: &Snapshot) {
     if s.leadership != LeadershipState::Standby {
         return;
@@ -65,7 +66,7 @@ fn record_work_of_leader(past: &mut ClientHistory, s: &Snapshot) {
 }
 
 impl ClientHistory {
-    /// Drops what is known about all other nodes.
+    /// Drops the entries for nodes that do not match `is_known`.
     pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {
         self.pod_addresses.0.retain(|id, _| is_known(id));
         self.announced.retain(|id, _| is_known(id));
@@ -135,7 +136,7 @@ fn record_services(past: &mut ClientHistory, s: &Snapshot) {
     }
 }
 
-/// Records where the Services lead, and when they have stopped leading to their previous nodes.
+/// Records which node each Service routes to, and when it stopped routing to its previous nodes.
 fn record_visits(past: &mut ClientHistory, s: &Snapshot) {
     if !s.recorded.formation_complete {
         return;
@@ -162,7 +163,7 @@ fn record_visits(past: &mut ClientHistory, s: &Snapshot) {
     }
 }
 
-/// Records the nodes that do not announce the one stable address that they hold.
+/// Records the nodes that do not yet hold and announce exactly one stable address.
 fn record_unsettled_nodes(past: &mut ClientHistory, s: &Snapshot) {
     let before = std::mem::take(&mut past.unsettled_since);
     if !s.desired.access.has_stable_addresses() {
@@ -180,7 +181,7 @@ fn record_unsettled_nodes(past: &mut ClientHistory, s: &Snapshot) {
         if announced.is_none() || held.get(&node.id).is_none_or(|held| *held != [announced]) {
             let since = match before.get(&node.id) {
                 Some(since) => *since,
-                // The wait begins when the operator may act again.
+                // The timeout does not start until reconciliation resumes.
                 None if s.desired.paused => continue,
                 None => s.now,
             };

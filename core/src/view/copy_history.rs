@@ -1,5 +1,5 @@
-//! Updates what is remembered about the copies of the data: failed and measured syncs, deposed
-//! primaries, and replicas that lack writes.
+//! Updates the replication history: sync failures and durations, deposed primaries, and replicas that
+//! are missing writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,16 +10,16 @@ use crate::model::node::{NodeReport, Role, one_per_peer_list};
 use crate::model::pod::{Pod, RoleLabel};
 use crate::model::snapshot::Snapshot;
 
-/// How long a primary has to run without a replica until that one counts as behind, in
-/// milliseconds. A replica reconnects within a second.
+/// How long a replica must be disconnected from a running primary to count as behind, in milliseconds.
+/// A replica normally reconnects within a second.
 const BEHIND_MS: i64 = 3_000;
-/// Time without a further failure after which a shard in sync starts afresh, in milliseconds.
+/// How long after the last sync failure an in-sync shard's failure count is reset, in milliseconds.
 const CALM_MS: i64 = 60_000;
 
-/// The members that reply, by node id.
+/// The responsive members, by node ID.
 type Nodes<'a> = BTreeMap<&'a NodeId, (&'a Pod, &'a NodeReport)>;
 
-/// Updates the history of the copies. `past.synced` must be up to date.
+/// Updates the replication history. `past.synced` must be up to date.
 pub(super) fn record_copies(past: &mut ObservationHistory, s: &Snapshot) {
     let replies =
         s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)));
@@ -32,8 +32,8 @@ pub(super) fn record_copies(past: &mut ObservationHistory, s: &Snapshot) {
     record_durations(&mut past.copies, &nodes, s.now);
 }
 
-/// Records the replicas whose Pods are labelled as primaries, at the first observation of an
-/// operator. It cannot know whether they have handed over or were deposed.
+/// Records the replicas whose Pods are labelled as primaries when the operator starts. It cannot tell
+/// whether they were demoted in a planned failover or deposed.
 pub(super) fn record_former_primaries(past: &mut CopyHistory, s: &Snapshot) {
     let labelled = s.kubernetes.pods.values().filter(|pod| pod.is_labelled_primary());
     let nodes = labelled.filter_map(|pod| s.valkey.nodes.get(&pod.uid)?.reported());
@@ -42,7 +42,7 @@ pub(super) fn record_former_primaries(past: &mut CopyHistory, s: &Snapshot) {
 }
 
 impl CopyHistory {
-    /// Drops what is known about all other nodes.
+    /// Drops the entries for nodes that do not match `is_known`.
     pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {
         self.attempts.retain(|id, _| is_known(id));
         self.silent_owners.retain(&is_known);
@@ -58,21 +58,22 @@ fn is_linked(node: &NodeReport) -> bool {
     matches!(node.role, Role::Replica { link, .. } if link.in_sync()) && !node.loading
 }
 
-/// Returns the primary of a replica, if it replies.
+/// Returns a replica's primary, if it is responsive.
 fn primary_of<'a>(node: &NodeReport, nodes: &Nodes<'a>) -> Option<&'a NodeReport> {
     let Role::Replica { of, .. } = &node.role else { return None };
     nodes.get(of).map(|(_, primary)| *primary)
 }
 
-/// Counts the full syncs of each slot owner beyond the first one of each member. While no member lacks
-/// its copy or has been disconnected for lagging, they are those of a backup or an export.
+/// Counts each primary's failed full syncs, meaning sync requests beyond one per member. Extra requests
+/// are attributed to a backup or export if every member is in sync and none was disconnected for
+/// lagging.
 fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let (now, has_backup) = (s.now, s.kubernetes.transfers.backup.is_some());
     let mut shards: BTreeMap<Shard, Vec<&NodeReport>> = BTreeMap::new();
     for (pod, node) in nodes.values() {
         if node.slots().is_empty() {
             past.attempts.remove(&node.id);
-            // A prestarted node asks for no sync before its turn.
+            // A prestarted node does not request a sync until it joins.
             shards.entry(pod.shard).or_default().extend(node.replication_enabled.then_some(*node));
         }
     }
@@ -139,8 +140,8 @@ fn record_leading(past: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
     }
 }
 
-/// Records the slot owners that do not reply, until they lead undisputed, begin a full sync, or are
-/// marked as stale. Their role labels keep the record for a later operator.
+/// Tracks unresponsive slot owners until they are the undisputed primary again, start a full sync or
+/// are marked as stale. Role labels preserve this state across operator restarts.
 fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let labelled = nodes.values().filter(|(pod, _)| pod.role_label == Some(RoleLabel::Deposed));
     let unseen = labelled.map(|(_, node)| &node.id).filter(|id| !past.sound_replicas.contains(id));
@@ -166,21 +167,21 @@ fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot)
     }
     let listed = one_per_peer_list(nodes.values().map(|(_, node)| *node)).flat_map(|node| node.peers.iter());
     let silent = listed.filter(|(id, peer)| !peer.slots.is_empty() && !nodes.contains_key(id));
-    // If no node replies, only earlier passes know the owners.
+    // If no node responds, the owners are only known from earlier passes.
     let known = past.attempts.keys().filter(|id| !nodes.contains_key(id));
     let silent: BTreeSet<&NodeId> = silent.map(|(id, _)| id).chain(known).collect();
     let replies = |id: &NodeId| s.valkey.podless_nodes.get(id).is_some_and(|seen| seen.reported().is_some());
     past.silent_owners.extend(silent.into_iter().filter(|id| !replies(id)).cloned());
 }
 
-/// Whether a deposed primary may have other keys than its successor, and gets no full sync by
-/// itself.
+/// Whether a deposed primary's data may have diverged from its successor's, with no full sync in
+/// progress to fix that.
 pub(super) fn may_differ(pod: &Pod, deposed: &NodeReport, successor: &NodeReport) -> bool {
     let is_copying = deposed.loading || successor.syncs.receivers.contains(&pod.ip);
     !is_copying && (deposed.keys > 0 || successor.keys > 0)
 }
 
-/// Records the replicas whose primary has gone on without them.
+/// Records the replicas that have fallen behind their primary while disconnected.
 fn record_behind(
     past: &mut CopyHistory,
     synced: &BTreeMap<NodeId, SyncRecord>,

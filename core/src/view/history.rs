@@ -1,5 +1,4 @@
-//! Updates the observation history with the snapshot of a pass, and answers questions that need
-//! both.
+//! Updates the observation history from each snapshot, and provides queries that need both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -68,8 +67,8 @@ fn record_workers(past: &mut ObservationHistory, s: &Snapshot) {
     past.worker_of_node.extend(s.kubernetes.pods.values().filter_map(worker_of));
 }
 
-/// Records which replica is in sync with which primary, and since when a replica with an older
-/// version than its primary is not in sync.
+/// Records which primary each replica is in sync with, and how long replicas with an older version than
+/// their primary have been out of sync.
 fn record_replication(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let addresses: BTreeMap<&NodeId, IpAddr> = s
         .kubernetes
@@ -127,15 +126,16 @@ fn record_departed_nodes(past: &mut ObservationHistory, s: &Snapshot, reports: &
     });
 }
 
-/// How long after the return of a worker its former nodes are looked for, in milliseconds. The
-/// routes to its Pods may come back later than its kubelet.
+/// How long to keep probing a worker's former nodes after the worker returns, in milliseconds. Its Pod
+/// network may recover later than its kubelet.
 const RETURN_MS: i64 = 60_000;
 
-/// Milliseconds within which a pass follows a cut, even if the one before has waited for lost nodes.
+/// The maximum time from a network partition to the next pass, in milliseconds, even if the previous
+/// pass had to wait for unreachable nodes.
 const LOSS_NOTICED_MS: i64 = 10_000;
 
-/// Records the highest epoch when a primary is lost. An operator that has not seen that takes the
-/// epoch at which it first sees the silent Pod, which can only be higher.
+/// Records the highest epoch at the time a primary is lost. An operator that missed the loss uses the
+/// epoch from when it first sees the unresponsive Pod, which cannot be lower.
 fn record_epoch_before_loss(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let is_silent_primary =
         |pod: &Pod| pod.role_label.is_some() && past.unreachable_since.contains_key(&pod.uid);
@@ -160,7 +160,7 @@ fn record_unreachable_nodes(past: &mut ObservationHistory, s: &Snapshot) {
     }
 }
 
-/// Records since when nodes that list other nodes report the cluster as down.
+/// Records when each non-isolated node started reporting the cluster as down.
 fn record_cluster_down(past: &mut ObservationHistory, s: &Snapshot) {
     let is_down =
         |seen: &Observed<NodeReport>| seen.reported().is_some_and(|n| !n.state_ok && !n.is_isolated());
@@ -169,8 +169,8 @@ fn record_cluster_down(past: &mut ObservationHistory, s: &Snapshot) {
         down.map(|uid| (uid.clone(), past.cluster_down_since.get(uid).copied().unwrap_or(s.now))).collect();
 }
 
-/// Records since when nodes load the data of their primary. A node that was loading and does not
-/// reply is still included.
+/// Records when each node started loading its primary's data. A node that becomes unresponsive while
+/// loading keeps its entry.
 fn record_loading(past: &mut ObservationHistory, s: &Snapshot) {
     let is_loading = |uid: &PodUid, seen: &Observed<NodeReport>| match seen {
         Observed::Reported(node) => node.loading,
@@ -182,8 +182,8 @@ fn record_loading(past: &mut ObservationHistory, s: &Snapshot) {
         loading.map(|uid| (uid.clone(), past.loading.get(uid).copied().unwrap_or(s.now))).collect();
 }
 
-/// Records the nodes that refuse writes because their memory is full. For a node that does not
-/// reply, the earlier state is kept.
+/// Records the nodes that reject writes because their memory is full. An unresponsive node keeps its
+/// previous state.
 fn record_full_memory(past: &mut ObservationHistory, s: &Snapshot) {
     let is_full = |uid: &PodUid, seen: &Observed<NodeReport>| {
         let was_full = past.full.contains(uid);
@@ -193,7 +193,7 @@ fn record_full_memory(past: &mut ObservationHistory, s: &Snapshot) {
     past.full = full.collect();
 }
 
-/// Records since when slots are listed for a node that does not reply.
+/// Records how long any listed slot owner has been unresponsive.
 fn record_missing_primary(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let there: BTreeSet<&NodeId> =
         s.valkey.nodes.values().filter_map(Observed::reported).map(|n| &n.id).collect();
@@ -204,7 +204,7 @@ fn record_missing_primary(past: &mut ObservationHistory, s: &Snapshot, reports: 
         .then(|| past.primary_missing_since.unwrap_or(s.now));
 }
 
-/// Records since when slots have no owner although all nodes reply.
+/// Records how long slots have been unowned while all nodes respond.
 fn record_unowned_slots(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let owned: usize = reports.iter().map(|node| usize::from(node.slots().len())).sum();
     let is_unowned =
@@ -212,7 +212,7 @@ fn record_unowned_slots(past: &mut ObservationHistory, s: &Snapshot, reports: &[
     past.slots_unowned_since = is_unowned.then(|| past.slots_unowned_since.unwrap_or(s.now));
 }
 
-/// Records the workers on which a member that was to move there was not scheduled, or did not start.
+/// Records the workers on which a relocated member failed to be scheduled or to start.
 fn record_refused_workers(past: &mut ObservationHistory, s: &Snapshot) {
     for pod in s.kubernetes.pods.values().filter(|p| p.missed_its_worker() || p.is_failed_move(s.now)) {
         if let Some(worker) = &pod.placement.requested_worker {
@@ -229,7 +229,8 @@ fn record_given_up_prestarts(past: &mut ObservationHistory, s: &Snapshot) {
     }
 }
 
-/// Records which names Pods have. Without host names, no client uses them.
+/// Records recently used Pod names, which clients may have in their DNS caches. This only matters with
+/// hostnames.
 fn record_pod_names(past: &mut ObservationHistory, s: &Snapshot) {
     past.pod_names.retain(|_, last| s.now.since(*last) < DNS_CACHE_MS);
     if s.desired.host_names.is_some() {
@@ -237,14 +238,14 @@ fn record_pod_names(past: &mut ObservationHistory, s: &Snapshot) {
     }
 }
 
-/// Returns how long nodes with Valkey before 8.1 refuse another vote for a shard after a change of
-/// its primary, in milliseconds.
+/// Returns how long Valkey versions before 8.1 refuse to vote again for a shard after a failover, in
+/// milliseconds.
 fn vote_cooldown_ms(s: &Snapshot) -> i64 {
     2 * i64::from(s.desired.node_timeout_ms())
 }
 
-/// Returns the nodes that were on a worker when it was lost and may run again, with their
-/// addresses. They have no Pod any more.
+/// Returns the IDs and addresses of podless nodes whose lost worker has returned, and which may
+/// therefore be running.
 pub fn returned_nodes<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = (&'a NodeId, IpAddr)> {
     let s = v.snapshot;
     let is_back = |node: &DepartedNode| {
@@ -255,8 +256,8 @@ pub fn returned_nodes<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = (&'a Node
     returned.map(|(id, node)| (id, node.ip))
 }
 
-/// Returns the shards whose last hand-over is so recent that nodes with Valkey before 8.1 refuse
-/// their votes for another one.
+/// Returns the shards whose last planned failover is so recent that Valkey versions before 8.1 would
+/// not vote in another.
 pub fn shards_in_vote_cooldown(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let old = v.responding().any(|(_, n)| n.version < Version::new(8, 1, 0));
     let recent = v.snapshot.history.role_changes.iter().filter(|c| old && c.dead.is_none());

@@ -1,4 +1,4 @@
-//! Remembers since when primaries and workers have been out of reach.
+//! Tracks how long primaries and workers have been unreachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,8 +7,8 @@ use crate::model::node::one_per_peer_list;
 use crate::model::transfer::JournalContact;
 use crate::model::{NodeId, NodeReport, Observed, ProbeFailure, Role, Snapshot, Worker};
 
-/// How long a worker is avoided after a Pod on it did not respond, in milliseconds. Kubernetes marks a dead one as
-/// `NotReady` within that time.
+/// How long a worker is avoided after one of its Pods fails to respond, in milliseconds. Kubernetes
+/// marks a dead worker as `NotReady` within that time.
 const AVOIDED_MS: i64 = 60_000;
 
 /// Updates the history. `past.primary_missing_since` must be up to date.
@@ -20,9 +20,9 @@ pub(super) fn record_isolation(past: &mut ObservationHistory, s: &Snapshot, repo
     drop_settled_takeovers(past, s, reports);
 }
 
-/// Records since when the worker of a slot owner is lost: it acknowledges nothing to the operator
-/// or is unreachable for Kubernetes, and no node that replies gets answers from that owner. With `Safe`, it
-/// may also refuse connections, and the time counts from the last data that a replica has received.
+/// Records when each slot owner was lost: its worker does not acknowledge the operator's packets or is
+/// unreachable according to Kubernetes, and no responsive node can reach the owner. With `Safe`,
+/// refused connections also count, and the time starts when a replica last received data.
 fn record_lost_primaries(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     if past.primary_missing_since.is_none() {
         past.lost_primaries.clear();
@@ -103,7 +103,8 @@ fn record_unserved_shards(past: &mut ObservationHistory, s: &Snapshot, reports: 
     }
 }
 
-/// Forgets a successor once the in-sync set or its peers have caught up with it, or it turns out to be a replica.
+/// Stops tracking a successor once the in-sync set or its peers reflect the takeover, or it turns out
+/// to be a replica.
 fn drop_settled_takeovers(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     past.unrecorded_successors.retain(|shard, id| {
         let is_replica = reports.iter().any(|node| node.id == *id && node.slots().is_empty());

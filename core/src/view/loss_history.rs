@@ -1,5 +1,5 @@
-//! Remembers the members that fall silent, and compares the writes of those that return with the
-//! writes of their shard's primary.
+//! Detects lost writes: tracks members that become unresponsive and, when they return, compares their
+//! writes with the current primary's.
 
 use crate::model::history::ObservationHistory;
 use crate::model::lost_writes::{Absence, Extent, LossHistory, LostWrites, WriteHistory};
@@ -7,8 +7,8 @@ use crate::model::node::one_per_peer_list;
 use crate::model::pod::RoleLabel;
 use crate::model::{NodeReport, Observed, Peer, Pod, ProbeFailure, Role, Shard, Slots, Snapshot};
 
-/// How long a loss is remembered, in milliseconds. The status cannot be written while the API
-/// server is away, and a standby reports what it has seen only when it is the leader.
+/// How long a loss is remembered, in milliseconds. The status cannot be written while the API server is
+/// unavailable, and a standby only reports losses once it becomes the leader.
 const REMEMBERED_MS: i64 = 3_600_000;
 
 /// Updates the history of losses. `past.copies` and `past.departed` must be up to date.
@@ -59,7 +59,7 @@ fn record_absences(past: &mut ObservationHistory, s: &Snapshot, reports: &[&Node
                     }
                 }
             }
-            // The label keeps the record for an operator that has not seen the failover.
+            // The role label reveals a failover that this operator process did not observe.
             Some(Observed::Reported(node)) if has_unseen_failover(past, pod, node) => {
                 past.losses.absent.entry(node.id.clone()).or_insert_with(|| absence(pod, true));
             }
@@ -94,8 +94,8 @@ fn record_unknown_podless(losses: &mut LossHistory, s: &Snapshot) {
     }
 }
 
-/// Records a possible loss for each former primary that other nodes reach again, and that refuses
-/// the operator because it has missed a password rotation.
+/// Records a possible loss for each former primary that its peers can reach again, but that rejects the
+/// operator's password because it missed a rotation.
 fn record_locked_out(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeReport]) {
     for (id, absence) in losses.absent.iter_mut().filter(|(_, absence)| absence.was_primary) {
         let refuses = s.valkey.podless_nodes.get(id) == Some(&Observed::Unreachable(ProbeFailure::Auth));
@@ -126,7 +126,8 @@ fn compare_returned(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
             absence.is_compared = lost.is_some() || !absence.was_primary;
             losses.found.extend(lost);
         }
-        // A member that does not reply may have replaced it.
+        // Keep tracking the node while any member is unresponsive, since that member may have replaced
+        // it.
         if is_complete {
             losses.absent.remove(&node.id);
         }
@@ -165,8 +166,8 @@ fn compare_remembered(losses: &mut LossHistory, s: &Snapshot) {
     }
 }
 
-/// Returns the writes of the labelled primary of a shard that a replica lacks which was elected
-/// behind a cut, and has won.
+/// Returns the writes that the shard's labelled primary lost to `winner`, a replica that was elected on
+/// the other side of a partition and kept the slots after it healed.
 fn lost_to_returned(s: &Snapshot, shard: Shard, winner: &NodeReport) -> Option<LostWrites> {
     let pod = s.kubernetes.pods.values().find(|pod| pod.shard == shard && pod.is_labelled_primary())?;
     let loser = s.valkey.nodes.get(&pod.uid)?.reported().filter(|node| node.id != winner.id)?;
@@ -174,7 +175,7 @@ fn lost_to_returned(s: &Snapshot, shard: Shard, winner: &NodeReport) -> Option<L
     Some(LostWrites { at: s.now, pod: Some(pod.name.clone()), shard, slots: winner.slots().clone(), extent })
 }
 
-/// Returns the slot owner of the shard with the highest epoch, and whether all members reply.
+/// Returns the shard's highest-epoch slot owner, and whether all members are responsive.
 fn primary_of(s: &Snapshot, shard: Shard) -> Option<(&NodeReport, bool)> {
     let members = s.kubernetes.pods.values().filter(|pod| pod.shard == shard);
     let observed: Vec<_> = members.filter_map(|pod| s.valkey.nodes.get(&pod.uid)).collect();

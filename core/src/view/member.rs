@@ -19,26 +19,28 @@ pub struct Member<'a> {
 }
 
 impl<'a> Member<'a> {
-    /// Returns the report of the node, if it replied.
+    /// Returns the node's report, if it responded.
     pub fn node(&self) -> Option<&'a NodeReport> {
         self.observed.reported()
     }
 
-    /// Whether the node gave no report, but an error reply: a process runs at its address.
+    /// Whether the probe got an error reply, which proves that a process is running at the node's
+    /// address.
     pub fn replies_with_error(&self) -> bool {
         use ProbeFailure::{Auth, Busy, Garbled, TooManyClients};
         matches!(self.observed, Observed::Unreachable(Auth | Busy | Garbled | TooManyClients))
     }
 
-    /// Whether the Pod is not stopping and its node has not ended.
+    /// Whether the Pod is not stopping and its node has not exited.
     pub fn is_staying(&self) -> bool {
         !self.is_stopping() && !matches!(self.pod.phase, Phase::Finished { .. })
     }
 
-    /// Whether the Pod was created before its turn and still waits for it. It is no copy of its
-    /// shard then. A node that may have joined does not count, such as one that is silent.
+    /// Whether the Pod was created ahead of its turn in a rolling update and has not joined yet, so it
+    /// does not count as a copy. False for a node that may have joined, such as one whose probe timed
+    /// out.
     ///
-    /// It may list other nodes: they contact it if it has the address of a removed node.
+    /// A prestarted node may still list peers, which contact it if it reuses a removed node's address.
     pub fn is_prestarted(&self) -> bool {
         let waits = || match self.observed {
             Observed::Reported(node) => {
@@ -53,22 +55,22 @@ impl<'a> Member<'a> {
         self.pod.placement.prestarted && self.pod.gate.is_none() && self.is_staying() && waits()
     }
 
-    /// Whether its list of nodes still matters: it stays, or it owns slots until it has handed over.
+    /// Whether the member still participates in the cluster: it is staying, or still owns slots.
     pub fn takes_part(&self) -> bool {
         self.is_staying() || self.node().is_some_and(|node| !node.slots().is_empty())
     }
 
-    /// Whether its readiness gate is open, so that the Service lists it.
+    /// Whether the Pod's readiness gate is true, so that the Service includes it.
     pub fn is_in_service(&self) -> bool {
         self.pod.gate == Some(true)
     }
 
-    /// Whether the node is a replica that cannot become equal to its primary.
+    /// Whether the node is a replica that can no longer converge with its primary.
     pub fn is_stale(&self) -> bool {
         self.outdated == Some(Reason::Repair)
     }
 
-    /// Whether the Pod is terminating, evicted, or on a worker that shuts down.
+    /// Whether the Pod is terminating, evicted, or on a worker that is shutting down.
     pub fn is_stopping(&self) -> bool {
         self.pod.terminating || self.pod.disrupted
     }
@@ -79,11 +81,11 @@ impl<'a> Member<'a> {
         self.pod.terminating && !self.pod.disrupted && s.worker_of(self.pod).is_some_and(|w| w.schedulable)
     }
 
-    /// Whether the Pod is terminating and its address refuses connections: the node has ended.
+    /// Whether the Pod is terminating and its address refuses connections, meaning that the node has
+    /// exited.
     ///
-    /// The kubelet reports this only when all containers have ended, and the other containers may
-    /// use the whole grace period
-    /// (<https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/>).
+    /// The kubelet reports this only when all containers have exited, and the other containers may use
+    /// the whole grace period (<https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/>).
     pub fn has_ended(&self) -> bool {
         self.pod.terminating && *self.observed == Observed::Unreachable(ProbeFailure::Refused)
     }
@@ -124,13 +126,13 @@ pub struct Misplaced {
     pub to: WorkerName,
 }
 
-/// Whether the replica would skip writes of this primary, for lack of one of its modules. Its link
-/// and its offset do not show that.
+/// Whether the replica would skip writes because it is missing one of this primary's modules. Its link
+/// status and offset do not reveal that.
 pub(crate) fn may_skip_writes(replica: &NodeReport, primary: &NodeReport) -> bool {
     replica.modules.first_missing(&primary.modules).is_some() && !replica.ends_on_write_error()
 }
 
-/// Whether the replica has all data of this primary and the primary sends it every write.
+/// Whether the replica has all of this primary's data and is receiving its writes.
 pub fn is_in_sync_with(member: &Member<'_>, primary: &NodeReport) -> bool {
     member.link().is_some_and(|(of, link)| *of == primary.id && link.in_sync())
         && member.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip))

@@ -1,6 +1,6 @@
 //! Combines Pods and Valkey nodes into shards, and answers the questions that rules ask about them.
 //!
-//! This is the only module that matches the state of Kubernetes with that of Valkey.
+//! This is the only module that correlates Kubernetes state with Valkey state.
 
 mod address_history;
 mod copy_history;
@@ -26,7 +26,7 @@ use peer_lists::{PeerList, PeerLists, missing_from};
 
 pub use member::Member;
 
-/// The cluster as the rules see it: the members of every shard that is wanted or has Pods.
+/// The cluster as the rules see it: the members of every shard that is in the spec or has Pods.
 #[derive(Debug)]
 pub struct ClusterView<'a> {
     /// The observations that this was built from.
@@ -45,7 +45,7 @@ pub struct ClusterView<'a> {
     primaries_by_worker: BTreeMap<&'a WorkerName, usize>,
     ids_without_reply: BTreeSet<&'a NodeId>,
     missing_owners: Vec<(&'a NodeId, Slots)>,
-    /// Primary → nodes that are listed as its replicas and do not reply.
+    /// The unresponsive nodes listed as replicas, by primary.
     silent_copies: BTreeMap<&'a NodeId, BTreeSet<&'a NodeId>>,
 }
 
@@ -67,7 +67,7 @@ impl<'a> ClusterView<'a> {
             };
             shards.entry(pod.shard).or_default().push(member);
         }
-        // In the order of the shards, so that results do not depend on the names of the Pods.
+        // Iterate in shard order, so that results do not depend on Pod names.
         let answering = || shards.values().flatten().filter_map(|m| m.node().map(|n| (*m, n)));
         let mut replicas: BTreeMap<&NodeId, Vec<Member<'a>>> = BTreeMap::new();
         for (member, _) in answering() {
@@ -128,17 +128,17 @@ impl<'a> ClusterView<'a> {
         self.primaries_by_worker.get(worker).copied().unwrap_or(0)
     }
 
-    /// Returns how the nodes list each other.
+    /// Returns the nodes' peer lists.
     pub fn peer_lists(&self) -> &PeerLists<'a> {
         &self.lists
     }
 
-    /// Returns the members whose Pods have this address, or had it until they ended.
+    /// Returns the members whose Pods have this address, or had it until they exited.
     pub fn members_at(&self, ip: IpAddr) -> &[Member<'a>] {
         self.addresses.get(&ip).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the members that replied and replicate from this node.
+    /// Returns this node's responsive replicas.
     pub fn replicas_of(&self, id: &NodeId) -> &[Member<'a>] {
         self.replicas.get(id).map_or(&[], Vec::as_slice)
     }
@@ -163,7 +163,7 @@ impl<'a> ClusterView<'a> {
         self.all_members().filter_map(|m| m.node().map(|n| (m, n)))
     }
 
-    /// Returns the slot owners that reply.
+    /// Returns the responsive slot owners.
     pub fn responding_owners(&self) -> impl Iterator<Item = &'a NodeReport> {
         self.responding().map(|(_, node)| node).filter(|node| !node.slots().is_empty())
     }
@@ -180,8 +180,8 @@ impl<'a> ClusterView<'a> {
         member.outdated.or_else(|| is_misplaced().then_some(Reason::Placement))
     }
 
-    /// Returns the members of a shard that count towards its copies: not stopping, not ended, and
-    /// not prestarted.
+    /// Returns the members that count towards a shard's copies, excluding stopping, exited and
+    /// prestarted Pods.
     pub fn staying(&self, shard: Shard) -> impl Iterator<Item = &Member<'a>> {
         self.members(shard).iter().filter(|m| m.is_staying() && !m.is_prestarted())
     }
@@ -192,8 +192,8 @@ impl<'a> ClusterView<'a> {
         self.primaries.get(&shard).map(|(member, node)| (member, *node))
     }
 
-    /// Returns the replicas that have all data of the shard's primary, are online according to it,
-    /// and are not stopping.
+    /// Returns the shard's replicas that are in sync, online according to the primary, and not
+    /// stopping.
     pub fn synced_replicas(&self, shard: Shard) -> &[Member<'a>] {
         self.in_sync.get(&shard).map_or(&[], Vec::as_slice)
     }
@@ -208,9 +208,9 @@ impl<'a> ClusterView<'a> {
         lacks_any(node, &self.modules)
     }
 
-    /// Whether a member without a report evidently runs: it replies with an error, or all nodes
-    /// that list it get its answers. On a worker that is given up, another server may have its
-    /// address.
+    /// Whether a member without a report is known to be running: it replies with an error, or every
+    /// peer that lists it can reach it. Always false on a lost worker, because another server may have
+    /// reused its address.
     pub fn is_alive(&self, member: &Member<'_>) -> bool {
         let mut lines =
             self.lists.lines().filter(|(_, peer)| peer.ip.is_some() && peer.ip == member.pod.ip).peekable();
@@ -231,19 +231,19 @@ impl<'a> ClusterView<'a> {
         knows(a, b) && knows(b, a)
     }
 
-    /// Returns the node ids that are listed and belong to no member that replied. Handshakes are
-    /// excluded, because their ids are placeholders.
+    /// Returns the listed node IDs that do not belong to a responsive member. Handshakes are excluded,
+    /// because their IDs are placeholders.
     pub fn listed_ids_without_reply(&self) -> &BTreeSet<&'a NodeId> {
         &self.ids_without_reply
     }
 
-    /// Returns the nodes that own slots according to others and do not reply, with these slots.
-    /// Slots that another node reports as its own are excluded: lists that differ are outdated.
+    /// Returns the unresponsive nodes that peers list as slot owners, with their slots. Slots that a
+    /// responsive node claims are excluded, because the peer lists are then outdated.
     pub fn missing_slot_owners(&self) -> &[(&'a NodeId, Slots)] {
         &self.missing_owners
     }
 
-    /// Returns the nodes that are listed as replicas of this one and do not reply.
+    /// Returns the unresponsive nodes that are listed as this node's replicas.
     pub fn silent_copies(&self, id: &NodeId) -> impl Iterator<Item = &'a NodeId> {
         self.silent_copies.get(id).into_iter().flatten().copied()
     }
@@ -274,8 +274,8 @@ pub(crate) fn outdated_reason(s: &Snapshot, pod: &Pod) -> Option<Reason> {
     s.is_outdated(pod).then_some(Reason::Upgrade)
 }
 
-/// Whether the node is a replica that is marked as stale, was deposed while it ran, or may have
-/// skipped writes. `modules` are those of all members.
+/// Whether the node is a replica that is marked as stale, was deposed while running, or may have
+/// skipped writes. `modules` contains every module loaded by any member.
 fn is_stale(s: &Snapshot, pod: &Pod, node: &NodeReport, modules: &BTreeSet<&str>) -> bool {
     let Role::Replica { of, .. } = &node.role else { return false };
     let primary = || s.valkey.nodes.values().filter_map(Observed::reported).find(|other| other.id == *of);
@@ -289,7 +289,7 @@ fn lacks_any(node: &NodeReport, modules: &BTreeSet<&str>) -> bool {
     modules.iter().any(|name| !node.modules.has(name))
 }
 
-/// Returns the lines about node ids that belong to no member that replied.
+/// Returns the peer list entries that do not belong to a responsive member.
 fn lines_without_member<'a>(
     list: &PeerList<'a>,
     ids: &BTreeMap<&'a NodeId, Member<'a>>,

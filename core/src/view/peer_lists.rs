@@ -1,7 +1,7 @@
-//! How the nodes list each other in `CLUSTER NODES`.
+//! Peer lists: each node's view of the cluster from `CLUSTER NODES`, with one line per peer.
 //!
-//! Nodes with equal lists share one, and each list is read only once. The cost of questions about
-//! "all other nodes" therefore grows with the number of nodes and not with its square.
+//! Identical lists are shared between nodes and scanned only once. Queries about "all other nodes"
+//! therefore take linear rather than quadratic time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -19,11 +19,11 @@ pub struct PeerList<'a> {
     lines: &'a BTreeMap<NodeId, Peer>,
     /// The nodes that have this list.
     pub holders: Vec<(Member<'a>, &'a NodeReport)>,
-    /// Number of these nodes that own slots.
+    /// Number of holders that own slots.
     owners: usize,
-    /// Number of these slot owners that were asked for the list in this pass.
+    /// Number of slot-owning holders that were queried for the list in this pass.
     witnesses: usize,
-    /// Number of these slot owners that can vote.
+    /// Number of slot-owning holders that can vote.
     voters: usize,
     /// Number of listed nodes with slots.
     listed_owners: usize,
@@ -32,13 +32,12 @@ pub struct PeerList<'a> {
 }
 
 impl<'a> PeerList<'a> {
-    /// Returns the line about a node.
+    /// Returns a node's line.
     pub fn line(&self, id: &NodeId) -> Option<&'a Peer> {
         self.lines.get(id)
     }
 
-    /// Returns the lines about other nodes. If only one node has this list, the line about itself
-    /// is left out.
+    /// Returns the peers' lines. If only one node has this list, its own line is omitted.
     pub fn lines(&self) -> impl Iterator<Item = (&'a NodeId, &'a Peer)> {
         let own = match self.holders.as_slice() {
             [(_, only)] => Some(&only.id),
@@ -54,19 +53,19 @@ impl<'a> PeerList<'a> {
         missing_from(listed, ids).into_iter().map(|(_, value)| value).collect()
     }
 
-    /// Returns the number of slot owners that reported this list in this pass. Inferred lists do
-    /// not count, because they are no independent evidence.
+    /// Returns the number of slot owners that reported this list in this pass. Inferred lists do not
+    /// count, because they are not independent evidence.
     pub fn witnesses(&self) -> usize {
         self.witnesses
     }
 
-    /// Returns the number of slot owners with this list that can vote: a node that loads its data
-    /// cannot.
+    /// Returns the number of slot owners with this list that can vote, which excludes nodes that are
+    /// loading data.
     pub fn voters(&self) -> usize {
         self.voters
     }
 
-    /// Whether a node other than this one has the list.
+    /// Whether any node other than `id` has this list.
     fn is_of_others(&self, id: &NodeId) -> bool {
         !matches!(self.holders.as_slice(), [(_, only)] if only.id == *id)
     }
@@ -80,7 +79,7 @@ pub struct PeerLists<'a> {
     owners: BTreeMap<&'a NodeId, usize>,
     /// Number of nodes that own slots, according to themselves or to others.
     voters: usize,
-    /// The addresses in all lines. They are collected on first use, which a healthy cluster never has.
+    /// The addresses in all lines. Computed lazily, because a healthy cluster never needs them.
     addresses: OnceLock<BTreeSet<IpAddr>>,
 }
 
@@ -134,7 +133,7 @@ impl<'a> PeerLists<'a> {
         self.all.iter().flat_map(PeerList::lines)
     }
 
-    /// Returns the lines of other nodes about this node.
+    /// Returns this node's lines in the other nodes' lists.
     pub fn lines_about(&self, id: &NodeId) -> impl Iterator<Item = &'a Peer> {
         self.all.iter().filter(|list| list.is_of_others(id)).filter_map(|list| list.line(id))
     }
@@ -165,22 +164,20 @@ impl<'a> PeerLists<'a> {
         self.voters
     }
 
-    /// Returns the number of slot owners that replied, without the node itself, if the condition
-    /// holds for all their lines about it; otherwise `None`.
+    /// Returns the number of other responsive slot owners if `listed` holds for this node's line in all
+    /// their lists, and `None` otherwise.
     pub fn count_if_all_owners(&self, id: &NodeId, listed: impl Fn(Option<&Peer>) -> bool) -> Option<usize> {
         let owners: usize = self.owner_lists(id).map(|(count, _)| count).sum();
         let owners_listing = self.count_owners_if(id, listed);
         (owners_listing == owners).then_some(owners)
     }
 
-    /// Returns how many slot owners that replied, without the node itself, have a line about it
-    /// that meets the condition.
+    /// Counts the other responsive slot owners whose line for this node satisfies `listed`.
     pub fn count_owners_if(&self, id: &NodeId, listed: impl Fn(Option<&Peer>) -> bool) -> usize {
         self.owner_lists(id).filter(|(_, list)| listed(list.line(id))).map(|(count, _)| count).sum()
     }
 
-    /// Returns the lists of slot owners, each with the number of its slot owners other than this
-    /// node.
+    /// Returns the slot owners' lists, each with the number of owners other than `id` that share it.
     fn owner_lists<'l>(
         &'l self,
         id: &NodeId,
@@ -201,8 +198,8 @@ impl<'a> PeerLists<'a> {
         self.count_peers(node, |list| list.reached_owners, is_reached_owner)
     }
 
-    /// Returns how many listed nodes meet the condition, without the node itself. `once` returns
-    /// the number that was counted for the shared list.
+    /// Counts the node's peers that match a condition, excluding the node itself. `once` returns the
+    /// precomputed count for a shared list.
     fn count_peers(
         &self,
         node: &NodeReport,
@@ -217,8 +214,8 @@ impl<'a> PeerLists<'a> {
 
 /// Returns the entries whose node id is not in `known`.
 ///
-/// Both must be in ascending order of the ids, as a `BTreeMap` returns them: each is read only
-/// once, which is faster than a search for every id.
+/// Both inputs must be sorted by ID, as a `BTreeMap` returns them. That allows a single merge pass,
+/// which is faster than looking up every ID.
 pub(super) fn missing_from<'k, 'e, T>(
     known: impl Iterator<Item = &'k NodeId>,
     entries: impl Iterator<Item = (&'e NodeId, T)>,

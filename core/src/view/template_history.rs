@@ -3,9 +3,10 @@
 use crate::model::spec_source::TemplateFallback;
 use crate::model::{Phase, Pod, Snapshot, SpecSource};
 
-/// Milliseconds for which a Pod may be stuck before its template counts as failing.
+/// How long a Pod may be stuck before its template counts as failing, in milliseconds.
 const STUCK_MS: i64 = 10_000;
-/// Milliseconds after which the new template is tried again if the previous one gives no running Pod either.
+/// How long until the new template is retried if the previous template does not produce a running Pod
+/// either, in milliseconds.
 const RETRY_MS: i64 = 120_000;
 
 /// Starts or ends the fallback after an observation.

@@ -1,7 +1,8 @@
-//! Random histories of a directory with two writers: backups, losses, restores, releases and clock jumps.
+//! Simulates two clusters sharing a backup directory, with random backups, data losses, restores,
+//! releases and clock jumps.
 //!
-//! The test knows from which backup the data of each one really descends. As in a Pod, the catalog is
-//! read from the manifests for each decision.
+//! The test tracks each backup's true ancestry. Like a real Pod, it rebuilds the catalog from the
+//! manifests for each decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,25 +20,25 @@ struct Cluster {
     key: ClusterKey,
     keep: Retention,
     origin: Origin,
-    /// The backup from which its data descends without a loss.
+    /// The backup that the cluster's data descends from, unless data was lost since.
     parent: Option<String>,
     /// The newest backup in its status.
     listed: Option<String>,
-    /// Whether it has lost keys since then of which the operator knows nothing.
+    /// Whether keys were deleted since the last backup without the operator's knowledge.
     is_flushed: bool,
 }
 
 struct World {
     rng: StdRng,
     now: Moment,
-    /// How far the clocks of the Pod, the operator and the storage are ahead. Only one is ever wrong.
+    /// The clock skews of the Pod, the operator and the storage. Only one clock is ever wrong.
     skews: [i64; 3],
     wrong_clock: usize,
     clusters: Vec<Cluster>,
     manifests: BTreeMap<String, (Backup, Ledger)>,
     /// The parent and the true time of each backup that was ever made.
     truth: BTreeMap<String, (Option<String>, Moment)>,
-    /// The last backups from before a loss.
+    /// The last backup before each data loss.
     guarded: BTreeSet<String>,
     released: BTreeSet<String>,
 }
@@ -92,7 +93,7 @@ impl World {
         Clocks { pod, operator, storage }
     }
 
-    /// Returns a backup without a lineage, and notes its parent.
+    /// Returns a backup without a lineage, and records its parent.
     fn snapshot(&mut self, at: usize) -> Backup {
         self.now = self.now.plus_ms(self.rng.random_range(HOUR..12 * HOUR));
         let (clocks, cluster) = (self.clocks(), &mut self.clusters[at]);
@@ -166,8 +167,9 @@ impl World {
         self.record_loss(at, self.clusters[at].listed.clone());
     }
 
-    /// A backup has the damage, and ends before the operator can stop it. With `keep.last: 1`, only the
-    /// comparison of its keys keeps it from deleting its predecessor.
+    /// Loses a shard during a backup that finishes before the operator can stop it. With
+    /// `keep.last: 1`, only the key count comparison stops the damaged backup from deleting its
+    /// predecessor.
     fn lose_shard_during_backup(&mut self, at: usize, counts: &mut Counts) {
         let cluster = &mut self.clusters[at];
         let last_good = cluster.listed.clone();
@@ -179,7 +181,8 @@ impl World {
         self.back_up(at, counts);
     }
 
-    /// Creates the cluster again: empty, or from a part or all of the newest backup or of any other.
+    /// Recreates the cluster, either empty or from a full or partial restore of the newest or a random
+    /// backup.
     fn recreate(&mut self, at: usize) {
         let name = self.clusters[at].key.name.clone();
         let (mut cluster, catalog) = (self.new_cluster(&name), self.catalog());
@@ -211,7 +214,8 @@ impl World {
         std::iter::successors(Some(name), |name| self.truth[*name].0.as_ref())
     }
 
-    /// If `latest` takes a backup, all others are its ancestors, or a person has given up their data.
+    /// Checks that `latest` only selects a backup if every other backup is its ancestor or was released
+    /// by the user.
     fn check_latest(&self, counts: &mut Counts) {
         let (catalog, key) = (self.catalog(), &self.clusters[0].key);
         let outcome = match catalog.latest(key, false) {
@@ -234,7 +238,7 @@ impl World {
         *counts.entry(outcome).or_default() += 1;
     }
 
-    /// Begins with backups of a release without lineages, between which a shard may be lost.
+    /// Starts with backups from a release that predates lineages, possibly losing a shard between them.
     fn upgrade_from_earlier_release(&mut self, counts: &mut Counts) {
         let lost_before = self.rng.random_range(1..8);
         for number in 0..4 {
@@ -283,7 +287,8 @@ fn retention_keeps_the_backup_before_a_loss_and_latest_never_changes_lineage_sil
     assert!(counts.len() == 5 && counts.values().all(|count| *count > 500), "{counts:?}");
 }
 
-/// Returns what `latest` makes of backups without lineages, given the UID and the keys of each.
+/// Resolves `latest` among backups without lineages, each given as a cluster UID and key count. Returns
+/// the selected backup's key count.
 fn latest_of_earlier_release(history: &[(&str, u64)]) -> Result<u64, String> {
     let mut world = World::new(0);
     for (uid, keys) in history {
@@ -316,7 +321,7 @@ fn the_backups_of_an_earlier_release_are_judged_by_their_keys() {
 
 #[test]
 fn keys_have_vanished_only_if_a_shard_has_lost_most_of_its_keys_and_nearly_all_of_its_bytes() {
-    // The keys of each shard, and the bytes in each of its slots.
+    // Each shard is given as its key count and bytes per slot.
     let contents = |shards: &[(u64, u64)]| {
         let slots = |at: usize| Slots::share(at.try_into().unwrap(), shards.len().try_into().unwrap());
         let sizes = |(at, (_, bytes)): (usize, &(u64, u64))| {

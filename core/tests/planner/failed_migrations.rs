@@ -1,4 +1,4 @@
-//! Tests that a migration which keeps failing holds back no other work.
+//! Tests that a repeatedly failing migration does not block other work.
 
 use testkit::plan_world::parse_world;
 use valkey_cluster_core::model::{FailureBackoff, Plan, StepKind};

@@ -28,7 +28,7 @@ fn all(choices: &Choices) -> impl Iterator<Item = Chosen> + '_ {
     })
 }
 
-/// Returns the number of primaries at each place that could have one.
+/// Counts the primaries on each worker or in each zone that could host one.
 fn loads(
     choices: &Choices,
     chosen: &Chosen,
@@ -60,7 +60,7 @@ fn squares(loads: &[usize]) -> usize {
     loads.iter().map(|n| n * n).sum()
 }
 
-/// Returns how uneven a choice is, workers first, and how many primaries it moves.
+/// Returns a choice's worker imbalance, its zone imbalance and the number of primaries that it moves.
 fn cost(choices: &Choices, chosen: &Chosen, from: &Chosen) -> (usize, usize, usize) {
     let moved = chosen.iter().filter(|(shard, i)| from[shard] != **i).count();
     (squares(&loads(choices, chosen, worker)), squares(&loads(choices, chosen, zone)), moved)
@@ -103,8 +103,7 @@ fn the_fewest_hand_overs_and_none_back() {
         let best = all(&choices).map(|c| cost(&choices, &c, &now)).min().unwrap();
         let wanted = even_out(&choices, &now, BOTH);
         assert_eq!(cost(&choices, &wanted, &now), best, "seed {seed}: {choices:?} from {now:?}");
-        // Each hand-over is followed by a new plan. In total there are as many as the first plan
-        // needed.
+        // Replanning after each failover must not change the total number of failovers.
         for left in (0..best.2).rev() {
             let (shard, to) =
                 even_out(&choices, &now, BOTH).into_iter().find(|(s, i)| now[s] != *i).expect("one is left");

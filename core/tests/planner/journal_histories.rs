@@ -1,5 +1,6 @@
-//! Records random histories of a cluster, with failovers that lose writes, slots that move key by key, slow
-//! readers and Pods that crash. Whenever the power fails, a replay has every confirmed write.
+//! Runs the journal against random cluster histories with lossy failovers, key-by-key migrations, slow
+//! readers and Pod crashes. After a power failure at any point, a replay must contain every confirmed
+//! write.
 //!
 //! Each slot has one counter, and each command is one byte of a stream.
 
@@ -26,7 +27,7 @@ struct Shard {
     id: String,
     branch: Option<StreamPosition>,
     stream: Vec<Command>,
-    /// The length of the stream that its replica has.
+    /// The replica's offset in the stream.
     replicated: usize,
     epoch: u64,
     slots: Slots,
@@ -37,7 +38,7 @@ struct Shard {
 #[derive(Default)]
 struct Pod {
     recorder: Recorder,
-    /// By replication id, the offset up to which it has read.
+    /// The offset that the Pod has read up to, by replication ID.
     links: BTreeMap<String, u64>,
     chunks: Vec<(Chunk, Vec<Command>)>,
 }
@@ -116,7 +117,7 @@ impl History {
         self.shards[holder].stream.push((slot, Some(value)));
     }
 
-    /// Opens a slot, moves its key, or closes it.
+    /// Advances a migration by one step: starts it, moves the slot's key, or finishes it.
     fn migrate(&mut self) {
         let Some((slot, from, to)) = self.open else {
             let (slot, to) = (self.random.random_range(0..COUNTERS), self.random.random_range(0..SHARDS));
@@ -174,7 +175,7 @@ impl History {
         }
     }
 
-    /// Observes the primaries one after another, while the cluster goes on. Some do not reply.
+    /// Observes the primaries one by one while the cluster keeps changing. Some do not respond.
     fn round(&mut self) {
         let mut seen = Vec::new();
         let first = self.random.random_range(0..SHARDS);
@@ -246,7 +247,7 @@ impl History {
                 imported_slots: primary.incoming,
             })
             .collect();
-        // The snapshots are those of the replicas, which have caught up.
+        // Snapshots are taken from replicas that have caught up.
         self.shards.iter_mut().for_each(|shard| shard.replicated = shard.stream.len());
         let base =
             Base { start, shards: snapshots.iter().map(|snapshot| snapshot.position.clone()).collect() };
@@ -260,7 +261,7 @@ impl History {
         self.pod.recorder.end_takeover(last);
     }
 
-    /// Replays a leg from nothing but the backup and the segments.
+    /// Replays a [`Leg`] using only the backup and the segments.
     fn play(&self, leg: &Leg, snapshots: &[Counters], first: usize) -> Counters {
         let snapshot = leg.route.shard.filter(|_| leg.since <= leg.route.start());
         let (mut counters, mut next) =
@@ -286,7 +287,8 @@ impl History {
         counters
     }
 
-    /// Returns what a refill of all slots would have, and whether it would call itself complete.
+    /// Returns the data that a refill of all slots would load, and whether it would be reported as
+    /// complete.
     fn refill(&self) -> Option<(Counters, bool)> {
         let (base, snapshots, states) = self.backup.as_ref()?;
         let (mut routes, first) = (Routes::new(snapshots, None), index(base.start.bookmark.segment.sequence));
@@ -296,7 +298,7 @@ impl History {
         Some((legs.flat_map(|leg| self.play(leg, states, first)).collect(), replay.behind.is_empty()))
     }
 
-    /// Returns what the last segments say about a slot.
+    /// Describes a slot's recent segments for a failure message.
     fn describe(&self, slot: u16) -> String {
         let mut lines = vec![format!("{:?}", self.backup.as_ref().map(|(base, ..)| base))];
         for (header, commands) in self.segments.iter().rev().take(6).rev() {
@@ -325,7 +327,7 @@ impl History {
         }
     }
 
-    /// Lets the journal read and store all of a cluster at rest.
+    /// Lets the journal read and store every write while the cluster is idle.
     fn catch_up(&mut self) {
         self.now = self.now.plus_ms(20);
         let all: Vec<Primary> = (0..SHARDS).map(|at| self.primary(at)).collect();
@@ -349,7 +351,7 @@ impl History {
         }
     }
 
-    /// Also makes the backup that it asks for.
+    /// Lets the journal catch up fully, taking a backup whenever it requests one.
     fn settle(&mut self) {
         for _ in 0..4 {
             self.catch_up();

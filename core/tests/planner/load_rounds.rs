@@ -1,4 +1,4 @@
-//! Tests the rounds of `spec.balance` over hours: counters go through the window, the planner and
+//! Simulates hours of `spec.balance` rounds: load counters feed the sampling window, the planner and
 //! the status, and slots move as planned.
 
 use rand::rngs::StdRng;
@@ -14,7 +14,7 @@ use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::{recorded_state, report};
 
 const MINUTE_MS: i64 = 60_000;
-/// The pause of the default window.
+/// The minimum time between rounds with the default window.
 const PAUSE_MS: i64 = 60 * MINUTE_MS;
 /// The traffic of a slot without a tenant, in bytes per second.
 const USUAL: u64 = 2000;
@@ -27,7 +27,7 @@ struct Cluster {
     status: ValkeyClusterStatus,
     window: LoadWindow,
     owners: Layout,
-    /// The bytes of each slot since it came to its owner.
+    /// Each slot's traffic in bytes since it moved to its current owner.
     counters: Vec<u64>,
     moved_at: Vec<Option<Moment>>,
     rounds: usize,
@@ -52,7 +52,7 @@ impl Cluster {
         this
     }
 
-    /// Lets a minute of this load go by, looks at it, and runs passes until they are quiet.
+    /// Simulates a minute of this load, samples it, and reconciles until no work is left.
     fn minute(&mut self, tenants: &[Tenant]) {
         self.snapshot.now = self.snapshot.now.plus_ms(MINUTE_MS);
         for (slot, rate) in (0..SLOTS).map(|slot| (slot, USUAL)).chain(tenants.iter().copied()) {
@@ -77,7 +77,7 @@ impl Cluster {
         }
     }
 
-    /// Returns whether the plan was quiet.
+    /// Runs one reconciliation and returns whether it had nothing to do.
     fn pass(&mut self) -> bool {
         let plan = plan(&self.snapshot, &FailureBackoff::default());
         let report = report(&self.snapshot, &plan, &[], Some(&self.status));
@@ -109,20 +109,20 @@ impl Cluster {
         }
     }
 
-    /// Returns the load of the busiest shard in percent of the mean.
+    /// Returns the busiest shard's load as a percentage of the mean.
     fn busiest_percent(&self) -> u64 {
         let load = self.window.load().unwrap();
         load.busiest(&self.owners).unwrap().1 * 100 / load.mean(self.owners.len())
     }
 
-    /// Returns six tenants in one shard that have half of all load.
+    /// Returns six tenants in one shard that together generate half of the total load.
     fn tenants_in(&self, shard: u16, rng: &mut StdRng) -> Vec<Tenant> {
         let slots: Vec<u16> = self.owners[&Shard(shard)].iter().collect();
         (0..6).map(|_| (slots[rng.random_range(0..slots.len())], USUAL * u64::from(SLOTS) / 6)).collect()
     }
 }
 
-/// Returns the tenants with up to a tenth more or less load each.
+/// Returns the tenants with up to ±10% noise added to their load.
 fn noisy(tenants: &[Tenant], rng: &mut StdRng) -> Vec<Tenant> {
     tenants.iter().map(|(slot, rate)| (*slot, rate * rng.random_range(90..=110) / 100)).collect()
 }
@@ -156,7 +156,7 @@ fn short_bursts_cause_no_round_and_no_write() {
     assert_eq!((cluster.rounds, cluster.status_writes), (0, 0));
 }
 
-/// Each load lasts just long enough for a round, and is where the last one has sent slots.
+/// Each load lasts just long enough to trigger a round, and targets the shard that last received slots.
 #[test]
 fn a_load_that_follows_the_moves_takes_none_back_within_the_pause() {
     let (mut cluster, mut rng) = (Cluster::new(2), StdRng::seed_from_u64(3));

@@ -1,5 +1,5 @@
-//! Tests the decisions: plans of small clusters as text, the effect of each field of the spec, and
-//! the properties of some algorithms.
+//! Planner tests: golden plans for small clusters, the effect of each spec field, and property tests
+//! for the algorithms.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,8 +1,8 @@
-//! Tests the plans of small clusters as text: a few lines describe a cluster, below them is the
-//! plan that the rules make (`cases/*.txt`).
+//! Golden tests for the planner. Each case in `cases/*.txt` describes a small cluster in a few lines,
+//! followed by the expected plan.
 //!
-//! `UPDATE_EXPECTED=1 cargo test -p valkey-cluster-core --test planner` rewrites the plans: read
-//! the difference before you commit it.
+//! `UPDATE_EXPECTED=1 cargo test -p valkey-cluster-core --test planner` rewrites the plans. Review the
+//! diff before committing it.
 
 use std::fmt::Write as _;
 
@@ -38,7 +38,7 @@ fn every_case_gives_its_plan() {
     });
 }
 
-/// The cases that also show the orders for the fences.
+/// The case file whose output also includes the planned fence actions.
 const FENCES: &str = "fences";
 
 fn write_fences(out: &mut String, plan: &Plan, s: &Snapshot) {

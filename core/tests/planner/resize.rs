@@ -27,7 +27,8 @@ fn set_spec(s: &mut Snapshot, text: &str) {
     s.revision = pod_revision(&s.desired);
 }
 
-/// Returns a 1×1 whose `spec.resources` has just changed. Its Pods have no record, like those of release 0.3.0.
+/// Returns a cluster with one shard and one replica whose `spec.resources` has just changed. Like Pods
+/// from release 0.3.0, its Pods have no recorded resources.
 fn changed(before: &str, after: &str) -> Snapshot {
     let mut s = parse_world(&["cluster 1x1 healthy"]).unwrap();
     set_spec(&mut s, before);

@@ -12,7 +12,7 @@ use valkey_cluster_core::plan::algorithms::restore_layout::{
 
 const MIB: u64 = 1 << 20;
 
-/// The shards that are loaded. Sizes are in bytes.
+/// The count and size of the shards to load. Sizes are in bytes.
 #[derive(Clone, Copy, Debug)]
 struct Shape {
     shards: u16,
@@ -87,7 +87,7 @@ fn a_layout_with_room_or_without_a_better_one_is_kept() {
 
 #[test]
 fn the_layout_of_the_source_is_found_where_no_other_fits() {
-    // Each shard of the source is exactly full, and no swap of two slots leads there.
+    // Every source shard is exactly full, and swapping pairs of slots cannot find that layout.
     let sizes = [[13, 13, 0, 0, 0, 0], [9, 9, 8, 0, 0, 0], [5, 5, 4, 4, 4, 4]].concat();
     let mut source = data((0..).zip(sizes.iter().map(|size| size * MIB)));
     source.shards = ["0-5", "6-11", "12-16383"].map(|slots| slots.parse().unwrap()).into();
@@ -130,7 +130,7 @@ fn any_data_is_loaded_at_once_or_after_either_remedy() {
         let mut bytes: Vec<(u16, u64)> = (0..16384).map(|slot| (slot, below(background + 1))).collect();
         bytes.extend((0..tenants).map(|_| (u16::try_from(below(9000)).unwrap(), below(300 * MIB / tenants))));
         let source = SourceData { largest_value: below(2) * below(30 * MIB), ..data(bytes) };
-        // A refill has only some of the shards.
+        // A refill loads only some of the shards.
         let present: Vec<Slots> = even(4).into_iter().step_by(1 + case % 3).collect();
         let shards = u16::try_from(present.len()).unwrap();
         let before = Shape { maxmemory: (below(3) == 0).then_some(50 * MIB), ..shape(shards, 128) };

@@ -1,4 +1,4 @@
-//! Tests when the sizes of the slots are measured, and that a guess is never reported as a size.
+//! Tests when slot sizes are measured, and that an estimate is never reported as a measurement.
 
 use testkit::plan_world::parse_world;
 use valkey_cluster_core::model::FailureBackoff;

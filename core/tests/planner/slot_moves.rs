@@ -1,5 +1,4 @@
-//! Tests the properties of slot moves (`plan::algorithms::slot_moves`) for usual and for random
-//! owners.
+//! Property tests for slot moves (`plan::algorithms::slot_moves`), with typical and random layouts.
 
 use std::collections::BTreeMap;
 
@@ -34,8 +33,7 @@ fn good(owners: &BTreeMap<Shard, Slots>, wanted: u16) -> BTreeMap<Shard, Slots> 
     assert!(max - min <= 1, "{wanted}: {sizes:?}");
     assert_eq!(sizes.iter().sum::<u16>(), total);
     assert!(out.iter().all(|(s, slots)| s.0 < wanted || slots.is_empty()));
-    // The minimum number of moves: the shards with the most slots keep the additional slots of the
-    // remainder.
+    // To minimize moves, the largest shards keep the slots left over from the division.
     let mut have: Vec<u16> = (0..wanted).map(|i| owners.get(&Shard(i)).map_or(0, Slots::len)).collect();
     have.sort_unstable_by(|a, b| b.cmp(a));
     let larger = usize::from(total % wanted);
@@ -64,7 +62,7 @@ fn usual_changes_move_the_fewest_slots_in_whole_ranges() {
 fn there_and_back_again_gives_the_ranges_back() {
     let four = after(&even(3), &balancing_moves(&even(3), 4));
     let three = after(&four, &balancing_moves(&four, 3));
-    // The additional slot of the remainder may end up in another shard than before.
+    // The one leftover slot may end up in a different shard.
     let ranges: usize = three.values().map(|s| s.ranges().len()).sum();
     assert!(ranges <= 4, "{three:?}");
 }

@@ -27,8 +27,7 @@ use crate::view::{ClusterView, Member};
 /// long (see docs/contribute/design/slot-migration.md).
 const QUEUED_MIGRATIONS: usize = 3;
 
-/// Proposes those of these moves that can begin now, and reports what the others wait for and why a
-/// failed one is not repeated at once.
+/// Proposes the moves that can start now, and reports why the rest are waiting or backing off.
 pub(crate) fn propose_moves(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str, plan: &mut Plan) {
     if wanted.is_empty() {
         return;
@@ -62,20 +61,20 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str
 
 /// Returns the reason if a network partition prevents migrations from starting.
 fn why_no_slots_move(v: &ClusterView<'_>) -> Option<&'static str> {
-    // They may have replaced a source on their side. A new shard would serve its slots a second
-    // time, because it never hears of them.
+    // The unreachable majority may have replaced a source. A new shard would never learn of that, and
+    // would serve the same slots concurrently.
     if FailureDomains::new(v).is_majority_missing() {
         return Some("while most primaries are unreachable");
     }
-    // Epochs are not raised during a migration.
+    // Epochs must be raised first, because that cannot happen during a migration.
     epoch_to_exceed(v).map(|_| "until all primaries have higher epochs than the unreachable nodes")
 }
 
-/// Returns how many migrations the owner can take now. While slots arrive, or are partly migrated,
-/// it begins none.
+/// Returns how many more migrations the owner can start now. It starts none while it is importing slots
+/// or has partly migrated slots.
 ///
-/// Under a memory limit none is queued. The deletion of the moved keys would run beside the fork of
-/// the next migration, and copy most pages of the node whether writers are paused or not.
+/// With a memory limit, migrations are not queued. Deleting the moved keys would overlap with the next
+/// migration's fork and trigger copy-on-write for most pages, even with writes paused.
 fn migration_capacity(source: &Member<'_>, owner: &NodeReport) -> usize {
     let running = || owner.slot_migrations.iter().filter(|j| j.state == MigrationState::Running);
     if !owner.open_slots.is_empty() || running().any(|j| j.incoming) {
@@ -85,7 +84,7 @@ fn migration_capacity(source: &Member<'_>, owner: &NodeReport) -> usize {
     most.saturating_sub(running().count())
 }
 
-/// Returns the member that takes the slots of a shard, or reports why the shard gets none yet.
+/// Returns the member that receives a shard's slots, or reports why the shard is not ready for them.
 fn ready_target<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard, plan: &mut Plan) -> Option<&'v Member<'a>> {
     if let Some(why) = why_not_ready_for_slots(v, shard) {
         let message = format!("Shard {shard} cannot receive slots yet: {why}");
@@ -107,7 +106,7 @@ pub(crate) fn report_slots_left(v: &ClusterView<'_>, plan: &mut Plan) {
     }
 }
 
-/// Returns why the shard cannot be given slots now: only a shard with all its copies may hold data.
+/// Returns why the shard cannot receive slots yet. Only a fully replicated shard may receive data.
 pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Option<String> {
     let Some((member, node)) = primary_or_designated(v, shard) else {
         return Some("its primary is not responding".to_owned());
@@ -148,8 +147,8 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
     unlisted.next().map(|_| "not all primaries know its members yet".to_owned())
 }
 
-/// Whether the node and every slot owner list each other, and the owners list its present role.
-/// Otherwise it has no vote, or its claim of the slots does not arrive.
+/// Whether the node and every slot owner list each other, and the owners know its current role.
+/// Otherwise it cannot take part in elections, or its slot claims would not propagate.
 pub(crate) fn is_known_by_owners(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let mut owners = v.responding_owners().filter(|n| n.id != node.id);
     let role_is_known = |n: &NodeReport| {

@@ -5,8 +5,8 @@ use crate::model::{BlockReason, Plan, Stage, Waiting};
 use crate::plan::analysis::shards::has_slots;
 use crate::view::{ClusterView, Member};
 
-/// Whether the target's shard has what the keys of the source need: its modules and, if it is new,
-/// its search indexes. Otherwise the plan gets the reason.
+/// Whether the target shard has the source's modules and, if the shard is new, its search indexes. If
+/// not, the reason is added to the plan.
 pub(super) fn check_target(
     v: &ClusterView<'_>,
     source: &Member<'_>,

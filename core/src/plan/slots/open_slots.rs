@@ -16,12 +16,12 @@ const ROLLBACK_BYTES: u64 = 64 << 20;
 /// holds the data twice.
 const ROLLBACK_SHARE: u64 = 8;
 
-/// Finishes partly migrated slots towards their target, whatever is wanted now. If the target has
-/// failed over meanwhile, they go to its new primary. Slots that cannot be finished are rolled back.
+/// Finishes partly migrated slots, even if the desired layout has changed. If the target has failed
+/// over, they go to its new primary. Migrations that cannot finish are rolled back.
 pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
     for ((on, to), slots) in open_slots_by_pair(v) {
         let stall = v.snapshot.history.stalls.between(on.shard, to.shard);
-        // A backup takes the keys of both nodes, and relies on their staying where they are.
+        // A backup reads the keys from both nodes, so they must not move while it runs.
         if let Some(failure) = stall.filter(|_| v.snapshot.kubernetes.transfers.is_backing_up()) {
             plan.block(BlockReason::SlotsStuck, Some(on.shard), failure.to_string());
             continue;
@@ -40,7 +40,7 @@ pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
             plan.waiting.push(waiting_for_newer_target(v, &on, &to));
         }
         let has_stalled = !can_finish || stall.is_some();
-        // A rollback lifts the pause of the target, which the guard of a fork relies on.
+        // A rollback lifts the target's write pause, which a running fork guard relies on.
         let can_return = nodes.is_some_and(|(source, target)| can_read_all_keys(source, target))
             && target.is_some_and(|target| running_guard(v, target).is_none());
         if has_stalled && can_return {
@@ -55,7 +55,7 @@ pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
 /// Returns the partly migrated slots by their source and their target.
 fn open_slots_by_pair(v: &ClusterView<'_>) -> BTreeMap<(Target, Target), Slots> {
     let mut reported = Vec::new();
-    // A replica reports what its primary has.
+    // Skip replicas, which mirror their primary's migration state.
     for (m, n) in v.responding().filter(|(m, _)| m.link().is_none()) {
         for (id, slots) in &n.open_slots.outgoing {
             reported.push((m.target(), present_target(v, id), slots.and(n.slots())));
@@ -79,8 +79,8 @@ fn open_slots_by_pair(v: &ClusterView<'_>) -> BTreeMap<(Target, Target), Slots> 
     pairs
 }
 
-/// Returns the node that takes the slots which were on their way to this one: itself, or the
-/// primary that has replaced it.
+/// Returns the current target for slots that were migrating to `id`: that node, or the primary that
+/// replaced it.
 fn present_target(v: &ClusterView<'_>, id: &NodeId) -> Option<Target> {
     let member = v.by_id(id)?;
     v.primary(member.pod.shard).map_or(member, |(primary, _)| primary).target()
@@ -91,8 +91,8 @@ fn may_lead_its_shard(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.primary(m.pod.shard).is_none_or(|(primary, _)| primary.pod.uid == m.pod.uid)
 }
 
-/// Clears the slots that are reported as partly migrated although nothing is on its way: by replicas, or by a
-/// primary that was elected after it had missed the end of their migration.
+/// Clears leftover migration state for slots that are no longer migrating. It can remain on replicas,
+/// or on a newly elected primary that missed the end of the migration.
 pub(crate) fn clear_stale_migration_state(v: &ClusterView<'_>, plan: &mut Plan) {
     for (on, slots) in stale_slots(v) {
         let note = "these slots are no longer being migrated";
@@ -115,7 +115,7 @@ pub(super) fn stale_slots(v: &ClusterView<'_>) -> BTreeMap<Target, Slots> {
     out
 }
 
-/// Returns a primary's open slots, without the outgoing ones that another node already owns.
+/// Returns a primary's partly migrated slots, excluding outgoing slots that another node already owns.
 fn moving_slots(v: &ClusterView<'_>, primary: &NodeReport) -> Slots {
     let mut moving = primary.open_slots.all();
     for outgoing in primary.open_slots.outgoing.values() {

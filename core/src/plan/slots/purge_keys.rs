@@ -23,7 +23,7 @@ pub(crate) fn purge_keys(v: &ClusterView<'_>) -> Plan {
         plan.waiting.push(wait(format!("{message}; waiting until every shard has an available primary")));
         return plan;
     }
-    // Include primaries without slots: a key may be there on its way.
+    // Include primaries without slots, which may hold keys from an unfinished migration.
     let primaries =
         v.responding().filter(|(m, n)| m.link().is_none() && (m.is_staying() || !n.slots().is_empty()));
     let on = primaries.filter_map(|(m, _)| m.target()).collect();

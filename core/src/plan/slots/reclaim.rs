@@ -7,8 +7,8 @@
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::view::ClusterView;
 
-/// How long slots must have had no owner although all nodes reply, in milliseconds. The reports of
-/// the two ends of a migration may not match for a moment.
+/// How long slots must be unowned while all nodes respond, in milliseconds. A migration's source and
+/// target can briefly report inconsistent ownership.
 const PATIENCE_MS: i64 = 2_000;
 
 pub(crate) fn reclaim_given_up_slots(v: &ClusterView<'_>) -> Plan {
@@ -35,7 +35,7 @@ pub(crate) fn reclaim_given_up_slots(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether no other node can own the slots, and this one would know if one did.
+/// Whether no other node can own the slots without this node knowing.
 fn is_only_possible_owner(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let s = v.snapshot;
     s.history.slots_unowned_since.is_some_and(|since| s.now.since(since) >= PATIENCE_MS)

@@ -10,16 +10,16 @@ use crate::model::{NodeReport, NodeStep, Observed, Proposal, Reason, Shard};
 use crate::plan::analysis::forks;
 use crate::view::{ClusterView, Member};
 
-/// What a guard is started for.
+/// Why a fork guard is started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum GuardPurpose {
-    /// One full sync, which it allows.
+    /// To approve and guard one full sync.
     FullSync,
-    /// Slot migrations of this many bytes each.
+    /// To guard slot migrations of this many bytes each.
     Migration(u64),
-    /// A fork that runs already: an earlier operator has allowed it, or a client has started it.
+    /// To guard a running fork that a previous operator process approved or a client started.
     Running,
-    /// Lifting a write pause left behind by the guard of an operator that was killed.
+    /// To lift a write pause left behind by the guard of a killed operator process.
     Abandoned,
 }
 
@@ -98,7 +98,7 @@ fn replicas_that_must_not_sync(
         .collect()
 }
 
-/// Returns the replicas of this member, and the members of its shard that do not reply.
+/// Returns this member's replicas and its shard's unresponsive members.
 fn possible_replicas<'v, 'a>(
     v: &'v ClusterView<'a>,
     source: &Member<'_>,

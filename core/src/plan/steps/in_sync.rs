@@ -1,4 +1,4 @@
-//! Builds the change from a shard's recorded in-sync set to another one, with the settings that enforce it.
+//! Builds an update to a shard's recorded in-sync set, along with the node settings that enforce it.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use crate::model::transfer::journal::{TERMS, Terms};
 use crate::model::{Fingerprint, NodeReport, Shard, Snapshot};
 use crate::view::ClusterView;
 
-/// Returns the change that leads to this set; `None` if the record and the nodes already agree with it. `storage`
-/// is the one whose journal may confirm writes.
+/// Returns the change that produces this set, or `None` if the record and the nodes already match it.
+/// `storage` identifies the storage whose journal may confirm writes.
 pub(crate) fn change_to(
     v: &ClusterView<'_>,
     shard: Shard,
@@ -52,7 +52,7 @@ pub(crate) fn change_to(
     Some(SetChange { from: from.cloned(), to, ..change })
 }
 
-/// Returns the settings with which a node satisfies all of these sets. The first one is in force.
+/// Returns the node settings that satisfy all the given sets. The first set is the one in effect.
 fn settings_for(
     s: &Snapshot,
     node: &NodeReport,

@@ -18,7 +18,7 @@ use crate::view::ClusterView;
 /// The number of seed nodes passed to a Pod. Any one of them lists all the others.
 const SEEDS: usize = 16;
 
-/// Returns the step that starts this work now; `None` while nodes are switched to TLS or back.
+/// Returns the step that starts this work, or `None` while the nodes are switching TLS mode.
 pub(crate) fn start_step(
     v: &ClusterView<'_>,
     work: Work,
@@ -72,7 +72,8 @@ pub(crate) fn start_step(
     Some(Proposal::new(ApiStep::StartTransfer(Box::new(task)), Reason::Transfer, note))
 }
 
-/// A storage other than the recorded one may hold outdated backups of this cluster.
+/// Returns the backup that must exist when restoring from a storage other than the recorded one, which
+/// might otherwise supply an outdated backup of this cluster.
 fn required_backup(s: &Snapshot, work: &Work) -> Option<String> {
     let (Work::Restore { storage, .. }, Some(known)) = (work, &s.recorded.refill_from) else { return None };
     (known.storage != *storage).then(|| known.backup.clone())
@@ -111,9 +112,9 @@ fn findings_to_continue(s: &Snapshot, work: &Work) -> Option<Findings> {
     }
 }
 
-/// Returns the step that deletes the Pod of a transfer, if it has to go: `obsolete` says why its
-/// work is not wanted, and `run` is the last one in the status. A Pod that has ended stays until
-/// the status has its result.
+/// Returns the step that deletes a transfer Pod that is no longer needed. `obsolete` is the reason to
+/// cancel its work, and `run` is the last run in the status. An exited Pod is kept until its result is
+/// recorded.
 pub(crate) fn stop_step(
     v: &ClusterView<'_>,
     kind: TransferKind,

@@ -8,7 +8,7 @@ use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::view::member::is_in_sync_with;
 use crate::view::{ClusterView, Member};
 
-/// The process age, in milliseconds, by which gossip has had time to spread its role.
+/// The uptime after which gossip should have propagated a node's role, in milliseconds.
 const KNOWN_AFTER_MS: i64 = 10_000;
 
 pub(crate) fn bump_outranked_epochs(v: &ClusterView<'_>) -> Plan {
@@ -34,8 +34,8 @@ fn is_taken_for_stale(v: &ClusterView<'_>, member: &Member<'_>, primary: &NodeRe
     })
 }
 
-/// Whether no other node is about to take slots of the primary. An epoch is raised without votes,
-/// and would undo that.
+/// Whether no other node is about to take over any of the primary's slots. An epoch bump needs no
+/// votes, and would undo such a change.
 fn is_undisputed(v: &ClusterView<'_>, primary: &NodeReport) -> bool {
     let mut lines = v.peer_lists().lines_about(&primary.id);
     v.snapshot.history.handing_over(v.snapshot.now).next().is_none()

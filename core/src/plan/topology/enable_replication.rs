@@ -13,7 +13,7 @@ use crate::view::{ClusterView, Member};
 
 pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    // The rule for outdated members decides when it is the turn of a prestarted Pod.
+    // The rule for outdated members decides when a prestarted Pod joins.
     let is_due = |m: &Member<'_>| m.is_staying() && !m.is_prestarted();
     let new: Vec<_> =
         v.responding().filter(|(m, n)| is_due(m) && !n.replication_enabled && !n.loading).collect();
@@ -44,7 +44,7 @@ pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Returns the ids that are listed under each address.
+/// Returns the node IDs listed at each address.
 fn ids_by_address<'a>(v: &ClusterView<'a>) -> BTreeMap<IpAddr, Vec<&'a NodeId>> {
     let mut out: BTreeMap<IpAddr, Vec<&NodeId>> = BTreeMap::new();
     for (id, peer) in v.peer_lists().lines().filter(|(_, p)| !p.handshake) {
@@ -55,7 +55,7 @@ fn ids_by_address<'a>(v: &ClusterView<'a>) -> BTreeMap<IpAddr, Vec<&'a NodeId>> 
     out
 }
 
-/// Returns another id that is listed under the address of this member.
+/// Returns a different node ID that is still listed at this member's address.
 fn former_owner<'a>(
     listed: &BTreeMap<IpAddr, Vec<&'a NodeId>>,
     member: &Member<'_>,

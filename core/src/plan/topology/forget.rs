@@ -4,9 +4,9 @@
 //!
 //! - a slot owner before its replica is promoted: its slots would vanish everywhere, and no
 //!   election could start (measured);
-//! - a node that still replies: Valkey 8.1 and newer meet it again every few seconds;
-//! - a node that a living replica still follows;
-//! - a node that may be the last copy of the slots of an unreachable owner.
+//! - a node that still responds: Valkey 8.1 and newer meet it again every few seconds;
+//! - a node that a running replica still follows;
+//! - a node that may hold the last copy of an unreachable primary's data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use crate::plan::analysis::missing_primaries::{evidence_about, may_run_unseen};
 use crate::plan::analysis::shards::orphaned_slots;
 use crate::view::{ClusterView, Member};
 
-/// The largest number of ids that are forgotten in one pass: each needs a command on every node,
-/// and the next pass follows at once.
+/// The maximum number of nodes forgotten per pass. Each needs a command on every node, and the next
+/// pass follows immediately.
 const IDS_PER_PASS: usize = 64;
 
 pub(crate) fn forget_removed_nodes(v: &ClusterView<'_>) -> Plan {
@@ -33,7 +33,7 @@ pub(crate) fn forget_removed_nodes(v: &ClusterView<'_>) -> Plan {
             Some(what) => Some(what),
         };
         match obstacle {
-            // Only members that are leaving list this id, so that it disappears with them.
+            // Only departing members list this ID, so it disappears with them.
             _ if !is_listed(v, id) => {}
             None if is_tied_with_successor(v, id) => {
                 let (at, on) = (v.peer_lists().address(id), targets.of(v, id).to_vec());
@@ -55,8 +55,8 @@ pub(crate) fn forget_removed_nodes(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Returns the members on which the id is to be forgotten. A node does not forget the primary that
-/// it follows: it does so after it has been attached to another one.
+/// Returns the members that should forget this ID. A replica cannot forget its own primary until it is
+/// attached to another.
 fn members_listing<'v, 'a>(v: &'v ClusterView<'a>, id: &'v NodeId) -> impl Iterator<Item = &'v Member<'a>> {
     let lists =
         v.peer_lists().iter().filter(move |list| list.line(id).is_some()).flat_map(|list| &list.holders);
@@ -74,7 +74,7 @@ struct TargetCache(BTreeMap<Vec<usize>, Arc<[Target]>>);
 impl TargetCache {
     fn of(&mut self, v: &ClusterView<'_>, id: &NodeId) -> Arc<[Target]> {
         let collect = || members_listing(v, id).filter_map(Member::target).collect();
-        // Replicas of the node are left out, so that these targets cannot be shared.
+        // The node's own replicas are excluded, so these targets cannot be cached.
         if !v.replicas_of(id).is_empty() {
             return collect();
         }
@@ -91,7 +91,7 @@ fn is_replica_of(node: &NodeReport, id: &NodeId) -> bool {
     matches!(&node.role, Role::Replica { of, .. } if of == id)
 }
 
-/// Returns why the id has to stay listed for now.
+/// Returns why the node must not be forgotten yet.
 fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<String> {
     if let Some(pod) = pod_at_its_address(v, id) {
         return Some(format!("Pod {pod} at its address is not responding"));
@@ -100,7 +100,8 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
         Some(crate::model::Observed::Reported(_)) => {
             return Some("its process is still responding".to_owned());
         }
-        // Another server, which refuses the passwords of this cluster, has the address now.
+        // `Auth` means that the address now belongs to another server, which rejects this cluster's
+        // passwords.
         Some(crate::model::Observed::Unreachable(
             ProbeFailure::Refused | ProbeFailure::Timeout | ProbeFailure::Auth,
         )) => {}
@@ -119,9 +120,9 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
     if let Some(owner) = last_copy_of(v, id) {
         return Some(format!("it may hold the last copy of the slots owned by node {}", short_id(owner)));
     }
-    // A replacement that owns the slots is not introduced to nodes that list the dead owner, and
-    // the replica of that owner cannot be attached to a replacement that it does not list. While
-    // nothing can be lost, the other nodes therefore forget first.
+    // Avoid a deadlock: a replacement that owns the slots is not introduced to nodes that list the dead
+    // owner, and the dead owner's replica cannot be attached to a node that it does not know. If no
+    // data can be lost, the other nodes therefore forget the owner first.
     let others = || v.responding().any(|(_, n)| n.peers.contains_key(id) && !is_replica_of(n, id));
     if has_nothing_to_lose(v) && others() {
         return None;
@@ -140,10 +141,9 @@ fn has_unknown_owners(v: &ClusterView<'_>) -> bool {
 
 /// Whether others list the node with slots that a member owns at the same config epoch.
 ///
-/// That happens when a replica takes over without votes and has missed the last epoch of its
-/// primary. Only a higher epoch replaces a claim, and Valkey resolves a collision only between
-/// living nodes, so that the others would send clients to the dead node forever (measured on
-/// Valkey 8.0.1).
+/// That happens when a replica takes over without votes after missing its primary's latest epoch. Only
+/// a higher epoch replaces a claim, and Valkey resolves collisions only between running nodes, so the
+/// other nodes would redirect clients to the dead node forever (measured on Valkey 8.0.1).
 fn is_tied_with_successor(v: &ClusterView<'_>, id: &NodeId) -> bool {
     let mut claims = v.peer_lists().lines_about(id).filter(|claim| !claim.slots.is_empty()).peekable();
     let is_tied = |claim: &Peer| {
@@ -152,8 +152,9 @@ fn is_tied_with_successor(v: &ClusterView<'_>, id: &NodeId) -> bool {
     v.snapshot.recorded.formation_complete && claims.peek().is_some() && claims.all(is_tied)
 }
 
-/// Returns the slot owner that this node may be the last copy of: neither the owner nor any replica
-/// of it replies. To forget this node would be to treat data as lost that may only be cut off.
+/// Returns this node's primary if the node may hold the last copy of its data, because neither the
+/// primary nor any of its replicas responds. Forgetting the node would give up data that may only be
+/// behind a network partition.
 fn last_copy_of<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<&'a NodeId> {
     let owner = v.peer_lists().lines_about(id).find_map(|p| p.replica_of.as_ref())?;
     let unowned = || !v.listed_slots(owner).minus(v.owned_slots()).is_empty();
@@ -169,8 +170,8 @@ fn has_nothing_to_lose(v: &ClusterView<'_>) -> bool {
     !v.snapshot.recorded.formation_complete && v.responding().all(|(_, n)| n.keys == 0)
 }
 
-/// Returns the Pod at the listed address if its node does not reply. It may well be this node: a
-/// missing reply does not prove that a node has ended.
+/// Returns the unresponsive Pod at the node's listed address. It may still be running that node,
+/// because a missing reply does not prove that a node has exited.
 fn pod_at_its_address<'a>(v: &ClusterView<'a>, id: &NodeId) -> Option<&'a str> {
     let ip = v.peer_lists().address(id)?;
     v.members_at(ip)

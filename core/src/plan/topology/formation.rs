@@ -17,7 +17,7 @@ use crate::view::{ClusterView, Member};
 pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     if v.snapshot.recorded.formation_complete {
-        // Gossip reports a change of roles to the last node up to a second later.
+        // Gossip takes up to a second to propagate a role change to every node.
         if !is_complete(v) {
             let message = "Waiting until all nodes agree on the topology".to_owned();
             plan.wait(None, Stage::Agreeing, message);
@@ -36,7 +36,7 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     let unowned = Slots::all().minus(v.owned_slots());
-    // A podless node still owns its slots. They are not free until it hands them over or ends.
+    // A podless node still owns its slots until it fails over or exits.
     let podless = v.snapshot.valkey.podless_nodes.values().filter_map(Observed::reported);
     let free = podless.fold(unowned.clone(), |left, n| left.minus(n.slots()));
     if !v.snapshot.recorded.formation_started {
@@ -54,8 +54,8 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Returns the problem of a running member that does not reply. It blocks the formation, because it
-/// may hold any data.
+/// Returns a problem for a running but unresponsive member. It blocks formation because it may hold
+/// data.
 fn unreachable_member_problem(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Blocked> {
     let Observed::Unreachable(failure) = m.observed else { return None };
     let long = v.snapshot.now.since(m.pod.created) > PATIENCE_MS;
@@ -65,7 +65,7 @@ fn unreachable_member_problem(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Blo
         )))
 }
 
-/// Returns the problem of a member that holds keys. Slots are assigned only while there is none.
+/// Returns a problem if any member holds keys. Slots are assigned only while all members are empty.
 fn holder_of_keys(v: &ClusterView<'_>) -> Option<Blocked> {
     v.responding().find(|(_, n)| n.keys > 0).map(|(m, n)| {
         Blocked::new(
@@ -80,8 +80,8 @@ fn holder_of_keys(v: &ClusterView<'_>) -> Option<Blocked> {
     })
 }
 
-/// Assigns each primary without slots its share. Slots that are in no share go to the primary with
-/// the fewest slots.
+/// Assigns an even share to each primary that has no slots. Leftover slots go to the primary with the
+/// fewest.
 fn assign_slots(v: &ClusterView<'_>, unowned: &Slots) -> Vec<Proposal> {
     let leads = initial_primaries(v);
     let mut left = unowned.clone();
@@ -112,9 +112,9 @@ fn assign_slots(v: &ClusterView<'_>, unowned: &Slots) -> Vec<Proposal> {
 /// Assigns unique epochs while the nodes are isolated. Replicas get one, too; otherwise their
 /// epochs collide at 0 and are bumped for seconds.
 ///
-/// Each epoch is higher than any known one, so that the node that replaces a dead one also takes
-/// over its slots in every list. Primaries get the highest ones, so that no node takes the messages
-/// of their replicas for stale (see [`super::bump_epoch`]).
+/// New epochs exceed all known epochs, so a dead node's replacement takes over its slots in every peer
+/// list. Primaries get the highest epochs, so that no node discards their replicas' messages as stale
+/// (see [`super::bump_epoch`]).
 fn assign_epochs(v: &ClusterView<'_>) -> Vec<Proposal> {
     let listed = v.peer_lists().lines().map(|(_, p)| p.epoch);
     let known = listed.chain(v.responding().map(|(_, n)| n.epoch));

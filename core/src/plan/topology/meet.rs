@@ -4,7 +4,7 @@
 //!
 //! - At least one of them is isolated and empty.
 //! - They already list a common node.
-//! - Both are parts of a formation and hold nothing.
+//! - Both are taking part in formation and hold no keys.
 //!
 //! Otherwise a single `CLUSTER MEET` between two established clusters would merge them and destroy
 //! the data of one (measured on Valkey 8.0.1 and 9.1.2). Because all pairs are introduced, a new
@@ -30,8 +30,8 @@ pub(crate) fn introduce_nodes(v: &ClusterView<'_>) -> Plan {
     let (members, unreachable): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|(m, n)| tls::can_talk_to_cluster(mode, m, n));
     plan.blocked.extend(members.iter().filter_map(|(m, n)| refuse_isolated_node_with_data(v, m, n)));
-    // A single established node is introduced to the new ones, and they wait for it. If they met
-    // each other first, neither side would list a node of the other.
+    // If the only established node is isolated, new nodes must meet it before they meet each other.
+    // Otherwise the two groups would have no node in common.
     let alone = v.snapshot.recorded.formation_complete
         && members.iter().any(|(m, n)| n.is_isolated() && !m.is_unused());
     let mut meetings: BTreeMap<&PodName, (&Member<'_>, Vec<Target>)> = BTreeMap::new();
@@ -62,10 +62,10 @@ pub(crate) fn introduce_nodes(v: &ClusterView<'_>) -> Plan {
 
 type Joined<'v, 'a> = (&'v Member<'a>, &'a NodeReport);
 
-/// Returns the pairs in which one node does not list the other by its final id, in the order of the
-/// members.
+/// Returns the pairs of nodes that have not completed a handshake in both directions, in member order.
 ///
-/// Nearly always nearly all nodes list each other. This reads each list once, and not each pair.
+/// Almost all nodes usually know each other, so this scans each peer list once instead of checking
+/// every pair.
 fn unlisted_pairs<'l, 'v, 'a>(
     v: &ClusterView<'a>,
     members: &'l [Joined<'v, 'a>],
@@ -87,7 +87,7 @@ fn unlisted_pairs<'l, 'v, 'a>(
     pairs.into_iter().filter_map(|(a, b)| Some((members.get(a)?, members.get(b)?))).collect()
 }
 
-/// The open handshakes: a node, and the address that it shakes hands with.
+/// The handshakes in progress, as pairs of node ID and peer address.
 type Handshakes<'a> = BTreeSet<(&'a NodeId, IpAddr)>;
 
 fn open_handshakes<'a>(v: &ClusterView<'a>) -> Handshakes<'a> {
@@ -100,15 +100,16 @@ fn open_handshakes<'a>(v: &ClusterView<'a>) -> Handshakes<'a> {
     handshakes
 }
 
-/// Whether a handshake between the two is already under way.
+/// Whether a handshake between the two nodes is already in progress.
 fn is_handshake_in_progress(handshakes: &Handshakes<'_>, a: &Joined<'_, '_>, b: &Joined<'_, '_>) -> bool {
     let sees =
         |n: &NodeReport, other: &Member<'_>| other.pod.ip.is_some_and(|ip| handshakes.contains(&(&n.id, ip)));
     sees(a.1, b.0) || sees(b.1, a.0)
 }
 
-/// Whether the command is sent to the first of two nodes. A new node is introduced to all others in
-/// one burst. The same applies to an established node, if the new ones already list each other.
+/// Whether `CLUSTER MEET` is sent to `first` rather than `second`. A new node gets the commands for all
+/// its peers in one batch. If the new nodes already know each other, the established node gets them
+/// instead.
 fn first_gets_command(v: &ClusterView<'_>, first: &NodeReport, second: &NodeReport) -> bool {
     if first.is_isolated() || second.is_isolated() {
         return first.is_isolated();
@@ -149,8 +150,8 @@ fn holds_nothing(v: &ClusterView<'_>, n: &NodeReport) -> bool {
         && known.all(|(id, p)| p.slots.is_empty() && v.by_id(id).and_then(Member::node).is_some_and(empty))
 }
 
-/// Whether the network was split during the formation: both sides belong to this cluster, hold
-/// nothing, and list owners of different slots.
+/// Whether the network was partitioned during formation: both sides belong to this cluster, hold no
+/// keys and own disjoint slots.
 fn is_split_formation(a: &NodeReport, b: &NodeReport) -> bool {
     let listed = |n: &NodeReport| {
         n.peers.values().filter(|p| !p.handshake).fold(n.slots().clone(), |all, p| all.or(&p.slots))
@@ -159,18 +160,18 @@ fn is_split_formation(a: &NodeReport, b: &NodeReport) -> bool {
 }
 
 /// Whether `a` owns slots that `b` still lists for another node, such as a dead owner that is not
-/// forgotten yet. Introduced now, they would both claim these slots.
+/// forgotten yet. Introducing them now would create conflicting claims.
 ///
-/// The executor refuses this, too, and a refused step ends the pass of its shard.
+/// The executor also rejects this, which would skip the shard's remaining steps in this pass.
 fn claims_listed_slots(a: &NodeReport, b: &NodeReport) -> bool {
     let mut others = b.peers.iter().filter(|(id, p)| !p.handshake && **id != a.id);
     !a.slots().is_empty()
         && (b.slots().overlaps(a.slots()) || others.any(|(_, p)| p.slots.overlaps(a.slots())))
 }
 
-/// Returns the problem of an isolated node that is not new, while there are other established
-/// nodes: whatever it holds, it must not be merged into the cluster. The last node of a cluster
-/// that has lost or removed all others is isolated for a good reason.
+/// Returns a problem for an isolated node with slots or keys, which must not be merged into an
+/// established cluster. This does not apply to a cluster's last remaining node, which is expected to be
+/// isolated.
 fn refuse_isolated_node_with_data(v: &ClusterView<'_>, m: &Member<'_>, n: &NodeReport) -> Option<Blocked> {
     let others = || v.responding().any(|(o, other)| o.pod.uid != m.pod.uid && !holds_nothing(v, other));
     let grown = v.snapshot.recorded.formation_complete && n.is_isolated() && !m.is_unused() && others();

@@ -17,7 +17,7 @@ pub(crate) fn outrank_cut_off_replicas(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether the nodes that reply agree about the slots of the primary.
+/// Whether all responsive nodes agree on the primary's slots.
 fn is_undisputed(v: &ClusterView<'_>, primary: &NodeReport) -> bool {
     !primary.runs_slot_migration()
         && v.peer_lists().lines_about(&primary.id).all(|p| p.slots == *primary.slots())

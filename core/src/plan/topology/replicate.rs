@@ -21,8 +21,7 @@ pub(crate) fn attach_replicas(v: &ClusterView<'_>) -> Plan {
             Some((source, primary)) => {
                 let attached: Vec<Proposal> =
                     members.iter().filter_map(|m| replicate_step(v, m, primary, by_name)).collect();
-                // A sync that is allowed beforehand forks at once, and one that waits up to a
-                // second later.
+                // A pre-approved sync forks immediately; otherwise it can wait up to a second.
                 plan.steps
                     .extend(attached.first().and_then(|p| fork_guard::allow_sync_step(v, source, p.why)));
                 plan.steps.extend(attached);
@@ -37,7 +36,7 @@ pub(crate) fn attach_replicas(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Returns the step that makes this member replicate from the primary, if it should and may.
+/// Returns the step that attaches this member to the primary, if that is needed and safe.
 fn replicate_step(
     v: &ClusterView<'_>,
     m: &Member<'_>,
@@ -63,7 +62,8 @@ fn replicate_step(
     })
 }
 
-/// The age of a process, in milliseconds, from which `Fast` lets a shard's only replica sync without knowing all voters.
+/// The uptime after which `Fast` lets a shard's only replica sync without knowing all voters, in
+/// milliseconds.
 const LONGEST_WITHOUT_VOTERS_MS: i64 = 15_000;
 
 /// Whether a new node has yet to learn the slots of a responding primary.
@@ -74,7 +74,7 @@ fn awaits_voters(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool
     if !v.snapshot.recorded.formation_complete || election_quorum(v) <= 2 {
         return false;
     }
-    // A second copy matters more if the only one is about to stop.
+    // Redundancy takes priority if the only copy is about to stop.
     let is_stopping = v.primary(m.pod.shard).is_some_and(|(primary, _)| !primary.is_staying());
     let is_overdue = node.uptime_ms > LONGEST_WITHOUT_VOTERS_MS && !v.snapshot.desired.failover.is_safe;
     if (is_stopping || is_overdue) && v.synced_replicas(m.pod.shard).is_empty() {
@@ -84,12 +84,12 @@ fn awaits_voters(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool
     v.responding_owners().any(|owner| !owner.slots().overlaps(&known))
 }
 
-/// How long a new node waits for its stable address before it replicates, in milliseconds. That
-/// usually takes half a second, and a copy is worth more than an address.
+/// How long a new node waits for its stable address before it replicates, in milliseconds. That usually
+/// takes half a second, and redundancy matters more than the address.
 const LONGEST_WITHOUT_ADDRESS_MS: i64 = 3_000;
 
-/// Whether the node is about to announce the address that it holds. If none is free yet, it syncs
-/// meanwhile.
+/// Whether the node is about to announce its assigned address. A node that has not been assigned one
+/// syncs without waiting.
 fn awaits_address(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
     v.snapshot.recorded.formation_complete
         && addresses::wanted_for(v, m).is_some()
@@ -97,20 +97,20 @@ fn awaits_address(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> boo
         && reach::unsettled_ms(v, node) < LONGEST_WITHOUT_ADDRESS_MS
 }
 
-/// Whether clients may learn of this node in a cluster that refers them to host names. They do so
-/// as soon as it replicates.
+/// Whether the node is ready for clients to discover it, in a cluster that redirects by hostname.
+/// Clients see it as soon as it becomes a replica.
 ///
-/// Hostnames take up to 1.6 s to propagate. A node that still has none much later replicates anyway, because
-/// a copy matters more than a name.
+/// Hostnames take up to 1.6 s to propagate. After a timeout, the node replicates anyway, because
+/// redundancy matters more than the hostname.
 fn is_presentable(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     node.uptime_ms > LONGEST_WITHOUT_NAME_MS
         || (node.refers_to_names() && host_names::is_known_by_name(v, node))
 }
 
-/// The age of a process, in milliseconds, from which it need not have a host name to replicate.
+/// The uptime after which a node may replicate without a hostname, in milliseconds.
 const LONGEST_WITHOUT_NAME_MS: i64 = 15_000;
 
-/// Whether neither the node itself nor any other one lists slots under this id.
+/// Whether the node with this ID owns no slots, according to both itself and its peers.
 fn owns_nothing(v: &ClusterView<'_>, node: &NodeReport, id: &crate::model::NodeId) -> bool {
     let own_view = node.peers.get(id).is_none_or(|p| p.slots.is_empty());
     let answers = v.by_id(id).and_then(Member::node).is_none_or(|n| n.slots().is_empty());

@@ -34,12 +34,13 @@ fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
     let s = v.snapshot;
     let (settings, (due, why)) = (s.desired.backup.as_ref()?, next_backup(s)?);
     let is_whole = s.recorded.formation_complete && v.owned_slots().is_all();
-    // A backup that is made before the first segment cannot be continued by the journal.
+    // The journal cannot continue from a backup taken before its first segment.
     if due > s.now || !is_whole || is_journal_starting(v) || more_important_work(v).is_some() {
         return None;
     }
     let BackupSettings { storage, mut keep, consistency, .. } = settings.clone();
-    // A lost shard needs the source of a rewind until the status has recorded this backup.
+    // Pin the backup that the rewind restored, because a refill needs it until the new backup is
+    // recorded.
     if s.rewind_without_backup().is_some() {
         keep.pinned.extend(s.recorded.origin.source.clone());
     }
@@ -54,7 +55,7 @@ fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
         Some(settings) if has_other_settings(pod, &essentials_of(settings)) => {
             Some("spec.backup has changed")
         }
-        // It would pass the damage off as a backup from before.
+        // The backup would capture the damaged data but appear to predate the loss.
         Some(_) if pod.task.as_ref().is_some_and(|task| task.origin.mark != s.recorded.origin.mark) => {
             Some("data was lost after it started")
         }
@@ -102,7 +103,8 @@ fn more_important_work(v: &ClusterView<'_>) -> Option<&'static str> {
     if holds_backups(v.snapshot) {
         return Some(REWINDING);
     }
-    // Its retention could delete the confirmed writes, and a refill would begin with it.
+    // The backup's retention could delete the confirmed writes, and a refill would start from that
+    // backup.
     if v.snapshot.recorded.in_sync.iter().any(|(shard, set)| is_missing_writes(v, *shard, set)) {
         return Some("a shard is missing confirmed writes");
     }

@@ -18,11 +18,13 @@ use crate::plan::analysis::transfers::{has_other_settings, is_recorded};
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
-/// The delay after the second failure in a row, in milliseconds. It doubles with each further one.
+/// The backoff after the second consecutive failure, in milliseconds. It doubles with each further
+/// failure.
 const FIRST_DELAY_MS: i64 = 5_000;
-/// The longest delay after a failure, in milliseconds.
+/// The maximum backoff, in milliseconds.
 const LONGEST_DELAY_MS: i64 = 60_000;
-/// The milliseconds after which a Pod that does not find a primary is replaced by one with new addresses.
+/// How long a Pod may fail to find a primary before it is recreated with new seed addresses, in
+/// milliseconds.
 const LOST_MS: u64 = 120_000;
 
 pub(crate) fn keep_journal(v: &ClusterView<'_>) -> Plan {
@@ -40,8 +42,9 @@ pub(crate) fn keep_journal(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// New terms normally stop an outdated Pod from confirming writes during its grace period. A primary that is
-/// unreachable for the operator, for example at `maxclients`, keeps the old terms.
+/// Whether the Pod may still confirm writes that it encrypts with outdated keys. Updating the
+/// primaries' journal terms normally prevents that during the Pod's grace period, but a primary that
+/// the operator cannot reach, for example at `maxclients`, keeps the old terms.
 fn may_confirm_with_old_keys(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
     let s = v.snapshot;
     let Some((task, settings)) = pod.task.as_ref().zip(journal_settings(s)) else { return false };
@@ -54,11 +57,11 @@ fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> 
     let s = v.snapshot;
     let Some(settings) = journal_settings(s) else { return Some("spec.backup.continuous is off") };
     match pod.result() {
-        // It stays until the status has the failure.
+        // Keep the Pod until its failure is recorded in the status.
         Some(TransferResult::Failed(_)) => None,
         Some(_) => Some("another Pod has taken over"),
         None if s.is_loading_rewind() => Some("the cluster is being rewound"),
-        // Without the Secret, the essentials are not known.
+        // Without the Secret, the settings fingerprint cannot be computed.
         None if s.secrets.system_users.is_none() => None,
         None if has_other_settings(pod, &journal_essentials(s, settings)) => {
             Some("its settings have changed")
@@ -69,7 +72,8 @@ fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> 
     }
 }
 
-/// A Pod that has never replied may only be out of the operator's reach.
+/// Whether the journal Pod has stopped responding. A Pod that has never responded does not count,
+/// because it may only be unreachable from the operator.
 fn has_fallen_silent(v: &ClusterView<'_>) -> bool {
     let contact = v.snapshot.kubernetes.transfers.contact.as_ref();
     contact.is_some_and(JournalContact::has_fallen_silent)
@@ -113,12 +117,14 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     start_step(v, work, Slots::all(), journal_essentials(s, settings), "spec.backup.continuous is on")
 }
 
-/// A replica is enough: the Pod then tells whether it has every confirmed write of its dead primary.
+/// Whether the node has slots or keys. A replica is enough, because the journal Pod then reports
+/// whether that replica has all of its dead primary's confirmed writes.
 fn has_data_to_record(node: &NodeReport) -> bool {
     !node.slots().is_empty() || node.keys > 0
 }
 
-/// The first failure is retried immediately, while the replication backlogs still hold the writes.
+/// Returns when to retry. The first failure is retried immediately, while the replication backlogs
+/// still hold the writes.
 fn repeated_at(run: &LastRun, generation: i64) -> Moment {
     match run.failures.checked_sub(2).filter(|_| run.generation == generation) {
         Some(doublings) => run.ended.plus_ms(doubled_delay(FIRST_DELAY_MS, doublings, LONGEST_DELAY_MS)),

@@ -80,7 +80,7 @@ fn step_for_existing_pod(
         return None;
     }
     let follow = match load.follow {
-        // A Pod without cutover checks does not know the value that overrides them.
+        // A Pod without cutover checks does not understand `ForcedOff`.
         Follow::ForcedOff if !pod.checks_cut_over() => Follow::Off,
         follow => follow,
     };
@@ -95,7 +95,7 @@ fn why_obsolete(pod: &TransferPod, load: &WantedLoad<'_>) -> Option<&'static str
     if has_other_settings(pod, &load.settings) {
         return Some("its source, settings or slots have changed");
     }
-    // Such a Pod may have taken a snapshot without the writes that come after it.
+    // A Pod that was started without following may have taken a snapshot and missed later writes.
     let cannot_follow = pod.follow != Follow::On && !pod.checks_cut_over();
     if load.follow == Follow::On && cannot_follow {
         return Some("it must now follow its source");
@@ -103,8 +103,8 @@ fn why_obsolete(pod: &TransferPod, load: &WantedLoad<'_>) -> Option<&'static str
     None
 }
 
-/// Moves slots towards the layout that a Pod has asked for. A shard is either a source or a target
-/// at a time, and a source that stays keeps a slot, because Valkey would make it a replica.
+/// Moves slots towards the layout that a Pod requested. A shard is never a source and a target at once.
+/// A source that stays in the layout always keeps a slot, or Valkey would make it a replica.
 fn move_empty_slots(v: &ClusterView<'_>, layout: &Layout, plan: &mut Plan) {
     let mut owners = slot_ownership::owners_after_migration(v).unwrap_or_default();
     let all = all_slots(layout);
@@ -165,7 +165,7 @@ fn last_failure(v: &ClusterView<'_>, record: &RestoreRecord) -> Option<String> {
     }
 }
 
-/// Whether the closed shards are prepared, and a failed run has waited long enough.
+/// Whether the closed shards are prepared and any retry backoff has expired.
 fn may_start(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout) -> bool {
     let s = v.snapshot;
     if !s.recorded.formation_complete
@@ -184,7 +184,7 @@ fn may_start(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout)
     }
     let is_moving = members.iter().any(|(_, node)| node.is_moving_slots());
     match record.reason {
-        // A new cluster is loaded only with the Pods and the shards of its spec.
+        // A new cluster is loaded only once its Pods and shards match the spec.
         RestoreReason::Create => {
             let has_shards = layout.reshard_to().is_some() || purge::has_wanted_layout(v);
             v.owned_slots().is_all() && has_shards && !has_outdated_pods(v, layout) && !is_moving
@@ -196,7 +196,7 @@ fn may_start(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout)
     }
 }
 
-/// Whether the node has the users and the settings for a load.
+/// Whether the node has the users and settings needed to load data.
 fn is_prepared(
     v: &ClusterView<'_>,
     users: &UserRules<'_, '_>,
@@ -215,7 +215,8 @@ fn is_prepared(
 fn is_backing_off(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout) -> bool {
     let Some(run) = &record.run else { return false };
     let retry_at = if has_outdated_pods(v, layout) {
-        // The new Pods may be the fix for the failure, so the change of the spec does not cut the delay short.
+        // The new Pods may fix the failure, so the spec change does not reset the backoff until they
+        // are in place.
         run.repeated_at_the_latest()
     } else {
         run.repeated_at(v.snapshot.desired.generation)

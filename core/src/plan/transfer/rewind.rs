@@ -1,5 +1,5 @@
-//! Rewinds: runs the Pod that checks one, and says what it is waiting for. The report advances its phases, and the
-//! refill loads its data.
+//! Rewinds: runs the Pod that checks whether a rewind is possible, and reports what the rewind is
+//! waiting for. The status report advances its phases, and a refill loads the data.
 
 use crate::model::transfer::{RewindPhase, TransferKind, TransferPod, TransferResult};
 use crate::model::{Plan, Slots, Snapshot, Stage};
@@ -8,7 +8,7 @@ use crate::plan::analysis::transfers::has_other_settings;
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
-/// The shortest time between two attempts at a check, in milliseconds.
+/// The minimum interval between check attempts, in milliseconds.
 const RETRY_MS: i64 = 10_000;
 
 pub(crate) fn prepare_rewind(v: &ClusterView<'_>) -> Plan {
