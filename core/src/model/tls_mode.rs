@@ -1,11 +1,11 @@
 //! Plain text or TLS: what each Pod supports, which mode its node uses, and how to switch.
 //!
-//! A Pod supports TLS if certificates are mounted, which is decided when it is created. To switch a
-//! cluster, first all Pods are replaced by ones that support TLS, still in plain text. Then all
-//! nodes are switched at the same time while they run.
+//! A Pod supports TLS if it was created with certificates mounted. To enable TLS on a cluster, the
+//! operator first replaces all Pods with TLS-capable Pods that still use plaintext. It then switches
+//! all running nodes at once.
 //!
-//! A node that supports TLS and uses plain text also listens for TLS on a separate port. The
-//! operator connects to Pods that support TLS only with TLS.
+//! A TLS-capable node in plaintext mode also listens for TLS on a separate port. The operator always
+//! uses TLS to connect to TLS-capable Pods.
 
 use std::fmt;
 
@@ -47,8 +47,8 @@ impl fmt::Display for TlsMode {
 }
 
 impl TlsMode {
-    /// Returns the settings of this mode, for a single `CONFIG SET`: all are applied or none. The
-    /// order matters: a node has to close a port before it can open it for the other mode.
+    /// Returns this mode's settings, to be applied atomically in one `CONFIG SET`. The order matters,
+    /// because a node must close a port before it can reopen it in the other mode.
     pub fn settings(self) -> [(&'static str, String); 6] {
         let text = |value: &str| value.to_owned();
         let (client, separate, yes, no) =
@@ -73,7 +73,7 @@ impl TlsMode {
         }
     }
 
-    /// Returns the mode that the node shows. `None` during a switch, or if the node was not asked.
+    /// Returns the node's current mode, or `None` during a switch or if the settings were not read.
     pub fn of(node: &NodeReport) -> Option<Self> {
         [Self::Plain, Self::Tls].into_iter().find(|mode| {
             let shows = |(key, value): &(&str, String)| node.config.get(*key) == Some(value);

@@ -1,26 +1,25 @@
-//! What a step acts on: a node, or an object of Kubernetes.
+//! What a step acts on: a Valkey node or a Kubernetes object.
 
 use std::net::IpAddr;
 
 use crate::model::ids::{NodeId, PodName, PodUid, Shard};
 
-/// A node that commands can be sent to. The address is valid only while this Pod UID and this node
-/// id are behind it.
+/// A node to send commands to. The address is only valid while it belongs to this Pod UID and node ID.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Target {
     /// The Pod's name.
     pub pod: PodName,
     /// The Pod's UID.
     pub uid: PodUid,
-    /// The Pod's shard, which selects the lane.
+    /// The Pod's shard, which determines the execution lane.
     pub shard: Shard,
-    /// Id of the node that replied at the address.
+    /// ID of the node that replied at the address.
     pub node: NodeId,
     /// The Pod's address.
     pub ip: IpAddr,
 }
 
-/// Kubernetes objects of a cluster other than its Pods.
+/// A cluster's Kubernetes objects, other than Pods.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Object {
     /// The passwords of the system users, and files derived from them.
@@ -31,19 +30,19 @@ pub enum Object {
     Service,
     /// The `NetworkPolicy`: which clients may connect to members.
     Policy,
-    /// The `PodDisruptionBudgets`: how many members of each shard an eviction must leave.
+    /// The `PodDisruptionBudgets`, which limit evictions per shard.
     Budget,
-    /// The `EndpointSlices` with the host names and the fallbacks of stable addresses.
+    /// The `EndpointSlices` that provide hostnames and fallbacks for stable addresses.
     Endpoints,
 }
 
 /// A selection of a node's application connections.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Clients {
-    /// All of them.
+    /// All application connections.
     All,
     /// All but subscribers and monitoring tools.
     ReadersAndWriters,
-    /// The same without those that have asked to read from a replica.
+    /// Like `ReadersAndWriters`, but also excluding `READONLY` connections.
     Writers,
 }

@@ -1,24 +1,24 @@
-//! A division of slots among shards, in a form that fits into a termination message.
+//! A compact encoding of a slot layout that fits in a Pod's termination message.
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::slots::Slots;
 
-/// The longest text, in bytes. The kubelet keeps 4,096 bytes of a termination message.
+/// The maximum encoded length, in bytes. The kubelet truncates termination messages to 4,096 bytes.
 const LONGEST: usize = 4000;
 
 /// Divides a set of slots into numbered parts. The set itself is not included, since the operator
 /// and the Pod both have it in their task.
 ///
-/// The text lists the runs of slots in ascending order: `LENGTH:PART`, or only `LENGTH` if the run
-/// belongs to the part after that of the previous run. So 1,000 parts with one run each take at most
-/// 3,100 bytes.
+/// The slots are run-length encoded in ascending order. Each run is `LENGTH:PART`, or just `LENGTH` if
+/// its part number is the previous run's plus one. A thousand parts with one run each therefore take at
+/// most 3,100 bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Division(String);
 
 impl Division {
-    /// Describes these parts, which must not overlap. Returns `None` if they have too many runs.
+    /// Encodes non-overlapping parts. Returns `None` if the encoding would be too long.
     pub fn of(parts: &[Slots]) -> Option<Self> {
         let numbered = parts.iter().enumerate();
         let mut ranges: Vec<_> =
@@ -33,8 +33,8 @@ impl Division {
         Some(runs.join(" ")).filter(|text| text.len() <= LONGEST).map(Self)
     }
 
-    /// Returns the parts of these slots. Returns `None` if the text is for another number of slots,
-    /// or leaves a part empty.
+    /// Splits `slots` into the encoded parts. Returns `None` if the slot count does not match or a part
+    /// would be empty.
     pub fn parts(&self, slots: &Slots) -> Option<Vec<Slots>> {
         let (mut left, mut parts, mut next) = (slots.iter(), Vec::<Slots>::new(), 0_u16);
         for run in self.0.split(' ') {

@@ -1,26 +1,26 @@
-//! What the operator and the Pod of an import tell each other while it follows its source.
+//! Messages between the operator and an import Pod that is following its source.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The number of examples in a [`Readiness`].
+/// The maximum number of examples in a [`Readiness`].
 const EXAMPLES: usize = 10;
 
-/// Whether an import goes on following its source.
+/// Whether an import keeps following its source.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Follow {
-    /// It does, and the cluster stays closed.
+    /// Keep following. The cluster stays closed.
     On,
-    /// It ends once the checks of the cutover pass. This is also the value of all other transfers.
+    /// Stop once the cutover checks pass. Transfers other than imports also use this value.
     #[default]
     Off,
-    /// It ends whatever the checks find.
+    /// Stop even if the cutover checks fail.
     ForcedOff,
 }
 
 impl Follow {
-    /// Returns the value of the annotation of the Pod.
+    /// Returns the value for the Pod annotation.
     pub fn annotation(self) -> &'static str {
         match self {
             Self::On => "true",
@@ -29,7 +29,7 @@ impl Follow {
         }
     }
 
-    /// Reads that annotation. Only a clear value ends an import.
+    /// Parses the Pod annotation. Unrecognized values mean `On`, so they never end an import.
     pub fn from_annotation(value: &str) -> Self {
         [Self::Off, Self::ForcedOff].into_iter().find(|end| end.annotation() == value).unwrap_or(Self::On)
     }
@@ -39,24 +39,24 @@ impl Follow {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ImportReport {
-    /// What it has learned about the source.
+    /// What the import has learned about the source.
     pub findings: Findings,
-    /// Why the source may not have, or may not send, the newest data.
+    /// Why the source's data may be stale, or its newest writes may not be arriving.
     pub source_problem: Option<String>,
-    /// Why the cutover that was asked for does not happen.
+    /// Why the requested cutover is blocked.
     pub refusal: Option<String>,
-    /// Why this Pod has last begun again.
+    /// Why this Pod last restarted the import.
     pub last_restart: Option<String>,
 }
 
-/// What an import has learned about its source. It outlasts attempts and Pods.
+/// What an import has learned about its source. This is kept across retries and Pod replacements.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Findings {
     /// The writes that would fail on a cluster.
     pub readiness: Readiness,
-    /// The highest number of replicas that a standalone source has had, by its address. Unless a Sentinel is
-    /// asked, only a missing replica shows that another server may be the primary now.
+    /// The highest replica count seen on each standalone source, by address. Without a Sentinel, a
+    /// missing replica is the only sign that the source may have failed over.
     pub replicas: BTreeMap<String, u16>,
 }
 
@@ -68,14 +68,15 @@ pub struct Readiness {
     pub cross_slot_commands: u64,
     /// The transactions and scripts whose commands have keys in several slots.
     pub cross_slot_transactions: u64,
-    /// The commands that Valkey lacks, or that have an option that it lacks.
+    /// The commands that Valkey does not support, or that use an unsupported option.
     pub unsupported_commands: u64,
-    /// The first of each kind, with quoted keys and without values.
+    /// The first example of each kind, with keys quoted and values omitted.
     pub examples: Vec<String>,
 }
 
 impl Readiness {
-    /// Keeps an example unless there are enough, or one that differs only from its first key on.
+    /// Adds an example, unless the list is full or an existing example is identical up to the first
+    /// key.
     pub fn add_example(&mut self, example: String) {
         let is_alike = |other: &String| other.split('"').next() == example.split('"').next();
         if self.examples.len() < EXAMPLES && !self.examples.iter().any(is_alike) {

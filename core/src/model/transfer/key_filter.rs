@@ -1,26 +1,28 @@
-//! Which keys of an imported server or of RDB files are loaded, and into which database.
+//! Selects which keys to load from a server or RDB files, and their target database.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-/// `spec.restore.excludeKeys` and `spec.restore.sourceDatabases`. The default takes every key as it is.
+/// `spec.restore.excludeKeys` and `spec.restore.sourceDatabases`. The default loads every key into its
+/// original database.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct KeyFilter {
-    /// The patterns of the keys that are left out.
+    /// Glob patterns for the keys to exclude.
     pub excluded: Vec<String>,
-    /// The only databases that are loaded, all into database 0. If there are none, each keeps its number.
+    /// The source databases to merge into database 0. If empty, all databases are loaded and keep their
+    /// numbers.
     pub databases: BTreeSet<u64>,
 }
 
 impl KeyFilter {
-    /// Whether it takes every key as it is.
+    /// Whether the filter has no effect.
     pub fn takes_all(&self) -> bool {
         self.excluded.is_empty() && self.databases.is_empty()
     }
 
-    /// Returns the database into which this one is loaded; `None` if it is left out.
+    /// Returns the target for a source database, or `None` if it is excluded.
     pub fn target_of(&self, database: u64) -> Option<u64> {
         if self.databases.is_empty() {
             return Some(database);
@@ -28,7 +30,7 @@ impl KeyFilter {
         self.databases.contains(&database).then_some(0)
     }
 
-    /// Returns the database into which a key is loaded; `None` if it is left out.
+    /// Returns a key's target database, or `None` if the key is excluded.
     pub fn target_of_key(&self, database: u64, key: &[u8]) -> Option<u64> {
         if self.excluded.iter().any(|pattern| matches_pattern(pattern.as_bytes(), key)) {
             return None;
@@ -37,10 +39,11 @@ impl KeyFilter {
     }
 }
 
-/// Whether a name matches a pattern of `KEYS`: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a plain character.
-/// It takes at most the product of both lengths in steps.
+/// Whether `name` matches a `KEYS`-style glob pattern, with `*`, `?`, `[a-z]`, `[^a]` and `\` escapes.
+/// The worst-case time is proportional to the product of the two lengths.
 pub fn matches_pattern(mut pattern: &[u8], mut name: &[u8]) -> bool {
-    // The pattern after the last star, and the name after what that star has taken.
+    // The backtracking point: the pattern after the last `*`, and the part of the name that the `*` has
+    // not consumed.
     let mut last_star: Option<(&[u8], &[u8])> = None;
     while let [byte, rest_of_name @ ..] = name {
         if let [b'*', rest @ ..] = pattern {
@@ -56,7 +59,7 @@ pub fn matches_pattern(mut pattern: &[u8], mut name: &[u8]) -> bool {
     pattern.iter().all(|byte| *byte == b'*')
 }
 
-/// Returns the rest of a pattern whose first item matches this byte.
+/// If the pattern's first item matches `byte`, returns the rest of the pattern.
 fn after_match(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     match pattern {
         [] => None,
@@ -73,7 +76,7 @@ fn after_match(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     }
 }
 
-/// Returns whether a class has this byte, and the pattern after its closing bracket.
+/// Returns whether a character class contains `byte`, and the pattern after its closing bracket.
 fn read_class(mut class: &[u8], byte: u8) -> (bool, &[u8]) {
     let mut has_byte = false;
     loop {

@@ -1,5 +1,5 @@
-//! Transfers: backups, restores and imports. Each runs in a Pod of its own, which gets a [`Task`]
-//! and ends with a [`TransferResult`]. The operator never talks to a storage.
+//! Transfers: backups, restores and imports. Each runs in its own Pod, which receives a [`Task`] and
+//! returns a [`TransferResult`]. The operator itself never accesses the backup storage.
 
 pub mod catalog;
 mod division;

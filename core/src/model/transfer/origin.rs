@@ -1,4 +1,4 @@
-//! Where the present data of a cluster comes from, as far as the status knows.
+//! Where a cluster's current data came from, according to the status.
 
 use std::fmt;
 
@@ -6,52 +6,54 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{Fingerprint, Moment};
 
-/// The last events that have replaced or removed data. The default is a cluster without any.
+/// The most recent events that replaced or removed data. The default means that there were none.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Origin {
-    /// Changes with each loss and each restore.
+    /// A fingerprint that changes with every data loss or restore.
     pub mark: Fingerprint,
-    /// What has happened. A loss counts before a restore.
+    /// The kind of event. A loss takes precedence over a restore.
     pub cause: LineageCause,
-    /// When the last loss has happened.
+    /// The time of the last data loss.
     pub lost_at: Option<Moment>,
-    /// The newest backup that the status had at that time.
+    /// The newest backup in the status at the time of the loss.
     pub last_good: Option<String>,
-    /// The backup that was loaded last, completely or not.
+    /// The most recently restored backup, even if the restore was partial.
     pub source: Option<String>,
     /// The time up to which the journal of that backup was replayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replayed_until: Option<Moment>,
 }
 
-/// How a lineage has begun. Manifests have these names.
+/// The event that started a lineage. The variant names are stored in manifests.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub enum LineageCause {
     /// The cluster was created without data.
     #[default]
     StartedEmpty,
-    /// The cluster was created with all data of a backup or a server.
+    /// The cluster was created by a complete restore or import.
     Restored,
-    /// The cluster was created with a part of that data, or found no backup.
+    /// The cluster was created by a partial restore or import, or no backup was found.
     RestoreIncomplete,
-    /// A shard has lost all copies.
+    /// A shard lost all its copies.
     ShardLost,
-    /// A shard has lost its last writes.
+    /// A shard lost its most recent writes.
     WritesLost,
-    /// The operator has deleted all keys, as the spec asks.
+    /// The operator deleted all keys, as the spec requested.
     KeysPurged,
-    /// Nearly all keys of a shard were gone for no known reason, as after `FLUSHALL`.
+    /// Nearly all of a shard's keys disappeared for a reason unknown to the operator, such as
+    /// `FLUSHALL`.
     KeysVanished,
     /// The cluster was rewound to an earlier time.
     Rewound,
-    /// The release that has made the backup does not record a cause, or has recorded a new one.
+    /// The backup comes from an older release that recorded no cause, or from a newer release with an
+    /// unrecognized cause.
     #[serde(other)]
     Unknown,
 }
 
 impl LineageCause {
-    /// Returns the event as the words after "before" or "after".
+    /// Describes the event as a phrase that can follow "before" or "after".
     pub fn event(self) -> &'static str {
         match self {
             Self::StartedEmpty => "the cluster started without data",

@@ -1,4 +1,4 @@
-//! The Pods of transfers, reduced to what planning needs.
+//! Transfer Pods, reduced to what planning needs.
 
 use std::net::IpAddr;
 
@@ -12,25 +12,25 @@ use crate::model::ids::{PodUid, WorkerName};
 /// How long the journal Pod may be unresponsive before it counts as gone, in milliseconds.
 pub const SILENT_MS: u64 = 10_000;
 
-/// The Pods of a cluster's transfers. Their names are fixed, so that each exists only once.
+/// A cluster's transfer Pods. They have fixed names, which prevents duplicates.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Transfers {
     /// The Pod that makes or verifies a backup.
     pub backup: Option<TransferPod>,
     /// The Pod that loads closed shards.
     pub restore: Option<TransferPod>,
-    /// The Pods of the journal, in the order of [`Turn::ALL`].
+    /// The journal Pods, in [`Turn::ALL`] order.
     pub journals: [Option<TransferPod>; 2],
-    /// The last reply of the [active](Self::active_journal) one, while it runs.
+    /// The last reply from the [active](Self::active_journal) journal Pod, while it is running.
     pub contact: Option<JournalContact>,
 }
 
-/// What the Pod of the journal has said last.
+/// The journal Pod's last reply.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct JournalContact {
-    /// Its report; `None` if it has not replied to this process yet.
+    /// The report; `None` if the Pod has not replied to this process yet.
     pub report: Option<JournalReport>,
-    /// The milliseconds for which it has been asked in vain since.
+    /// How long requests have gone unanswered since then, in milliseconds.
     pub silent_ms: u64,
 }
 
@@ -51,7 +51,7 @@ impl Transfers {
         }
     }
 
-    /// Returns the Pod of the journal that is meant to stay: it has neither ended nor been deleted.
+    /// Returns the journal Pod that has not exited and is not terminating.
     pub fn active_journal(&self) -> Option<(Turn, &TransferPod)> {
         let mut all =
             Turn::ALL.into_iter().filter_map(|turn| Some((turn, self.of(TransferKind::Journal(turn))?)));
@@ -63,7 +63,7 @@ impl Transfers {
         self.backup.iter().chain(&self.restore).chain(self.journals.iter().flatten())
     }
 
-    /// Whether a backup may fork nodes and pause writers now.
+    /// Whether a backup is running that may fork nodes and pause writes.
     pub fn is_backing_up(&self) -> bool {
         self.backup
             .as_ref()
@@ -71,55 +71,55 @@ impl Transfers {
     }
 }
 
-/// The Pod of a transfer.
+/// A transfer Pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransferPod {
-    /// Its UID.
+    /// The Pod UID.
     pub uid: PodUid,
-    /// Its task; `None` if that cannot be read.
+    /// The Pod's task; `None` if it cannot be parsed.
     pub task: Option<Task>,
-    /// Whether it is told to follow the source of an import.
+    /// Whether the Pod has been told to keep following its import source.
     pub follow: Follow,
-    /// The worker that it is assigned to.
+    /// The worker that the Pod is scheduled on.
     pub worker: Option<WorkerName>,
-    /// Its address.
+    /// The Pod IP.
     pub ip: Option<IpAddr>,
     /// Whether `deletionTimestamp` is set.
     pub terminating: bool,
-    /// Stage of its life cycle.
+    /// The lifecycle state.
     pub state: TransferState,
 }
 
 impl TransferPod {
-    /// Whether it only reads a backup, and leaves the nodes alone.
+    /// Whether the Pod only verifies a backup, without touching the nodes.
     pub fn is_verification(&self) -> bool {
         self.task.as_ref().is_some_and(|task| matches!(task.work, Work::Verify { .. }))
     }
 
-    /// Whether it checks a rewind, which does not change the nodes either.
+    /// Whether the Pod only checks a rewind, without changing the nodes.
     pub fn is_rewind_check(&self) -> bool {
         self.task.as_ref().is_some_and(|task| matches!(task.work, Work::CheckRewind { .. }))
     }
 
-    /// Whether it was started to follow a source and to check the cutover. The Pods of earlier releases
-    /// follow without checks.
+    /// Whether the Pod follows a source and runs cutover checks. Pods from earlier releases do not run
+    /// the checks.
     pub fn checks_cut_over(&self) -> bool {
         self.task.as_ref().is_some_and(|task| task.following.is_some())
     }
 
-    /// Returns its result if it has ended.
+    /// Returns the result if the Pod has finished.
     pub fn result(&self) -> Option<&TransferResult> {
         if let TransferState::Ended(result) = &self.state { Some(result) } else { None }
     }
 }
 
-/// Stage of the life cycle of a transfer.
+/// A transfer's lifecycle state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TransferState {
-    /// It has not started. Has what prevents that, if Kubernetes reports something.
+    /// Not started yet. Contains the reason, if Kubernetes reports one.
     Pending(Option<String>),
-    /// It runs. Has its last known progress.
+    /// Running, with the last known progress.
     Running(TransferProgress),
-    /// It has ended.
+    /// Finished, with the result.
     Ended(TransferResult),
 }

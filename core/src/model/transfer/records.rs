@@ -1,4 +1,4 @@
-//! What the status records about transfers for later passes.
+//! Transfer state that is recorded in the status for later reconciliations.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ const FIRST_DELAY_MS: i64 = 10_000;
 /// Longest delay after a failed run, in milliseconds.
 const LONGEST_DELAY_MS: i64 = 600_000;
 
-/// The last run of a transfer that has ended.
+/// A transfer's last finished run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LastRun {
     /// The UID of its Pod, which may be deleted once this is recorded.
@@ -23,92 +23,95 @@ pub struct LastRun {
     pub ended: Moment,
     /// How many runs have failed in a row; 0 after a success.
     pub failures: u32,
-    /// The generation of the spec that it was started for.
+    /// The spec generation that the run was started for.
     pub generation: i64,
 }
 
 impl LastRun {
-    /// Returns when a failed run is repeated; `None` after a success. A new spec is tried at once.
+    /// Returns when to retry a failed run, or `None` after a success. A spec change triggers an
+    /// immediate retry.
     pub fn repeated_at(&self, generation: i64) -> Option<Moment> {
         let delay = doubled_delay(FIRST_DELAY_MS, self.failures.checked_sub(1)?, LONGEST_DELAY_MS);
         Some(self.ended.plus_ms(if generation == self.generation { delay } else { 0 }))
     }
 
-    /// Returns when a failed run is repeated even if its remedy is still on the way.
+    /// Returns the deadline for retrying a failed run, even if the fix for the failure is still in
+    /// progress.
     pub fn repeated_at_the_latest(&self) -> Option<Moment> {
         (self.failures > 0).then(|| self.ended.plus_ms(LONGEST_DELAY_MS))
     }
 }
 
-/// What the last backup that has ended was started for.
+/// The trigger and outcome of the last finished backup.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct BackupRecord {
-    /// Identifies its storage.
+    /// The storage's fingerprint.
     pub storage: Fingerprint,
     /// The value of the annotation that requests a backup.
     pub request: Option<String>,
-    /// When it was started. It stands for all earlier times of the schedule.
+    /// The start time. The backup satisfies all scheduled times up to this point.
     pub started: Moment,
-    /// How it has ended.
+    /// The outcome.
     pub run: LastRun,
-    /// The names of the backups that were held after the last successful one.
+    /// The names of the held backups, as of the last successful backup.
     pub held: BTreeSet<String>,
-    /// The name of the last successful one.
+    /// The name of the last successful backup.
     pub newest: Option<String>,
 }
 
-/// What the status has of the journal.
+/// The journal's state as recorded in the status.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct JournalRecord {
-    /// The last Pod that has failed, unless another has worked since.
+    /// The last failed run. Cleared once another Pod works.
     pub run: Option<LastRun>,
-    /// The last time that could be restored.
+    /// The latest restorable time.
     pub stored_until: Option<Moment>,
     /// The last segment that is known to be stored.
     pub last_segment: Option<SegmentId>,
 }
 
-/// The last storage that had all the data.
+/// The last storage that held a complete copy of the data.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RefillSource {
-    /// Its settings, which the spec may no longer have.
+    /// The storage settings, which may since have been removed from the spec.
     pub storage: Storage,
     /// The name of its newest backup.
     pub backup: String,
 }
 
-/// The last verification of a backup that has ended.
+/// The last finished backup verification.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VerificationRecord {
-    /// The value of the annotation that has requested it.
+    /// The annotation value that requested the verification.
     pub request: String,
-    /// How it has ended.
+    /// The outcome.
     pub run: LastRun,
 }
 
 /// The shards that are closed to users until they are loaded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RestoreRecord {
-    /// Why they are loaded.
+    /// Why the shards are being loaded.
     pub reason: RestoreReason,
-    /// The shards. In a new cluster all are closed, also those that the spec adds meanwhile.
+    /// The closed shards. In a new cluster, all shards are closed, including any added during the
+    /// restore.
     pub shards: BTreeSet<Shard>,
-    /// The last run that has ended.
+    /// The last finished run.
     pub run: Option<LastRun>,
-    /// Why that run has failed.
+    /// Why the last run failed.
     pub error: Option<String>,
-    /// The slots that the shards are to have, if that run has asked for a layout. Otherwise empty.
+    /// The slot layout that the last run requested; empty if there was no request.
     pub layout: Layout,
-    /// What an import has found so far; `None` unless one has begun to follow its source.
+    /// The import's findings so far; `None` unless an import has started following its source.
     pub findings: Option<Findings>,
 }
 
-/// Why shards are loaded.
+/// Why shards are being loaded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RestoreReason {
     /// The cluster is new, and has `spec.restore`.
     Create,
-    /// They have lost all copies, or the cluster is being rewound.
+    /// The shards lost all their copies, or the cluster is being rewound.
     ShardLost,
 }
 

@@ -1,4 +1,4 @@
-//! How a transfer has ended, as its Pod tells the operator in JSON.
+//! The result of a transfer, which its Pod reports to the operator as JSON.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,36 +6,37 @@ use super::division::Division;
 use super::origin::LineageCause;
 use crate::model::ids::{Fingerprint, Moment};
 
-/// The bytes of a termination message that the kubelet keeps.
+/// The kubelet's size limit for a termination message, in bytes.
 const LONGEST_MESSAGE: usize = 4096;
-/// The bytes of a sentence in it.
+/// The maximum size of each text field in the result, in bytes.
 const LONGEST_SENTENCE: usize = 900;
-/// The bytes of the sentence of a failure, which may list keys. Its quotes take two bytes each in JSON.
+/// The maximum size of a failure message, in bytes. It may list quoted keys, and each quote takes two
+/// bytes in JSON.
 const LONGEST_FAILURE: usize = 2000;
 
-/// How a transfer has ended: the termination message of its container.
+/// The result of a transfer, stored in its container's termination message.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum TransferResult {
     /// The backup is complete.
     BackedUp(BackedUp),
-    /// A backup was read to its end, or up to a damage.
+    /// A backup was read to the end, or until corruption was found.
     Verified(Verified),
     /// A rewind can go ahead, or the reason why not.
     RewindChecked(Result<(), String>),
     /// The data is loaded.
     Loaded(Loaded),
-    /// The shards are empty, and are to be loaded after the slots of the task are divided like this.
+    /// The shards are still empty. The task's slots must be redistributed like this before the data can
+    /// be loaded.
     NeedsLayout(Division),
-    /// The Pod of the journal has stored what it had, and has ended as it was asked to.
+    /// The journal Pod stored its buffered writes and shut down on request.
     Stopped,
-    /// It has failed, as the sentence says.
+    /// The transfer failed with this error.
     Failed(String),
 }
 
 impl TransferResult {
-    /// Returns the termination message. Sentences and lists are cut, so that the kubelet keeps all of
-    /// it.
+    /// Serializes the result, truncating text and lists to fit the termination message size limit.
     pub fn into_message(mut self) -> String {
         let longest = if matches!(self, Self::Failed(_)) { LONGEST_FAILURE } else { LONGEST_SENTENCE };
         for sentence in self.sentences() {
@@ -66,15 +67,15 @@ impl TransferResult {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct BackedUp {
-    /// The newest backups in the directory, this one first.
+    /// The newest backups in the directory, starting with this backup.
     pub recent: Vec<BackupEntry>,
     /// Why old backups could not be deleted.
     pub warning: Option<String>,
     /// The lineage of this backup.
     pub lineage: String,
-    /// The last backups of the other lineages, the newest first.
+    /// The last backup of each other lineage, newest first.
     pub held: Vec<HeldBackup>,
-    /// What else is wrong in the directory, as sentences.
+    /// Messages about other problems in the directory.
     pub findings: Vec<String>,
 }
 
@@ -95,88 +96,89 @@ impl BackedUp {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupEntry {
-    /// The name of its directory.
+    /// The backup's directory name.
     pub name: String,
-    /// When it was complete.
+    /// The completion time.
     pub finished_at: Moment,
-    /// The number of its keys.
+    /// The number of keys.
     pub keys: u64,
-    /// Its size in the storage.
+    /// The stored size, in bytes.
     pub bytes: u64,
-    /// `NAMESPACE/NAME` of the cluster that has made it, unless the cluster of the task has that name.
+    /// The source cluster as `NAMESPACE/NAME`, if it differs from the task's cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
 }
 
-/// The last backup of a lineage that no cluster has continued and no person has released.
+/// The last backup of a lineage that has been neither continued by a restore nor released by the user.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HeldBackup {
     /// The backup.
     pub backup: BackupEntry,
-    /// Why later backups do not replace it.
+    /// Why later backups do not supersede it.
     pub reason: HoldReason,
 }
 
-/// Why the later backups in a directory do not replace an earlier one.
+/// Why a backup is not superseded by later backups in the same directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum HoldReason {
-    /// The next lineage has begun like this.
+    /// The backup predates this event, which started a new lineage.
     Before(LineageCause),
-    /// Another cluster has made it, which shares the directory.
+    /// The backup belongs to another cluster that shares the directory.
     OtherCluster,
 }
 
-/// A backup that was read to check it.
+/// The result of verifying a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Verified {
-    /// Its name.
+    /// The backup name.
     pub name: String,
-    /// The number of its keys.
+    /// The number of keys.
     pub keys: u64,
-    /// What is wrong with it; `None` if it is intact.
+    /// A description of the corruption; `None` if the backup is intact.
     pub damage: Option<String>,
-    /// The number of the segments after it, and the time that they reach, if it has a journal.
+    /// The number of journal segments after the backup and the latest time that they cover, if there is
+    /// a journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<(u64, Moment)>,
 }
 
-/// A restore or import that has ended.
+/// The result of a restore or import.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Loaded {
     /// The name of the backup or the address of the server; empty if there was no backup.
     pub source: String,
-    /// The number of keys that the shards have.
+    /// The number of keys in the loaded shards.
     pub keys: u64,
     /// The primaries that have the data; see [`fingerprint_of_owners`](super::fingerprint_of_owners).
     pub owners: Fingerprint,
-    /// Why the shards may have other keys than users expect.
+    /// Why the loaded data may differ from what the user expects.
     pub warning: Option<String>,
-    /// Whether the shards have all data of the source.
+    /// Whether all of the source's data was loaded.
     pub is_complete: bool,
-    /// `NAMESPACE/NAME` of the cluster that has made the backup, unless this one has that name.
+    /// The backup's source cluster as `NAMESPACE/NAME`, if it differs from this cluster.
     pub cluster: Option<String>,
     /// The time up to which a journal was replayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replayed_until: Option<Moment>,
-    /// The keys of the snapshots that the spec has left out.
+    /// The number of snapshot keys that the spec excluded.
     pub excluded_keys: u64,
-    /// What the cutover of an import has compared, and with what result.
+    /// A summary of the data comparison at an import's cutover.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub comparison: Option<String>,
 }
 
 impl Loaded {
-    /// Adds a sentence to the warning.
+    /// Appends a warning.
     pub fn warn(&mut self, sentence: &str) {
         let before = self.warning.take().map(|before| format!("{before}; ")).unwrap_or_default();
         self.warning = Some(before + sentence);
     }
 
-    /// Adds a sentence that says which data the shards may lack.
+    /// Marks the load as incomplete, with a warning about the data that may be missing.
     pub fn mark_incomplete(&mut self, sentence: &str) {
         self.warn(sentence);
         self.is_complete = false;

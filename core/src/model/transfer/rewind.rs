@@ -11,9 +11,9 @@ use crate::model::ids::Moment;
 /// The value of the `valkey.io/rewind` annotation: `UID NUMBER TIME`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RewindRequest {
-    /// The UID of the `ValkeyCluster` that it is meant for.
+    /// The UID of the target `ValkeyCluster`.
     pub uid: String,
-    /// A positive number that is higher than that of any earlier request.
+    /// A positive sequence number, which must increase with each request.
     pub number: i64,
     /// The time to go back to.
     pub to: Moment,
@@ -35,7 +35,7 @@ impl FromStr for RewindRequest {
     }
 }
 
-/// Tools that read JSON numbers as floating point keep this many digits.
+/// The maximum request number. Tools that parse JSON numbers as floats preserve only 15 digits.
 const HIGHEST_NUMBER: i64 = 999_999_999_999_999;
 
 impl fmt::Display for RewindRequest {
@@ -51,18 +51,18 @@ impl Moment {
     }
 }
 
-/// The last request that the operator has taken up.
+/// The last request that the operator started processing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RewindRecord {
     /// The request.
     pub request: RewindRequest,
-    /// How far it is.
+    /// The current phase.
     pub phase: RewindPhase,
     /// When the record last changed, in whole seconds.
     pub since: Moment,
-    /// The time that restores the writes which the last rewind discarded.
+    /// The time to rewind to in order to undo the last rewind.
     pub undo_to: Option<Moment>,
-    /// The time that shards are loaded with, until the rewound data has a backup of its own.
+    /// The point in time that refills restore, until the rewound data has its own backup.
     pub refill_to: Option<Moment>,
 }
 
@@ -71,13 +71,13 @@ pub struct RewindRecord {
 pub enum RewindPhase {
     /// A Pod reads the backups while the cluster serves clients.
     Checking,
-    /// Clients lose access to the keys. Once they all have, this holds the offset of each replication stream, which
-    /// the journal must store.
+    /// Clients are being locked out. Once that is done, this holds each replication stream's final
+    /// offset, which the journal must reach.
     Closing(BTreeMap<String, u64>),
     /// All shards are emptied and refilled. This is the first phase that changes data.
     Loading,
-    /// The shards have the data of that time.
+    /// The shards have been restored to the requested time.
     Done,
-    /// It ended without changing any data, for this reason.
+    /// The rewind was rejected for this reason, and no data was changed.
     Refused(String),
 }

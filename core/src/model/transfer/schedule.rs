@@ -1,8 +1,8 @@
-//! The times of a schedule. Every schedule of a Kubernetes `CronJob` has the same times here.
+//! Evaluates backup schedules. Any valid Kubernetes `CronJob` schedule fires at the same times here.
 //!
-//! The library `croner` finds the times. Its dialect differs from that of Kubernetes
-//! (`robfig/cron` 3.0), so each field that Kubernetes accepts is first rewritten as a plain list.
-//! Other fields stay as they are, since `croner` also knows `L`, `W`, `#` and 7 for Sunday.
+//! The `croner` crate computes the times. Its dialect differs from the Kubernetes dialect
+//! (`robfig/cron` 3.0), so each field that Kubernetes accepts is first expanded into a plain list.
+//! Other fields are passed through, since `croner` also supports `L`, `W`, `#` and 7 for Sunday.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use jiff::SignedDuration;
 use crate::model::advice::Advice;
 use crate::model::ids::Moment;
 
-/// The values of one field, and the names of the first ones.
+/// A cron field's value range, with optional names for the values starting at `first`.
 struct Field {
     first: usize,
     last: usize,
@@ -33,11 +33,11 @@ const FIELDS: [Field; 5] = [
     Field { first: 0, last: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] },
 ];
 
-/// Returns the first time of a schedule after this moment, in UTC. `@every` counts from the moment.
+/// Returns the next scheduled time after `after`, evaluated in UTC. `@every` intervals start at
+/// `after`.
 ///
 /// # Errors
-/// If the schedule is not a cron expression with five fields, or has no such
-/// time.
+/// If the schedule is not a five-field cron expression, or never fires.
 pub fn next_scheduled(schedule: &str, after: Moment) -> Result<Moment, Advice> {
     let next = match schedule.strip_prefix("@every ") {
         Some(interval) => interval_ms(interval).map(|ms| after.plus_ms(ms)),
@@ -51,7 +51,8 @@ pub fn next_scheduled(schedule: &str, after: Moment) -> Result<Moment, Advice> {
     })
 }
 
-/// Parses an interval such as `1h30m`. Like Kubernetes, it counts whole seconds, and at least one.
+/// Parses an interval such as `1h30m`. As in Kubernetes, it is truncated to whole seconds, with a
+/// minimum of one second.
 fn interval_ms(text: &str) -> Result<i64, String> {
     let interval: SignedDuration =
         text.parse().map_err(|_| "the interval must be a duration such as 1h30m")?;
@@ -75,10 +76,11 @@ fn with_plain_lists(schedule: &str) -> String {
 }
 
 impl Field {
-    /// Returns `*` or a list of numbers; `None` if Kubernetes would refuse the text.
+    /// Expands a field into `*` or a list of numbers. Returns `None` if Kubernetes would reject the
+    /// field.
     ///
-    /// The two differ even if the list has all values: unless the day or the weekday is `*`, it is
-    /// enough that one of them matches.
+    /// `*` is not equivalent to a list of all values: if neither the day nor the weekday is `*`, the
+    /// schedule fires when either matches.
     fn plain_list(&self, text: &str) -> Option<String> {
         let (mut values, mut has_star) = (BTreeSet::new(), false);
         for item in text.split(',').filter(|item| !item.is_empty()) {
@@ -142,7 +144,7 @@ mod tests {
             ("@every 1h30m", "01 01:30, 01 03:00, 01 04:30"),
             ("@every 0.5h", "01 00:30, 01 01:00, 01 01:30"),
             ("@midnight", "02 00:00, 03 00:00, 04 00:00"),
-            // Kubernetes refuses these, and earlier releases have accepted them.
+            // Kubernetes rejects these, but earlier operator releases accepted them.
             ("0 0 * * 7", "04 00:00, 11 00:00, 18 00:00"),
             ("0 0 L * *", "31 00:00, 28 00:00, 31 00:00"),
         ] {

@@ -1,4 +1,5 @@
-//! What the spec says about backups and restores. It names Secrets, and never has their contents.
+//! Backup and restore settings from the spec. They reference Secrets by name and never hold their
+//! contents.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,7 +12,7 @@ use super::key_filter::KeyFilter;
 use super::storage::{SecretNeed, SecretUse, Storage, secret_keys};
 use crate::model::ids::Moment;
 
-/// The name that stands for the newest backup.
+/// The alias for the newest backup.
 pub const LATEST: &str = "latest";
 
 /// `spec.backup`.
@@ -19,15 +20,16 @@ pub const LATEST: &str = "latest";
 pub struct BackupSettings {
     /// Where backups are kept.
     pub storage: Storage,
-    /// A cron expression in UTC. It may be invalid: that must not stop the repairs of a cluster.
+    /// A cron expression in UTC. It may be invalid, because a bad schedule must not block cluster
+    /// repairs.
     pub schedule: Option<String>,
-    /// Which backups stay.
+    /// The retention policy.
     pub keep: Retention,
-    /// What the shards of a backup have in common.
+    /// Whether all shards are captured at the same point in time.
     pub consistency: Consistency,
     /// Whether a shard that has lost all copies is loaded from the newest backup.
     pub refills: bool,
-    /// The milliseconds between two segments of the journal; `None` without `spec.backup.continuous`.
+    /// The journal's segment interval in milliseconds; `None` without `spec.backup.continuous`.
     pub journal_interval_ms: Option<u32>,
     /// The Pod that makes a backup or refills a shard.
     pub pod: PodSettings,
@@ -38,24 +40,25 @@ pub struct BackupSettings {
 pub struct RestoreSettings {
     /// A [`Work::Restore`], a [`Work::LoadFiles`] or a [`Work::Import`].
     pub work: Work,
-    /// Whether an import goes on applying the writes of its source.
+    /// Whether an import keeps applying its source's writes.
     pub follow: Follow,
     /// The Pod that loads the data.
     pub pod: PodSettings,
 }
 
-/// The Pods that a cluster can have besides its members.
+/// The kinds of transfer Pods.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TransferKind {
-    /// It makes a backup, or verifies one.
+    /// Creates or verifies a backup.
     Backup,
-    /// It loads data into closed shards, from a backup, from RDB files or from a server.
+    /// Loads data into closed shards from a backup, RDB files or a server.
     Restore,
-    /// It records the journal.
+    /// Records the journal.
     Journal(Turn),
 }
 
-/// The Pods of the journal take turns with two names, because each runs until the next has taken over.
+/// Journal Pods alternate between two names, because each Pod keeps running until its successor has
+/// taken over.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Turn {
     /// The first name.
@@ -70,7 +73,7 @@ impl Turn {
 }
 
 impl TransferKind {
-    /// Returns the word in the labels of the Pod.
+    /// Returns the value of the Pod's component label.
     pub fn component(self) -> &'static str {
         match self {
             Self::Backup => "backup",
@@ -81,7 +84,7 @@ impl TransferKind {
 }
 
 impl fmt::Display for TransferKind {
-    /// Writes the end of the name of the Pod.
+    /// Writes the Pod name suffix.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Backup | Self::Restore => self.component(),
@@ -95,34 +98,35 @@ impl fmt::Display for TransferKind {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Work {
-    /// Writes a backup, and deletes those that are not kept.
+    /// Writes a backup and deletes expired backups.
     Backup {
-        /// Where to.
+        /// The destination.
         storage: Storage,
-        /// Which backups stay.
+        /// The retention policy.
         keep: Retention,
-        /// What its shards have in common.
+        /// Whether all shards are captured at the same point in time.
         consistency: Consistency,
     },
-    /// Reads a whole backup, and changes nothing.
+    /// Verifies a backup by reading all of it.
     Verify {
-        /// Where it is.
+        /// Where the backup is stored.
         storage: Storage,
-        /// Its name, or [`LATEST`] for the newest one in the directory.
+        /// The backup name, or [`LATEST`] for the newest backup in the directory.
         name: String,
     },
-    /// Checks that a time can be restored into the running shards, and their current data afterwards. Changes nothing.
+    /// Checks that the running shards can be rewound to a point in time, and that the rewind could be
+    /// undone. Changes nothing.
     CheckRewind {
         /// Where the backups are.
         storage: Storage,
-        /// The time.
+        /// The time to rewind to.
         to: Moment,
     },
     /// Loads a backup.
     Restore {
-        /// Where from.
+        /// Where the backup is stored.
         storage: Storage,
-        /// Which one.
+        /// Which backup to load.
         choice: BackupChoice,
         /// Whether the shards open empty if there is no such backup.
         may_be_missing: bool,
@@ -133,9 +137,9 @@ pub enum Work {
     Import(Server),
     /// Records the replication streams until another Pod takes over.
     Journal {
-        /// Where to.
+        /// The destination.
         storage: Storage,
-        /// The milliseconds between two segments.
+        /// The segment interval, in milliseconds.
         interval_ms: u32,
         /// Which name the Pod has.
         turn: Turn,
@@ -143,7 +147,7 @@ pub enum Work {
 }
 
 impl Work {
-    /// Returns the Pod that does it.
+    /// Returns the kind of Pod that does this work.
     pub fn kind(&self) -> TransferKind {
         match self {
             Self::Backup { .. } | Self::Verify { .. } | Self::CheckRewind { .. } => TransferKind::Backup,
@@ -152,7 +156,7 @@ impl Work {
         }
     }
 
-    /// Returns the Secrets that its Pod mounts.
+    /// Returns the Secrets that the Pod mounts.
     pub fn secrets(&self) -> Vec<SecretNeed<'_>> {
         match self {
             Self::Import(server) => server.secrets(),
@@ -174,7 +178,7 @@ impl Work {
     }
 }
 
-/// What users can set on the Pod of a transfer.
+/// User-configurable settings for a transfer Pod.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
 pub struct PodSettings {
     /// Its `ServiceAccount`; `None` means `default`, without a token.
@@ -183,34 +187,34 @@ pub struct PodSettings {
     pub resources: Option<ResourceRequirements>,
 }
 
-/// Which backups stay. One is deleted when it is beyond both limits, unless it is pinned or held.
+/// The retention policy. A backup is deleted once it exceeds both limits, unless it is pinned or held.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Retention {
-    /// The number of the newest backups; at least 1.
+    /// How many recent backups to keep; at least 1.
     pub last: u32,
-    /// The age in days up to which all stay.
+    /// Backups up to this many days old are always kept.
     pub days: u32,
     /// The names of backups that are never deleted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub pinned: BTreeSet<String>,
-    /// The names of held backups that a person has released.
+    /// The names of held backups that the user has released.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub released: BTreeSet<String>,
 }
 
 impl Retention {
-    /// Returns these limits, without a pinned or released backup.
+    /// Creates a policy with no pinned or released backups.
     pub fn new(last: u32, days: u32) -> Self {
         Self { last, days, pinned: BTreeSet::new(), released: BTreeSet::new() }
     }
 }
 
-/// What the shards of a backup have in common.
+/// A backup's point-in-time consistency.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Consistency {
-    /// Each shard is of a moment of its own.
+    /// Each shard is captured at its own point in time.
     Shard,
-    /// All shards are of one moment.
+    /// All shards are captured at the same point in time.
     Cluster,
 }
 
@@ -218,48 +222,51 @@ pub enum Consistency {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum BackupChoice {
-    /// The one of this name.
+    /// The backup with this name.
     Named(String),
-    /// The newest one, if there is no doubt about it and a cluster of this name has made it.
+    /// The newest backup, provided that it is unambiguous and comes from a cluster with the same name.
     Latest,
-    /// Like `Latest`, in a directory that the spec names only to read it. Any cluster may have made it.
+    /// Like `Latest`, but accepts a backup from any cluster. Used when the spec names the directory
+    /// only as a restore source.
     LatestOfAny,
-    /// The newest intact one of this very cluster, or else the one that it was restored from.
+    /// This cluster's newest intact backup (matched by UID), falling back to the backup that it was
+    /// restored from.
     LatestOwn,
-    /// The state at a time, from a backup among those that the other choice allows, and from its journal.
+    /// A point-in-time restore, using the journal and any backup that the inner choice allows.
     At(Moment, Box<BackupChoice>),
 }
 
-/// The RDB files that are loaded.
+/// The RDB files to load.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RdbFiles {
-    /// Their directory. Its path is empty for the top of the bucket or volume.
+    /// The directory that holds the files. An empty path means the root of the bucket or volume.
     pub storage: Storage,
-    /// Their names in it. The part after the last slash is a pattern.
+    /// File paths within the directory. The last path component is a glob pattern.
     pub patterns: Vec<String>,
     /// Which keys are loaded.
     pub filter: KeyFilter,
 }
 
-/// A server that is imported: a standalone one, any node of a cluster, or a Sentinel.
+/// The source of an import: a standalone server, any node in a cluster, or a Sentinel.
 ///
-/// A running import begins again if this changes, so a new field is left out of the JSON while it has its default.
+/// A running import restarts if this struct's JSON changes, so new fields must be omitted when they
+/// have their default value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Server {
     /// `HOST:PORT`.
     pub address: String,
-    /// The Secret with the login.
+    /// The Secret with the credentials.
     pub secret: Option<String>,
-    /// Whether it expects TLS.
+    /// Whether the server expects TLS.
     pub tls: bool,
     /// The Secret with its CA; `None` means the public CAs.
     pub ca_secret: Option<String>,
     /// The name under which a Sentinel monitors the primary; `None` if it monitors only one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub master_name: Option<String>,
-    /// Other names of the command `PSYNC`.
+    /// Alternative names for `PSYNC`, for servers that have renamed it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub psync_commands: Vec<String>,
     /// Which keys are loaded.

@@ -4,17 +4,17 @@ use super::{Backup, Catalog};
 use crate::model::ids::ClusterKey;
 use crate::model::transfer::origin::{LineageCause, Origin};
 
-/// How many backups a sentence names.
+/// The maximum number of backups listed in an error message.
 const NAMED: usize = 4;
-/// What a user does when `latest` has stopped.
+/// The suggested fix when `latest` cannot be resolved.
 const NAME_ONE: &str = "set spec.restore.backup.name to the backup that you want";
 
 impl Catalog {
-    /// Returns the backup that `latest` stands for; `None` if the directory has none. Unless
-    /// `may_be_foreign`, a cluster with the name of this one must have made it.
+    /// Resolves `latest`, returning `None` if the directory has no backups. Unless `may_be_foreign` is
+    /// set, the backup must come from a cluster with the same namespace and name.
     ///
     /// # Errors
-    /// A sentence with the candidates, if a person has to choose.
+    /// Fails with a list of candidates if the user has to choose.
     pub fn latest(&self, cluster: &ClusterKey, may_be_foreign: bool) -> Result<Option<&Backup>, String> {
         let mut candidates = self.open_ends();
         if candidates.is_empty() {
@@ -59,8 +59,8 @@ impl Catalog {
         texts.join(", ")
     }
 
-    /// Returns a warning if the directory has newer backups of the same cluster than the one that a spec
-    /// names. The name may have stayed in the manifest since an earlier disaster.
+    /// Returns a warning if the same cluster has newer backups than the backup named in the spec. The
+    /// name may be left over from an earlier recovery.
     pub fn passed_over(&self, chosen: &Backup) -> Option<String> {
         let mut later = self.newest_first().take_while(|backup| backup.name != chosen.name);
         let newest = &later.find(|backup| backup.has_name_of(&chosen.cluster))?.name;
@@ -70,8 +70,8 @@ impl Catalog {
         ))
     }
 
-    /// Returns the backups from which a lost shard of this cluster can be refilled, the best first: its
-    /// own, and then the one that it was restored from with the earlier ones of that lineage.
+    /// Returns the backups that can refill a lost shard, best first: the cluster's own backups, then
+    /// the backup that it was restored from, then older backups in that lineage.
     pub fn refill_candidates(&self, cluster: &ClusterKey, origin: &Origin) -> Vec<&Backup> {
         let mut candidates: Vec<&Backup> =
             self.newest_first().filter(|backup| backup.is_made_by(cluster)).collect();
@@ -84,8 +84,8 @@ impl Catalog {
     }
 }
 
-/// Whether a backup of which only the name is known may be newer than this one, or from before a loss
-/// with which its lineage has begun.
+/// Whether an unreadable backup, judging by its name alone, may be newer than `newest` or predate the
+/// data loss that started the lineage of `newest`.
 fn may_be_better(name: &str, newest: &Backup) -> bool {
     let may_follow_loss = !matches!(newest.lineage.cause, LineageCause::Restored | LineageCause::Unknown);
     name > newest.name.as_str() || (may_follow_loss && name < newest.lineage.id.as_str())

@@ -1,16 +1,16 @@
-//! Joins the backups of a cluster with its journal.
+//! Combines a cluster's backups with its journal to find the restorable time windows.
 
 use super::{Backup, Catalog};
 use crate::model::ids::ClusterKey;
 use crate::model::transfer::journal::{Bookmark, NeededSegments, Span, Timeline};
 
 impl Backup {
-    /// Whether the journal has asked for it, between the backups of a schedule.
+    /// Whether the journal requested this backup outside the schedule.
     pub fn is_extra(&self) -> bool {
         self.journal.as_ref().is_some_and(|start| start.is_extra)
     }
 
-    /// Returns the times that can be restored from it.
+    /// Returns the time window that can be restored from this backup.
     pub fn window(&self, timeline: &Timeline, needed: &NeededSegments) -> Option<Span> {
         let start = self.journal.as_ref()?;
         let deleted_from = needed.end_after(&start.bookmark.segment).map(|trim| trim.at);
@@ -19,18 +19,19 @@ impl Backup {
 }
 
 impl Catalog {
-    /// Returns the backups of this very cluster, the newest first.
+    /// Returns the backups made by the cluster with this UID, newest first.
     pub fn made_by<'a>(&'a self, cluster: &ClusterKey) -> impl Iterator<Item = &'a Backup> {
         self.newest_first().filter(|backup| backup.is_made_by(cluster))
     }
 
-    /// Returns the segments that the backups of a cluster need, given the trims of its journal.
+    /// Returns the segments that a cluster's backups need, given the points at which its journal was
+    /// trimmed.
     pub fn needed_segments(&self, cluster: &ClusterKey, trims: Vec<Bookmark>) -> NeededSegments {
         let starts = self.made_by(cluster).filter_map(|backup| backup.journal.as_ref());
         NeededSegments { starts: starts.map(|start| start.bookmark.segment.clone()).collect(), trims }
     }
 
-    /// Returns the times that the backups and the journal of a cluster can restore, the oldest first.
+    /// Returns a cluster's restorable time windows, oldest first.
     pub fn windows(&self, cluster: &ClusterKey, timeline: &Timeline, needed: &NeededSegments) -> Vec<Span> {
         Span::union(self.made_by(cluster).filter_map(|backup| backup.window(timeline, needed)))
     }

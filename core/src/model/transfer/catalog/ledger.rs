@@ -1,5 +1,5 @@
-//! What manifests record about lineages. docs/reference/backup-format.md describes these fields, and
-//! later releases read them.
+//! Lineage metadata in backup manifests. Later releases must be able to read these fields; see
+//! docs/reference/backup-format.md.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 use crate::model::ids::Fingerprint;
 use crate::model::transfer::origin::LineageCause;
 
-/// The history of data that a backup belongs to, and its place in the directory.
+/// A backup's lineage and its sequence number in the directory.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Lineage {
     /// The name of the first backup of the lineage.
     pub id: String,
-    /// How the lineage has begun.
+    /// The event that started the lineage.
     pub cause: LineageCause,
-    /// The mark of the [`Origin`](crate::model::transfer::Origin) of the data.
+    /// The fingerprint of the data's [`Origin`](crate::model::transfer::Origin).
     pub origin: Fingerprint,
-    /// One more than the highest number in the directory at the time. Unlike a name, it does not depend on
-    /// a clock.
+    /// One more than the highest sequence number in the directory when the backup was made. Unlike the
+    /// backup name, it does not depend on a clock.
     pub sequence: u64,
     /// The sequence number of the first backup of the same cluster, which may have expired.
     #[serde(default)]
@@ -27,7 +27,7 @@ pub struct Lineage {
 }
 
 impl Default for Lineage {
-    /// Returns what stands for the lineage of a manifest without one.
+    /// Returns the placeholder for manifests that record no lineage.
     fn default() -> Self {
         Self {
             id: String::new(),
@@ -39,42 +39,43 @@ impl Default for Lineage {
     }
 }
 
-/// The place of a backup in its directory. Later ones are greater.
+/// A backup's chronological sort key within its directory.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Position {
-    /// Its sequence number.
+    /// The sequence number.
     pub sequence: u64,
-    /// Its name.
+    /// The backup name.
     pub name: String,
 }
 
-/// The complete restore of a backup by a cluster of the same name.
+/// Records that a backup was fully restored into a new cluster with the same name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Continuation {
     /// The backup that was restored.
     pub from: Position,
-    /// The sequence number of the first backup of the new cluster.
+    /// The sequence number of the new cluster's first backup.
     pub by: u64,
 }
 
-/// What has become known about backups after they were made. A manifest never changes, so each new
-/// one repeats all of this for the backups that still exist.
+/// Facts learned about backups after they were made. Manifests are immutable, so each new manifest
+/// carries the full ledger for all remaining backups.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ledger {
-    /// The lineages of backups whose manifests have none or another one, by the names of the backups.
+    /// Lineage overrides by backup name, for manifests whose lineage is missing or outdated.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub assigned: BTreeMap<String, String>,
     /// For each lineage, the newest backup that a cluster of the same name has restored completely.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub continued: BTreeMap<String, Continuation>,
-    /// For each lineage, the newest backup that a person has released.
+    /// For each lineage, the newest backup that the user has released.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub released: BTreeMap<String, Position>,
 }
 
 impl Ledger {
-    /// Adds what another manifest knows. Entries only grow, so the order does not matter.
+    /// Merges another manifest's ledger. The greater value wins for each entry, so the merge order does
+    /// not matter.
     pub fn merge(&mut self, other: Self) {
         raise_all(&mut self.assigned, other.assigned);
         raise_all(&mut self.continued, other.continued);

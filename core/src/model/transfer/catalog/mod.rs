@@ -1,12 +1,13 @@
-//! The backups in one directory, by lineage: which one continues which, which are deleted, and which is
-//! restored.
+//! The backups in a storage directory, grouped into lineages to decide which to delete and which to
+//! restore.
 //!
-//! A lineage is a series of backups of one cluster, between which no data was lost. Only within one
-//! does a later backup replace an earlier one. A lineage is *open* until another cluster continues it
-//! by a complete restore of its last backup, or a person releases it. The last backup of an open
-//! lineage is never deleted, and `latest` needs exactly one open lineage.
+//! A lineage is a series of backups of one cluster with no data loss between them. A later backup only
+//! supersedes earlier backups in the same lineage. A lineage is *open* until the user releases it or
+//! another cluster *continues* it by fully restoring its last backup. The last backup of an open
+//! lineage is never deleted, and `latest` requires exactly one open lineage.
 //!
-//! All of this is derived from the manifests, because the cluster is gone when it matters.
+//! All of this is derived from the manifests, because the cluster may no longer exist when a restore is
+//! needed.
 
 mod choice;
 mod journal;
@@ -29,35 +30,35 @@ use crate::model::ids::{ClusterKey, Moment};
 /// A complete backup, as its manifest describes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Backup {
-    /// The name of its directory.
+    /// The backup's directory name.
     pub name: String,
-    /// The cluster that has made it.
+    /// The cluster that made the backup.
     pub cluster: ClusterKey,
-    /// When it was begun, by the clock of its Pod.
+    /// The start time, by the backup Pod's clock.
     pub started_at: Moment,
-    /// When it was complete, by the clock of its Pod.
+    /// The completion time, by the backup Pod's clock.
     pub finished_at: Moment,
-    /// When its manifest was written, by the clock of the storage.
+    /// When the manifest was written, by the storage's clock.
     pub stored_at: Moment,
-    /// The number of its keys.
+    /// The number of keys.
     pub keys: u64,
-    /// Its size in the storage, in bytes.
+    /// The stored size, in bytes.
     pub bytes: u64,
-    /// Identifies its encryption key, if it has one.
+    /// The encryption key's ID, if the backup is encrypted.
     pub key_id: Option<String>,
-    /// Its lineage. That of a manifest without one has the sequence number 0.
+    /// The lineage. Its sequence number is 0 if the manifest records no lineage.
     pub lineage: Lineage,
-    /// Where its replay begins, if the cluster had a journal.
+    /// Where journal replay starts, if the cluster had a journal.
     pub journal: Option<Start>,
 }
 
 impl Backup {
-    /// Returns its place among the backups of its directory.
+    /// Returns the backup's chronological sort key.
     pub fn position(&self) -> Position {
         Position { sequence: self.lineage.sequence, name: self.name.clone() }
     }
 
-    /// Returns what the status of this cluster says about it.
+    /// Returns the backup's entry for the status of the `reader` cluster.
     pub fn entry(&self, reader: &ClusterKey) -> BackupEntry {
         BackupEntry {
             name: self.name.clone(),
@@ -68,39 +69,39 @@ impl Backup {
         }
     }
 
-    /// Returns `NAMESPACE/NAME` of its cluster.
+    /// Returns the source cluster as `NAMESPACE/NAME`.
     fn maker(&self) -> String {
         format!("{}/{}", self.cluster.namespace, self.cluster.name)
     }
 
-    /// Whether this very cluster has made it.
+    /// Whether the backup was made by the cluster with this UID.
     pub fn is_made_by(&self, cluster: &ClusterKey) -> bool {
         self.cluster.uid == cluster.uid
     }
 
-    /// Whether this cluster has made it, or another one with its namespace and name.
+    /// Whether the backup was made by any cluster with this namespace and name.
     pub fn has_name_of(&self, cluster: &ClusterKey) -> bool {
         self.cluster.namespace == cluster.namespace && self.cluster.name == cluster.name
     }
 
-    /// Whether its manifest has a lineage. Those of the first releases have none.
+    /// Whether the manifest records a lineage. Manifests from the earliest releases do not.
     fn is_recorded(&self) -> bool {
         self.lineage.sequence > 0
     }
 }
 
-/// All backups of a directory.
+/// All backups in a directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Catalog {
-    /// The oldest first.
+    /// Sorted oldest first.
     backups: Vec<Backup>,
     ledger: Ledger,
-    /// Why the manifests of further backups cannot be read, by their names.
+    /// Errors for unreadable manifests, by backup name.
     unreadable: BTreeMap<String, String>,
 }
 
 impl Catalog {
-    /// Orders the backups of a directory. `ledger` is the union of those in their manifests.
+    /// Builds the catalog for a directory. `ledger` is the merged ledger from all manifests.
     pub fn new(backups: Vec<Backup>, ledger: Ledger, unreadable: BTreeMap<String, String>) -> Self {
         let mut catalog = Self { backups, ledger, unreadable };
         catalog.number_backups_of_rollback();
@@ -114,17 +115,17 @@ impl Catalog {
         catalog
     }
 
-    /// Returns all backups, the newest first.
+    /// Returns all backups, newest first.
     pub fn newest_first(&self) -> impl DoubleEndedIterator<Item = &Backup> {
         self.backups.iter().rev()
     }
 
-    /// Returns the backup of this name.
+    /// Looks up a backup by name.
     pub fn find(&self, name: &str) -> Option<&Backup> {
         self.backups.iter().find(|backup| backup.name == name)
     }
 
-    /// Returns why the manifests of further backups cannot be read, by their names.
+    /// Returns the errors for unreadable manifests, by backup name.
     pub fn unreadable(&self) -> &BTreeMap<String, String> {
         &self.unreadable
     }
@@ -134,9 +135,9 @@ impl Catalog {
         self.backups.retain(|backup| backup.name != name);
     }
 
-    /// Returns the backups that wait for a release, the newest first: the last ones of the open lineages
-    /// besides the present one of this cluster. One of its own waits even if another cluster has
-    /// continued it.
+    /// Returns the held backups, newest first: the last backup of every open lineage except the
+    /// cluster's current lineage. The cluster's own backups stay held even if another cluster has
+    /// continued their lineage.
     pub fn held(&self, cluster: &ClusterKey) -> Vec<HeldBackup> {
         let present = self.newest_of(cluster);
         let waits =
@@ -159,9 +160,9 @@ impl Catalog {
         HoldReason::Before(self.cause_after(end).unwrap_or(LineageCause::Unknown))
     }
 
-    /// Returns how the next lineage of a cluster of the same name has begun, if there is one.
+    /// Returns the event that started the next lineage of a cluster with the same name, if any.
     fn cause_after(&self, end: &Backup) -> Option<LineageCause> {
-        // The manifest of a backup that was running during a loss knows nothing of it.
+        // A backup that was running during a data loss does not record that loss in its manifest.
         let has_missed_it =
             |backup: &Backup| backup.is_recorded() && self.ledger.assigned.contains_key(&backup.name);
         let mut later = self.backups.iter().skip_while(|backup| backup.name != end.name).skip(1);
@@ -174,14 +175,14 @@ impl Catalog {
         self.newest_first().find(|backup| backup.is_made_by(cluster))
     }
 
-    /// Returns the last backup of each lineage, the newest first.
+    /// Returns the last backup of each lineage, newest first.
     fn ends(&self) -> Vec<&Backup> {
         let mut seen = BTreeSet::new();
         self.newest_first().filter(|backup| seen.insert(&backup.lineage.id)).collect()
     }
 
-    /// Returns the last backup of each open lineage, the newest first. A rewind closes the lineage before it, because
-    /// the user has chosen the data.
+    /// Returns the last backup of each open lineage, newest first. A rewind closes the preceding
+    /// lineage, because the user has already chosen which data to keep.
     fn open_ends(&self) -> Vec<&Backup> {
         let mut ends = self.ends();
         ends.retain(|end| !self.is_continued(end) && !self.is_released(end));
@@ -189,8 +190,8 @@ impl Catalog {
         ends
     }
 
-    /// Whether a restore has continued the lineage that ends with this backup. If its cluster has made
-    /// a backup since, that restore was a copy, and no successor.
+    /// Whether a restore has continued the lineage that ends with this backup. If the original cluster
+    /// has made a backup since, the restored cluster is a clone rather than a successor.
     fn is_continued(&self, end: &Backup) -> bool {
         let Some(Continuation { from, by }) = self.ledger.continued.get(&end.lineage.id) else {
             return false;
@@ -199,7 +200,7 @@ impl Catalog {
         *from >= end.position() && !has_lived_on
     }
 
-    /// Whether a person has released the lineage that ends with this backup.
+    /// Whether the user has released the lineage that ends with this backup.
     fn is_released(&self, end: &Backup) -> bool {
         self.ledger.released.get(&end.lineage.id).is_some_and(|at| *at >= end.position())
     }

@@ -6,33 +6,33 @@ use crate::model::transfer::settings::Retention;
 
 const DAY_MS: i64 = 86_400_000;
 
-/// The present time, by each clock that a backup can read. Any of them may be wrong.
+/// The current time according to each available clock. Any of them may be wrong.
 #[derive(Clone, Copy, Debug)]
 pub struct Clocks {
-    /// That of the worker of its Pod.
+    /// The backup Pod's clock.
     pub pod: Moment,
-    /// That of the operator, when it has started the Pod.
+    /// The operator's clock when it created the Pod.
     pub operator: Moment,
-    /// That of the storage, when it has taken the manifest.
+    /// The storage's clock when it received the manifest.
     pub storage: Moment,
 }
 
 impl Clocks {
-    /// Whether a backup is more than so many days old by all clocks.
+    /// Whether all clocks agree that the backup is more than `days` days old.
     fn agree_on_age(self, backup: &Backup, days: u32) -> bool {
         let (limit, present) = (i64::from(days) * DAY_MS, self.pod.min(self.operator));
-        // A backup that claims to be from the future would otherwise stay until then.
+        // Ignore a start time in the future, which would keep the backup from expiring.
         let made_at = if backup.started_at > self.pod { backup.stored_at } else { backup.started_at };
         self.storage.since(backup.stored_at) > limit && present.since(made_at) > limit
     }
 }
 
 impl Catalog {
-    /// Returns the names of the backups that this cluster is to delete, the oldest first. It deletes only
-    /// its own.
+    /// Returns the names of the backups to delete, oldest first. A cluster only deletes its own
+    /// backups.
     ///
-    /// The extra backups of a journal are counted apart, so that they displace none of the schedule. They
-    /// go at the latest with the scheduled backup before them.
+    /// Extra backups requested by the journal are counted separately, so they never displace scheduled
+    /// backups. They expire no later than the preceding scheduled backup.
     pub fn expired(&self, cluster: &ClusterKey, keep: &Retention, now: Clocks) -> Vec<String> {
         let ends = self.ends();
         let is_held = |backup: &Backup| ends.contains(&backup) && !self.is_released(backup);

@@ -1,4 +1,4 @@
-//! Decides whether a new backup continues a lineage or begins one.
+//! Decides whether a new backup continues the current lineage or starts a new lineage.
 
 use std::collections::BTreeSet;
 
@@ -8,24 +8,25 @@ use crate::model::ids::ClusterKey;
 use crate::model::slots::Slots;
 use crate::model::transfer::origin::{LineageCause, Origin};
 
-/// A shard with fewer keys may run empty in normal use, as one with a few queues does.
+/// The minimum key count for detecting data loss. A smaller shard may become empty in normal use, for
+/// example if it only holds a few queues.
 const FEWEST_TELLING_KEYS: u64 = 100;
 
-/// What a backup has, as far as a comparison needs it.
+/// A summary of a backup's contents, for comparison with other backups.
 #[derive(Clone, Debug)]
 pub struct Contents {
-    /// The slots of each shard, and the number of its keys.
+    /// Each shard's slots and key count.
     pub shards: Vec<(Slots, u64)>,
-    /// The size of the names and values in each slot, in bytes.
+    /// The total size of the keys and values in each slot, in bytes.
     pub bytes: PerSlot,
 }
 
 impl Contents {
-    /// Whether the slots of some shard have lost more than nine tenths of their data since an earlier
-    /// backup.
+    /// Whether any shard's slots have lost more than 90% of their data since an earlier backup.
     ///
-    /// This finds what the operator cannot know, such as a `FLUSHALL`, or a loss that it had no time to
-    /// record. The number of keys has to agree, so that the deletion of one large key does not count.
+    /// This catches losses that the operator does not know about, such as a `FLUSHALL` or a loss that
+    /// it had no time to record. The key count must drop too, so that deleting one large key does not
+    /// count.
     pub fn has_lost_keys_of(&self, before: &Self) -> bool {
         before.shards.iter().filter(|(_, keys)| *keys >= FEWEST_TELLING_KEYS).any(|(slots, keys)| {
             let missing_keys = match self.shards.iter().find(|(same, _)| same == slots) {
@@ -41,13 +42,13 @@ impl Contents {
     }
 }
 
-/// Like [`Contents::has_lost_keys_of`], for the numbers of keys of two whole backups.
+/// Like [`Contents::has_lost_keys_of`], but compares only the total key counts of two backups.
 pub(super) fn is_vanishing(before: u64, after: u64) -> bool {
     before >= FEWEST_TELLING_KEYS && after < before / 10
 }
 
 impl Catalog {
-    /// Returns the backup from which the present data of a cluster descends without a known loss.
+    /// Returns the backup that the cluster's current data descends from with no known loss.
     pub fn predecessor(&self, cluster: &ClusterKey, origin: &Origin) -> Option<&Backup> {
         match self.newest_of(cluster) {
             Some(own) if own.is_recorded() => Some(own).filter(|own| own.lineage.origin == origin.mark),
@@ -59,10 +60,10 @@ impl Catalog {
         }
     }
 
-    /// Adds a new backup, and returns what its manifest has to record.
+    /// Adds a new backup, and returns the lineage and ledger for its manifest.
     ///
-    /// `has_lost_keys` is the comparison with its [predecessor](Self::predecessor). `released` has the
-    /// names of the backups that the spec releases.
+    /// `has_lost_keys` is the result of comparing the backup with its [predecessor](Self::predecessor).
+    /// `released` names the backups that the spec releases.
     pub fn add(
         &mut self,
         mut backup: Backup,
@@ -100,8 +101,8 @@ impl Catalog {
         (lineage, self.ledger.clone())
     }
 
-    /// Moves the backups that may already have the damage of a new loss into a lineage of their own.
-    /// Such a backup was running at the time, or an earlier release has made it.
+    /// Moves backups that may already be affected by a newly recorded loss into their own lineage.
+    /// These backups were either running during the loss or made by an earlier release.
     fn split_at_loss(&mut self, cluster: &ClusterKey, origin: &Origin) {
         let Some(newest) = self.newest_of(cluster) else { return };
         if newest.is_recorded() && newest.lineage.origin == origin.mark {
@@ -118,8 +119,8 @@ impl Catalog {
         }
     }
 
-    /// Whether a backup of the cluster is later than its last loss, or there was none. Clocks count only
-    /// if the status names no backup from before the loss.
+    /// Whether the backup is newer than the cluster's last data loss, or there was no loss. Timestamps
+    /// are only compared if the status names no backup from before the loss.
     fn is_after_loss(&self, backup: &Backup, origin: &Origin) -> bool {
         match origin.last_good.as_ref().and_then(|name| self.find(name)) {
             Some(last_good) => backup.position() > last_good.position(),

@@ -1,14 +1,14 @@
-//! Gives lineages to the backups of the first releases, whose manifests have none.
+//! Infers lineages for backups from the earliest releases, whose manifests do not record any.
 //!
-//! Their names are in order, and their numbers of keys are the only evidence of what has happened
-//! between them. The next manifest records the result, so that it outlasts deletions.
+//! Their names sort chronologically, and their key counts are the only evidence of data loss between
+//! them. The next manifest records the result, so that it stays the same when backups are deleted.
 
 use super::succession::is_vanishing;
 use super::{Backup, Catalog};
 
 impl Catalog {
-    /// Gives a sequence number to the backups that an earlier release has made after a rollback. They are
-    /// those that the ledger does not know, although they began after the newest backup with a number.
+    /// Assigns a sequence number to backups made by an earlier release after an operator rollback. Such
+    /// backups are missing from the ledger even though they started after the newest numbered backup.
     pub(super) fn number_backups_of_rollback(&mut self) {
         let newest = self
             .backups
@@ -49,7 +49,7 @@ impl Catalog {
     }
 }
 
-/// Whether the first backup of a cluster has at least nine tenths of the keys of its predecessor.
+/// Whether a cluster's first backup has at least 90% as many keys as `source`.
 fn looks_restored(first: &Backup, source: &Backup) -> bool {
     first.keys >= source.keys - source.keys / 10
 }

@@ -1,4 +1,4 @@
-//! Places in a journal, as segments and manifests record them.
+//! Journal positions, as recorded in segments and manifests.
 
 use std::fmt;
 
@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::ids::Moment;
 
-/// The place of a segment in the journal of a cluster. Later ones are greater.
+/// Identifies a segment in a cluster's journal. IDs sort chronologically.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct SegmentId {
-    /// The directory of the Pod that has written it. No two Pods write the same file.
+    /// The directory of the Pod that wrote the segment. No two Pods write the same file.
     pub run: String,
-    /// Its number in that run, from 0.
+    /// The zero-based index within the run.
     pub sequence: u64,
 }
 
@@ -27,12 +27,12 @@ pub struct Bookmark {
     /// The segment.
     #[serde(flatten)]
     pub segment: SegmentId,
-    /// The time, by the clock of the journal.
+    /// The closing time, by the journal's clock.
     pub at: Moment,
-    /// The number of all segments of the cluster up to it, deleted or not.
+    /// The cluster's cumulative segment count, including deleted segments.
     #[serde(default)]
     pub segments: u64,
-    /// The bytes of the streams in them.
+    /// The cumulative number of replication stream bytes in those segments.
     #[serde(default)]
     pub bytes: u64,
 }
@@ -44,7 +44,7 @@ pub struct Start {
     /// The last segment from before the snapshot.
     #[serde(flatten)]
     pub bookmark: Bookmark,
-    /// Whether the journal has asked for the snapshot, between those of a schedule.
+    /// Whether the journal requested the snapshot outside the schedule.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_extra: bool,
 }

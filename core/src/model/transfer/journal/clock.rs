@@ -3,21 +3,22 @@
 
 use crate::model::ids::Moment;
 
-/// Follows the wall clock, but never goes back behind a time that the journal already contains.
+/// Follows the wall clock, but never returns a time earlier than any already in the journal.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LogicalClock {
     latest: Moment,
-    /// The process's monotonic time at that reading, in milliseconds.
+    /// The process's monotonic time at the `latest` reading, in milliseconds.
     uptime_ms: i64,
 }
 
 impl LogicalClock {
-    /// Takes a time that another Pod has stored. All further readings are later.
+    /// Ensures that all future readings are later than a time stored by another Pod.
     pub fn advance_past(&mut self, stored: Moment) {
         self.latest = self.latest.max(stored.plus_ms(1));
     }
 
-    /// Returns the time. While the wall clock is behind, this one runs at half speed so that they meet again.
+    /// Returns the current time. While the wall clock is behind, the logical clock runs at half speed
+    /// to let it catch up.
     pub fn read(&mut self, wall: Moment, uptime_ms: i64) -> Moment {
         let now = wall.max(self.latest.plus_ms((uptime_ms - self.uptime_ms) / 2));
         if now > self.latest {

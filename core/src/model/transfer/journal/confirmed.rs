@@ -7,7 +7,8 @@ use crate::model::ids::Moment;
 use crate::model::lost_writes::{StreamPosition, WriteHistory};
 use crate::model::slots::Slots;
 
-/// The number of earlier streams that a branch remembers: the failovers that a stale replica may have missed.
+/// How many earlier streams a branch remembers, and thus how many failovers a stale replica can miss
+/// and still be recognized.
 const ANCESTORS: usize = 4;
 /// How long a branch without slots is kept after its primary was last seen, in milliseconds.
 const WITHOUT_SLOTS_MS: i64 = 600_000;
@@ -19,27 +20,29 @@ pub struct ConfirmedBranch {
     /// The end of the last confirmed write. Offsets continue across failovers.
     #[serde(flatten)]
     pub end: StreamPosition,
-    /// The streams that it continues, each with the last offset that both share, the oldest first.
+    /// The streams that this branch descends from, oldest first, each with the last shared offset.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<StreamPosition>,
-    /// The slots of its primary.
+    /// The primary's slots.
     pub slots: Slots,
-    /// When that primary was last seen.
+    /// When the primary was last seen.
     pub seen_at: Moment,
 }
 
-/// The streams whose writes a node has, each with the offset up to which it has them, the oldest first.
+/// A node's replication history, oldest first: each stream and the offset up to which the node has
+/// applied it.
 #[derive(Clone, Debug)]
 pub struct Ancestry(Vec<StreamPosition>);
 
 impl Ancestry {
-    /// A primary has all of its own stream, including what it has written since it was observed.
+    /// Returns a primary's ancestry. It covers the primary's entire stream, including writes since the
+    /// last observation.
     pub fn of_primary(ancestors: &[StreamPosition], id: &str) -> Self {
         let own = StreamPosition { id: id.to_owned(), offset: u64::MAX };
         Self(ancestors.iter().cloned().chain([own]).collect())
     }
 
-    /// A replica has its primary's stream only as far as it has read it.
+    /// Returns a replica's ancestry, which ends at its current offset.
     pub fn of_replica(history: &WriteHistory) -> Self {
         Self(history.branch.iter().chain([&history.end]).cloned().collect())
     }
@@ -56,7 +59,7 @@ impl ConfirmedBranch {
         None
     }
 
-    /// Whether the node is a copy of this shard that lacks some of these writes.
+    /// Whether the node is a copy of this shard but is missing confirmed writes.
     pub fn is_missing_from(&self, node: &Ancestry) -> bool {
         self.shared_with(node).is_some_and(|offset| offset < self.end.offset)
     }
@@ -81,12 +84,12 @@ impl ConfirmedWrites {
         self.0.iter().find(|branch| branch.shared_with(node).is_some())
     }
 
-    /// Returns the branch of which this node lacks writes.
+    /// Returns the shard's branch if the node is missing any of its writes.
     pub fn missing_from(&self, node: &Ancestry) -> Option<&ConfirmedBranch> {
         self.branch_of(node).filter(|branch| branch.is_missing_from(node))
     }
 
-    /// Extends a shard's branch. A stream that lacks some of its writes never replaces it.
+    /// Extends a shard's branch. Does nothing if `new` is missing writes that are already confirmed.
     pub fn extend(&mut self, mut new: ConfirmedBranch) {
         let node = new.ancestry();
         if self.missing_from(&node).is_some() {
@@ -103,7 +106,7 @@ impl ConfirmedWrites {
         self.0.push(new);
     }
 
-    /// Adds what the previous Pod has confirmed.
+    /// Merges in the writes that the previous Pod confirmed.
     pub(super) fn merge(&mut self, earlier: &Self) {
         for branch in std::mem::replace(self, earlier.clone()).0 {
             self.extend(branch);

@@ -1,11 +1,12 @@
 //! The journal of a continuous backup: the replication streams of all shards, stored in segments.
 //!
-//! A segment has *chunks* of the streams, and *claims*. A claim says that at some time the keys of some
-//! slots were those of one stream up to one offset. Each claim stands by itself, so a shard that is lost
-//! or slow holds up no other. A restore takes the last claim of each slot that it can reach from a
-//! snapshot without a missing byte.
+//! A segment contains *chunks* (byte ranges of the streams) and *claims*. A claim states that replaying
+//! a stream up to a given offset reproduces the contents of certain slots at a given time. Claims are
+//! independent, so a lost or slow shard does not hold up the others. For each slot, a restore uses the
+//! last claim that it can reach from a snapshot without a gap.
 //!
-//! docs/contribute/design/journal.md gives the reasons, and docs/reference/backup-format.md the format.
+//! See docs/contribute/design/journal.md for the design, and docs/reference/backup-format.md for the
+//! format.
 
 mod bookmark;
 mod clock;
@@ -38,5 +39,5 @@ pub use terms::{TERMS, Terms};
 pub use timeline::{Flush, Span, Timeline};
 pub use track::{Base, Emptiness, Track};
 
-/// The first version that can keep keys from expiring during a replay, by its setting `import-mode`.
+/// The first Valkey version with `import-mode`, which keeps keys from expiring during a replay.
 pub const REPLAY_SINCE: Version = Version::new(8, 1, 0);

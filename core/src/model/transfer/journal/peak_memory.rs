@@ -4,12 +4,12 @@ use super::segment::Header;
 use crate::model::balance::part_of;
 use crate::model::slots::Slots;
 
-/// The slots and the memory usage, in bytes, of each primary at the time when the cluster was fullest.
+/// Each primary's slots and memory usage in bytes, at the cluster's peak total usage.
 #[derive(Clone, Debug, Default)]
 pub struct PeakMemory(Vec<(Slots, u64)>);
 
 impl PeakMemory {
-    /// Takes the next segment into account.
+    /// Updates the peak from the next segment.
     pub fn add(&mut self, header: &Header) {
         // A segment also lists the streams of former primaries.
         let latest = header.tracks.iter().map(|track| track.seen_at).max();
@@ -26,7 +26,8 @@ impl PeakMemory {
         }
     }
 
-    /// Returns the bytes for these slots, assuming that all slots of a primary were the same size.
+    /// Estimates the peak usage of these slots in bytes, assuming that all of a primary's slots were
+    /// the same size.
     pub fn of(&self, slots: &Slots) -> u64 {
         let shares =
             self.0.iter().map(|(own, bytes)| part_of(*bytes, own.and(slots).len().into(), own.len().into()));

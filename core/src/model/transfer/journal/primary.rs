@@ -1,4 +1,5 @@
-//! What the journal observes of a primary, and when its reader may speak to it.
+//! The journal's view of a primary, and the rules for when its stream reader may connect and
+//! acknowledge writes.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,31 +10,32 @@ use crate::model::ids::{Fingerprint, NodeId, Version};
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
 
-/// The seconds since its last acknowledgement up to which a replica is alive. It sends one each second.
+/// A replica counts as responsive if it acknowledged within this many seconds. Replicas acknowledge
+/// once per second.
 const LIVELY_LAG_S: u64 = 1;
 
-/// A primary at one instant.
+/// A point-in-time observation of a primary.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Primary {
-    /// Its node id.
+    /// The node ID.
     pub node: NodeId,
-    /// Its version.
+    /// The Valkey version.
     pub version: Version,
-    /// The end of its stream.
+    /// The current end of the replication stream.
     pub end: StreamPosition,
     /// The stream that it followed as a replica, up to its promotion.
     pub branch: Option<StreamPosition>,
-    /// The lowest offset from which it can continue a stream; `None` if it has no backlog.
+    /// The lowest offset available for a partial sync; `None` if the node has no backlog.
     pub backlog_from: Option<u64>,
-    /// Its config epoch.
+    /// The config epoch.
     pub epoch: u64,
     /// The slots that it owns.
     pub slots: Slots,
-    /// Those that it gives away key by key, by their targets.
+    /// Slots being migrated away key by key, by target node.
     pub outgoing: BTreeMap<NodeId, Slots>,
-    /// The slots that it gets key by key.
+    /// Slots being imported key by key.
     pub incoming: Slots,
-    /// Whether it has no keys and no slots, and gets none at the moment.
+    /// Whether the node has no keys, no slots and no incoming migration.
     pub is_empty: bool,
     /// Its `maxmemory` in bytes; 0 means no limit.
     pub maxmemory: u64,
@@ -45,16 +47,16 @@ pub struct Primary {
     pub waived: Option<String>,
 }
 
-/// The real replicas of a primary.
+/// A primary's Valkey replicas, excluding journal readers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Replicas {
-    /// Those that receive its writes.
+    /// The replicas that are receiving writes.
     pub online: Vec<Replica>,
-    /// The number of replicas in its `CLUSTER NODES`, including failed ones.
+    /// The number of replicas in the primary's `CLUSTER NODES`, including failed replicas.
     pub listed: usize,
     /// The operator's terms, which name the replicas that may be promoted.
     pub terms: Option<Terms>,
-    /// What the primary demands before it accepts a write, by `spec.config` or by its fence.
+    /// The replicas that the primary needs to accept writes, as set by `spec.config` or its fence.
     pub condition: WriteCondition,
 }
 
@@ -70,16 +72,17 @@ pub struct Replica {
 }
 
 impl Replicas {
-    /// Whether the primary has to refuse writes. Valkey counts every connected reader as a replica, so the
-    /// journal has to stay away meanwhile.
+    /// Whether the primary has too few replicas to accept writes. Valkey counts every connected reader
+    /// as a replica, so the journal must stay disconnected while this is true.
     pub fn are_too_few(&self) -> bool {
         let WriteCondition { replicas: needed, lag_s } = self.condition;
         let good = self.online.iter().filter(|replica| replica.lag_s <= lag_s).count();
         lag_s > 0 && (good as u64) < needed
     }
 
-    /// Whether the reader may send an acknowledgement. Its last one is then at most 2 s newer than those of the
-    /// replicas that a fence needs, so it does not keep the fence open even if the Pod freezes.
+    /// Whether the reader may send an acknowledgement. This keeps its last acknowledgement within 2 s
+    /// of the replicas that the fence requires, so the reader cannot defeat the fence even if the Pod
+    /// freezes.
     pub fn allow_acknowledgement(&self) -> bool {
         let is_lively = |replica: &&Replica| replica.lag_s <= LIVELY_LAG_S;
         let lively = self.online.iter().filter(is_lively).count();
@@ -89,8 +92,9 @@ impl Replicas {
         self.awaited().all(|replica| is_lively(&replica))
     }
 
-    /// Returns the highest offset that a Pod writing to `storage` may confirm: the one that every replica has
-    /// which may be promoted. Until the operator has set its terms, that is every listed replica.
+    /// Returns the highest offset that a Pod writing to `storage` may confirm, which is the lowest
+    /// offset among the promotable replicas. Until the operator has set the terms, every listed replica
+    /// counts as promotable.
     pub fn confirmable(&self, storage: &Fingerprint) -> u64 {
         let are_all_online = match &self.terms {
             Some(terms) if terms.storage != *storage => return 0,
@@ -119,7 +123,7 @@ mod tests {
         [10, 0, 0, number].into()
     }
 
-    /// Numbers the online replicas from 1.
+    /// Builds replicas from `(offset, lag)` pairs. `in_sync` refers to them by position, starting at 1.
     fn replicas(online: &[(u64, u64)], in_sync: &[u8], needed: u64) -> Replicas {
         Replicas {
             online: (1..)

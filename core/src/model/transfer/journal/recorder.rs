@@ -1,5 +1,5 @@
-//! Decides what a segment says: where to continue each stream, which claims hold, and which writes are
-//! safe once it is stored. The caller reads the streams and keeps their bytes.
+//! Builds segment headers. It decides where to resume each stream, which claims to include, and which
+//! writes are durable once the segment is stored. The caller reads and buffers the streams.
 
 mod claims;
 mod confirmations;
@@ -16,20 +16,22 @@ use super::track::{Base, Track};
 use crate::model::ids::{Moment, NodeId};
 use crate::model::slots::Slots;
 
-/// The milliseconds for which a stream without a reader is remembered. A replica may continue it.
+/// How long a stream without a reader is kept, in milliseconds, in case a promoted replica continues
+/// it.
 const REMEMBERED_MS: i64 = 600_000;
 
-/// By replication id, the offset up to which all writes would survive any failover and the loss of every Pod.
+/// For each replication ID, the offset up to which all writes would survive any failover and the loss
+/// of every Pod.
 pub type Confirmations = BTreeMap<String, u64>;
 
 /// The state of the journal between two segments.
 #[derive(Clone, Debug, Default)]
 pub struct Recorder {
-    /// By replication id.
+    /// The known streams, by replication ID.
     streams: BTreeMap<String, Stream>,
-    /// The observations whose bytes are in no segment yet, the oldest first.
+    /// Observations whose stream data is not in a segment yet, oldest first.
     pending: Vec<Observation>,
-    /// The number of the last round of observations.
+    /// The sequence number of the last observation round.
     round: u64,
     /// The last claim of each slot.
     claimed: SlotMap<Holder>,
@@ -38,58 +40,61 @@ pub struct Recorder {
     timeline: Timeline,
     confirmed: ConfirmedWrites,
     base: Option<Base>,
-    /// When a key was last used that the Pod does not have any more.
+    /// The last use of any encryption key that this Pod no longer has.
     unreadable_until: Option<Moment>,
-    /// Whether the former Pod may still store the bytes that this one has missed.
+    /// Whether the previous Pod may still store data that this Pod missed.
     is_taking_over: bool,
 }
 
-/// A track, and what only the running Pod knows of it.
+/// A [`Track`] plus in-memory state that is not stored in segments.
 #[derive(Clone, Debug, Default)]
 struct Stream {
     track: Track,
-    /// Its primary at the last observation; `None` while it has no reader.
+    /// The last observation of the stream's primary; `None` while the stream has no reader.
     primary: Option<Primary>,
-    /// When it last had a reader, or was inherited.
+    /// When the stream last had a reader, or was inherited from the previous Pod.
     needed_at: Moment,
     /// The end of the last whole command that was read.
     read: u64,
     /// The end of the last write that was read.
     last_write: u64,
-    /// The offset up to which an earlier Pod has read it. Any of those bytes may be writes.
+    /// The offset up to which an earlier Pod read the stream. Any of those bytes may be writes.
     inherited: u64,
     /// The round of the last observation that was confirmed.
     confirmed_round: u64,
-    /// The end of its bytes in closed segments; `None` before its first chunk in this run.
+    /// The offset up to which the stream is in closed segments; `None` before its first chunk in this
+    /// run.
     closed: Option<u64>,
-    /// The ends and the names of the flushes that are not in the timeline yet.
+    /// The end offset and command name of each flush that is not in the timeline yet.
     flushes: Vec<(u64, &'static str)>,
-    /// Its last observation in a closed segment.
+    /// The last observation covered by a closed segment.
     last: Option<Observation>,
 }
 
-/// One primary in one round.
+/// The state of one primary in one observation round.
 #[derive(Clone, Debug)]
 struct Observation {
     round: u64,
     at: Moment,
     primary: Primary,
     claims: Vec<Claim>,
-    /// The offset up to which these claims have its writes. A key that it has got during this round counts
-    /// as the owner has it, so for the target of a migration this is the offset of the round before.
+    /// The offset up to which the claims cover this primary's writes. For a migration target, this is
+    /// the previous round's offset, because a key that arrived during this round would be restored from
+    /// the source.
     covered: u64,
-    /// Whether a primary with a higher epoch has some of its slots, so that it may have been replaced.
+    /// Whether a primary with a higher epoch claims some of the same slots, so this primary may have
+    /// been replaced.
     is_outranked: bool,
 }
 
-/// Who has claimed a slot.
+/// The stream position that a slot's claim refers to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Holder {
     /// The replication id of the owner.
     id: String,
-    /// The end of its stream.
+    /// The claimed offset in the owner's stream.
     offset: u64,
-    /// 0 for a claim of the former Pod.
+    /// The observation round; 0 for a claim inherited from the previous Pod.
     round: u64,
     at: Moment,
     has_importer: bool,
@@ -97,8 +102,8 @@ struct Holder {
 }
 
 impl Recorder {
-    /// Continues after the last segment of the former Pod, if there is one. [`Self::end_takeover`] has to
-    /// follow then.
+    /// Creates a recorder that continues from the previous Pod's last segment, if any. In that case,
+    /// the caller must later call [`Self::end_takeover`].
     pub fn after(last: Option<&Header>, now: Moment) -> Self {
         let Some(last) = last else { return Self::default() };
         let stream = |track: &Track| Stream {
@@ -133,8 +138,8 @@ impl Recorder {
         }
     }
 
-    /// Takes the very last segment of the former Pod. There is no gap where it reaches the offset at which
-    /// this one has begun.
+    /// Completes the takeover using the previous Pod's final segment. A stream has no gap if that
+    /// segment reaches the offset at which this Pod started reading.
     pub fn end_takeover(&mut self, last: Option<&Header>) {
         self.is_taking_over = false;
         let Some(last) = last else { return };
@@ -150,19 +155,20 @@ impl Recorder {
         }
     }
 
-    /// Sets the newest snapshot. Returns whether it is another one than before.
+    /// Sets the newest snapshot, and returns whether it changed.
     pub fn set_base(&mut self, base: Option<Base>) -> bool {
         let is_new = self.base != base;
         self.base = base;
         is_new
     }
 
-    /// Notes that the segment of this time, or the backup that starts from it, is encrypted with this key.
+    /// Records that this key encrypts the segment closed at `at`, or the backup that starts from that
+    /// segment.
     pub fn note_key_use(&mut self, id: &str, at: Moment) {
         self.timeline.add_key_use(id, at);
     }
 
-    /// Checks which of the keys in use are still available, by their ids.
+    /// Checks which of the encryption keys in use are still available. `is_available` takes a key ID.
     pub fn check_keys(&mut self, is_available: impl Fn(&str) -> bool) {
         let missing = self.timeline.keys.iter().filter(|(id, _)| !is_available(id));
         self.unreadable_until = missing.map(|(_, used)| *used).max();
@@ -173,30 +179,31 @@ impl Recorder {
         self.unreadable_until < Some(start.bookmark.at)
     }
 
-    /// Whether this primary has a stream of the journal, or continues one.
+    /// Whether this primary's stream is already in the journal, or descends from a stream that is.
     pub fn knows(&self, primary: &Primary) -> bool {
         self.known_part_of(primary).is_some()
     }
 
-    /// Whether a new reader of this primary has to wait for the next segment. Its stream would begin anew,
-    /// and the writes that are still in memory would lose their claims.
+    /// Whether a new reader for this primary must wait for the next segment. Otherwise the stream would
+    /// restart after a gap, and the writes still in memory would lose their claims.
     pub fn has_claims_before_gap(&self, primary: &Primary) -> bool {
         let Some(stream) = self.streams.get(&primary.end.id) else { return false };
         let has_pending = self.pending.iter().any(|seen| seen.primary.end.id == primary.end.id);
         Some(stream.read) < primary.backlog_from && stream.last_write > stream.track.end && has_pending
     }
 
-    /// Returns the offset from which a reader of this primary is to read; `None` if it has no backlog. If
-    /// the backlog lacks some bytes, the stream begins anew at its end.
+    /// Returns the offset at which a reader should resume, or `None` if the primary has no backlog. If
+    /// the backlog no longer covers that offset, recording restarts at the stream's current end.
     pub fn resume(&mut self, primary: &Primary, now: Moment) -> Option<u64> {
         let backlog_from = primary.backlog_from?;
         let known =
             self.known_part_of(primary).filter(|known| known.read >= backlog_from.max(known.track.since));
         let stream = known.unwrap_or_else(|| {
             let mut track = Track::beginning_at(&primary.end, now);
-            // How long these slots have been arriving is unknown, so the whole stream counts.
+            // It is unknown when these slots started migrating in, so the whole stream is relevant.
             track.note_incoming(&primary.incoming, 0);
-            // What was missed counts as a write, so that a segment has the claim that no replay reaches.
+            // Count the missed bytes as a write, so that the next segment contains a claim that a
+            // replay recognizes as unreachable.
             Stream { track, read: primary.end.offset, last_write: primary.end.offset, ..Stream::default() }
         });
         let from = stream.read;
@@ -223,7 +230,8 @@ impl Recorder {
         })
     }
 
-    /// Notes that a stream was read up to the end of a command, and where its last write has ended.
+    /// Records that a stream was read up to the command boundary `end`, and that its last write ended
+    /// at `last_write`.
     pub fn note_read(&mut self, id: &str, (end, last_write): (u64, u64), flushes: &[(u64, &'static str)]) {
         if let Some(stream) = self.streams.get_mut(id) {
             (stream.read, stream.last_write) = (end, stream.last_write.max(last_write));
@@ -231,7 +239,7 @@ impl Recorder {
         }
     }
 
-    /// Notes that the reader of a stream has ended.
+    /// Records that a stream's reader has disconnected.
     pub fn note_unlinked(&mut self, id: &str, now: Moment) {
         if let Some(stream) = self.streams.get_mut(id) {
             (stream.primary, stream.needed_at) = (None, now);
@@ -248,17 +256,18 @@ impl Recorder {
         self.linked().any(|(stream, primary)| stream.last_write > primary.end.offset)
     }
 
-    /// Whether the stream of this primary was read up to its observed end.
+    /// Whether this primary's stream has been read up to its observed end.
     pub fn has_read(&self, primary: &Primary) -> bool {
         self.streams.get(&primary.end.id).is_some_and(|stream| stream.read >= primary.end.offset)
     }
 
-    /// Returns the end of the last write that was read of a stream.
+    /// Returns the end offset of the last write read from a stream.
     pub fn last_write(&self, id: &str) -> u64 {
         self.streams.get(id).map_or(0, |stream| stream.last_write)
     }
 
-    /// Closes a segment with these chunks. Returns its header, and what may be confirmed once it is stored.
+    /// Closes a segment with these chunks. Returns its header and the offsets to confirm once it is
+    /// stored.
     pub fn close_segment(&mut self, bookmark: Bookmark, chunks: Vec<Chunk>) -> (Header, Confirmations) {
         for chunk in &chunks {
             if let Some(stream) = self.streams.get_mut(&chunk.id) {
@@ -296,12 +305,13 @@ impl Recorder {
         self.streams.values().filter_map(|stream| Some((stream, stream.primary.as_ref()?)))
     }
 
-    /// Returns the primaries whose streams are being recorded from an observed offset on.
+    /// Returns the primaries that are being recorded and have been observed at least once.
     pub fn followed(&self) -> impl Iterator<Item = &NodeId> {
         self.linked().map(|(_, primary)| &primary.node)
     }
 
-    /// Returns the primaries whose present data a replay from the newest snapshot does not reach.
+    /// Returns the primaries whose current data cannot be recovered by replaying from the newest
+    /// snapshot.
     pub fn unrecoverable(&self) -> impl Iterator<Item = &NodeId> {
         let is_readable = self.base.as_ref().is_some_and(|base| self.can_decrypt(&base.start));
         let primaries = self.linked().map(|(_, primary)| primary);
@@ -330,13 +340,13 @@ impl Recorder {
         self.linked().fold(Slots::none(), |all, (_, primary)| all.or(&primary.slots))
     }
 
-    /// Returns the tracks of the primaries that have readers, and whose keys count.
+    /// Returns the tracks of the connected primaries that own or are importing slots.
     fn serving(&self) -> impl Iterator<Item = &Track> {
         let serves = |(_, primary): &(_, &Primary)| !primary.slots.is_empty() || !primary.incoming.is_empty();
         self.linked().filter(serves).map(|(stream, _)| &stream.track)
     }
 
-    /// Whether all slots are being recorded, and a replay from the newest snapshot reaches their primaries.
+    /// Whether all slots are being recorded and can be recovered by replaying from the newest snapshot.
     pub fn is_whole(&self) -> bool {
         self.followed_slots().is_all()
             && self.flaw_of_base().is_none()
@@ -344,14 +354,14 @@ impl Recorder {
             && self.serving().all(|track| self.is_reached(&track.id))
     }
 
-    /// Whether only a new snapshot makes the writes of some primary restorable. The closed segments then
-    /// have the gap.
+    /// Whether a new snapshot is needed to make some primary's writes restorable. A gap only counts
+    /// once a closed segment records it.
     pub fn needs_snapshot(&self) -> bool {
         self.flaw_of_base().is_some()
             || self.serving().any(|track| track.is_settled && !self.is_reached(&track.id))
     }
 
-    /// Returns why a refill could not rely on the newest snapshot, whatever its offsets are.
+    /// Returns why a refill could not use the newest snapshot, regardless of its offsets.
     pub fn flaw_of_base(&self) -> Option<&'static str> {
         let base = self.base.as_ref()?;
         if !self.can_decrypt(&base.start) {
@@ -365,12 +375,14 @@ impl Recorder {
         }
     }
 
-    /// Whether the cluster has fewer shards than its newest snapshot, which may no longer fit into them.
+    /// Whether the cluster has been scaled in since its newest snapshot, so that the snapshot may no
+    /// longer fit.
     pub fn has_shrunk(&self) -> bool {
         self.is_whole() && self.base.as_ref().is_some_and(|base| self.serving().count() < base.shards.len())
     }
 
-    /// Whether the next segment would tell something new about a stream, even without writes.
+    /// Whether a stream's start has yet to be recorded, so that a segment is needed even without
+    /// writes.
     pub fn has_unsettled_stream(&self) -> bool {
         !self.is_taking_over && self.serving().any(|track| !track.is_settled)
     }

@@ -1,4 +1,4 @@
-//! What the Pod of the journal tells the operator, as JSON.
+//! The journal Pod's JSON status report to the operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,41 +9,44 @@ use super::confirmed::{ConfirmedBranch, ConfirmedWrites};
 use super::timeline::{Flush, Span};
 use crate::model::ids::{Moment, NodeId};
 
-/// The state of a running journal. No confirmation depends on its arrival.
+/// The state of a running journal. Writes are confirmed whether or not the operator receives this
+/// report.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct JournalReport {
-    /// Whether it has stored a segment, so that a snapshot can refer to it.
+    /// Whether the Pod has stored a segment that a snapshot can refer to.
     pub has_begun: bool,
-    /// Whether all slots are recorded, and the newest snapshot leads to their last writes.
+    /// Whether all slots are being recorded, and their latest writes can be replayed from the newest
+    /// snapshot.
     pub is_whole: bool,
-    /// The primaries whose streams it reads.
+    /// The primaries whose streams are being read.
     pub followed: BTreeSet<NodeId>,
-    /// The milliseconds for which the oldest write that cannot be restored has waited.
+    /// The age of the oldest write that is not restorable yet, in milliseconds.
     pub lag_ms: u64,
-    /// What keeps it from storing writes.
+    /// Why writes cannot be stored.
     pub problem: Option<String>,
-    /// Why it asks for a snapshot.
+    /// Why the journal needs a new snapshot.
     pub wants_backup: Option<String>,
-    /// The newest snapshot of the cluster that it has found.
+    /// The cluster's newest backup in the storage.
     pub newest_backup: Option<String>,
-    /// The milliseconds that it has taken.
+    /// How long that backup took, in milliseconds.
     pub backup_took_ms: i64,
-    /// The times that can be restored, the oldest first.
+    /// The restorable time windows, oldest first.
     pub windows: Vec<Span>,
-    /// The times that can be restored from earlier clusters with the same namespace and name.
+    /// The restorable time windows of earlier clusters with the same namespace and name.
     pub earlier_windows: Vec<Span>,
-    /// The flushes in its own windows.
+    /// The `FLUSHALL` and `FLUSHDB` commands within `windows`.
     pub flushes: Vec<Flush>,
     /// By replication ID, the offset up to which a restore to the end of the last window has every write.
     pub restorable: BTreeMap<String, u64>,
-    /// The last segment that it has stored.
+    /// The last stored segment.
     pub last_segment: Option<SegmentId>,
     /// The confirmed writes, according to the last stored segment of any Pod.
     pub confirmed: ConfirmedWrites,
-    /// The primaries that lack some of them, each with the branch that has those writes.
+    /// The primaries that are missing confirmed writes, each with the branch that contains those
+    /// writes.
     pub stale: BTreeMap<NodeId, ConfirmedBranch>,
-    /// The primaries whose present data no replay reaches.
+    /// The primaries whose current data cannot be recovered by a replay.
     pub unrecoverable: BTreeSet<NodeId>,
     /// The time of the report, by the journal's clock.
     pub at: Moment,

@@ -1,27 +1,29 @@
-//! Decides which segments the kept snapshots need.
+//! Decides which segments the retained snapshots need.
 //!
-//! A snapshot needs all segments from its start on, up to the start of the first later snapshot that was
-//! deleted. A *trim* records that place. So a pinned snapshot keeps the writes of its own period, and not
-//! those of years.
+//! A snapshot needs every segment from its own start to the start of the first later snapshot that was
+//! deleted. A *trim* records that position. A pinned snapshot therefore retains only the writes from
+//! its own period, rather than years of journal.
 
 use super::bookmark::{Bookmark, SegmentId};
 
-/// The segments of one cluster that stay.
+/// The segments to retain for one cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NeededSegments {
-    /// The starts of the kept snapshots.
+    /// The start segments of the retained snapshots.
     pub starts: Vec<SegmentId>,
-    /// The starts of deleted snapshots from which segments may be missing.
+    /// The start positions of deleted snapshots. Segments after these positions may be missing.
     pub trims: Vec<Bookmark>,
 }
 
 impl NeededSegments {
-    /// Returns the last segment that a replay from this start can count on; `None` if there is no end.
+    /// Returns the last segment retained for a replay from `start`, or `None` if all later segments are
+    /// retained.
     pub fn end_after(&self, start: &SegmentId) -> Option<&Bookmark> {
         self.trims.iter().filter(|trim| trim.segment > *start).min()
     }
 
-    /// Whether deleting the snapshot with this start ends the replay of a kept one, so that it needs a trim.
+    /// Whether deleting the snapshot that starts at `deleted` shortens a retained snapshot's replay, so
+    /// that a trim must be recorded.
     pub fn needs_trim_at(&self, deleted: &SegmentId) -> bool {
         let is_cut_short = |start: &SegmentId| {
             start < deleted && self.end_after(start).is_none_or(|end| end.segment > *deleted)

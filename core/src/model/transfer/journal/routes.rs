@@ -1,5 +1,6 @@
-//! Plans a replay: reads the headers of the segments in order, and finds for each slot the bytes that
-//! lead from a snapshot to its last claim. Its memory does not grow with the number of segments.
+//! Plans a replay. It reads the segment headers in order and finds, for each slot, the stream ranges
+//! that lead from a snapshot to the slot's last claim. Memory usage does not grow with the number of
+//! segments.
 
 use std::collections::BTreeMap;
 
@@ -13,31 +14,32 @@ use crate::model::slots::Slots;
 /// The snapshot of one shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Snapshot {
-    /// Its number in the manifest.
+    /// The shard's index in the manifest.
     pub shard: usize,
-    /// Its place in the stream.
+    /// The replication position at which the snapshot was taken.
     pub position: StreamPosition,
-    /// The slots that it owns.
+    /// The slots that the shard owned.
     pub slots: Slots,
-    /// The partly migrated slots of other shards of which it has keys.
+    /// Other shards' slots that were partly migrated to this shard.
     pub imported_slots: Slots,
 }
 
-/// A range of one stream.
+/// A byte range in one replication stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Piece {
     /// The replication id.
     pub id: String,
-    /// The number of bytes before it.
+    /// The start offset.
     pub from: u64,
-    /// The offset of its end.
+    /// The end offset.
     pub until: u64,
 }
 
-/// The way to the data of one node at one offset.
+/// How to reconstruct a node's data at a given offset: a starting snapshot and the stream ranges to
+/// replay.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Route {
-    /// The number of the snapshot with which it begins; `None` if it begins without keys.
+    /// The index of the starting snapshot; `None` if the node started empty.
     pub shard: Option<usize>,
     /// The bytes to replay, with one piece for each primary that the shard has had. Never empty.
     pub pieces: Vec<Piece>,
@@ -48,12 +50,12 @@ impl Route {
         Self { shard, pieces: vec![Piece { id: id.to_owned(), from: offset, until: offset }] }
     }
 
-    /// Returns the offset of its beginning.
+    /// Returns the start offset.
     pub fn start(&self) -> u64 {
         self.pieces.first().map_or(0, |piece| piece.from)
     }
 
-    /// Returns the offset of its end.
+    /// Returns the end offset.
     pub fn end(&self) -> u64 {
         self.pieces.last().map_or(0, |piece| piece.until)
     }
@@ -62,12 +64,12 @@ impl Route {
         self.pieces.last().is_some_and(|piece| piece.id == id)
     }
 
-    /// Whether it leads through all of the other route, and on to a later primary.
+    /// Whether this route includes all of `other` and continues on a later primary.
     fn continues(&self, other: &Self) -> bool {
         self.pieces.iter().rev().skip(1).any(|piece| other.ends_in(&piece.id) && other.end() <= piece.until)
     }
 
-    /// Returns it up to an offset, if it gets there.
+    /// Truncates the route at `offset`. Returns `None` if the offset is outside the route.
     fn up_to(&self, offset: u64) -> Option<Self> {
         if !(self.start()..=self.end()).contains(&offset) {
             return None;
@@ -80,27 +82,28 @@ impl Route {
     }
 }
 
-/// The part of a route that concerns some slots.
+/// A route restricted to a set of slots.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Leg {
     /// The route.
     pub route: Route,
-    /// The slots whose keys and commands are taken.
+    /// The slots whose keys and commands are replayed.
     pub slots: Slots,
-    /// The offset before which nothing is taken, not even the snapshot.
+    /// Everything before this offset is skipped, including the snapshot.
     pub since: u64,
 }
 
 /// What a restore has to replay.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Replay {
-    /// One leg for each slot.
+    /// The slot owners' legs. Each slot is in exactly one leg.
     pub owners: Vec<Leg>,
-    /// The legs of the targets of partly migrated slots. They add the keys that the owners lack.
+    /// The migration targets' legs for partly migrated slots. They supply the keys that had already
+    /// left the owners.
     pub importers: Vec<Leg>,
-    /// The slots that had later writes, which the journal cannot reach.
+    /// Slots with later writes that the journal cannot recover.
     pub behind: Slots,
-    /// The time of the last claim that is replayed; `None` if the snapshot is newer than all.
+    /// The time of the last replayed claim; `None` if the snapshot is newer than every claim.
     pub last_write: Option<Moment>,
 }
 
@@ -109,39 +112,40 @@ pub struct Replay {
 struct State {
     owner: Route,
     importer: Option<(Route, u64)>,
-    /// The time of its claim, and the run that has it.
+    /// The time of the slot's claim, and the run that recorded it.
     claim: Option<(Moment, String)>,
 }
 
-/// What a claim is worth.
+/// Whether a replay can reach a claim.
 enum Reach {
     Reached(State),
-    /// The snapshot is newer.
+    /// The snapshot is newer than the claim.
     Outdated,
-    /// Bytes before it are missing.
+    /// There is a gap in the stream before the claim.
     Unreachable,
 }
 
 /// The routes through the segments that were read so far.
 #[derive(Clone, Debug)]
 pub struct Routes {
-    /// Later claims do not count.
+    /// Claims after this time are ignored.
     until: Option<Moment>,
-    /// By replication id, the longest route that ends in that stream.
+    /// The longest route that ends in each stream, by replication ID.
     longest: BTreeMap<String, Route>,
     in_snapshot: SlotMap<State>,
     states: SlotMap<State>,
     behind: Slots,
-    /// The slots that have started over. What came afterwards does not continue the snapshot.
+    /// Slots that restarted empty after a data loss. Their later writes do not apply to the snapshot.
     abandoned: Slots,
     /// The streams that lack confirmed writes, according to the last segment.
     stale_streams: Vec<String>,
-    /// Whether the next segment is the first, which is from before the snapshot.
+    /// Whether no segment has been added yet. The first segment predates the snapshot.
     is_at_start: bool,
 }
 
 impl Routes {
-    /// Begins with the snapshots of a backup, for the state at `until` or else the last one.
+    /// Starts planning from a backup's snapshots. The target is the state at `until`, or the latest
+    /// state if it is `None`.
     pub fn new(snapshots: &[Snapshot], until: Option<Moment>) -> Self {
         let route = |of: &Snapshot| Route::beginning_at(Some(of.shard), &of.position.id, of.position.offset);
         let mut in_snapshot = SlotMap::default();
@@ -164,7 +168,7 @@ impl Routes {
         }
     }
 
-    /// Takes the next segment.
+    /// Processes the next segment.
     pub fn add(&mut self, header: &Header) {
         self.extend_routes(header);
         for track in &header.tracks {
@@ -173,7 +177,7 @@ impl Routes {
                 self.longest.insert(track.id.clone(), Route::beginning_at(None, &track.id, empty.offset));
             }
         }
-        // Once more, for the routes that have just begun.
+        // Repeat for the routes that were just added.
         self.extend_routes(header);
         let until = self.until;
         for claim in header.claims.iter().filter(|claim| until.is_none_or(|until| claim.at <= until)) {
@@ -198,8 +202,8 @@ impl Routes {
         }
     }
 
-    /// Returns the route of a promoted replica, if this chunk joins that of its former primary and no other
-    /// route leads to the chunk. What the former primary has written after the promotion is left out.
+    /// Returns a route for a promoted replica, if this chunk connects to its former primary's route and
+    /// no other route reaches the chunk. Writes on the former primary after the promotion are excluded.
     fn branched_route(&self, track: &Track, chunk: &Chunk) -> Option<Route> {
         let has_own = |own: &Route| own.shard.is_some() || chunk.from <= own.end();
         if self.longest.get(&track.id).is_some_and(has_own) {
@@ -222,7 +226,8 @@ impl Routes {
             self.abandoned = self.abandoned.or(&claim.slots);
             self.behind = self.behind.or(&claim.slots);
         }
-        // While one Pod takes over from another, both record. Offsets are compared rather than their clocks.
+        // During a takeover, both journal Pods record. Compare offsets, because their clocks may
+        // differ.
         let is_further = |state: &State| {
             if state.owner.ends_in(&claim.owner.id) {
                 return state.owner.end() > claim.owner.offset;
@@ -274,7 +279,7 @@ impl Routes {
 
     /// Returns the replay for these slots.
     pub fn replay(&self, slots: &Slots) -> Replay {
-        // The snapshot itself may be of a stale primary.
+        // The snapshot itself may have been taken from a stale primary.
         let astray =
             self.states.slots_where(|state| self.stale_streams.iter().any(|id| state.owner.ends_in(id)));
         let mut replay = Replay { behind: self.behind.or(&astray).and(slots), ..Replay::default() };

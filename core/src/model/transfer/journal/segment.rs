@@ -1,5 +1,5 @@
-//! What a segment says about its bytes. Later releases read every field, and ignore those that they do
-//! not know.
+//! The segment header format. Later releases must be able to read every field, and readers ignore
+//! unknown fields.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,16 +11,16 @@ use crate::model::ids::Moment;
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
 
-/// Everything in a segment but the bytes of the streams.
+/// A segment's metadata, which precedes the stream data.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Header {
-    /// The segment itself, so that a file under another name is noticed.
+    /// The segment's own position, used to detect renamed files.
     #[serde(flatten)]
     pub bookmark: Bookmark,
     /// The ranges whose bytes follow the header, in this order.
     pub chunks: Vec<Chunk>,
-    /// The claims whose bytes are in this segment or in an earlier one, the oldest first.
+    /// Claims whose stream data is in this or an earlier segment, oldest first.
     pub claims: Vec<Claim>,
     /// The streams that were being recorded. The next Pod continues them.
     pub tracks: Vec<Track>,
@@ -41,38 +41,41 @@ impl Header {
     }
 }
 
-/// A range of one stream. It may begin and end within a command, and repeat earlier bytes.
+/// A byte range in one replication stream. It may start or end in the middle of a command, and may
+/// overlap earlier chunks.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Chunk {
     /// The replication id.
     pub id: String,
-    /// The number of bytes in the stream before it.
+    /// The start offset in the stream.
     pub from: u64,
-    /// Its size in bytes.
+    /// The size in bytes.
     pub length: u64,
 }
 
 impl Chunk {
-    /// Returns the offset of its end.
+    /// Returns the end offset.
     pub fn end(&self) -> u64 {
         self.from.saturating_add(self.length)
     }
 }
 
-/// Says that the keys of some slots were those of a stream up to an offset.
+/// States that replaying a stream up to an offset reproduces the contents of certain slots at a given
+/// time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Claim {
-    /// A time shortly after that, by the clock of the Pod.
+    /// A time shortly after the offset was observed, by the journal Pod's clock.
     pub at: Moment,
     /// The slots.
     pub slots: Slots,
-    /// The end of the stream of their owner, which is between two commands and in no transaction.
+    /// The slot owner's stream position. It is always on a command boundary and outside any
+    /// transaction.
     pub owner: StreamPosition,
-    /// The node that has some of their keys, while they are migrated key by key.
+    /// The migration target that already holds some of the keys, during a key-by-key migration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub importer: Option<Importer>,
-    /// Whether the owner has not got the keys of the former owner, as after the loss of a shard.
+    /// Whether the owner took over the slots without their keys, such as after a shard was lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub starts_over: bool,
     /// Whether the owner lacks confirmed writes. Only a restore to a point in time follows such a claim.
@@ -80,13 +83,13 @@ pub struct Claim {
     pub is_stale: bool,
 }
 
-/// The target of slots that are partly migrated.
+/// The target of a key-by-key migration in progress.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Importer {
-    /// The end of its stream. It was read after that of the owner, so it has every key that the owner
-    /// has given away.
+    /// The target's stream position. It was read after the owner's position, so it covers every key
+    /// that had left the owner.
     #[serde(flatten)]
     pub end: StreamPosition,
-    /// An offset from before the first key arrived. Earlier commands for these slots do not count.
+    /// An offset from before the first key arrived. Earlier commands for these slots are ignored.
     pub since: u64,
 }

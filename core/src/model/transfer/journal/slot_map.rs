@@ -1,8 +1,8 @@
-//! A value for each slot, kept for groups of slots.
+//! A compact map from slots to values.
 
 use crate::model::slots::Slots;
 
-/// Slots without an entry have no value.
+/// Maps slots to values, grouping the slots that have equal values. Slots may be unmapped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct SlotMap<T>(Vec<(Slots, T)>);
 
@@ -31,13 +31,13 @@ impl<T: PartialEq> SlotMap<T> {
         self.0.retain(|(group, _)| !group.is_empty());
     }
 
-    /// Returns the groups that have some of these slots, cut down to them.
+    /// Returns each group's non-empty intersection with `slots`, along with its value.
     pub(super) fn within(&self, slots: &Slots) -> impl Iterator<Item = (Slots, &T)> {
         let groups = self.0.iter().map(|(group, value)| (group.and(slots), value));
         groups.filter(|(group, _)| !group.is_empty())
     }
 
-    /// Returns the slots whose values pass a test.
+    /// Returns the slots whose values satisfy the predicate.
     pub(super) fn slots_where(&self, holds: impl Fn(&T) -> bool) -> Slots {
         let groups = self.0.iter().filter(|(_, value)| holds(value));
         groups.fold(Slots::none(), |all, (group, _)| all.or(group))

@@ -1,7 +1,8 @@
-//! The terms on which the journal may confirm a node's writes.
+//! The conditions, or *terms*, under which the journal may confirm a node's writes.
 //!
-//! The journal Pod has no API access, so the operator leaves them in a setting of each in-sync member. The Pod
-//! reads them in the same packet as the offsets, and they stay in force while no operator runs.
+//! The journal Pod has no API access, so the operator stores the terms in a setting on each in-sync
+//! member. The Pod reads them in the same packet as the offsets, and they stay in force while the
+//! operator is down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -20,7 +21,8 @@ pub const TERMS: &str = "debug-context";
 pub struct Terms {
     /// The Pod IPs of the other in-sync members, all of which must have the write.
     pub in_sync: BTreeSet<IpAddr>,
-    /// Identifies the storage and keys that a refill would use. Only a Pod that writes with those may confirm.
+    /// Identifies the storage and encryption keys that a refill would use. Only a Pod with a matching
+    /// fingerprint may confirm writes.
     pub storage: Fingerprint,
     /// The replication id of a confirmed branch that the node need not descend from, because it was refilled or
     /// the user has accepted the loss.
@@ -29,7 +31,7 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// Returns the terms in a node's settings, unless the operator has not set any yet.
+    /// Parses the terms from a node's settings. Returns `None` if the operator has not set them yet.
     pub fn in_settings(config: &BTreeMap<String, String>) -> Option<Self> {
         serde_json::from_str(config.get(TERMS)?).ok()
     }

@@ -1,4 +1,5 @@
-//! The times that a journal can restore. Each segment repeats this history, so the last one has all of it.
+//! Tracks which points in time a journal can restore. Every segment carries the full timeline, so only
+//! the last segment needs to be read.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,22 +11,23 @@ use super::bookmark::Start;
 use crate::model::ids::Moment;
 use crate::model::slots::Slots;
 
-/// The most entries of each list.
+/// The maximum length of each list.
 const KEPT: usize = 32;
-/// Flushes within so many milliseconds are one: a client sends the command to each primary.
+/// Flushes within this many milliseconds are merged, because a client sends the command to each
+/// primary.
 const SAME_FLUSH_MS: i64 = 2_000;
 
-/// A period, including both ends.
+/// An inclusive time range.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Span {
-    /// Its beginning.
+    /// The start time.
     pub from: Moment,
-    /// Its end.
+    /// The end time.
     pub until: Moment,
 }
 
 impl Span {
-    /// Whether this time is in it.
+    /// Whether the range contains `time`.
     pub fn contains(self, time: Moment) -> bool {
         self.from <= time && time <= self.until
     }
@@ -38,7 +40,8 @@ impl fmt::Display for Span {
 }
 
 impl Moment {
-    /// Returns the time as `spec.restore.backup.pointInTime` takes it, with milliseconds if it has any.
+    /// Formats the time for `spec.restore.backup.pointInTime`, including milliseconds if they are
+    /// non-zero.
     pub fn rfc_3339(self) -> String {
         Timestamp::from_millisecond(self.0).map_or_else(|_| format!("{} ms", self.0), |time| time.to_string())
     }
@@ -47,29 +50,30 @@ impl Moment {
 /// A `FLUSHALL` or `FLUSHDB`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Flush {
-    /// The last time whose restore does not include it.
+    /// The latest restore point that precedes the flush.
     pub before: Moment,
     /// The name of the command.
     pub command: String,
 }
 
-/// The history of a journal. The lists are in the order of time.
+/// A journal's history. All lists are in chronological order.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Timeline {
     /// The last time at which all slots can be restored; `None` until the first snapshot.
     pub complete_until: Option<Moment>,
-    /// The periods whose writes are missing. Only a later snapshot leads past one.
+    /// Periods whose writes are missing. Restoring to a time after a gap requires a later snapshot.
     pub gaps: Vec<Span>,
-    /// The periods in which a primary had writes but was not observed. The writes are all there, without times.
+    /// Periods in which a primary had writes but was not observed. The writes were recorded, but
+    /// without timestamps.
     pub untimed: Vec<Span>,
-    /// The last flushes.
+    /// The most recent flushes.
     pub flushes: Vec<Flush>,
-    /// The slots that have last started over, and the time of the segment that says so. No earlier snapshot
-    /// leads to their later writes.
+    /// The slots that most recently restarted empty, and the time of the segment that recorded this.
+    /// Their later writes cannot be replayed onto an earlier snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_over: Option<(Moment, Slots)>,
-    /// By id, when each encryption key was last used for a segment or a backup.
+    /// When each encryption key was last used for a segment or backup, by key ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub keys: BTreeMap<String, Moment>,
 }
@@ -99,13 +103,13 @@ impl Timeline {
         }
     }
 
-    /// Returns the period around this time in which not every primary was observed. A restore into it would
-    /// combine the states of different times.
+    /// Returns the unobserved period that contains `time`, if any. Restoring to such a time would mix
+    /// shard states from different times.
     pub fn untimed_around(&self, time: Moment) -> Option<Span> {
         self.untimed.iter().copied().find(|period| period.from < time && time < period.until)
     }
 
-    /// Adds what another Pod has recorded.
+    /// Merges another Pod's timeline.
     pub(super) fn merge(&mut self, other: &Self) {
         self.complete_until = self.complete_until.max(other.complete_until);
         self.started_over = self.started_over.take().max(other.started_over.clone());
@@ -115,19 +119,19 @@ impl Timeline {
         other.flushes.iter().for_each(|flush| self.add_flush(flush.clone()));
     }
 
-    /// Whether a gap has ended after this start.
+    /// Whether any gap ends after `start`.
     pub fn has_gap_after(&self, start: &Start) -> bool {
         self.gaps.iter().any(|gap| gap.until > start.bookmark.at)
     }
 
-    /// Returns the slots that have started over after this start.
+    /// Returns the slots that restarted empty after `start`.
     pub(super) fn started_over_after(&self, start: &Start) -> Slots {
         let later = self.started_over.as_ref().filter(|(at, _)| *at > start.bookmark.at);
         later.map(|(_, slots)| slots.clone()).unwrap_or_default()
     }
 
-    /// Returns the times that can be restored from a snapshot which was complete at `finished_at`.
-    /// `deleted_from` is the time from which its segments were deleted, if they were.
+    /// Returns the restorable time window for a snapshot that completed at `finished_at`.
+    /// `deleted_from` is the time after which segments were deleted, if any.
     pub fn window_of(
         &self,
         start: &Start,
@@ -142,7 +146,7 @@ impl Timeline {
 }
 
 impl Span {
-    /// Returns the union of periods, in the order of time.
+    /// Merges overlapping ranges and returns them in chronological order.
     pub fn union(periods: impl IntoIterator<Item = Self>) -> Vec<Self> {
         let mut sorted: Vec<Self> = periods.into_iter().collect();
         sorted.sort();
@@ -157,7 +161,7 @@ impl Span {
     }
 }
 
-/// A full list joins its two oldest periods, so that it never hides one.
+/// Adds a range. If the list is full, the two oldest ranges are merged rather than dropped.
 fn add_span(list: &mut Vec<Span>, new: Span) {
     *list = Span::union(list.iter().copied().chain([Span { from: new.from.min(new.until), ..new }]));
     if list.len() > KEPT {

@@ -1,5 +1,5 @@
-//! One replication stream that is being recorded. A failover begins a new one, which continues the old
-//! one from some offset.
+//! The recording state of a replication stream. A failover starts a new stream, which branches from the
+//! old stream at some offset.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,44 +8,46 @@ use crate::model::ids::Moment;
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
 
-/// The most failovers that a track remembers. After more of them, the journal asks for a snapshot.
+/// How many failovers a track remembers. Beyond that, the journal requests a new snapshot.
 const ANCESTORS: usize = 16;
 
-/// What the journal has of a stream.
+/// Describes the recorded part of a replication stream.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Track {
     /// The replication id.
     pub id: String,
-    /// The streams that it continues, each with the last offset that both share, the oldest first.
+    /// The streams that this stream descends from, oldest first, each with the last shared offset.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<StreamPosition>,
-    /// The version of its primary, such as `9.1.2`.
+    /// The primary's Valkey version, such as `9.1.2`.
     pub server_version: String,
-    /// The offset from which no byte is missing.
+    /// The offset from which the recording has no gaps.
     pub since: u64,
-    /// The last offset between two commands that is stored.
+    /// The last stored offset on a command boundary.
     pub end: u64,
-    /// When the stream had that length.
+    /// When the stream was observed at `end`.
     pub seen_at: Moment,
-    /// The slots of its primary then.
+    /// The primary's slots at `seen_at`.
     pub slots: Slots,
-    /// The config epoch of its primary then.
+    /// The primary's config epoch at `seen_at`.
     pub epoch: u64,
-    /// The slots to which it may have had writes that are not confirmed yet.
+    /// The slots that may have unconfirmed writes in this stream.
     pub written_to: Slots,
-    /// The last moment at which its node had neither keys nor slots. A replay can begin there.
+    /// The last point at which the node had no keys or slots. A replay can start there without a
+    /// snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub empty: Option<Emptiness>,
-    /// The slots that arrive key by key, each group with an offset from before its first key.
+    /// Groups of slots being imported key by key, each with an offset from before its first key
+    /// arrived.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub importing: Vec<(Slots, u64)>,
-    /// Whether the timeline has the gap before `since`, if there is one.
+    /// Whether any gap before `since` has been recorded in the timeline.
     pub is_settled: bool,
-    /// The `maxmemory` of its primary in bytes, where 0 means no limit; `None` if it is not known.
+    /// The primary's `maxmemory` in bytes, if known. 0 means no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub maxmemory: Option<u64>,
-    /// The time of the segment in which that was last lowered.
+    /// The time of the last segment in which `maxmemory` was lowered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shrunk_at: Option<Moment>,
     /// The bytes that counted against `maxmemory`; 0 in the segments of earlier releases.
@@ -55,7 +57,7 @@ pub struct Track {
 /// A moment at which a node had neither keys nor slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Emptiness {
-    /// The offset of its stream.
+    /// The replication offset.
     pub offset: u64,
     /// The time.
     pub at: Moment,
@@ -66,12 +68,12 @@ pub struct Emptiness {
 pub struct Base {
     /// Where its replay begins.
     pub start: Start,
-    /// The place of each of its shards in the stream.
+    /// The replication position of each shard's snapshot.
     pub shards: Vec<StreamPosition>,
 }
 
 impl Track {
-    /// Returns a track without a past.
+    /// Creates a track with no ancestors.
     pub(super) fn beginning_at(position: &StreamPosition, now: Moment) -> Self {
         let StreamPosition { id, offset } = position.clone();
         Self { id, since: offset, end: offset, seen_at: now, ..Self::default() }
@@ -95,19 +97,20 @@ impl Track {
         }
     }
 
-    /// Whether one of two tracks continues the other, or both are the same.
+    /// Whether both tracks are the same stream, or either descends from the other.
     pub(super) fn is_related_to(&self, other: &Self) -> bool {
         let descends = |late: &Self, early: &Self| late.ancestors.iter().any(|former| former.id == early.id);
         self.id == other.id || descends(self, other) || descends(other, self)
     }
 
-    /// Whether a replay from this snapshot reaches its end.
+    /// Whether a replay from this snapshot can reach the end of the track.
     pub(super) fn is_reached_from(&self, base: &Base) -> bool {
         let begins_empty = self.empty.is_some_and(|empty| empty.at >= base.start.bookmark.at);
         self.is_settled && (begins_empty || base.shards.iter().any(|position| self.includes(position)))
     }
 
-    /// Whether its primary has less memory than at some time after this snapshot, so that the replay may not fit.
+    /// Whether the primary's `maxmemory` has been lowered since this snapshot, so that the replay may
+    /// not fit.
     pub(super) fn has_shrunk_since(&self, base: &Base) -> bool {
         self.shrunk_at.is_some_and(|at| at > base.start.bookmark.at)
     }
@@ -127,7 +130,8 @@ impl Track {
         self.since <= position.offset && (self.id == position.id || self.ancestors.iter().any(is_shared))
     }
 
-    /// Notes which slots arrive now. `before` is the offset at the previous observation.
+    /// Records which slots are currently being imported. `before` is the offset at the previous
+    /// observation.
     pub(super) fn note_incoming(&mut self, incoming: &Slots, before: u64) {
         let mut new = incoming.clone();
         for (group, _) in &mut self.importing {

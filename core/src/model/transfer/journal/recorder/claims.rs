@@ -1,4 +1,4 @@
-//! Turns observations into claims, and releases each claim when a segment has its bytes.
+//! Turns observations into claims, and emits each claim once its stream data is in a segment.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,16 @@ use crate::model::transfer::journal::segment::{Claim, Importer};
 use crate::model::transfer::journal::timeline::{Flush, Span};
 use crate::model::transfer::journal::track::Emptiness;
 
-/// The most observations that wait for a slow storage. Later writes are recorded without times.
+/// The maximum number of observations queued while the storage is slow. Beyond that, writes are
+/// recorded without timestamps.
 const MOST_PENDING: usize = 20_000;
-/// The milliseconds between two observations from which the journal has looked away.
+/// A primary counts as unobserved if two observations are more than this many milliseconds apart.
 const UNOBSERVED_MS: i64 = 2_000;
 
 impl Recorder {
-    /// Takes one round of observations of the primaries that have readers. `importers` has the targets of
-    /// key-by-key migrations once more, observed after all others. `at` is a time after both.
+    /// Records one round of observations of the connected primaries. `importers` holds a second
+    /// observation of each key-by-key migration target, taken after all the others. `at` must be later
+    /// than every observation.
     pub fn observe(&mut self, primaries: &[Primary], importers: &[Primary], at: Moment) {
         self.round += 1;
         let earlier: BTreeMap<String, u64> =
@@ -29,7 +31,8 @@ impl Recorder {
             stream.track.note_incoming(&primary.incoming, before);
             stream.primary = Some(primary.clone());
         }
-        // An importer's later view stands for it, unless it has to be earlier than that of its own target.
+        // Prefer an importer's second observation, unless it is also a migration source, which must be
+        // observed before its target.
         for first in primaries {
             let later = importers.iter().find(|later| later.node == first.node && later.outgoing.is_empty());
             let mut observation = self.observation_of(later.unwrap_or(first), importers, at);
@@ -78,7 +81,7 @@ impl Recorder {
         }
     }
 
-    /// Returns the claims whose bytes the closed segments have, without those that say nothing new.
+    /// Returns the claims whose stream data is now in closed segments, omitting redundant claims.
     pub(super) fn release_claims(&mut self, closed_at: Moment) -> Vec<Claim> {
         let mut released = Vec::new();
         for seen in std::mem::take(&mut self.pending) {
@@ -108,7 +111,8 @@ impl Recorder {
         self.streams.get(&position.id).is_some_and(|stream| stream.closed >= Some(position.offset))
     }
 
-    /// The bytes of an observation never come if a reader has ended before them.
+    /// Whether an observation's stream data can still arrive. It cannot if the reader disconnected
+    /// before reading that far.
     fn may_be_released(&self, seen: &Observation) -> bool {
         let may_come = |position: &StreamPosition| {
             let stream = self.streams.get(&position.id);
@@ -118,7 +122,7 @@ impl Recorder {
         may_come(&seen.primary.end) && importers.all(|importer| may_come(&importer.end))
     }
 
-    /// Moves the end of a track to an observation.
+    /// Advances a track to the observed offset.
     fn advance_track(&mut self, seen: &Observation, closed_at: Moment) {
         let Some(stream) = self.streams.get_mut(&seen.primary.end.id) else { return };
         if stream.last.as_ref().is_some_and(|last| last.round > seen.round) {
@@ -143,7 +147,8 @@ impl Recorder {
         if !seen.primary.slots.is_empty() {
             track.note_maxmemory(seen.primary.maxmemory, closed_at);
         }
-        // With a new epoch, it may have got any slot and given it away again between two observations.
+        // If the epoch changed, the primary may have gained and lost any slot between the two
+        // observations.
         let known = if track.epoch == seen.primary.epoch { &track.written_to } else { &Slots::all() };
         track.written_to = known.or(&seen.primary.slots).or(&seen.primary.incoming);
         (track.end, track.seen_at, track.epoch) = (offset, seen.at, seen.primary.epoch);
@@ -153,7 +158,8 @@ impl Recorder {
         stream.last = Some(seen.clone());
     }
 
-    /// Enters a claim for the slots that have no later one. Returns it unless it repeats the last.
+    /// Records a claim for the slots that have no later claim. Returns it unless it repeats the
+    /// previous claim.
     fn release(&mut self, mut claim: Claim, round: u64) -> Option<Claim> {
         claim.slots = claim.slots.minus(&self.claimed.slots_where(|holder| holder.round > round));
         if claim.slots.is_empty() {
@@ -183,8 +189,9 @@ impl Recorder {
         is_news.then_some(claim)
     }
 
-    /// Returns the part of a claim whose slots turn up on another shard some time after their own has
-    /// vanished, and records its gap. In a migration the former owner is still there, so their keys were lost.
+    /// Returns the part of a claim whose slots reappeared on another shard well after their original
+    /// shard vanished, and records the gap. A migration source would still exist, so these slots must
+    /// have lost their keys.
     fn start_over(&mut self, claim: &Claim, round: u64, closed_at: Moment) -> Claim {
         let owner = self.streams.get(&claim.owner.id).map(|stream| &stream.track);
         let has_vanished = |holder: &Holder| {
@@ -202,7 +209,8 @@ impl Recorder {
         Claim { slots, starts_over: true, ..claim.clone() }
     }
 
-    /// Returns the slots that have started over since the newest snapshot. Before that is known, all that have.
+    /// Returns the slots that have started over since the newest snapshot, or at any time if that
+    /// snapshot is not known yet.
     fn started_over(&self) -> Slots {
         match &self.base {
             Some(base) => self.timeline.started_over_after(&base.start),
@@ -210,7 +218,8 @@ impl Recorder {
         }
     }
 
-    /// Records the gap before a stream that continues no other, when it is first seen with keys that count.
+    /// Records the gap before a stream with no known predecessor, when its primary is first seen owning
+    /// or importing slots.
     fn settle(&mut self, seen: &Observation) {
         let slots = seen.primary.slots.or(&seen.primary.incoming);
         let Some(Stream { track, .. }) = self.streams.get_mut(&seen.primary.end.id) else { return };

@@ -1,4 +1,5 @@
-//! Decides which writes a segment confirms: only those that every recovery can include.
+//! Decides which writes a segment confirms. A write is only confirmed if every recovery path can
+//! restore it.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use crate::model::transfer::journal::confirmed::{Ancestry, ConfirmedBranch};
 use crate::model::transfer::journal::primary::Primary;
 
 impl Recorder {
-    /// Returns what may be confirmed once the segment that is being closed is stored.
+    /// Returns the offsets to confirm once the current segment is stored.
     pub(super) fn confirm(&mut self) -> Confirmations {
         let is_first = self.confirmed.is_empty();
         let mut confirmations = Confirmations::new();
@@ -24,7 +25,7 @@ impl Recorder {
         confirmations
     }
 
-    /// Whether a refill would have the writes of a stream up to its last observation in a closed segment.
+    /// Whether a refill would restore a stream's writes up to its last observation in a closed segment.
     fn is_recoverable(&self, id: &str) -> bool {
         let (Some(base), Some(stream)) = (&self.base, self.streams.get(id)) else { return false };
         let Some(seen) = &stream.last else { return false };
@@ -37,13 +38,13 @@ impl Recorder {
         {
             return false;
         }
-        // A write is safe when its slot is, whoever has that slot by now. So a primary waits for the claims of
-        // the slots that it has given away, and of those that it is getting.
+        // A write is durable once its slot is, regardless of who owns the slot now. A primary therefore
+        // also waits for claims on the slots that it has migrated away or is importing.
         let safe = self.secured.slots_where(|holder| holder.round >= seen.round && !holder.is_stale);
         stream.track.written_to.is_subset(&safe)
     }
 
-    /// Extends the confirmed branch of a stream, and returns the offset for its clients.
+    /// Extends a stream's confirmed branch, and returns the offset to acknowledge.
     fn confirm_stream(&mut self, id: &str, is_first: bool) -> Option<u64> {
         let seen = self.streams.get(id)?.last.clone()?;
         let (primary, ancestors) = (&seen.primary, self.ancestors_of(&seen.primary).to_vec());
@@ -73,7 +74,8 @@ impl Recorder {
         Some(offset)
     }
 
-    /// A track that began after a gap has no ancestors, but its primary still knows the last one.
+    /// Returns the ancestors of a primary's stream. A track that started after a gap has none, but the
+    /// primary still knows its immediate ancestor.
     fn ancestors_of<'a>(&'a self, primary: &'a Primary) -> &'a [StreamPosition] {
         match self.streams.get(&primary.end.id) {
             Some(stream) if !stream.track.ancestors.is_empty() => &stream.track.ancestors,
@@ -85,12 +87,13 @@ impl Recorder {
         self.confirmed.missing_from(&Ancestry::of_primary(self.ancestors_of(primary), &primary.end.id))
     }
 
-    /// Whether this primary lacks confirmed writes.
+    /// Whether this primary is missing confirmed writes.
     pub(super) fn is_stale(&self, primary: &Primary) -> bool {
         self.missing_from(primary).is_some()
     }
 
-    /// Returns the slot owners that lack confirmed writes, each with the branch that has them.
+    /// Returns the slot owners that are missing confirmed writes, each with the branch that contains
+    /// those writes.
     pub fn stale_primaries(&self) -> BTreeMap<NodeId, ConfirmedBranch> {
         let owners = self.linked().map(|(_, primary)| primary).filter(|primary| !primary.slots.is_empty());
         owners
