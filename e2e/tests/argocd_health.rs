@@ -1,6 +1,6 @@
 //! Tests the Argo CD health check, using a real Valkey server as the Lua interpreter.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod common;
 
@@ -19,7 +19,7 @@ fn object(observed: i64, conditions: &[&str]) -> Value {
 }
 
 #[tokio::test]
-async fn each_state_has_its_health() {
+async fn maps_conditions_to_health() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests/argocd/health.lua");
     let check = std::fs::read_to_string(file).unwrap();
     let script = format!(

@@ -6,7 +6,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a test that cannot go on fails"
+    reason = "tests fail by panicking"
 )]
 
 mod common;
@@ -19,21 +19,21 @@ use common::{REPLY, THREE, all_versions, call_node, formed_cluster, run_alone, w
 use ledger::cluster_check::{ClusterCheck, Expected, Sampler};
 use ledger::resp::{Access, Credentials};
 
-const WHOLE: Expected = Expected { shards: Some(3), replicas: Some(1), node_timeout_ms: Some(2000) };
+const HEALTHY: Expected = Expected { shards: Some(3), replicas: Some(1), node_timeout_ms: Some(2000) };
 
 /// Returns connection settings with a long timeout. Connections to a dead node still fail immediately.
-fn patient() -> Access {
+fn access_with_long_timeout() -> Access {
     Access { slack: REPLY, ..Access::default() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_formed_cluster_of_every_version_is_whole_and_a_lone_node_is_not() {
+async fn accepts_formed_cluster_and_flags_unjoined_node() {
     let _alone = run_alone().await;
     for root in all_versions() {
         let mut processes = Processes::cluster(root, THREE, "").await;
-        let access = patient();
+        let access = access_with_long_timeout();
         let check = ClusterCheck::run(&access, &processes.addrs()).await;
-        assert_eq!(check.problems_against(&WHOLE), Vec::<String>::new(), "Valkey {}", root.version);
+        assert_eq!(check.problems_against(&HEALTHY), Vec::<String>::new(), "Valkey {}", root.version);
         let shards = check.shards();
         for number in 0..3 {
             let shard =
@@ -44,16 +44,16 @@ async fn a_formed_cluster_of_every_version_is_whole_and_a_lone_node_is_not() {
         }
         let lone = processes.add();
         let problems = ClusterCheck::run(&access, &processes.addrs()).await.problems();
-        let ignorance = format!("{} does not know {}", processes.addr(0), processes.addr(lone));
-        assert!(problems.contains(&ignorance), "Valkey {}: {problems:?}", root.version);
+        let unknown_peer = format!("{} does not know {}", processes.addr(0), processes.addr(lone));
+        assert!(problems.contains(&unknown_peer), "Valkey {}: {problems:?}", root.version);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_sampler_states_redundancy_through_a_failover_and_a_death() {
+async fn sampler_tracks_failover_and_crash() {
     let _alone = run_alone().await;
     let mut processes = formed_cluster(THREE).await;
-    let access = patient();
+    let access = access_with_long_timeout();
     let sampler = Sampler::start(
         access.clone(),
         vec![processes.addr(0)],
@@ -69,7 +69,7 @@ async fn the_sampler_states_redundancy_through_a_failover_and_a_death() {
     let replica = processes.addr(THREE.replica(0, 0));
     call_node(replica, &["CLUSTER", "FAILOVER"]).await;
     let all = processes.addrs();
-    ClusterCheck::wait(&access, &all, &WHOLE, Duration::from_secs(10)).await.unwrap();
+    ClusterCheck::wait(&access, &all, &HEALTHY, Duration::from_secs(10)).await.unwrap();
     // The latest sample may have been taken during the failover.
     let whole = || sampler.latest().formed() && sampler.latest().shards().len() == 3;
     wait_until("the sampler sees three shards again", async || whole()).await;
@@ -86,10 +86,13 @@ async fn the_sampler_states_redundancy_through_a_failover_and_a_death() {
     let history = sampler.stop().await.unwrap();
 
     let below = history.below(2);
-    let stated = below[&hit];
+    let reported = below[&hit];
     let (most, least) = (history.end.saturating_sub(alive), history.end.saturating_sub(dead));
-    assert!(stated <= most + Duration::from_millis(200), "{stated:?} below two copies, dead for {most:?}");
-    assert!(stated + Duration::from_secs(1) > least, "{stated:?} below two copies, dead for {least:?}");
+    assert!(
+        reported <= most + Duration::from_millis(200),
+        "{reported:?} below two copies, dead for {most:?}"
+    );
+    assert!(reported + Duration::from_secs(1) > least, "{reported:?} below two copies, dead for {least:?}");
     assert_eq!(steady.len(), 3);
     // Nodes are not sampled at exactly the same time, so during the failover both or neither may claim
     // the slots.
@@ -99,16 +102,16 @@ async fn the_sampler_states_redundancy_through_a_failover_and_a_death() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_asks_for_a_login_is_read_with_one() {
+async fn authenticates_with_credentials() {
     let _alone = run_alone().await;
     let acl = "user default off\nuser judge on >open ~* &* +@all\n";
     let config = node_config().with_acl(acl);
     let processes = Processes::start(common::newest_version(), 1, config);
-    let silent = ClusterCheck::run(&patient(), &processes.addrs()).await.problems();
+    let silent = ClusterCheck::run(&access_with_long_timeout(), &processes.addrs()).await.problems();
     assert!(silent[0].contains("NOAUTH"), "{silent:?}");
     let login = |password: &str| {
         let credentials = Credentials { user: Some("judge".into()), password: Some(password.into()) };
-        patient().with_login(credentials)
+        access_with_long_timeout().with_login(credentials)
     };
     let refused = ClusterCheck::run(&login("wrong"), &processes.addrs()).await.problems();
     assert!(refused[0].contains("authentication failed: WRONGPASS"), "{refused:?}");
@@ -118,12 +121,12 @@ async fn a_node_that_asks_for_a_login_is_read_with_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_shard_without_replicas_is_a_whole_cluster_too() {
+async fn single_node_cluster_is_healthy() {
     let _alone = run_alone().await;
     let shape = Shape { shards: 1, replicas: 0 };
     let mut processes = formed_cluster(shape).await;
     let expected = Expected { shards: Some(1), replicas: Some(0), node_timeout_ms: Some(2000) };
-    let access = patient();
+    let access = access_with_long_timeout();
     let check = ClusterCheck::run(&access, &processes.addrs()).await;
     assert_eq!(check.problems_against(&expected), Vec::<String>::new());
     processes.restart_empty(0);
@@ -132,7 +135,7 @@ async fn one_shard_without_replicas_is_a_whole_cluster_too() {
 }
 
 #[test]
-fn a_shape_numbers_primaries_first_and_shares_out_all_slots() {
+fn shape_assigns_node_numbers_and_slots() {
     let shape = Shape { shards: 3, replicas: 2 };
     assert_eq!(shape.nodes(), 9);
     assert_eq!(shape.replica(1, 1), 6);

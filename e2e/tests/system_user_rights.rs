@@ -6,7 +6,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a test that cannot go on fails"
+    reason = "tests fail by panicking"
 )]
 
 mod common;
@@ -37,7 +37,7 @@ const PASSWORD: &str = "0123456789abcdef";
 
 /// Starts two servers on which `user` has all its permissions except `without`.
 fn servers(root: &ValkeyRoot, user: &str, without: &str, lines: &str) -> Processes {
-    let rules: Vec<&str> = user_permissions(user).filter(|right| *right != without).collect();
+    let rules: Vec<&str> = user_permissions(user).filter(|permission| *permission != without).collect();
     let acl = format!("user default on nopass ~* &* +@all\nuser {user} on >{PASSWORD} {}\n", rules.join(" "));
     let config = node_config().with_acl(&acl).with_lines(lines);
     Processes::start(root, 2, config)
@@ -65,7 +65,7 @@ async fn operator(at: SocketAddr) -> Box<dyn Node> {
 
 /// Sends every command that the operator uses. Errors are ignored, because denials appear in the ACL
 /// log.
-async fn work(node: &dyn Node, other: SocketAddr) {
+async fn run_operator_commands(node: &dyn Node, other: SocketAddr) {
     let _ = commands::ping(node).await;
     let _ = commands::info(node, &["server"]).await;
     let _ = commands::my_id(node).await;
@@ -94,17 +94,17 @@ async fn work(node: &dyn Node, other: SocketAddr) {
 }
 
 /// Number of server pairs to run concurrently. Each is mostly idle during its two-second startup delay.
-const AT_ONCE: usize = 6;
+const CONCURRENCY: usize = 6;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_any_one_of_its_permissions_the_operator_is_refused_something() {
+async fn operator_needs_every_permission() {
     let _alone = run_alone().await;
     let all: Vec<&str> =
-        user_permissions(OPERATOR_USER).filter(|right| right.starts_with(['+', '~'])).collect();
+        user_permissions(OPERATOR_USER).filter(|permission| permission.starts_with(['+', '~'])).collect();
     let all: Vec<&str> = [""].into_iter().chain(all).collect();
     for root in all_versions() {
-        for some in all.chunks(AT_ONCE) {
-            join_all(some.iter().map(|without| operator_without(root, without))).await;
+        for batch in all.chunks(CONCURRENCY) {
+            join_all(batch.iter().map(|without| operator_without(root, without))).await;
         }
     }
 }
@@ -118,15 +118,15 @@ async fn operator_without(root: &ValkeyRoot, without: &str) {
     })
     .await;
     call_node(here, &["SET", "key", "value"]).await;
-    work(&*operator(here).await, there).await;
+    run_operator_commands(&*operator(here).await, there).await;
     let found = [refused(here, OPERATOR_USER).await, refused(there, OPERATOR_USER).await].concat();
     let what = format!("Valkey {} without {without:?}: refused {found:?}", root.version);
     match without.split_at_checked(1) {
         None => assert!(found.is_empty(), "{what}"),
         Some(("~", _)) => assert!(found.iter().any(|f| f.starts_with("key ")), "{what}"),
         Some((_, command)) => {
-            let of = format!("command {command}");
-            assert!(found.iter().any(|f| *f == of || f.starts_with(&format!("{of}|"))), "{what}");
+            let expected = format!("command {command}");
+            assert!(found.iter().any(|f| *f == expected || f.starts_with(&format!("{expected}|"))), "{what}");
         }
     }
 }
@@ -147,7 +147,7 @@ const SCRAPE: [&[&str]; 7] = [
 const WITHHELD: [&[&str]; 2] = [&["CONFIG", "GET", "*"], &["SLOWLOG", "GET", "1"]];
 
 /// Runs the commands as the exporter's user and returns those that were denied.
-async fn scraped(at: SocketAddr, commands: &[&[&str]]) -> Vec<String> {
+async fn denied_to_exporter(at: SocketAddr, commands: &[&[&str]]) -> Vec<String> {
     let login = Credentials { user: Some(EXPORTER_USER.to_owned()), password: Some(PASSWORD.to_owned()) };
     let mut open = Connection::open(&Login::default().with_login(login), at, REPLY).await.unwrap();
     let mut refused = Vec::new();
@@ -164,32 +164,36 @@ async fn scraped(at: SocketAddr, commands: &[&[&str]]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_any_one_of_its_permissions_an_exporter_is_refused() {
+async fn exporter_needs_every_permission() {
     let _alone = run_alone().await;
     for root in all_versions() {
-        let granted: Vec<&str> =
-            user_permissions(EXPORTER_USER).filter(|right| right.starts_with(['+', '~', '&'])).collect();
-        assert!(granted.iter().all(|right| right.starts_with('+')), "neither keys nor channels: {granted:?}");
+        let granted: Vec<&str> = user_permissions(EXPORTER_USER)
+            .filter(|permission| permission.starts_with(['+', '~', '&']))
+            .collect();
+        assert!(
+            granted.iter().all(|permission| permission.starts_with('+')),
+            "neither keys nor channels: {granted:?}"
+        );
         for without in granted {
             let servers = servers(root, EXPORTER_USER, without, "");
-            let found = scraped(servers.addr(0), &SCRAPE).await;
-            let of = without.trim_start_matches('+');
-            let is = |f: &String| f == of || f.split('|').next() == Some(of);
+            let found = denied_to_exporter(servers.addr(0), &SCRAPE).await;
+            let expected = without.trim_start_matches('+');
+            let is_expected = |f: &String| f == expected || f.split('|').next() == Some(expected);
             assert!(
-                found.len() == 1 && found.iter().all(is),
+                found.len() == 1 && found.iter().all(is_expected),
                 "Valkey {} without {without}: {found:?}",
                 root.version
             );
         }
         let servers = servers(root, EXPORTER_USER, "", "");
-        assert!(scraped(servers.addr(0), &SCRAPE).await.is_empty(), "Valkey {}", root.version);
-        let withheld = scraped(servers.addr(0), &WITHHELD).await;
+        assert!(denied_to_exporter(servers.addr(0), &SCRAPE).await.is_empty(), "Valkey {}", root.version);
+        let withheld = denied_to_exporter(servers.addr(0), &WITHHELD).await;
         assert_eq!(withheld, ["config|get", "slowlog|get"], "Valkey {}", root.version);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_any_one_of_its_permissions_replication_is_refused() {
+async fn replication_needs_every_permission() {
     let _alone = run_alone().await;
     let lines = format!(
         "cluster-enabled no\nprimaryuser {REPLICATION_USER}\nprimaryauth {PASSWORD}\nrepl-diskless-sync yes\n\
@@ -197,16 +201,16 @@ async fn without_any_one_of_its_permissions_replication_is_refused() {
     );
     for root in all_versions() {
         // The `operator_absent` scenario tests the preStop hook's permissions.
-        let of_hook = [ROLE_PERMISSION, HAND_OVER_PERMISSION];
-        for right in user_permissions(REPLICATION_USER)
-            .filter(|right| right.starts_with('+') && !of_hook.contains(right))
+        let hook_permissions = [ROLE_PERMISSION, HAND_OVER_PERMISSION];
+        for permission in user_permissions(REPLICATION_USER)
+            .filter(|permission| permission.starts_with('+') && !hook_permissions.contains(permission))
         {
-            let servers = servers(root, REPLICATION_USER, right, &lines);
+            let servers = servers(root, REPLICATION_USER, permission, &lines);
             let (primary, replica) = (servers.addr(0), servers.addr(1));
             call_node(replica, &["REPLICAOF", &primary.ip().to_string(), &primary.port().to_string()]).await;
-            let of = format!("command {}", right.trim_start_matches('+'));
-            wait_until(&format!("Valkey {} to refuse {right}", root.version), async || {
-                refused(primary, REPLICATION_USER).await.contains(&of)
+            let expected = format!("command {}", permission.trim_start_matches('+'));
+            wait_until(&format!("Valkey {} to refuse {permission}", root.version), async || {
+                refused(primary, REPLICATION_USER).await.contains(&expected)
             })
             .await;
         }
@@ -226,7 +230,7 @@ async fn without_any_one_of_its_permissions_replication_is_refused() {
 }
 
 /// Two primaries that move a slot back and forth with `CLUSTER MIGRATESLOTS`.
-struct Shuttle {
+struct MigrationPair {
     servers: Processes,
     /// The index of the primary that owns the slot now.
     at: usize,
@@ -235,7 +239,7 @@ struct Shuttle {
 /// The slot that moves.
 const SLOT: u16 = 0;
 
-impl Shuttle {
+impl MigrationPair {
     async fn new(root: &ValkeyRoot) -> Self {
         let lines = format!("primaryuser {REPLICATION_USER}\nprimaryauth {PASSWORD}\n");
         let shape = Shape { shards: 2, replicas: 0 };
@@ -247,7 +251,8 @@ impl Shuttle {
         let password = format!(">{PASSWORD}");
         let user = ["ACL", "SETUSER", REPLICATION_USER, "reset", "on", password.as_str()];
         let all = user_permissions(REPLICATION_USER).chain(IMPORT_PERMISSIONS);
-        let rules = [&user[..], &all.filter(|right| *right != without).collect::<Vec<_>>()].concat();
+        let rules =
+            [&user[..], &all.filter(|permission| *permission != without).collect::<Vec<_>>()].concat();
         for end in self.servers.addrs() {
             call_node(end, &rules).await;
             call_node(end, &["ACL", "LOG", "RESET"]).await;
@@ -256,7 +261,7 @@ impl Shuttle {
 
     /// Runs one slot migration while a client sends transactions, `PFCOUNT` and `PUBLISH`. Returns the
     /// migration's final state.
-    async fn go(&mut self) -> String {
+    async fn migrate(&mut self) -> String {
         let (from, to) = (self.servers.addr(self.at), self.servers.addr(1 - self.at));
         let (target, slot) = (call_node(to, &["CLUSTER", "MYID"]).await, SLOT.to_string());
         let target = target.text().unwrap();
@@ -270,10 +275,10 @@ impl Shuttle {
             }
             // Other tests check whether the writes are accepted or redirected.
             let mut client = Connection::open(&Login::default(), from, REPLY).await.unwrap();
-            let said: &[&str] = &["PUBLISH", "news", "x"];
+            let publish: &[&str] = &["PUBLISH", "news", "x"];
             // `PFCOUNT` writes its result to the key if elements were added since the last count.
             let count: [&[&str]; 2] = [&["PFADD", &set, &unique()], &["PFCOUNT", &set]];
-            let written: [&[&str]; 5] = [&["MULTI"], &["INCR", &key], said, &["EXEC"], said];
+            let written: [&[&str]; 5] = [&["MULTI"], &["INCR", &key], publish, &["EXEC"], publish];
             let _ = client.pipeline(&[&count[..], &written[..]].concat(), LIMIT).await;
         }
     }
@@ -300,29 +305,29 @@ async fn state(at: SocketAddr) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_any_one_of_its_permissions_a_job_that_moves_slots_is_refused() {
+async fn slot_migration_needs_every_permission() {
     let _alone = run_alone().await;
     for root in all_versions().iter().filter(|root| !root.version.starts_with('8')) {
-        let mut shuttle = Shuttle::new(root).await;
+        let mut pair = MigrationPair::new(root).await;
         for without in IMPORT_PERMISSIONS {
-            shuttle.grant(without).await;
-            let is = |found: &String| match without {
+            pair.grant(without).await;
+            let is_expected = |found: &String| match without {
                 "~*" => found.starts_with("key "),
                 // The target writes the value of a key with SET.
                 "+@write" => found == "command set",
                 command => *found == format!("command {}", command.trim_start_matches('+')),
             };
             wait_until(&format!("Valkey {} to refuse {without}", root.version), async || {
-                shuttle.go().await;
-                shuttle.refused().await.iter().any(is)
+                pair.migrate().await;
+                pair.refused().await.iter().any(is_expected)
             })
             .await;
         }
-        shuttle.grant("").await;
+        pair.grant("").await;
         for _ in 0..5 {
-            assert_eq!(shuttle.go().await, "success", "Valkey {}", root.version);
+            assert_eq!(pair.migrate().await, "success", "Valkey {}", root.version);
         }
-        let found = shuttle.refused().await;
+        let found = pair.refused().await;
         assert!(found.is_empty(), "Valkey {}: {found:?}", root.version);
     }
 }

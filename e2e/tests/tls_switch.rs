@@ -7,7 +7,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a test that cannot go on fails"
+    reason = "tests fail by panicking"
 )]
 
 mod common;
@@ -33,7 +33,7 @@ use common::{THREE, all_versions, run_alone, wait_until};
 
 const LIMIT: Duration = Duration::from_secs(2);
 /// An upper bound on how long another operator takes to resume an interrupted switch.
-const HALF_WAY: Duration = Duration::from_secs(8);
+const INTERRUPTION: Duration = Duration::from_secs(8);
 
 /// Writes a CA and a certificate to `dir`. Returns the matching server settings and operator TLS
 /// configuration.
@@ -110,7 +110,7 @@ impl World {
 
     /// Whether all nodes are connected, all replication links are up, and every node reports
     /// `cluster_state:ok`.
-    async fn is_whole(&self) -> bool {
+    async fn is_healthy(&self) -> bool {
         for i in 0..self.ips.len() {
             let node = self.node(i).await;
             let lines = commands::cluster_nodes(node.as_ref()).await.unwrap();
@@ -131,7 +131,7 @@ async fn plain(at: SocketAddr) -> Option<Connection> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_is_switched_to_tls_and_back() {
+async fn switches_to_tls_and_back() {
     let _alone = run_alone().await;
     for root in all_versions() {
         let dir = std::env::temp_dir().join(format!("valkey-switch-{:016x}", rand::random::<u64>()));
@@ -152,18 +152,18 @@ async fn a_cluster_is_switched_to_tls_and_back() {
         };
         let w = World { ips, access };
         let all: Vec<usize> = (0..w.ips.len()).collect();
-        wait_until("the cluster to be whole in plain text", async || w.is_whole().await).await;
+        wait_until("the cluster to be healthy in plaintext", async || w.is_healthy().await).await;
         let before = w.history().await;
 
-        let mut client = plain(w.at(0)).await.expect("plain text is spoken");
+        let mut client = plain(w.at(0)).await.expect("plaintext is accepted");
         w.switch(&all[..3], TlsMode::Tls).await;
         assert!(
             client.call(&["PING"], LIMIT).await.is_err(),
-            "{}: a client in plain text stays",
+            "{}: a plaintext client survived",
             root.version
         );
         let began = Instant::now();
-        while began.elapsed() < HALF_WAY {
+        while began.elapsed() < INTERRUPTION {
             assert!(
                 w.state_is_ok().await,
                 "{}: half way, a node says that the cluster is down",
@@ -174,10 +174,10 @@ async fn a_cluster_is_switched_to_tls_and_back() {
         assert_eq!(w.history().await.0, before.0, "{}: half way, roles have changed", root.version);
         let began = Instant::now();
         w.switch(&all, TlsMode::Tls).await;
-        wait_until("the cluster to be whole by TLS", async || w.is_whole().await).await;
-        println!("Valkey {}: whole by TLS after {:?}", root.version, began.elapsed());
+        wait_until("the cluster to be healthy with TLS", async || w.is_healthy().await).await;
+        println!("Valkey {}: healthy with TLS after {:?}", root.version, began.elapsed());
         for i in &all {
-            assert!(plain(w.at(*i)).await.is_none(), "{}: plain text is answered", root.version);
+            assert!(plain(w.at(*i)).await.is_none(), "{}: plaintext is still accepted", root.version);
             let node = w.node(*i).await;
             wait_until("clients to receive the port", async || {
                 let lines = commands::cluster_nodes(node.as_ref()).await.unwrap();
@@ -188,8 +188,8 @@ async fn a_cluster_is_switched_to_tls_and_back() {
         assert_eq!(w.history().await, before, "{}: a failover or a full sync", root.version);
 
         w.switch(&all, TlsMode::Plain).await;
-        wait_until("the cluster to be whole in plain text again", async || w.is_whole().await).await;
-        assert!(plain(w.at(0)).await.is_some(), "{}: plain text is spoken again", root.version);
+        wait_until("the cluster to be healthy in plaintext again", async || w.is_healthy().await).await;
+        assert!(plain(w.at(0)).await.is_some(), "{}: plaintext is accepted again", root.version);
         assert_eq!(w.history().await, before, "{}: a failover or a full sync", root.version);
         drop(servers);
         std::fs::remove_dir_all(&dir).unwrap();

@@ -6,7 +6,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a test that cannot go on fails"
+    reason = "tests fail by panicking"
 )]
 
 mod common;
@@ -44,7 +44,7 @@ fn in_shard(slot: u16, shape: Shape, shard: usize) -> bool {
 }
 
 /// Returns the plain lanes of a shard.
-fn of_shard(report: &WriteReport, shape: Shape, shard: usize) -> Vec<&LaneReport> {
+fn shard_reports(report: &WriteReport, shape: Shape, shard: usize) -> Vec<&LaneReport> {
     report.plain().filter(|lane| in_shard(lane.slot, shape, shard)).collect()
 }
 
@@ -52,7 +52,7 @@ fn lanes_of_shard(handle: &WriteCheckerHandle, shape: Shape, shard: usize) -> Ve
     handle.lanes().into_iter().filter(|lane| in_shard(lane.slot, shape, shard)).collect()
 }
 
-async fn counted_all(addr: SocketAddr, lanes: &[LaneCounters]) -> u64 {
+async fn sum_counters(addr: SocketAddr, lanes: &[LaneCounters]) -> u64 {
     let mut sum = 0;
     for lane in lanes {
         sum += counter_sum(addr, &lane.key).await;
@@ -65,22 +65,22 @@ fn longest(lanes: &[&LaneReport]) -> Duration {
     Duration::from_secs_f64(longest / 1000.0)
 }
 
-fn assert_gap(report: &WriteReport, lanes: &[&LaneReport], figure: Duration) {
+fn assert_gap(report: &WriteReport, lanes: &[&LaneReport], target: Duration) {
     // Allow for time during which the write checker itself was starved of CPU.
-    let limit = figure * time_slack() + Duration::from_secs_f64(report.control.longest_stall_ms / 1000.0);
+    let limit = target * time_slack() + Duration::from_secs_f64(report.control.longest_stall_ms / 1000.0);
     assert!(longest(lanes) <= limit, "longest gap {:?} > {limit:?}\n{}", longest(lanes), report.summary());
 }
 
 /// Checks that the lanes of the other shards are not affected.
-fn assert_others_untouched(report: &WriteReport, shape: Shape, hit: usize) {
-    let others: Vec<_> = report.plain().filter(|lane| !in_shard(lane.slot, shape, hit)).collect();
+fn assert_others_untouched(report: &WriteReport, shape: Shape, affected: usize) {
+    let others: Vec<_> = report.plain().filter(|lane| !in_shard(lane.slot, shape, affected)).collect();
     assert!(!others.is_empty());
     assert_eq!(others.iter().map(|lane| lane.lost).sum::<u64>(), 0, "{}", report.summary());
     assert_gap(report, &others, NOISE);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_undisturbed_run_loses_nothing_and_removes_its_keys() {
+async fn clean_run_loses_nothing_and_removes_keys() {
     let _alone = run_alone().await;
     let processes = formed_cluster(THREE).await;
     let mut options = Options::new(vec![processes.addr(4).to_string()]);
@@ -114,7 +114,7 @@ async fn an_undisturbed_run_loses_nothing_and_removes_its_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flushed_node_loses_exactly_what_it_held() {
+async fn flush_reports_exact_loss() {
     let _alone = run_alone().await;
     let processes = formed_cluster(THREE).await;
     let mut options = Options::new(vec![processes.addr(0).to_string()]);
@@ -139,9 +139,9 @@ async fn a_flushed_node_loses_exactly_what_it_held() {
     let client = report.client.as_ref().unwrap();
     assert_eq!(report.lost(), u64::try_from(held).unwrap(), "{}", report.summary());
     assert_eq!((report.judged.lost_at_most, client.lost_at_most), (report.judged.lost, client.lost));
-    assert!(client.lost > 0, "what a library has received counts like anything else: {}", report.summary());
+    assert!(client.lost > 0, "client lane losses must be counted too: {}", report.summary());
     assert_eq!(seen_live, 4, "the loss is seen while the write checker runs");
-    let flushed = of_shard(&report, THREE, 1);
+    let flushed = shard_reports(&report, THREE, 1);
     let at = report.mark_ms("flush").unwrap();
     assert!(flushed.iter().all(|lane| lane.regressions.len() == 1 && lane.regressions[0].at_ms >= at));
     assert_others_untouched(&report, THREE, 1);
@@ -149,7 +149,7 @@ async fn a_flushed_node_loses_exactly_what_it_held() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_paused_process_is_a_gap_of_its_length_and_no_loss() {
+async fn pause_reports_gap_without_loss() {
     let _alone = run_alone().await;
     let mut processes = formed_cluster(THREE).await;
     let handle = start_write_checker(&processes).await;
@@ -163,8 +163,8 @@ async fn a_paused_process_is_a_gap_of_its_length_and_no_loss() {
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
     assert_eq!((report.lost(), report.judged.lost_at_most, report.judged.unread), (0, 0, 0), "{summary}");
-    let hit = of_shard(&report, THREE, 0);
-    for lane in &hit {
+    let affected = shard_reports(&report, THREE, 0);
+    for lane in &affected {
         let gap = Duration::from_secs_f64(lane.longest_gap_ms / 1000.0);
         // Up to one 4 ms write interval of the pause is scheduled idle time and does not count as a
         // gap.
@@ -173,18 +173,18 @@ async fn a_paused_process_is_a_gap_of_its_length_and_no_loss() {
         assert!(lane.errors.of(ErrorKind::Timeout) >= 2, "{summary}");
     }
     assert!(
-        longest(&hit) < paused + Duration::from_millis(50) * time_slack(),
+        longest(&affected) < paused + Duration::from_millis(50) * time_slack(),
         "paused {paused:?}\n{summary}"
     );
     // Writes that were sent during the pause were executed after it: applied, unacknowledged, and
     // not lost.
-    let timeouts: u64 = hit.iter().map(|lane| lane.errors.of(ErrorKind::Timeout)).sum();
+    let timeouts: u64 = affected.iter().map(|lane| lane.errors.of(ErrorKind::Timeout)).sum();
     assert!(report.judged.unacknowledged > 0 && report.judged.unacknowledged <= timeouts, "{summary}");
     assert_others_untouched(&report, THREE, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_gap_at_a_hanging_primary_ends_when_its_replica_takes_over() {
+async fn takeover_ends_gap_of_hung_primary() {
     let _alone = run_alone().await;
     let mut processes = formed_cluster(THREE).await;
     let replica = processes.addr(THREE.replica(0, 0));
@@ -201,12 +201,12 @@ async fn a_gap_at_a_hanging_primary_ends_when_its_replica_takes_over() {
     processes.server(0).kill();
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
-    let hit = of_shard(&report, THREE, 0);
+    let affected = shard_reports(&report, THREE, 0);
     assert!(
-        hit.iter().all(|lane| lane.errors.of(ErrorKind::Timeout) > 0 && lane.unread.is_none()),
+        affected.iter().all(|lane| lane.errors.of(ErrorKind::Timeout) > 0 && lane.unread.is_none()),
         "{summary}"
     );
-    let gap = longest(&hit);
+    let gap = longest(&affected);
     assert!(gap + Duration::from_millis(25) > without_primary, "{gap:?}\n{summary}");
     assert!(
         gap < without_primary + Duration::from_millis(50) * time_slack(),
@@ -216,7 +216,7 @@ async fn a_gap_at_a_hanging_primary_ends_when_its_replica_takes_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_planned_failover_loses_nothing() {
+async fn planned_failover_loses_nothing() {
     let _alone = run_alone().await;
     let processes = formed_cluster(THREE).await;
     let handle = start_write_checker(&processes).await;
@@ -235,15 +235,15 @@ async fn a_planned_failover_loses_nothing() {
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
     assert_eq!((report.lost(), report.judged.lost_at_most, report.judged.uncertain), (0, 0, 0), "{summary}");
-    let hit = of_shard(&report, THREE, 2);
-    assert!(hit.iter().all(|lane| lane.errors.of(ErrorKind::Moved) >= 1), "{summary}");
+    let affected = shard_reports(&report, THREE, 2);
+    assert!(affected.iter().all(|lane| lane.errors.of(ErrorKind::Moved) >= 1), "{summary}");
     assert_eq!(report.judged.errors.failures(), 0, "{summary}");
-    assert_gap(&report, &hit, NOISE);
+    assert_gap(&report, &affected, NOISE);
     assert_others_untouched(&report, THREE, 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_takeover_by_a_replica_that_was_cut_off_loses_what_it_lacked() {
+async fn stale_replica_takeover_loses_unreplicated_writes() {
     let _alone = run_alone().await;
     let processes = formed_cluster(THREE).await;
     let (primary, replica) = (processes.addr(0), processes.addr(THREE.replica(0, 0)));
@@ -257,12 +257,12 @@ async fn a_takeover_by_a_replica_that_was_cut_off_loses_what_it_lacked() {
         info.text().unwrap().contains("master_link_status:down")
     })
     .await;
-    let kept = counted_all(replica, &lanes).await;
+    let kept = sum_counters(replica, &lanes).await;
     sleep(Duration::from_millis(500)).await;
-    assert_eq!(counted_all(replica, &lanes).await, kept, "the link stays down");
+    assert_eq!(sum_counters(replica, &lanes).await, kept, "the link stays down");
     // Pause writes, so that the primary holds exactly the writes it has acknowledged.
     call_node(primary, &["CLIENT", "PAUSE", "3000", "WRITE"]).await;
-    let held = counted_all(primary, &lanes).await;
+    let held = sum_counters(primary, &lanes).await;
     call_node(replica, &["CLUSTER", "FAILOVER", "TAKEOVER"]).await;
     handle.wait_flowing().await.unwrap();
     wait_until("the old primary follows", async || {
@@ -275,14 +275,14 @@ async fn a_takeover_by_a_replica_that_was_cut_off_loses_what_it_lacked() {
     assert!(held > kept + 100, "held {held}, kept {kept}");
     assert_eq!(report.lost(), held - kept, "{summary}");
     assert!(
-        of_shard(&report, THREE, 0).iter().all(|lane| lane.lost > 0 && !lane.regressions.is_empty()),
+        shard_reports(&report, THREE, 0).iter().all(|lane| lane.lost > 0 && !lane.regressions.is_empty()),
         "{summary}"
     );
     assert_others_untouched(&report, THREE, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_primary_without_replica_is_said_to_be_unread() {
+async fn dead_shard_is_reported_as_unread() {
     let _alone = run_alone().await;
     let shape = Shape { shards: 3, replicas: 0 };
     let mut processes = formed_cluster(shape).await;
@@ -294,13 +294,13 @@ async fn a_killed_primary_without_replica_is_said_to_be_unread() {
     sleep(Duration::from_secs(1)).await;
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
-    let hit = of_shard(&report, shape, 1);
-    assert!(hit.iter().all(|lane| lane.unread.is_some() && lane.gaps.last().unwrap().open), "{summary}");
+    let affected = shard_reports(&report, shape, 1);
+    assert!(affected.iter().all(|lane| lane.unread.is_some() && lane.gaps.last().unwrap().open), "{summary}");
     assert!(
-        hit.iter().all(|lane| lane.errors.of(ErrorKind::Refused) > 50),
+        affected.iter().all(|lane| lane.errors.of(ErrorKind::Refused) > 50),
         "retried at once and often\n{summary}"
     );
-    let at_stake: u64 = hit.iter().map(|lane| lane.acked).sum();
+    let at_stake: u64 = affected.iter().map(|lane| lane.acked).sum();
     assert_eq!((report.lost(), report.judged.unread), (0, at_stake), "{summary}");
     let broken = report.verdict(&Limits { max_lost: Some(0), ..Limits::default() });
     assert_eq!(broken.len(), 4, "{broken:?}");
@@ -308,7 +308,7 @@ async fn a_killed_primary_without_replica_is_said_to_be_unread() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slots_given_to_another_node_after_a_death_lose_all_that_they_held() {
+async fn reassigned_slots_lose_all_writes() {
     let _alone = run_alone().await;
     let shape = Shape { shards: 3, replicas: 0 };
     let mut processes = formed_cluster(shape).await;
@@ -333,7 +333,7 @@ async fn slots_given_to_another_node_after_a_death_lose_all_that_they_held() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_primary_that_restarts_empty_in_place_loses_all_that_it_held() {
+async fn empty_restart_loses_all_writes() {
     let _alone = run_alone().await;
     let mut processes = formed_cluster(THREE).await;
     let handle = start_write_checker(&processes).await;

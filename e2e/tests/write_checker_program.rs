@@ -5,7 +5,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a test that cannot go on fails"
+    reason = "tests fail by panicking"
 )]
 
 mod common;
@@ -41,7 +41,7 @@ fn report(output: &Output) -> WriteReport {
 }
 
 /// Reads standard error until a line begins with `what`.
-async fn says(child: &mut Child, what: &'static str) {
+async fn wait_for_stderr(child: &mut Child, what: &'static str) {
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
     let said = async {
         while let Some(line) = lines.next_line().await.unwrap() {
@@ -57,7 +57,7 @@ async fn says(child: &mut Child, what: &'static str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_ends_by_time_by_signal_and_by_command_and_exits_by_its_limits() {
+async fn stops_on_duration_signal_or_command() {
     let _alone = run_alone().await;
     let processes = formed_cluster(THREE).await;
     let seeds = format!("127.0.0.1:1,{}", processes.addr(3));
@@ -71,7 +71,7 @@ async fn it_ends_by_time_by_signal_and_by_command_and_exits_by_its_limits() {
     assert!(found.judged.acked > 0 && (1000.0..3000.0).contains(&found.duration_ms), "{}", found.summary());
 
     let mut by_signal = program(&base).spawn().unwrap();
-    says(&mut by_signal, "flowing: ").await;
+    wait_for_stderr(&mut by_signal, "flowing: ").await;
     let pid = Pid::from_raw(i32::try_from(by_signal.id().unwrap()).unwrap());
     kill(pid, Signal::SIGTERM).unwrap();
     assert_eq!(output(by_signal).await.status.code(), Some(0));
@@ -79,15 +79,15 @@ async fn it_ends_by_time_by_signal_and_by_command_and_exits_by_its_limits() {
     let strict = [&base[..], &["--stdin", "--max-gap-ms", "0", "--gap-floor-ms", "0"]].concat();
     let mut by_command = program(&strict).spawn().unwrap();
     by_command.stdin.as_mut().unwrap().write_all(b"flowing at last\n").await.unwrap();
-    says(&mut by_command, "flowing at last").await;
+    wait_for_stderr(&mut by_command, "flowing at last").await;
     by_command.stdin.as_mut().unwrap().write_all(b"mark here\nstop\n").await.unwrap();
     let by_command = output(by_command).await;
-    assert_eq!(by_command.status.code(), Some(3), "a limit of no gap at all is broken by any");
+    assert_eq!(by_command.status.code(), Some(3), "any gap exceeds a limit of zero");
     assert!(report(&by_command).mark_ms("here").is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_run_says_why_and_exits_with_1() {
+async fn unreachable_seed_exits_with_error() {
     let _alone = run_alone().await;
     let output = output(program(&["--seeds", "127.0.0.1:1"]).spawn().unwrap()).await;
     let said = String::from_utf8_lossy(&output.stderr);

@@ -21,7 +21,7 @@ use crate::{LaneKind, Limits, Options, WriteChecker, WriteCheckerHandle, WriteRe
 
 /// The exit code of a run that exceeds a limit. Exit code 1 means that the write checker could not
 /// run.
-const LIMIT_BROKEN: u8 = 3;
+const EXIT_LIMIT_EXCEEDED: u8 = 3;
 /// One year, which stands in for "until stopped" when `--duration` is not set.
 const ENDLESS: Duration = Duration::from_hours(24 * 365);
 
@@ -105,11 +105,11 @@ impl Cli {
         self.wait_for_end(&handle).await?;
         let report = handle.stop().await?;
         self.print(&report)?;
-        let broken = report.verdict(&self.limits());
-        for sentence in &broken {
-            eprintln!("limit exceeded: {sentence}");
+        let violations = report.verdict(&self.limits());
+        for message in &violations {
+            eprintln!("limit exceeded: {message}");
         }
-        Ok(if broken.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(LIMIT_BROKEN) })
+        Ok(if violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_LIMIT_EXCEEDED) })
     }
 
     fn options(&self) -> Options {
@@ -245,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_people_write_them() {
+    fn parses_human_readable_durations() {
         assert_eq!(duration("90s"), Ok(Duration::from_secs(90)));
         assert_eq!(duration("1h30m"), Ok(Duration::from_mins(90)));
         assert!(duration("90").unwrap_err().contains("90s"));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_line_is_what_the_help_says() {
+    fn parses_seeds_and_limits() {
         let cli = Cli::try_parse_from(["ledger", "--seeds", "a:1,b:2", "--max-gap-ms", "500"]).unwrap();
         assert_eq!(cli.options().seeds, ["a:1", "b:2"]);
         let limits = cli.limits();

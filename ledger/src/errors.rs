@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::resp::Fault;
 
 /// Maximum number of distinct messages kept for [`ErrorKind::Other`].
-const MAX_SENTENCES: usize = 8;
+const MAX_MESSAGES: usize = 8;
 
 /// The reason why a write was not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -80,10 +80,10 @@ pub struct Errors {
 
 impl Errors {
     /// Counts one error.
-    pub fn add(&mut self, kind: ErrorKind, sentence: &str) {
+    pub fn add(&mut self, kind: ErrorKind, message: &str) {
         *self.by_kind.entry(kind).or_default() += 1;
-        if kind == ErrorKind::Other && self.sentences.len() < MAX_SENTENCES {
-            self.sentences.insert(sentence.to_owned());
+        if kind == ErrorKind::Other && self.sentences.len() < MAX_MESSAGES {
+            self.sentences.insert(message.to_owned());
         }
     }
 
@@ -92,9 +92,9 @@ impl Errors {
         for (kind, count) in &other.by_kind {
             *self.by_kind.entry(*kind).or_default() += count;
         }
-        for sentence in &other.sentences {
-            if self.sentences.len() < MAX_SENTENCES {
-                self.sentences.insert(sentence.clone());
+        for message in &other.sentences {
+            if self.sentences.len() < MAX_MESSAGES {
+                self.sentences.insert(message.clone());
             }
         }
     }
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replies_are_known_by_their_first_word() {
+    fn classifies_replies_by_first_word() {
         assert_eq!(ErrorKind::of_reply("MOVED 1 a:1"), ErrorKind::Moved);
         assert_eq!(ErrorKind::of_reply("CLUSTERDOWN Hash slot not served"), ErrorKind::ClusterDown);
         assert_eq!(ErrorKind::of_reply("NOREPLICAS Not enough good replicas"), ErrorKind::Other);
@@ -148,14 +148,14 @@ mod tests {
     }
 
     #[test]
-    fn redirects_are_counted_but_are_no_failures_and_sentences_are_bounded() {
+    fn excludes_redirects_and_caps_messages() {
         let mut errors = Errors::default();
         errors.add(ErrorKind::Moved, "MOVED 1 a:1");
         errors.add(ErrorKind::Timeout, "");
         for n in 0..20 {
             errors.add(ErrorKind::Other, &format!("ERR {n}"));
         }
-        assert_eq!((errors.failures(), errors.sentences.len()), (21, MAX_SENTENCES));
+        assert_eq!((errors.failures(), errors.sentences.len()), (21, MAX_MESSAGES));
         assert_eq!(errors.summary(), "MOVED 1, timeout 1, other 20");
     }
 }

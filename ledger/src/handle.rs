@@ -17,16 +17,16 @@ use crate::progress_counters::{Counters, LaneCounters, LiveLane, Recorder};
 use crate::report::{EndedLane, LaneReport, Mark, WriteReport, lane_totals};
 use crate::scheduling_delay;
 use crate::scheduling_delay::Control;
-use crate::topology::{Directory, Topology};
-use crate::writers::library_writer::{ClientLane, ClientMaker};
+use crate::topology::{Resolver, Topology};
+use crate::writers::library_writer::{ClientFactory, ClientLane};
 use crate::writers::plain_writer::{PlainLane, read_counters, remove_key};
 use crate::writers::relay::Relays;
 use crate::writers::router::{Router, Routes};
 
 /// How long to wait for the first slot map from a seed.
-const FIRST_ANSWER: Duration = Duration::from_secs(10);
+const SLOT_MAP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for [`WriteCheckerHandle::wait_flowing`].
-const FLOWING: Duration = Duration::from_secs(30);
+const FLOWING_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which the progress counters are polled.
 const POLL: Duration = Duration::from_millis(2);
 
@@ -40,7 +40,7 @@ pub struct WriteCheckerHandle {
     options: Options,
     run: String,
     started: jiff::Timestamp,
-    zero: Instant,
+    start_time: Instant,
     routes: Routes,
     lanes: Vec<LiveLane>,
     plain: Vec<JoinHandle<PlainLane>>,
@@ -59,25 +59,25 @@ impl WriteChecker {
     /// time. The error contains the last failure.
     pub async fn start(options: Options) -> Result<WriteCheckerHandle> {
         options.check()?;
-        let directory = Directory(options.address_map.clone());
+        let resolver = Resolver(options.address_map.clone());
         let access = options.access.clone();
         let topology =
-            Topology::new(options.seeds.clone(), access.clone(), directory.clone(), options.timeout);
-        let routes = Routes { access, directory, hints: topology.hints(), limit: options.timeout };
+            Topology::new(options.seeds.clone(), access.clone(), resolver.clone(), options.timeout);
+        let routes = Routes { access, resolver, hints: topology.hints(), limit: options.timeout };
         let failure = topology.last_failure();
-        let asking = CancellationToken::new();
-        tokio::spawn(topology.run(asking.clone()));
+        let stop_topology = CancellationToken::new();
+        tokio::spawn(topology.run(stop_topology.clone()));
         let mut first = routes.hints.current.clone();
-        let limit = FIRST_ANSWER + options.access.tunnel_setup;
+        let limit = SLOT_MAP_TIMEOUT + options.access.tunnel_setup;
         if !matches!(timeout(limit, first.changed()).await, Ok(Ok(()))) {
-            asking.cancel();
+            stop_topology.cancel();
             let why = failure.borrow().clone();
             bail!("no seed returned a slot map within {limit:?}; last error: {why}");
         }
         let mut handle = WriteCheckerHandle {
             run: format!("{:08x}", rand::random::<u32>()),
             started: jiff::Timestamp::now(),
-            zero: Instant::now(),
+            start_time: Instant::now(),
             routes,
             lanes: Vec::new(),
             plain: Vec::new(),
@@ -85,7 +85,7 @@ impl WriteChecker {
             delay_task: None,
             marks: Mutex::default(),
             stop: CancellationToken::new(),
-            topology: asking,
+            topology: stop_topology,
             options,
         };
         handle.start_lanes()?;
@@ -97,7 +97,7 @@ impl WriteCheckerHandle {
     fn start_lanes(&mut self) -> Result<()> {
         let interval = self.options.interval();
         let delay_task =
-            scheduling_delay::measure_delay(self.zero, interval, self.options.floor, self.stop.clone());
+            scheduling_delay::measure_delay(self.start_time, interval, self.options.floor, self.stop.clone());
         self.delay_task = Some(tokio::spawn(delay_task));
         for lane in Lane::spread(LaneKind::Plain, self.options.lanes, &self.options.key_prefix, &self.run) {
             let (recorder, due) = self.start_recorder(&lane, self.options.lanes)?;
@@ -107,17 +107,17 @@ impl WriteCheckerHandle {
             self.plain.push(tokio::spawn(lane.run(due, self.stop.clone())));
         }
         let Options { seeds, access, address_map, .. } = &self.options;
-        let maker = ClientMaker {
+        let factory = ClientFactory {
             seeds: seeds.clone(),
             credentials: access.credentials.clone(),
             relays: (access.relayed || address_map.is_some())
-                .then(|| Relays::new(access.connector.clone(), self.routes.directory.clone())),
+                .then(|| Relays::new(access.connector.clone(), self.routes.resolver.clone())),
         };
         for lane in
             Lane::spread(LaneKind::Client, self.options.client_lanes, &self.options.key_prefix, &self.run)
         {
             let (recorder, due) = self.start_recorder(&lane, self.options.client_lanes)?;
-            let lane = ClientLane { lane, maker: maker.clone(), recorder, interval };
+            let lane = ClientLane { lane, factory: factory.clone(), recorder, interval };
             self.client.push(tokio::spawn(lane.run(due, self.stop.clone())));
         }
         Ok(())
@@ -131,14 +131,14 @@ impl WriteCheckerHandle {
         let mut record = LaneRecord::new(phase, interval, self.options.floor)?;
         record.counts_start = self.options.counts_start;
         let live = LiveLane::new(lane.clone());
-        let recorder = Recorder::new(record, live.counters.clone(), self.zero);
+        let recorder = Recorder::new(record, live.counters.clone(), self.start_time);
         self.lanes.push(live);
-        Ok((recorder, self.zero + phase))
+        Ok((recorder, self.start_time + phase))
     }
 
     /// Adds a named timestamp to the report.
     pub fn mark(&self, name: &str) {
-        let mark = Mark { name: name.to_owned(), at_ms: as_milliseconds(self.zero.elapsed()) };
+        let mark = Mark { name: name.to_owned(), at_ms: as_milliseconds(self.start_time.elapsed()) };
         if let Ok(mut marks) = self.marks.lock() {
             marks.push(mark);
         }
@@ -146,7 +146,7 @@ impl WriteCheckerHandle {
 
     /// Returns the time since the start.
     pub fn elapsed(&self) -> Duration {
-        self.zero.elapsed()
+        self.start_time.elapsed()
     }
 
     /// Returns the combined progress of all lanes of the given kind.
@@ -165,7 +165,7 @@ impl WriteCheckerHandle {
     /// If any lanes are still stalled after 30 s plus the tunnel setup time. The error lists their
     /// slots.
     pub async fn wait_flowing(&self) -> Result<()> {
-        self.wait_flowing_within(FLOWING + self.options.access.tunnel_setup).await
+        self.wait_flowing_within(FLOWING_TIMEOUT + self.options.access.tunnel_setup).await
     }
 
     /// Like [`WriteCheckerHandle::wait_flowing`], but fails fast if the initial writes are rejected.
@@ -218,7 +218,7 @@ impl WriteCheckerHandle {
     /// If a lane's task panicked.
     pub async fn stop(mut self) -> Result<WriteReport> {
         self.stop.cancel();
-        let duration_ms = as_milliseconds(self.zero.elapsed());
+        let duration_ms = as_milliseconds(self.start_time.elapsed());
         let control = match self.delay_task.take() {
             Some(delay_task) => delay_task.await.context("the write checker's stall monitor died")?,
             None => Control::default(),

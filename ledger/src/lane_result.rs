@@ -152,9 +152,9 @@ impl LaneRecord {
     }
 
     /// Records a failed write. If it may still have been applied, `sent` is its counter field.
-    pub(crate) fn failed(&mut self, kind: ErrorKind, sentence: &str, sent: Option<u32>) {
-        self.errors.add(kind, sentence);
-        self.since_ack.add(kind, sentence);
+    pub(crate) fn failed(&mut self, kind: ErrorKind, message: &str, sent: Option<u32>) {
+        self.errors.add(kind, message);
+        self.since_ack.add(kind, message);
         if let Some(field) = sent {
             self.segments.entry(field).or_default().uncertain += 1;
         }
@@ -162,7 +162,7 @@ impl LaneRecord {
 
     /// Records a mid-run read of an earlier connection's counter, and flags a regression if it went
     /// backwards. The writes are not counted as lost until the final read-back.
-    pub(crate) fn glimpsed(&mut self, field: u32, found: u64, at: Duration) {
+    pub(crate) fn observed_counter(&mut self, field: u32, found: u64, at: Duration) {
         if let Some(acknowledged) =
             self.segments.get(&field).map(|segment| segment.last).filter(|last| found < *last)
         {
@@ -190,15 +190,15 @@ impl LaneRecord {
     }
 
     /// Returns the totals across all connections.
-    pub(crate) fn balance(&self) -> LaneSums {
-        let mut balance = LaneSums { acked: self.acked, ..LaneSums::default() };
+    pub(crate) fn sums(&self) -> LaneSums {
+        let mut sums = LaneSums { acked: self.acked, ..LaneSums::default() };
         for segment in self.segments.values() {
-            balance.lost += segment.lost;
-            balance.lost_at_most += segment.lost + if segment.lost > 0 { segment.uncertain } else { 0 };
-            balance.unacknowledged += segment.unacknowledged;
-            balance.uncertain += segment.uncertain;
+            sums.lost += segment.lost;
+            sums.lost_at_most += segment.lost + if segment.lost > 0 { segment.uncertain } else { 0 };
+            sums.unacknowledged += segment.unacknowledged;
+            sums.uncertain += segment.uncertain;
         }
-        balance
+        sums
     }
 
     fn close_gap(&mut self, at: Duration, open: bool) {
@@ -253,71 +253,71 @@ mod tests {
     }
 
     #[test]
-    fn undisturbed_writes_are_all_there() {
+    fn clean_run_loses_nothing() {
         let mut a = record();
         ack(&mut a, 1, 1..=100);
         a.read_back(&BTreeMap::from([(1, 100)]));
-        assert_eq!(a.balance(), LaneSums { acked: 100, ..LaneSums::default() });
+        assert_eq!(a.sums(), LaneSums { acked: 100, ..LaneSums::default() });
         assert_eq!((a.longest_gap, a.gap_count, a.errors.failures()), (Duration::ZERO, 0, 0));
     }
 
     #[test]
-    fn a_flush_loses_what_was_acknowledged_and_is_seen_at_once() {
+    fn detects_flush_immediately() {
         let mut a = record();
         ack(&mut a, 1, 1..=791);
         ack(&mut a, 1, 1..=9);
         let seen = &a.regressions[0];
         assert_eq!((seen.acknowledged, seen.found), (791, 0));
         a.read_back(&BTreeMap::from([(1, 9)]));
-        let b = a.balance();
+        let b = a.sums();
         assert_eq!((b.acked, b.lost, b.lost_at_most), (800, 791, 791));
     }
 
     #[test]
-    fn a_flush_loses_the_fields_of_earlier_connections_too() {
+    fn counts_losses_on_earlier_connections() {
         let mut a = record();
         ack(&mut a, 1, 1..=10);
         ack(&mut a, 2, 1..=5);
-        a.glimpsed(1, 0, ms(70));
-        assert_eq!(a.balance().lost, 0);
+        a.observed_counter(1, 0, ms(70));
+        assert_eq!(a.sums().lost, 0);
         a.read_back(&BTreeMap::from([(2, 5)]));
-        assert_eq!(a.balance().lost, 10);
+        assert_eq!(a.sums().lost, 10);
         assert_eq!(a.regressions, vec![Regression { at: ms(70), acknowledged: 10, found: 0 }]);
     }
 
     #[test]
-    fn a_write_without_an_answer_that_was_applied_is_no_loss_and_hides_none() {
+    fn unacknowledged_write_does_not_mask_loss() {
         let mut a = record();
         ack(&mut a, 1, 1..=10);
         a.failed(ErrorKind::Timeout, "", Some(1));
         ack(&mut a, 2, 1..=5);
         a.read_back(&BTreeMap::from([(1, 11), (2, 4)]));
         let expected = LaneSums { acked: 15, lost: 1, lost_at_most: 1, unacknowledged: 1, uncertain: 1 };
-        assert_eq!(a.balance(), expected);
+        assert_eq!(a.sums(), expected);
     }
 
     #[test]
-    fn a_loss_beside_a_write_of_unknown_fate_has_an_upper_bound() {
+    fn uncertain_write_raises_loss_upper_bound() {
         let mut a = record();
         ack(&mut a, 1, 1..=10);
         a.failed(ErrorKind::Reset, "", Some(1));
         a.read_back(&BTreeMap::from([(1, 7)]));
-        let b = a.balance();
+        let b = a.sums();
         assert_eq!((b.lost, b.lost_at_most), (3, 4));
     }
 
     #[test]
-    fn what_a_client_library_applied_twice_is_counted_apart() {
+    fn duplicate_write_counts_as_unacknowledged() {
         let mut a = record();
         ack(&mut a, 1, 1..=10);
         ack(&mut a, 1, 12..=20);
         a.read_back(&BTreeMap::from([(1, 20)]));
-        let b = a.balance();
+        let b = a.sums();
         assert_eq!((b.acked, b.lost, b.unacknowledged), (19, 0, 1));
     }
 
     #[test]
-    fn the_first_connection_is_a_gap_only_if_it_counts() {
+    fn startup_gap_is_optional() {
         for (counts_start, gap) in [(true, 996), (false, 0)] {
             let mut a = LaneRecord { counts_start, ..record() };
             a.acknowledged(1, 1, ms(1000), ms(1000));
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_are_what_exceeds_the_schedule_and_name_their_errors() {
+    fn gaps_exclude_interval_and_record_errors() {
         let mut a = record();
         ack(&mut a, 1, 1..=1);
         a.failed(ErrorKind::Refused, "", None);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn acknowledged_writes_are_counted_by_second() {
+    fn counts_writes_per_second() {
         let mut a = record();
         a.acknowledged(1, 1, ms(10), ms(1));
         a.acknowledged(1, 2, ms(990), ms(1));

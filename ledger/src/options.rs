@@ -160,7 +160,7 @@ mod tests {
     use crate::resp::key_slot;
 
     #[test]
-    fn lanes_are_spread_evenly_and_their_keys_hash_to_their_slots() {
+    fn spreads_lanes_evenly_across_slots() {
         let lanes = Lane::spread(LaneKind::Plain, 12, "app:", "r");
         for third in 0..3_u16 {
             let range = third * 5461..(third + 1) * 5461;
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_with_a_sentence() {
+    fn rejects_invalid_options() {
         let with = |change: fn(&mut Options)| {
             let mut options = Options::new(vec!["h:1".into()]);
             change(&mut options);

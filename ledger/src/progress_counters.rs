@@ -59,41 +59,41 @@ pub struct LaneCounters {
 pub(crate) struct Recorder {
     pub record: LaneRecord,
     counters: Arc<AtomicCounters>,
-    zero: Instant,
+    start_time: Instant,
 }
 
 impl Recorder {
-    pub(crate) fn new(record: LaneRecord, counters: Arc<AtomicCounters>, zero: Instant) -> Self {
-        Self { record, counters, zero }
+    pub(crate) fn new(record: LaneRecord, counters: Arc<AtomicCounters>, start_time: Instant) -> Self {
+        Self { record, counters, start_time }
     }
 
     pub(crate) fn now(&self) -> Duration {
-        self.zero.elapsed()
+        self.start_time.elapsed()
     }
 
     pub(crate) fn acknowledged(&mut self, field: u32, value: i64, latency: Duration) {
         let value = u64::try_from(value).unwrap_or_default();
         self.record.acknowledged(field, value, self.now(), latency);
         self.counters.acked.fetch_add(1, Ordering::Relaxed);
-        self.show();
+        self.publish();
     }
 
-    pub(crate) fn failed(&mut self, kind: ErrorKind, sentence: &str, sent: Option<u32>) {
-        self.record.failed(kind, sentence, sent);
+    pub(crate) fn failed(&mut self, kind: ErrorKind, message: &str, sent: Option<u32>) {
+        self.record.failed(kind, message, sent);
         if kind == ErrorKind::Other && sent.is_some() {
-            self.counters.refusal.get_or_init(|| sentence.to_owned());
+            self.counters.refusal.get_or_init(|| message.to_owned());
         }
         if !kind.is_redirect() {
             self.counters.failures.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    pub(crate) fn glimpsed(&mut self, field: u32, found: u64) {
-        self.record.glimpsed(field, found, self.now());
-        self.show();
+    pub(crate) fn observed_counter(&mut self, field: u32, found: u64) {
+        self.record.observed_counter(field, found, self.now());
+        self.publish();
     }
 
-    fn show(&self) {
+    fn publish(&self) {
         let longest = u64::try_from(self.record.longest_gap.as_micros()).unwrap_or(u64::MAX);
         self.counters.longest_gap_us.store(longest, Ordering::Relaxed);
         self.counters.regressed.store(!self.record.regressions.is_empty(), Ordering::Relaxed);
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_reply_of_the_server_is_a_refusal() {
+    fn connection_errors_are_not_rejections() {
         let counters = Arc::<AtomicCounters>::default();
         let record = LaneRecord::new(Duration::ZERO, Duration::from_millis(1), Duration::ZERO).unwrap();
         let mut recorder = Recorder::new(record, Arc::clone(&counters), Instant::now());

@@ -195,16 +195,16 @@ impl WriteReport {
     /// Returns a message for each exceeded limit. A plain lane that could not be read back counts as
     /// exceeding the limit on lost writes.
     pub fn verdict(&self, limits: &Limits) -> Vec<String> {
-        let mut broken = Vec::new();
+        let mut violations = Vec::new();
         let judged = &self.judged;
         if let Some(max) = limits.max_lost {
             if self.lost() > max {
-                broken.push(format!("{} acknowledged writes were lost; the limit is {max}", self.lost()));
+                violations.push(format!("{} acknowledged writes were lost; the limit is {max}", self.lost()));
             }
             for lane in self.plain() {
                 if let Some(why) = &lane.unread {
                     let LaneReport { lane, slot, acked, .. } = lane;
-                    broken.push(format!(
+                    violations.push(format!(
                         "lane {lane} (slot {slot}, {acked} acknowledged) could not be read back: {why}"
                     ));
                 }
@@ -212,16 +212,17 @@ impl WriteReport {
         }
         if let Some(max) = limits.max_gap.filter(|max| self.longest_gap() > *max) {
             let longest = judged.longest_gap_ms;
-            broken.push(format!("the longest gap is {longest:.1} ms; the limit is {} ms", max.as_millis()));
+            violations
+                .push(format!("the longest gap is {longest:.1} ms; the limit is {} ms", max.as_millis()));
         }
         if let Some(max) = limits.max_errors.filter(|max| judged.errors.failures() > *max) {
-            broken.push(format!(
+            violations.push(format!(
                 "{} errors; the limit is {max}: {}",
                 judged.errors.failures(),
                 judged.errors.summary()
             ));
         }
-        broken
+        violations
     }
 }
 
@@ -237,7 +238,7 @@ pub(crate) fn lane_totals(lanes: &[EndedLane], kind: LaneKind) -> Totals {
     let mut totals = Totals::default();
     let mut latency: Option<Histogram<u64>> = None;
     for EndedLane { record, unread, .. } in lanes.iter().filter(|ended| ended.lane.kind == kind) {
-        let LaneSums { acked, lost, lost_at_most, unacknowledged, uncertain } = record.balance();
+        let LaneSums { acked, lost, lost_at_most, unacknowledged, uncertain } = record.sums();
         totals.lanes += 1;
         totals.acked += acked;
         totals.lost += lost;
@@ -267,7 +268,7 @@ pub(crate) fn lane_totals(lanes: &[EndedLane], kind: LaneKind) -> Totals {
 impl From<&EndedLane> for LaneReport {
     fn from(ended: &EndedLane) -> Self {
         let EndedLane { lane, record, unread } = ended;
-        let LaneSums { acked, lost, lost_at_most, unacknowledged, uncertain } = record.balance();
+        let LaneSums { acked, lost, lost_at_most, unacknowledged, uncertain } = record.sums();
         Self {
             lane: lane.index,
             kind: lane.kind,
@@ -345,7 +346,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn limits_that_are_broken_are_named_and_kept_ones_are_not() {
+    fn reports_only_exceeded_limits() {
         let report = sample();
         assert_eq!(report.verdict(&Limits::default()), Vec::<String>::new());
         let limits = |gap, lost, errors| Limits {
@@ -354,14 +355,14 @@ pub(crate) mod tests {
             max_errors: Some(errors),
         };
         assert_eq!(report.verdict(&limits(500, 1, 1)), Vec::<String>::new());
-        let broken = report.verdict(&limits(499, 0, 0));
-        assert!(broken[0].starts_with("1 acknowledged writes were lost"), "{broken:?}");
-        assert!(broken[1].contains("500.0 ms; the limit is 499 ms"), "{broken:?}");
-        assert!(broken[2].contains("timeout 1"), "{broken:?}");
+        let violations = report.verdict(&limits(499, 0, 0));
+        assert!(violations[0].starts_with("1 acknowledged writes were lost"), "{violations:?}");
+        assert!(violations[1].contains("500.0 ms; the limit is 499 ms"), "{violations:?}");
+        assert!(violations[2].contains("timeout 1"), "{violations:?}");
     }
 
     #[test]
-    fn a_lane_that_was_not_read_back_breaks_a_limit_on_losses() {
+    fn unread_lane_exceeds_loss_limit() {
         let mut report = sample();
         report.lanes[0].unread = Some("CLUSTERDOWN".into());
         let limits = Limits { max_lost: Some(u64::MAX), ..Limits::default() };
@@ -369,7 +370,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_window_sees_the_gaps_that_touch_it() {
+    fn window_includes_overlapping_gaps() {
         let report = sample();
         assert_eq!(report.mark_ms("cut"), Some(100.0));
         assert_eq!(report.window(100.0, 200.0), Window { longest_gap_ms: 500.0, gaps: 1 });
@@ -377,7 +378,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn json_says_the_same_after_a_round_trip() {
+    fn report_round_trips_through_json() {
         let report = sample();
         let text = serde_json::to_string(&report).unwrap();
         assert_eq!(serde_json::from_str::<WriteReport>(&text).unwrap(), report);

@@ -41,24 +41,24 @@ impl Control {
 }
 
 /// Ticks at the interval `every` and records how late each tick is, until `stop` is cancelled.
-/// Timestamps are relative to `zero`.
+/// Timestamps are relative to `start_time`.
 pub(crate) async fn measure_delay(
-    zero: Instant,
+    start_time: Instant,
     every: Duration,
     floor: Duration,
     stop: CancellationToken,
 ) -> Control {
     let mut control = Control::default();
-    let mut ticks = interval_at(zero + every, every);
+    let mut ticks = interval_at(start_time + every, every);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut last = zero;
+    let mut last = start_time;
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
             () = stop.cancelled() => return control,
         }
         let late = last.elapsed().saturating_sub(every);
-        control.record(last - zero, late, floor);
+        control.record(last - start_time, late, floor);
         last = Instant::now();
     }
 }
@@ -68,11 +68,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_thread_that_is_held_up_is_a_stall_of_that_length() {
+    async fn records_blocked_thread_as_stall() {
         let (every, floor, stop) =
             (Duration::from_millis(4), Duration::from_millis(30), CancellationToken::new());
-        let zero = Instant::now();
-        let task = tokio::spawn(measure_delay(zero, every, floor, stop.clone()));
+        let start_time = Instant::now();
+        let task = tokio::spawn(measure_delay(start_time, every, floor, stop.clone()));
         tokio::time::sleep(Duration::from_millis(20)).await;
         // This runtime has a single thread: no tick happens while it is blocked.
         std::thread::sleep(Duration::from_millis(60));

@@ -9,7 +9,7 @@ use crate::options::LaneKind;
 use crate::report::{GapReport, LaneReport, Totals, WriteReport};
 
 /// With more lanes than this, only lanes with lost writes or errors are listed.
-const ALL_LANES: usize = 24;
+const MAX_LISTED_LANES: usize = 24;
 /// How many gaps are listed.
 const GAPS: usize = 10;
 
@@ -26,8 +26,8 @@ impl WriteReport {
             text,
             "the ledger itself stalled for up to {stall:.1} ms, which is included in the gaps"
         );
-        for sentence in &self.judged.errors.sentences {
-            let _ = writeln!(text, "other error: {sentence}");
+        for message in &self.judged.errors.sentences {
+            let _ = writeln!(text, "other error: {message}");
         }
         text
     }
@@ -45,7 +45,7 @@ impl WriteReport {
             "P99 ms",
             "ERRORS",
         ]);
-        let everything = self.lanes.len() <= ALL_LANES;
+        let everything = self.lanes.len() <= MAX_LISTED_LANES;
         for lane in self.lanes.iter().filter(|lane| everything || lane.lost > 0 || lane.errors.failures() > 0)
         {
             builder.push_record([
@@ -129,7 +129,7 @@ fn loss(lost: u64, at_most: u64, unread: bool) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_summary_names_losses_gaps_and_errors() {
+    fn summary_lists_losses_gaps_and_errors() {
         let text = crate::report::tests::sample().summary();
         let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(

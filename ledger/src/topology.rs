@@ -24,7 +24,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The polling interval while a lane is stalled. It is below the write checker's 5 ms resolution.
 const FAST_INTERVAL: Duration = Duration::from_millis(4);
 /// Number of nodes queried per round. Nodes with a pending request are skipped.
-const ASKED_AT_ONCE: usize = 3;
+const NODES_PER_ROUND: usize = 3;
 /// How long a node that is no longer in the slot map may be unreachable before it is forgotten.
 const FORGET_AFTER: Duration = Duration::from_mins(1);
 
@@ -33,19 +33,19 @@ pub type AddressMap = Arc<dyn Fn(&Endpoint) -> Option<SocketAddr> + Send + Sync>
 
 /// Resolves announced endpoints to addresses.
 #[derive(Clone, Default)]
-pub(crate) struct Directory(pub Option<AddressMap>);
+pub(crate) struct Resolver(pub Option<AddressMap>);
 
-impl Directory {
+impl Resolver {
     /// Returns the address of an endpoint: from the map if there is one, otherwise by resolving the
     /// host.
-    pub(crate) async fn locate(&self, place: &Endpoint) -> Option<SocketAddr> {
+    pub(crate) async fn locate(&self, endpoint: &Endpoint) -> Option<SocketAddr> {
         if let Some(map) = &self.0 {
-            return map(place);
+            return map(endpoint);
         }
-        if let Ok(ip) = place.host.parse() {
-            return Some(SocketAddr::new(ip, place.port));
+        if let Ok(ip) = endpoint.host.parse() {
+            return Some(SocketAddr::new(ip, endpoint.port));
         }
-        tokio::net::lookup_host((place.host.as_str(), place.port)).await.ok()?.next()
+        tokio::net::lookup_host((endpoint.host.as_str(), endpoint.port)).await.ok()?.next()
     }
 }
 
@@ -65,18 +65,18 @@ impl Hint {
 
 /// Counts the stalled lanes.
 #[derive(Debug, Default)]
-pub(crate) struct Trouble {
+pub(crate) struct StalledLanes {
     lanes: AtomicUsize,
     began: Notify,
 }
 
-impl Trouble {
+impl StalledLanes {
     /// Registers a stalled lane until the guard is dropped.
-    pub(crate) fn enter(self: &Arc<Self>) -> TroubleGuard {
+    pub(crate) fn enter(self: &Arc<Self>) -> StallGuard {
         if self.lanes.fetch_add(1, Ordering::Relaxed) == 0 {
             self.began.notify_one();
         }
-        TroubleGuard(Arc::clone(self))
+        StallGuard(Arc::clone(self))
     }
 
     fn exists(&self) -> bool {
@@ -84,11 +84,11 @@ impl Trouble {
     }
 }
 
-/// See [`Trouble::enter`].
+/// See [`StalledLanes::enter`].
 #[derive(Debug)]
-pub(crate) struct TroubleGuard(Arc<Trouble>);
+pub(crate) struct StallGuard(Arc<StalledLanes>);
 
-impl Drop for TroubleGuard {
+impl Drop for StallGuard {
     fn drop(&mut self) {
         self.0.lanes.fetch_sub(1, Ordering::Relaxed);
     }
@@ -98,7 +98,7 @@ impl Drop for TroubleGuard {
 #[derive(Clone, Debug)]
 pub(crate) struct Hints {
     pub current: watch::Receiver<Hint>,
-    pub trouble: Arc<Trouble>,
+    pub stalled: Arc<StalledLanes>,
     /// Reports redirect targets to the topology task, since all previously known nodes may be about to
     /// disappear.
     pub redirects: mpsc::UnboundedSender<SocketAddr>,
@@ -108,11 +108,11 @@ pub(crate) struct Hints {
 struct Node {
     addr: SocketAddr,
     connection: Option<Connection>,
-    silent_since: Option<Instant>,
+    unreachable_since: Option<Instant>,
 }
 
 enum Finished {
-    Asked(Node, Result<(Hint, BTreeSet<SocketAddr>), String>),
+    Queried(Node, Result<(Hint, BTreeSet<SocketAddr>), String>),
     Resolved(BTreeSet<SocketAddr>),
 }
 
@@ -120,10 +120,10 @@ enum Finished {
 pub(crate) struct Topology {
     seeds: Vec<String>,
     access: Access,
-    directory: Directory,
+    resolver: Resolver,
     limit: Duration,
     hints: watch::Sender<Hint>,
-    trouble: Arc<Trouble>,
+    stalled: Arc<StalledLanes>,
     redirects: (mpsc::UnboundedSender<SocketAddr>, mpsc::UnboundedReceiver<SocketAddr>),
     idle: VecDeque<Node>,
     known: BTreeSet<SocketAddr>,
@@ -136,14 +136,14 @@ pub(crate) struct Topology {
 impl Topology {
     /// Creates the task with these seeds (`host:port`, names are resolved). `limit` is the timeout
     /// for each request.
-    pub(crate) fn new(seeds: Vec<String>, access: Access, directory: Directory, limit: Duration) -> Self {
+    pub(crate) fn new(seeds: Vec<String>, access: Access, resolver: Resolver, limit: Duration) -> Self {
         Self {
             seeds,
             access,
-            directory,
+            resolver,
             limit,
             hints: watch::Sender::default(),
-            trouble: Arc::default(),
+            stalled: Arc::default(),
             redirects: mpsc::unbounded_channel(),
             idle: VecDeque::new(),
             known: BTreeSet::new(),
@@ -156,8 +156,8 @@ impl Topology {
 
     /// Returns the lanes' end of the channels.
     pub(crate) fn hints(&self) -> Hints {
-        let (trouble, redirects) = (Arc::clone(&self.trouble), self.redirects.0.clone());
-        Hints { current: self.hints.subscribe(), trouble, redirects }
+        let (stalled, redirects) = (Arc::clone(&self.stalled), self.redirects.0.clone());
+        Hints { current: self.hints.subscribe(), stalled, redirects }
     }
 
     /// Subscribes to the latest request error, which is reported if no seed ever replies.
@@ -167,44 +167,44 @@ impl Topology {
 
     /// Polls the nodes until `stop` is cancelled.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let trouble = Arc::clone(&self.trouble);
+        let stalled = Arc::clone(&self.stalled);
         let mut due = Instant::now();
         self.resolve_seeds();
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
                 Some(finished) = self.running.next() => self.take(finished),
-                () = trouble.began.notified() => due = Instant::now(),
+                () = stalled.began.notified() => due = Instant::now(),
                 Some(addr) = self.redirects.1.recv() => {
                     if self.learn(&BTreeSet::from([addr])) {
                         due = Instant::now();
                     }
                 }
                 () = sleep_until(due) => {
-                    self.ask();
-                    due = Instant::now() + self.pace();
+                    self.query_nodes();
+                    due = Instant::now() + self.poll_interval();
                 }
             }
         }
     }
 
-    fn pace(&self) -> Duration {
-        match (self.trouble.exists(), self.answered) {
+    fn poll_interval(&self) -> Duration {
+        match (self.stalled.exists(), self.answered) {
             (true, _) => FAST_INTERVAL,
             (false, None) => 10 * FAST_INTERVAL,
             (false, Some(_)) => IDLE_INTERVAL,
         }
     }
 
-    fn ask(&mut self) {
+    fn query_nodes(&mut self) {
         let now = Instant::now();
         if self.answered.is_none_or(|at| now - at > 2 * IDLE_INTERVAL) && self.running.is_empty() {
             self.resolve_seeds();
         }
-        for _ in 0..ASKED_AT_ONCE {
+        for _ in 0..NODES_PER_ROUND {
             let Some(node) = self.idle.pop_front() else { return };
-            let (access, directory, limit) = (self.access.clone(), self.directory.clone(), self.limit);
-            self.running.push(Box::pin(ask_one(node, access, directory, limit)));
+            let (access, resolver, limit) = (self.access.clone(), self.resolver.clone(), self.limit);
+            self.running.push(Box::pin(query_node(node, access, resolver, limit)));
         }
     }
 
@@ -228,7 +228,7 @@ impl Topology {
             Finished::Resolved(addrs) => {
                 self.learn(&addrs);
             }
-            Finished::Asked(node, Ok((hint, addrs))) => {
+            Finished::Queried(node, Ok((hint, addrs))) => {
                 self.learn(&addrs);
                 self.mapped = addrs;
                 self.answered = Some(Instant::now());
@@ -237,15 +237,15 @@ impl Topology {
                     self.last_failure.send_replace(why);
                 }
                 self.hints.send_if_modified(|current| {
-                    let news = *current != hint;
+                    let changed = *current != hint;
                     *current = hint;
-                    news
+                    changed
                 });
                 self.idle.push_back(node);
             }
-            Finished::Asked(node, Err(why)) => {
+            Finished::Queried(node, Err(why)) => {
                 self.last_failure.send_replace(format!("{}: {why}", node.addr));
-                let old = node.silent_since.is_some_and(|since| since.elapsed() > FORGET_AFTER);
+                let old = node.unreachable_since.is_some_and(|since| since.elapsed() > FORGET_AFTER);
                 if old && !self.mapped.contains(&node.addr) {
                     self.known.remove(&node.addr);
                 } else {
@@ -260,28 +260,28 @@ impl Topology {
         let before = self.known.len();
         for addr in addrs {
             if self.known.insert(*addr) {
-                self.idle.push_front(Node { addr: *addr, connection: None, silent_since: None });
+                self.idle.push_front(Node { addr: *addr, connection: None, unreachable_since: None });
             }
         }
         self.known.len() > before
     }
 }
 
-async fn ask_one(mut node: Node, access: Access, directory: Directory, limit: Duration) -> Finished {
-    let answer = slots_of(&mut node, &access, &directory, limit).await;
+async fn query_node(mut node: Node, access: Access, resolver: Resolver, limit: Duration) -> Finished {
+    let answer = slots_of(&mut node, &access, &resolver, limit).await;
     if answer.is_ok() {
-        node.silent_since = None;
+        node.unreachable_since = None;
     } else {
         node.connection = None;
-        node.silent_since.get_or_insert_with(Instant::now);
+        node.unreachable_since.get_or_insert_with(Instant::now);
     }
-    Finished::Asked(node, answer)
+    Finished::Queried(node, answer)
 }
 
 async fn slots_of(
     node: &mut Node,
     access: &Access,
-    directory: &Directory,
+    resolver: &Resolver,
     limit: Duration,
 ) -> Result<(Hint, BTreeSet<SocketAddr>), String> {
     let mut connection = match node.connection.take() {
@@ -296,12 +296,12 @@ async fn slots_of(
     node.connection = Some(connection);
     let (mut hint, mut addrs) = (Hint::default(), BTreeSet::new());
     for range in map.ranges() {
-        if let Some(addr) = directory.locate(&range.primary).await {
+        if let Some(addr) = resolver.locate(&range.primary).await {
             hint.owners.insert(range.first, (range.last, addr));
             addrs.insert(addr);
         }
         for replica in &range.replicas {
-            addrs.extend(directory.locate(replica).await);
+            addrs.extend(resolver.locate(replica).await);
         }
     }
     Ok((hint, addrs))
@@ -312,27 +312,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hint_names_the_owner_inside_its_range_only() {
+    fn hint_respects_range_bounds() {
         let addr: SocketAddr = "127.0.0.1:7000".parse().unwrap();
         let hint = Hint { owners: BTreeMap::from([(10, (20, addr))]) };
         assert_eq!([9, 10, 20, 21].map(|slot| hint.owner(slot)), [None, Some(addr), Some(addr), None]);
     }
 
     #[tokio::test]
-    async fn the_address_map_has_the_last_word() {
+    async fn address_map_takes_precedence() {
         let inside = Endpoint { host: "10.201.1.7".into(), port: 6379 };
-        assert_eq!(Directory::default().locate(&inside).await, Some("10.201.1.7:6379".parse().unwrap()));
-        let map: AddressMap = Arc::new(|place| (place.port == 6379).then(|| "127.0.0.1:1".parse().unwrap()));
-        assert_eq!(Directory(Some(map)).locate(&inside).await, Some("127.0.0.1:1".parse().unwrap()));
+        assert_eq!(Resolver::default().locate(&inside).await, Some("10.201.1.7:6379".parse().unwrap()));
+        let map: AddressMap =
+            Arc::new(|endpoint| (endpoint.port == 6379).then(|| "127.0.0.1:1".parse().unwrap()));
+        assert_eq!(Resolver(Some(map)).locate(&inside).await, Some("127.0.0.1:1".parse().unwrap()));
     }
 
     #[test]
-    fn trouble_counts_lanes() {
-        let trouble = Arc::new(Trouble::default());
-        let (a, b) = (trouble.enter(), trouble.enter());
+    fn guards_track_stalled_lanes() {
+        let stalled = Arc::new(StalledLanes::default());
+        let (a, b) = (stalled.enter(), stalled.enter());
         drop(a);
-        assert!(trouble.exists());
+        assert!(stalled.exists());
         drop(b);
-        assert!(!trouble.exists());
+        assert!(!stalled.exists());
     }
 }

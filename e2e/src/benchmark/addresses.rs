@@ -31,14 +31,14 @@ const WRITES: u32 = 20_000;
 
 #[derive(Clone, Copy)]
 enum Work {
-    HandOver,
+    PlannedFailover,
     Crash,
     Writes,
 }
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let (stable, by_pod) = (create(context, "Service").await?, create(context, "Pod").await?);
-    for work in [Work::Writes, Work::HandOver, Work::Crash] {
+    for work in [Work::Writes, Work::PlannedFailover, Work::Crash] {
         let (mut times, mut baselines) = (Vec::new(), Vec::new());
         for _ in 0..ROUNDS {
             times.push(measure(context, &stable, work).await?);
@@ -51,7 +51,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
         };
         let rate = |time: Duration| Figure::new(f64::from(WRITES) / time.as_secs_f64(), "writes/s");
         table.add(match work {
-            Work::HandOver => gap("hand-over"),
+            Work::PlannedFailover => gap("hand-over"),
             Work::Crash => gap("crash"),
             Work::Writes => Row::new("one connection through a stable address", rate(time))
                 .against("a Pod address", rate(baseline))
@@ -71,13 +71,13 @@ async fn create(context: &TestContext, addresses: &str) -> Result<Cluster> {
 
 async fn measure(context: &TestContext, cluster: &Cluster, work: Work) -> Result<Duration> {
     match work {
-        Work::Writes => time_of_writes(cluster).await,
-        Work::HandOver => gap_during(cluster, hand_over(context, cluster)).await,
+        Work::Writes => time_writes(cluster).await,
+        Work::PlannedFailover => gap_during(cluster, planned_failover(context, cluster)).await,
         Work::Crash => gap_during(cluster, crash_primary(context, cluster)).await,
     }
 }
 
-async fn time_of_writes(cluster: &Cluster) -> Result<Duration> {
+async fn time_writes(cluster: &Cluster) -> Result<Duration> {
     let mut pipelines = Pipelines::new(cluster, LIMIT).await?;
     let write = [Command { slot: key_slot("key"), words: vec!["SET", "key", "value"] }];
     let began = Instant::now();
@@ -88,7 +88,7 @@ async fn time_of_writes(cluster: &Cluster) -> Result<Duration> {
     Ok(began.elapsed())
 }
 
-async fn hand_over(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn planned_failover(context: &TestContext, cluster: &Cluster) -> Result<()> {
     handed_over(context, cluster).await?;
     let resource = format!("vkc/{}", cluster.name);
     context

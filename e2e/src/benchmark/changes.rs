@@ -78,10 +78,12 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     for addresses in ["Pod", "Service"] {
         let times = measure(context, &json!({ "addresses": addresses })).await?;
         let row = |change, what| Row::new(format!("{what}, {addresses} addresses"), times.median(change));
-        for (change, what, most) in COMPARED {
+        for (change, what, max_ratio) in COMPARED {
             let name = format!("the operator of {:.7}", CHANGES_BASELINE.commit);
             table.add(
-                row(change, what).against(name, baseline.median(change)).with_goal(Goal::RatioAtMost(most)),
+                row(change, what)
+                    .against(name, baseline.median(change))
+                    .with_goal(Goal::RatioAtMost(max_ratio)),
             );
         }
         let update = row(Change::Update, "rolling update");
@@ -97,15 +99,15 @@ async fn measure(context: &TestContext, networking: &Value) -> Result<Times> {
         let cluster = context.cluster(spec).await?;
         times.creations.push(cluster.ready(cluster.applied, LIMIT).await?);
         write_keys(context, &cluster, KEYS, VALUE_BYTES).await?;
-        times.add(Change::Update, under_writes(context, &cluster, Change::Update).await?);
+        times.add(Change::Update, time_change_under_load(context, &cluster, Change::Update).await?);
         quota::limit_pods(context, &cluster.namespace, 7).await?;
         times.add(
             Change::UpdateWithinQuota,
-            under_writes(context, &cluster, Change::UpdateWithinQuota).await?,
+            time_change_under_load(context, &cluster, Change::UpdateWithinQuota).await?,
         );
         quota::remove_limit(context, &cluster.namespace).await?;
-        times.add(Change::Crash, under_writes(context, &cluster, Change::Crash).await?);
-        times.add(Change::ScaleOut, under_writes(context, &cluster, Change::ScaleOut).await?);
+        times.add(Change::Crash, time_change_under_load(context, &cluster, Change::Crash).await?);
+        times.add(Change::ScaleOut, time_change_under_load(context, &cluster, Change::ScaleOut).await?);
         context.clean().await?;
     }
     context.say(format_args!("{networking}: {times:.1?}"));
@@ -113,7 +115,11 @@ async fn measure(context: &TestContext, networking: &Value) -> Result<Times> {
 }
 
 /// Makes the change, and returns the time until the cluster is Ready again.
-async fn under_writes(context: &TestContext, cluster: &Cluster, change: Change) -> Result<Duration> {
+async fn time_change_under_load(
+    context: &TestContext,
+    cluster: &Cluster,
+    change: Change,
+) -> Result<Duration> {
     let nodes = eventually("the Pods of the last change to be gone", LIMIT, async || {
         ensure!(cluster.pods().await?.len() == 6, "some are left");
         Ok(cluster.addresses().await?.into_values().collect::<Vec<_>>())

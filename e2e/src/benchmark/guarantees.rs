@@ -107,16 +107,16 @@ async fn measure_safe(context: &TestContext, table: &Table) -> Result<()> {
     let spec = json!({ "shards": 1, "replicas": 1, "failoverPolicy": { "mode": "Safe" } });
     let cluster = context.cluster(spec).await?;
     settled(&cluster).await?;
-    let (mut of_primary, mut of_replica) = (Vec::new(), Vec::new());
+    let (mut primary_stalls, mut replica_stalls) = (Vec::new(), Vec::new());
     for _ in 0..SAFE_ROUNDS {
         let primary = cluster.primary_of(0).await?;
-        of_primary
+        primary_stalls
             .push(gap_during(&cluster, Box::pin(crash_and_recover(context, &cluster, &primary))).await?);
         let replica = cluster.replica_of(0, &cluster.primary_of(0).await?).await?;
-        of_replica
+        replica_stalls
             .push(gap_during(&cluster, Box::pin(crash_and_recover(context, &cluster, &replica))).await?);
     }
-    for (member, stalls) in [("primary", of_primary), ("only replica", of_replica)] {
+    for (member, stalls) in [("primary", primary_stalls), ("only replica", replica_stalls)] {
         let work = format!("stall of a 1×1 with `Safe` when its {member} crashes");
         context.say(format_args!("{work}: {stalls:.1?}"));
         table.add(Row::new(work, median(stalls)).with_goal(Goal::AtMost(2.0)));

@@ -19,9 +19,9 @@ pub(super) const MEASUREMENT: Measurement =
 /// The cluster counts to measure. Each cluster has three shards with one replica each.
 const CLUSTERS: [usize; 2] = [1, 5];
 /// Delay after Ready, during which the final events and status may still be written.
-const QUIET: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The measurement window, which covers one periodic reconciliation of each cluster.
-const WATCHED: Duration = Duration::from_secs(30);
+const SAMPLE_WINDOW: Duration = Duration::from_secs(30);
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let sandbox = context.sandbox("reads the kernel's account of the operator")?;
@@ -36,11 +36,11 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
             cluster.ready(cluster.applied, LIMIT).await?;
         }
         existing = clusters;
-        tokio::time::sleep(QUIET).await;
+        tokio::time::sleep(SETTLE_TIME).await;
         let leader = leader_pod(&context.client).await?;
         let used = async || cpu_seconds(context).await?.remove(&leader).context("the operator is gone");
         let (before, began) = (used().await?, Instant::now());
-        tokio::time::sleep(WATCHED).await;
+        tokio::time::sleep(SAMPLE_WINDOW).await;
         let percent = 100.0 * (used().await? - before) / began.elapsed().as_secs_f64();
         let memory = resident_mebibytes(context, &leader).await?;
         let what = format!("idle operator, {clusters} of 3×1");

@@ -162,14 +162,14 @@ mod tests {
     }
 
     #[test]
-    fn a_name_selects_only_its_measurement() {
+    fn selects_measurement_by_name() {
         for name in selected_by(&[]).unwrap() {
             assert_eq!(selected_by(&[name]).unwrap(), [name]);
         }
     }
 
     #[test]
-    fn an_unknown_name_is_refused_with_the_list_of_measurements() {
+    fn unknown_name_lists_measurements() {
         let error = selected_by(&["idle", "lost"]).unwrap_err().to_string();
         assert!(error.starts_with("there is no measurement \"lost\"") && error.contains("idle"), "{error}");
     }

@@ -53,7 +53,7 @@ const LARGE_KEYS: (u32, u32) = (500_000, 4000);
 /// Interval at which nodes are polled.
 const POLL: Duration = Duration::from_millis(10);
 /// Command timeout for a node that is migrating slots.
-const ANSWER: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn empty_slots(context: &TestContext, table: &Table) -> Result<()> {
     let sandbox = context.sandbox("replaces the operator")?;
@@ -81,7 +81,8 @@ async fn slots_by_key(context: &TestContext, table: &Table) -> Result<()> {
     let (took, gap) = scale(context, &cluster, 4).await?;
     pause(&cluster, 4).await?;
     let (cli_took, cli_gap) = reshard_with_cli(context, &cluster).await?;
-    let rate = |slots, took| Figure::new(f64::from(SMALL_KEYS.0) * share_a_second(slots, took), "keys/s");
+    let rate =
+        |slots, took| Figure::new(f64::from(SMALL_KEYS.0) * fraction_per_second(slots, took), "keys/s");
     let (work, cli) = ("slots with 2 million small keys on 8.x", "`valkey-cli --cluster reshard`");
     let row = Row::new(work, rate(QUARTER, took)).against(cli, rate(RESHARDED, cli_took));
     table.add(row.with_goal(Goal::RatioAtLeast(2.0)));
@@ -93,7 +94,7 @@ async fn whole_slots(context: &TestContext, table: &Table) -> Result<()> {
     let limited = json!({ "resources": { "limits": { "memory": "2Gi" } } });
     let cluster = three_shards(context, limited, LARGE_KEYS).await?;
     let megabytes = f64::from(LARGE_KEYS.0) * f64::from(LARGE_KEYS.1) / 1e6;
-    let rate = |took| Figure::new(megabytes * share_a_second(QUARTER, took), "MB/s");
+    let rate = |took| Figure::new(megabytes * fraction_per_second(QUARTER, took), "MB/s");
     let mut memory = MemoryWatch::new(context, &cluster.namespace);
     let out_and_in =
         async { anyhow::Ok([scale(context, &cluster, 4).await?, scale(context, &cluster, 3).await?]) };
@@ -115,7 +116,7 @@ async fn whole_slots(context: &TestContext, table: &Table) -> Result<()> {
 }
 
 /// Returns the fraction of all slots migrated per second.
-fn share_a_second(slots: u16, took: Duration) -> f64 {
+fn fraction_per_second(slots: u16, took: Duration) -> f64 {
     f64::from(slots) / f64::from(SLOTS) / took.as_secs_f64()
 }
 
@@ -178,8 +179,8 @@ async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(D
     );
     let words: Vec<&str> = command.split_whitespace().collect();
     // Allow for `valkey-cli` rounding each source's share.
-    let wanted = target.slots.len() + RESHARDED - 2;
-    let has_all = |nodes: &[NodeLine]| nodes.iter().any(|node| node.slots.len() >= wanted);
+    let expected = target.slots.len() + RESHARDED - 2;
+    let has_all = |nodes: &[NodeLine]| nodes.iter().any(|node| node.slots.len() >= expected);
     let load = Load::start(context, cluster).await?;
     let (took, _) = tokio::try_join!(watch.time_until(has_all), context.kubectl(&words))?;
     Ok((took, longest_gap(context, load, "valkey-cli").await?))
@@ -205,7 +206,7 @@ async fn migrate_there_and_back(context: &TestContext, cluster: &Cluster) -> Res
             ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"].into_iter().chain(ends).chain(["NODE", to]).collect();
         let mut node = connect(cluster, from).await?;
         let began = Instant::now();
-        ask(&mut node, &command).await?;
+        query(&mut node, &command).await?;
         watch
             .wait_until(|nodes| nodes.iter().any(|n| n.id.as_str() == to && slots.is_subset(&n.slots)))
             .await?;
@@ -241,19 +242,19 @@ impl SlotWatch {
     }
 
     /// Returns the time from the first migration command until the node list satisfies the predicate.
-    async fn time_until(&mut self, is_wanted: impl Fn(&[NodeLine]) -> bool) -> Result<Duration> {
+    async fn time_until(&mut self, is_done: impl Fn(&[NodeLine]) -> bool) -> Result<Duration> {
         let asked = Instant::now();
         while self.migration_calls().await? == self.calls {
             ensure!(asked.elapsed() < LIMIT, "no slot has moved within {LIMIT:?}");
             tokio::time::sleep(POLL).await;
         }
         let began = Instant::now();
-        self.wait_until(is_wanted).await.map(|()| began.elapsed())
+        self.wait_until(is_done).await.map(|()| began.elapsed())
     }
 
-    async fn wait_until(&mut self, is_wanted: impl Fn(&[NodeLine]) -> bool) -> Result<()> {
+    async fn wait_until(&mut self, is_done: impl Fn(&[NodeLine]) -> bool) -> Result<()> {
         let asked = Instant::now();
-        while !is_wanted(&self.nodes().await?) {
+        while !is_done(&self.nodes().await?) {
             ensure!(asked.elapsed() < LIMIT, "the slots have not moved within {LIMIT:?}");
             tokio::time::sleep(POLL).await;
         }
@@ -262,14 +263,14 @@ impl SlotWatch {
 
     async fn nodes(&mut self) -> Result<Vec<NodeLine>> {
         let node = self.primaries.first_mut().context("there is no primary")?;
-        Ok(parse_cluster_nodes(&ask(node, &["CLUSTER", "NODES"]).await?)?)
+        Ok(parse_cluster_nodes(&query(node, &["CLUSTER", "NODES"]).await?)?)
     }
 
     async fn migration_calls(&mut self) -> Result<String> {
         let names = ["|setslot:", "|migrateslots:", "|syncslots:"];
         let mut calls = String::new();
         for node in &mut self.primaries {
-            let statistics = ask(node, &["INFO", "commandstats"]).await?;
+            let statistics = query(node, &["INFO", "commandstats"]).await?;
             calls.extend(statistics.lines().filter(|line| names.iter().any(|name| line.contains(name))));
         }
         Ok(calls)
@@ -277,12 +278,12 @@ impl SlotWatch {
 }
 
 async fn connect(cluster: &Cluster, addr: SocketAddr) -> Result<Connection> {
-    Connection::open(&cluster.access().await?, addr, ANSWER).await.map_err(anyhow::Error::msg)
+    Connection::open(&cluster.access().await?, addr, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)
 }
 
 /// Sends a command that returns a string.
-async fn ask(node: &mut Connection, command: &[&str]) -> Result<String> {
-    let reply = node.call(command, ANSWER).await.map_err(anyhow::Error::msg)?;
+async fn query(node: &mut Connection, command: &[&str]) -> Result<String> {
+    let reply = node.call(command, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     ensure!(reply.error().is_none(), "{command:?} is refused: {reply:?}");
     Ok(reply.text().unwrap_or_default().to_owned())
 }

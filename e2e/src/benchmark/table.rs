@@ -82,19 +82,19 @@ impl Row {
 
     fn has_reached(&self, goal: Goal) -> bool {
         match goal {
-            Goal::RatioAtMost(most) => self.ratio().is_some_and(|ratio| ratio <= most),
-            Goal::RatioAtLeast(least) => self.ratio().is_some_and(|ratio| ratio >= least),
-            Goal::AtMost(most) => self.figure.value <= most,
-            Goal::AtLeast(least) => self.figure.value >= least,
+            Goal::RatioAtMost(max) => self.ratio().is_some_and(|ratio| ratio <= max),
+            Goal::RatioAtLeast(min) => self.ratio().is_some_and(|ratio| ratio >= min),
+            Goal::AtMost(max) => self.figure.value <= max,
+            Goal::AtLeast(min) => self.figure.value >= min,
         }
     }
 
     fn goal_text(&self, goal: Goal) -> String {
         match goal {
-            Goal::RatioAtMost(most) => format!("ratio ≤ {most}"),
-            Goal::RatioAtLeast(least) => format!("ratio ≥ {least}"),
-            Goal::AtMost(most) => format!("≤ {most} {}", self.figure.unit),
-            Goal::AtLeast(least) => format!("≥ {least} {}", self.figure.unit),
+            Goal::RatioAtMost(max) => format!("ratio ≤ {max}"),
+            Goal::RatioAtLeast(min) => format!("ratio ≥ {min}"),
+            Goal::AtMost(max) => format!("≤ {max} {}", self.figure.unit),
+            Goal::AtLeast(min) => format!("≥ {min} {}", self.figure.unit),
         }
     }
 }
@@ -138,23 +138,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_is_judged_by_its_ratio_or_by_its_figure() {
+    fn evaluates_relative_and_absolute_goals() {
         let gap = Row::new("gap", Duration::from_millis(1200)).against("alone", Duration::from_secs(3));
-        let judged = |goal| gap.clone().with_goal(goal).to_string();
+        let render = |goal| gap.clone().with_goal(goal).to_string();
         assert_eq!(
-            judged(Goal::RatioAtMost(0.5)),
+            render(Goal::RatioAtMost(0.5)),
             "| gap | 1.20 s | 3 s (alone) | 0.40 | ratio ≤ 0.5 | yes |"
         );
         assert_eq!(
-            judged(Goal::RatioAtLeast(0.9)),
+            render(Goal::RatioAtLeast(0.9)),
             "| gap | 1.20 s | 3 s (alone) | 0.40 | ratio ≥ 0.9 | no |"
         );
-        assert_eq!(judged(Goal::AtMost(1.0)), "| gap | 1.20 s | 3 s (alone) | 0.40 | ≤ 1 s | no |");
-        assert_eq!(judged(Goal::AtLeast(1.0)), "| gap | 1.20 s | 3 s (alone) | 0.40 | ≥ 1 s | yes |");
+        assert_eq!(render(Goal::AtMost(1.0)), "| gap | 1.20 s | 3 s (alone) | 0.40 | ≤ 1 s | no |");
+        assert_eq!(render(Goal::AtLeast(1.0)), "| gap | 1.20 s | 3 s (alone) | 0.40 | ≥ 1 s | yes |");
     }
 
     #[test]
-    fn a_baseline_of_zero_reaches_no_ratio() {
+    fn zero_baseline_misses_ratio_goal() {
         let row = Row::new("speed", Figure::new(12.34, "MB/s")).against("other", Figure::new(0.0, "MB/s"));
         let text = row.with_goal(Goal::RatioAtLeast(2.0)).to_string();
         assert_eq!(text, "| speed | 12.3 MB/s | 0 MB/s (other) |  | ratio ≥ 2 | no |");

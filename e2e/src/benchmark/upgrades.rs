@@ -37,7 +37,7 @@ const ROUNDS: usize = 3;
 const DATA_BYTES: usize = 1_000_000_000;
 const VALUE_BYTES: usize = 10_000;
 /// Number of keys per `MSET` when filling an unmanaged server.
-const KEYS_AT_ONCE: usize = 50;
+const KEYS_PER_BATCH: usize = 50;
 /// Starts an unmanaged server with the same full sync settings as cluster members.
 const BARE_SERVER: &str = "exec valkey-server --protected-mode no --save '' --rdbcompression no \
                            --repl-diskless-sync-delay 0 --repl-diskless-load swapdb";
@@ -113,7 +113,7 @@ async fn start_bare_server(cluster: &Cluster, name: &str) -> Result<(SocketAddr,
 async fn fill_bare_server(cluster: &Cluster, address: SocketAddr, keys: usize) -> Result<()> {
     let mut server = Server::at(cluster, address).await?;
     let names: Vec<String> = (0..keys).map(|number| format!("bulk:{number}")).collect();
-    for names in names.chunks(KEYS_AT_ONCE) {
+    for names in names.chunks(KEYS_PER_BATCH) {
         let pairs = names.iter().flat_map(|name| [name.as_str(), random_text(VALUE_BYTES)]);
         server.call(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>()).await?;
     }

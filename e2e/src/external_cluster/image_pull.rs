@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sentence_names_the_command_that_loads_it() {
+    fn advice_includes_image_load_command() {
         let pull = Pull::of(&pod("ErrImagePull")).unwrap();
         let kind = pull.sentence("kind-try", "--ledger-image");
         assert!(

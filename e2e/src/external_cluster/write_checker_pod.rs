@@ -23,19 +23,19 @@ use sandbox::command::last_lines;
 
 const CONTAINER: &str = "ledger";
 /// Timeout for scheduling the Pod, pulling its image and starting it. The registry may be slow.
-const STARTED: Duration = Duration::from_mins(3);
+const START_TIMEOUT: Duration = Duration::from_mins(3);
 /// Timeout for the reply to a `flowing` command. The write checker itself gives up after 30 s and lists
 /// the stalled lanes.
-const FLOWING: Duration = Duration::from_secs(45);
+const FLOWING_TIMEOUT: Duration = Duration::from_secs(45);
 /// Timeout for the write checker to exit. Reading the writes back takes at most ten seconds.
-const ENDED: Duration = Duration::from_mins(1);
+const EXIT_TIMEOUT: Duration = Duration::from_mins(1);
 /// Seconds after which an abandoned write checker is terminated. No scenario runs this long.
 const DEADLINE: i64 = 3600;
 const TICK: Duration = Duration::from_millis(100);
 /// Exit codes that come with a report: 0 for success, 3 if a limit was exceeded.
-const REPORTED: [i32; 2] = [0, 3];
+const REPORT_EXIT_CODES: [i32; 2] = [0, 3];
 /// Number of log lines to show if the write checker fails to run.
-const SHOWN: usize = 8;
+const LOG_TAIL_LINES: usize = 8;
 
 /// A write checker that runs as a Pod.
 pub struct WriteCheckerPod {
@@ -43,10 +43,10 @@ pub struct WriteCheckerPod {
     name: String,
     image: String,
     commands: mpsc::UnboundedSender<String>,
-    said: Mutex<mpsc::UnboundedReceiver<String>>,
+    stderr_lines: Mutex<mpsc::UnboundedReceiver<String>>,
     /// Lines read from standard output.
     printed: mpsc::UnboundedReceiver<String>,
-    asked: AtomicUsize,
+    next_request_id: AtomicUsize,
 }
 
 impl WriteCheckerPod {
@@ -66,11 +66,18 @@ impl WriteCheckerPod {
         let name = format!("ledger-{:08x}", rand::random::<u32>());
         pods.create(&PostParams::default(), &pod(&name, external.ledger_image(), nodes, copies)?).await?;
         let (commands, written) = mpsc::unbounded_channel();
-        let (lines, said) = mpsc::unbounded_channel();
+        let (lines, stderr_lines) = mpsc::unbounded_channel();
         let (output, printed) = mpsc::unbounded_channel();
         let image = external.ledger_image().to_owned();
-        let this =
-            Self { pods, name, image, commands, said: Mutex::new(said), printed, asked: AtomicUsize::new(0) };
+        let this = Self {
+            pods,
+            name,
+            image,
+            commands,
+            stderr_lines: Mutex::new(stderr_lines),
+            printed,
+            next_request_id: AtomicUsize::new(0),
+        };
         let listening = async {
             this.running(external).await?;
             this.attach(written, output, lines).await
@@ -96,11 +103,11 @@ impl WriteCheckerPod {
                     bail!("the write checker ended at once: {}", self.log_excerpt().await)
                 }
                 phase => ensure!(
-                    began.elapsed() < STARTED,
+                    began.elapsed() < START_TIMEOUT,
                     "the Pod {} of the write checker is {} after {} s: {}",
                     self.name,
                     phase.unwrap_or("unknown"),
-                    STARTED.as_secs(),
+                    START_TIMEOUT.as_secs(),
                     serde_json::to_string(&status.conditions)?
                 ),
             }
@@ -114,9 +121,9 @@ impl WriteCheckerPod {
         output: mpsc::UnboundedSender<String>,
         lines: mpsc::UnboundedSender<String>,
     ) -> Result<()> {
-        let how = AttachParams::default().container(CONTAINER).stdin(true).stdout(true).stderr(true);
+        let params = AttachParams::default().container(CONTAINER).stdin(true).stdout(true).stderr(true);
         let mut attached =
-            self.pods.attach(&self.name, &how).await.context("attach to the write checker's Pod")?;
+            self.pods.attach(&self.name, &params).await.context("attach to the write checker's Pod")?;
         let mut stdin = attached.stdin().context("no standard input")?;
         let (stdout, stderr) = (attached.stdout(), attached.stderr());
         tokio::spawn(listen(stdout.context("no standard output")?, output));
@@ -142,12 +149,12 @@ impl WriteCheckerPod {
     /// # Errors
     /// If any lanes are stalled (the error lists them), or the write checker is unresponsive.
     pub async fn wait_flowing(&self) -> Result<()> {
-        let number = self.asked.fetch_add(1, Ordering::Relaxed);
-        let mut said = self.said.lock().await;
+        let number = self.next_request_id.fetch_add(1, Ordering::Relaxed);
+        let mut stderr_lines = self.stderr_lines.lock().await;
         self.send(format!("flowing {number}"));
         let (yes, no) = (format!("flowing {number}"), format!("not flowing {number}: "));
         let answer = async {
-            while let Some(line) = said.recv().await {
+            while let Some(line) = stderr_lines.recv().await {
                 if line == yes {
                     return Ok(());
                 }
@@ -162,8 +169,8 @@ impl WriteCheckerPod {
             }
             bail!("the write checker's Pod cannot be heard any more; it said: {}", self.log_excerpt().await)
         };
-        timeout(FLOWING, answer).await.with_context(|| {
-            format!("the write checker's Pod gave no answer within {} s", FLOWING.as_secs())
+        timeout(FLOWING_TIMEOUT, answer).await.with_context(|| {
+            format!("the write checker's Pod gave no answer within {} s", FLOWING_TIMEOUT.as_secs())
         })?
     }
 
@@ -179,25 +186,25 @@ impl WriteCheckerPod {
     }
 
     async fn report(&mut self) -> Result<WriteReport> {
-        let ended = timeout(ENDED, self.ended())
-            .await
-            .with_context(|| format!("the write checker's Pod did not end within {} s", ENDED.as_secs()))??;
+        let ended = timeout(EXIT_TIMEOUT, self.ended()).await.with_context(|| {
+            format!("the write checker's Pod did not end within {} s", EXIT_TIMEOUT.as_secs())
+        })??;
         let log = self.log().await?;
         ensure!(
-            REPORTED.contains(&ended.exit_code),
+            REPORT_EXIT_CODES.contains(&ended.exit_code),
             "the write checker ended with {}: {}",
             ended.exit_code,
-            last_lines(&log, SHOWN).join("; ")
+            last_lines(&log, LOG_TAIL_LINES).join("; ")
         );
         // Prefer the attached stdout. The container log splits long lines into 16 KiB chunks and may
         // interleave stderr between them, so it is only a fallback in case the connection closed early.
-        let printed = timeout(ENDED, self.printed.recv()).await.ok().flatten();
+        let printed = timeout(EXIT_TIMEOUT, self.printed.recv()).await.ok().flatten();
         if let Some(Ok(report)) = printed.as_deref().map(serde_json::from_str) {
             return Ok(report);
         }
         let line = log.lines().rev().find(|line| line.starts_with('{'));
         let line = line.with_context(|| {
-            format!("no report in the write checker's log: {}", last_lines(&log, SHOWN).join("; "))
+            format!("no report in the write checker's log: {}", last_lines(&log, LOG_TAIL_LINES).join("; "))
         })?;
         serde_json::from_str(line).context("the report in the write checker's log")
     }
@@ -220,13 +227,13 @@ impl WriteCheckerPod {
     }
 
     async fn log(&self) -> Result<String> {
-        let how = LogParams { container: Some(CONTAINER.to_owned()), ..LogParams::default() };
-        self.pods.logs(&self.name, &how).await.context("the write checker's log")
+        let params = LogParams { container: Some(CONTAINER.to_owned()), ..LogParams::default() };
+        self.pods.logs(&self.name, &params).await.context("the write checker's log")
     }
 
     async fn log_excerpt(&self) -> String {
         match self.log().await {
-            Ok(log) => last_lines(&log, SHOWN).join("; "),
+            Ok(log) => last_lines(&log, LOG_TAIL_LINES).join("; "),
             Err(error) => format!("{error:#}"),
         }
     }
@@ -272,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pod_writes_to_all_nodes_and_may_do_nothing_else() {
+    fn pod_has_all_seeds_and_no_token() {
         let nodes = ["10.1.0.1:6379", "10.1.0.2:6379"].map(|node| node.parse().unwrap());
         let pod = pod("ledger-1", "localhost/valkey-ledger:dev", &nodes, 0).unwrap();
         let spec = pod.spec.unwrap();

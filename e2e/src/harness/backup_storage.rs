@@ -64,19 +64,19 @@ impl BackupStorage {
         Ok(Self { spec, folder: server.folder.join("data").join(BUCKET).join("demo"), server: Some(server) })
     }
 
-    /// Creates a PVC named `claim`, bound to a local volume on the first worker. `room` optionally
+    /// Creates a PVC named `claim`, bound to a local volume on the first worker. `max_bytes` optionally
     /// limits the volume's size in bytes.
     pub(crate) async fn volume(
         context: &TestContext,
         namespace: &str,
         claim: &str,
-        room: Option<u64>,
+        max_bytes: Option<u64>,
     ) -> Result<Self> {
         let sandbox = context.sandbox("gives a worker a volume")?;
         let worker = sandbox.workers().next().context("there is no worker")?;
         let name = format!("{namespace}-{claim}");
         let folder = empty_folder(sandbox, &format!("volumes/{name}"))?;
-        if let Some(bytes) = room {
+        if let Some(bytes) = max_bytes {
             sandbox.mount_small_disk(worker, &folder, bytes)?;
         }
         let owner = Api::<Namespace>::all(context.client.clone()).get(namespace).await?;
@@ -91,9 +91,9 @@ impl BackupStorage {
                 "nodeAffinity": { "required": { "nodeSelectorTerms": [{ "matchExpressions": [on_worker] }] } } } }),
         )?;
         Api::all(context.client.clone()).create(&PostParams::default(), &volume).await?;
-        let wish: PersistentVolumeClaim = from_value(json!({ "metadata": { "name": claim },
+        let pvc: PersistentVolumeClaim = from_value(json!({ "metadata": { "name": claim },
             "spec": { "accessModes": modes, "resources": { "requests": size }, "storageClassName": "", "volumeName": name } }))?;
-        Api::namespaced(context.client.clone(), namespace).create(&PostParams::default(), &wish).await?;
+        Api::namespaced(context.client.clone(), namespace).create(&PostParams::default(), &pvc).await?;
         let spec = json!({ "path": "demo", "persistentVolumeClaim": { "claimName": claim } });
         Ok(Self { spec, folder: folder.join("demo"), server: None })
     }

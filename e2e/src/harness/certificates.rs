@@ -35,7 +35,7 @@ pub(crate) struct Pki {
     keys: Mutex<Vec<String>>,
     provider: Arc<CryptoProvider>,
     /// The certificate that clients present.
-    shown: Arc<ClientCertificate>,
+    presented: Arc<ClientCertificate>,
     config: Arc<ClientConfig>,
 }
 
@@ -49,7 +49,7 @@ impl ResolvesClientCert for ClientCertificate {
     }
 
     fn has_certs(&self) -> bool {
-        self.0.lock().is_ok_and(|shown| shown.is_some())
+        self.0.lock().is_ok_and(|presented| presented.is_some())
     }
 }
 
@@ -72,11 +72,11 @@ impl Pki {
             roots.add(certificate(&ca.pem)?)?;
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let shown = Arc::new(ClientCertificate::default());
+        let presented = Arc::new(ClientCertificate::default());
         let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
-            .with_client_cert_resolver(Arc::clone(&shown) as Arc<dyn ResolvesClientCert>);
+            .with_client_cert_resolver(Arc::clone(&presented) as Arc<dyn ResolvesClientCert>);
         Ok(Self {
             namespace: namespace.to_owned(),
             secret: format!("{cluster}-tls"),
@@ -87,7 +87,7 @@ impl Pki {
             now: Mutex::default(),
             keys: Mutex::default(),
             provider,
-            shown,
+            presented,
             config: Arc::new(config),
         })
     }
@@ -157,7 +157,7 @@ impl Pki {
         let private =
             PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).map_err(|e| anyhow::anyhow!("{e:?}"))?;
         let certified = CertifiedKey::from_der(vec![certificate(&issued.pem)?], private, &self.provider)?;
-        self.set_shown(Some(certified))
+        self.set_client_certificate(Some(certified))
     }
 
     /// Makes clients stop presenting a certificate.
@@ -165,11 +165,11 @@ impl Pki {
     /// # Errors
     /// Only if another scenario panicked while it held the lock.
     pub(crate) fn clients_show_none(&self) -> Result<()> {
-        self.set_shown(None)
+        self.set_client_certificate(None)
     }
 
-    fn set_shown(&self, certified: Option<CertifiedKey>) -> Result<()> {
-        *self.shown.0.lock().map_err(|_| anyhow::anyhow!("poisoned"))? = certified.map(Arc::new);
+    fn set_client_certificate(&self, certified: Option<CertifiedKey>) -> Result<()> {
+        *self.presented.0.lock().map_err(|_| anyhow::anyhow!("poisoned"))? = certified.map(Arc::new);
         Ok(())
     }
 
@@ -222,12 +222,12 @@ impl Pki {
     /// # Errors
     /// If it presents another certificate, or none.
     pub(crate) async fn is_shown(&self, over: &Connector, addr: std::net::SocketAddr) -> Result<()> {
-        let shown =
+        let presented =
             ledger::resp::presented_certificate(over, Arc::clone(&self.config), self.name.clone(), addr)
                 .await?;
-        let wanted = self.now.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.clone();
-        let wanted = wanted.context("no certificate was issued")?;
-        ensure!(shown == wanted, "{addr} shows another certificate at {}", Timestamp::now());
+        let expected = self.now.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.clone();
+        let expected = expected.context("no certificate was issued")?;
+        ensure!(presented == expected, "{addr} shows another certificate at {}", Timestamp::now());
         Ok(())
     }
 }

@@ -47,7 +47,7 @@ pub struct TestContext {
     namespaces: Mutex<Vec<String>>,
     /// The running scenario's clusters, as last registered.
     pub(crate) clusters: Arc<Mutex<Vec<Cluster>>>,
-    left_out: Mutex<Vec<String>>,
+    skipped_parts: Mutex<Vec<String>>,
     captures: Mutex<Vec<Capture>>,
     /// Name of the scenario that is running.
     scenario: Mutex<&'static str>,
@@ -67,7 +67,7 @@ impl TestContext {
             progress,
             namespaces: Mutex::default(),
             clusters: Arc::default(),
-            left_out: Mutex::default(),
+            skipped_parts: Mutex::default(),
             captures: Mutex::default(),
             scenario: Mutex::default(),
             suite_audit_logs: OnceLock::new(),
@@ -119,8 +119,8 @@ impl TestContext {
     /// Records part of a scenario as skipped because it cannot run in this environment.
     pub fn leave_out(&self, what: &str, why: &anyhow::Error) {
         self.say(format_args!("left out: {what}: {why:#}"));
-        if let Ok(mut left_out) = self.left_out.lock() {
-            left_out.push(format!("{what}: {why:#}"));
+        if let Ok(mut skipped_parts) = self.skipped_parts.lock() {
+            skipped_parts.push(format!("{what}: {why:#}"));
         }
     }
 
@@ -137,7 +137,10 @@ impl TestContext {
 
     /// Returns the parts skipped since the last call.
     pub fn take_left_out(&self) -> Vec<String> {
-        self.left_out.lock().map(|mut left_out| std::mem::take(&mut *left_out)).unwrap_or_default()
+        self.skipped_parts
+            .lock()
+            .map(|mut skipped_parts| std::mem::take(&mut *skipped_parts))
+            .unwrap_or_default()
     }
 
     /// Stores a terminal recording for the manual.
@@ -183,10 +186,10 @@ impl TestContext {
 
     /// Returns the time bound for a target duration: the target itself in the full suite, which checks
     /// medians, or ten times the target in CI, where the machine may be busy.
-    pub fn bound(&self, figure: Duration) -> Duration {
+    pub fn bound(&self, target: Duration) -> Duration {
         match self.suite {
-            Suite::Ci => figure * 10,
-            Suite::Full => figure,
+            Suite::Ci => target * 10,
+            Suite::Full => target,
         }
     }
 
@@ -297,7 +300,7 @@ impl TestContext {
 
     /// Checks that no node in the scenario's clusters has denied a command to one of the operator's
     /// users.
-    async fn refusals(&self) -> Result<()> {
+    async fn check_denied_commands(&self) -> Result<()> {
         let clusters = self.clusters.lock().map(|mut all| std::mem::take(&mut *all)).unwrap_or_default();
         for cluster in &clusters {
             denied_commands::check_none(cluster)
@@ -313,7 +316,7 @@ impl TestContext {
     /// # Errors
     /// If a node denied a command to one of the operator's users, or Pods remain after two minutes.
     pub async fn clean(&self) -> Result<()> {
-        let refused = self.refusals().await;
+        let refused = self.check_denied_commands().await;
         self.remove().await?;
         refused
     }

@@ -22,16 +22,16 @@ const ALL: &str = "1000";
 /// If a node denied a command. The error names the user and the command.
 pub(crate) async fn check_none(cluster: &Cluster) -> Result<usize> {
     let Ok(nodes) = cluster.addresses().await else { return Ok(0) };
-    let mut asked = 0;
+    let mut checked = 0;
     for (pod, node) in nodes {
         // A scenario may end with unresponsive nodes or a certificate that is no longer trusted.
         let Ok(log) = acl_log(cluster, node, ALL).await else { continue };
         let refused: Vec<String> =
-            log.items().unwrap_or_default().iter().filter_map(system_user_refusal).collect();
+            log.items().unwrap_or_default().iter().filter_map(system_user_denial).collect();
         ensure!(refused.is_empty(), "{pod} refused {}", refused.join("; "));
-        asked += 1;
+        checked += 1;
     }
-    Ok(asked)
+    Ok(checked)
 }
 
 /// Clears the ACL logs after a scenario that caused denials on purpose.
@@ -63,7 +63,7 @@ async fn acl_log(cluster: &Cluster, node: SocketAddr, what: &str) -> Result<Repl
 pub(crate) async fn no_wrong_password(cluster: &Cluster, user: &str) -> Result<()> {
     for (pod, node) in cluster.addresses().await? {
         let log = acl_log(cluster, node, ALL).await.with_context(|| pod.clone())?;
-        let wrong = |entry: &Reply| field(entry, "username") == Some(user) && is_password(entry);
+        let wrong = |entry: &Reply| field(entry, "username") == Some(user) && is_auth_failure(entry);
         ensure!(
             !log.items().unwrap_or_default().iter().any(wrong),
             "{pod} was offered a wrong password of {user}"
@@ -76,9 +76,9 @@ pub(crate) async fn no_wrong_password(cluster: &Cluster, user: &str) -> Result<(
 ///
 /// Failed logins are ignored: during a rotation, the operator tries its new password and then the old
 /// password on each new connection.
-fn system_user_refusal(entry: &Reply) -> Option<String> {
+fn system_user_denial(entry: &Reply) -> Option<String> {
     let user = field(entry, "username").filter(|user| SYSTEM_USERS.contains(user))?;
-    let reason = field(entry, "reason").filter(|_| !is_password(entry))?;
+    let reason = field(entry, "reason").filter(|_| !is_auth_failure(entry))?;
     Some(format!(
         "{} {} ({reason})",
         if user == OPERATOR_USER { "the operator" } else { user },
@@ -87,7 +87,7 @@ fn system_user_refusal(entry: &Reply) -> Option<String> {
 }
 
 /// Whether the entry records a failed login rather than a denied command.
-fn is_password(entry: &Reply) -> bool {
+fn is_auth_failure(entry: &Reply) -> bool {
     field(entry, "reason") == Some("auth")
 }
 
@@ -107,17 +107,17 @@ mod tests {
     }
 
     #[test]
-    fn refusals_of_others_and_passwords_are_none() {
+    fn ignores_other_users_and_failed_logins() {
         assert_eq!(
-            system_user_refusal(&entry("_operator", "command")).as_deref(),
+            system_user_denial(&entry("_operator", "command")).as_deref(),
             Some("the operator flushall (command)")
         );
         assert_eq!(
-            system_user_refusal(&entry("_replication", "key")).as_deref(),
+            system_user_denial(&entry("_replication", "key")).as_deref(),
             Some("_replication flushall (key)")
         );
-        assert_eq!(system_user_refusal(&entry("_operator", "auth")), None);
-        assert_eq!(system_user_refusal(&entry("app", "command")), None);
-        assert_eq!(system_user_refusal(&Reply::Nil), None);
+        assert_eq!(system_user_denial(&entry("_operator", "auth")), None);
+        assert_eq!(system_user_denial(&entry("app", "command")), None);
+        assert_eq!(system_user_denial(&Reply::Nil), None);
     }
 }

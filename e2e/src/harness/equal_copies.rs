@@ -12,7 +12,7 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
 /// Timeout for the copies to converge after writes stop. A full cache may still be evicting keys.
-const SETTLED: Duration = Duration::from_secs(30);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes read per script call, which blocks the server for a few milliseconds.
 const STEP_BYTES: u64 = 2 << 20;
 /// Maximum number of keys read per script call.
@@ -46,7 +46,7 @@ struct Content {
 
 /// Waits until every replica has the same keys and values as its primary. Writes must have stopped.
 pub(crate) async fn wait_for_equal_copies(cluster: &Cluster) -> Result<()> {
-    eventually("all copies to be equal", SETTLED, async || {
+    eventually("all copies to be equal", CONVERGENCE_TIMEOUT, async || {
         let check = cluster.check().await?;
         let problems = check.problems();
         ensure!(problems.is_empty(), "{}", problems.join("; "));

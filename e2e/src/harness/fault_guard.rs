@@ -32,8 +32,8 @@ impl FaultGuard {
     /// # Errors
     /// If the repair fails.
     pub(crate) fn repair(mut self) -> Result<()> {
-        let repair = self.repair.take().context("it is mended already")?;
-        tokio::task::block_in_place(repair).with_context(|| format!("cannot mend {}", self.what))
+        let repair = self.repair.take().context("the fault is already repaired")?;
+        tokio::task::block_in_place(repair).with_context(|| format!("cannot repair {}", self.what))
     }
 }
 
@@ -42,7 +42,7 @@ impl Drop for FaultGuard {
         if let Some(repair) = self.repair.take()
             && let Err(error) = tokio::task::block_in_place(repair)
         {
-            eprintln!("cannot mend {}: {error:#}", self.what);
+            eprintln!("cannot repair {}: {error:#}", self.what);
         }
     }
 }
@@ -116,10 +116,10 @@ pub(crate) fn suspend_bucket(bucket: &BackupStorage) -> Result<FaultGuard> {
 /// If there is no such worker.
 pub(crate) fn power_off(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
     let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
-    let mend = sandbox.clone();
-    let mend = FaultGuard::new(format!("the power of {name}"), move || mend.start(at, &Progress::hidden()));
+    let owned = sandbox.clone();
+    let guard = FaultGuard::new(format!("the power of {name}"), move || owned.start(at, &Progress::hidden()));
     tokio::task::block_in_place(|| sandbox.kill(at))?;
-    Ok(mend)
+    Ok(guard)
 }
 
 /// How a worker is lost.
@@ -146,8 +146,8 @@ impl WorkerLoss {
 /// # Errors
 /// If there is no such worker.
 pub(crate) async fn taint_worker(context: &TestContext, worker: &str, taint: &str) -> Result<FaultGuard> {
-    let (effectless, effect) = taint.split_once(':').context("a taint has an effect")?;
-    let key = effectless.split('=').next().unwrap_or_default();
+    let (key_value, effect) = taint.split_once(':').context("a taint has an effect")?;
+    let key = key_value.split('=').next().unwrap_or_default();
     let (off, node, kubernetes) =
         (format!("{key}:{effect}-"), worker.to_owned(), context.kubernetes().clone());
     context.kubectl(&["taint", "node", worker, taint]).await?;

@@ -12,7 +12,7 @@ use sandbox::Sandbox;
 use crate::harness::wait::eventually;
 
 /// Timeout for a server to start listening.
-const START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running server, which is killed on drop.
 pub(crate) struct HostServer {
@@ -41,7 +41,7 @@ impl HostServer {
         let child = command.spawn().with_context(|| format!("start {}", program.display()))?;
         let server = Self { child, address, folder };
         let what = format!("the server in {} to listen", server.folder.display());
-        eventually(&what, START, async || sandbox.connect(address).await).await?;
+        eventually(&what, START_TIMEOUT, async || sandbox.connect(address).await).await?;
         Ok(server)
     }
 

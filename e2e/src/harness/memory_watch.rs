@@ -19,7 +19,7 @@ use crate::harness::fault_guard::parse_worker;
 
 /// Interval at which cgroups are polled. The kernel keeps the peak and the kill count for the Pod's
 /// lifetime.
-const SAMPLE: Duration = Duration::from_millis(250);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Tracks the memory usage of the Pods in one namespace.
 pub(crate) struct MemoryWatch<'a> {
@@ -55,7 +55,7 @@ impl<'a> MemoryWatch<'a> {
                 Err(kill) = self.until_kill() => Err(kill),
                 result = work => result,
             };
-            self.ask_kernel().and(result)
+            self.sample_cgroups().and(result)
         }
     }
 
@@ -63,7 +63,7 @@ impl<'a> MemoryWatch<'a> {
     async fn until_kill(&mut self) -> Result<Infallible> {
         let changes = watcher(self.api.clone(), watcher::Config::default()).default_backoff();
         let mut changes = std::pin::pin!(changes.touched_objects());
-        let mut samples = tokio::time::interval(SAMPLE);
+        let mut samples = tokio::time::interval(SAMPLE_INTERVAL);
         samples.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -72,13 +72,13 @@ impl<'a> MemoryWatch<'a> {
                     ensure!(!is_oom_killed(&pod), "{} was OOMKilled", pod.name_any());
                     self.pods.insert(pod.uid().unwrap_or_default(), pod);
                 },
-                _ = samples.tick() => self.ask_kernel()?,
+                _ = samples.tick() => self.sample_cgroups()?,
             }
         }
     }
 
     /// Records peak memory usage, and fails if a process in any Pod was OOM-killed.
-    fn ask_kernel(&mut self) -> Result<()> {
+    fn sample_cgroups(&mut self) -> Result<()> {
         let Some(sandbox) = self.context.kubernetes().sandbox() else { return Ok(()) };
         for (uid, pod) in &self.pods {
             let Some(on) = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()) else { continue };

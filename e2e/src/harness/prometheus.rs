@@ -29,18 +29,18 @@ const FOLDER: &str = "prometheus";
 const TARGETS: &str = "operator.json";
 /// The scrape interval, which is also the scrape timeout. It must exceed the second that the operator
 /// waits for a dead node.
-const SCRAPES: &str = "2s";
+const SCRAPE_INTERVAL: &str = "2s";
 /// Minimum duration in a sped-up expression or `for` clause, in milliseconds. It spans three scrapes,
 /// as one minute does in production, so a single sample can neither fire an alert nor fill a range.
 const SHORTEST_MS: u32 = 5000;
 /// The rule evaluation interval.
-const EVALUATIONS: &str = "1s";
+const EVALUATION_INTERVAL: &str = "1s";
 /// Timeout for new Pods to be scraped. Prometheus reloads its targets every 5 s.
-const FOUND: Duration = Duration::from_secs(30);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for a query.
-const ANSWER: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the alert unit tests, which take 6 s on an idle machine.
-const TESTS: Duration = Duration::from_mins(3);
+const RULE_TEST_TIMEOUT: Duration = Duration::from_mins(3);
 /// The query for firing alerts.
 const FIRING: &str = r#"ALERTS{alertstate="firing"}"#;
 
@@ -95,7 +95,7 @@ impl Prometheus {
         let folder = self.sandbox.instance().path(FOLDER);
         std::fs::write(folder.join("new"), json!(targets).to_string())?;
         std::fs::rename(folder.join("new"), folder.join(TARGETS))?;
-        eventually("Prometheus to find the leader", FOUND, async || {
+        eventually("Prometheus to find the leader", DISCOVERY_TIMEOUT, async || {
             let leaders = self.get("query", &[("query", "valkey_operator_leader == 1")]).await?;
             ensure!(leaders.as_array().is_some_and(|all| !all.is_empty()), "no Pod leads");
             Ok(())
@@ -162,7 +162,9 @@ impl Prometheus {
         let mut socket = self.sandbox.connect(ADDRESS).await?;
         socket.write_all(request.as_bytes()).await?;
         let mut answer = String::new();
-        tokio::time::timeout(ANSWER, socket.read_to_string(&mut answer)).await.context("no answer")??;
+        tokio::time::timeout(REPLY_TIMEOUT, socket.read_to_string(&mut answer))
+            .await
+            .context("no answer")??;
         let (_, body) = answer.split_once("\r\n\r\n").context("no body")?;
         let mut body: Value = serde_json::from_str(body).with_context(|| body.to_owned())?;
         ensure!(body.get("status").is_some_and(|status| status == "success"), "{body}");
@@ -285,7 +287,7 @@ fn test_rules(programs: &Path, folder: &Path) -> Result<()> {
         std::fs::copy(entry.path(), folder.join(entry.file_name()))?;
         test.arg(entry.file_name());
     }
-    run_for_stdout(&mut test, TESTS).map(drop).context("the cases in tests/alerts")
+    run_for_stdout(&mut test, RULE_TEST_TIMEOUT).map(drop).context("the cases in tests/alerts")
 }
 
 /// Returns the shipped scrape configuration, with short intervals and file-based discovery.
@@ -298,10 +300,10 @@ fn configuration() -> Result<Value> {
         let rules = job.get_mut("relabel_configs").and_then(Value::as_array_mut);
         rules.context("a job has no relabel_configs")?.retain(|rule| !rule.to_string().contains("__meta_"));
         job.insert("file_sd_configs".to_owned(), json!([{ "files": [TARGETS] }]));
-        job.insert("scrape_interval".to_owned(), json!(SCRAPES));
+        job.insert("scrape_interval".to_owned(), json!(SCRAPE_INTERVAL));
     }
     let all = all.as_object_mut().context("the configuration is an object")?;
-    all.insert("global".to_owned(), json!({ "evaluation_interval": EVALUATIONS }));
+    all.insert("global".to_owned(), json!({ "evaluation_interval": EVALUATION_INTERVAL }));
     all.insert("rule_files".to_owned(), json!(["rules.yaml"]));
     Ok(json!(all))
 }
@@ -329,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_times_are_divided_and_nothing_else() {
+    fn scales_only_durations() {
         let expression = "increase(a_5m{b=\"x\"}[15m]) > 5 unless sum(a_5m offset 10m)";
         assert_eq!(with_shorter_times(expression, 1), expression);
         let quick = "increase(a_5m{b=\"x\"}[15000ms]) > 5 unless sum(a_5m offset 10000ms)";
@@ -337,15 +339,15 @@ mod tests {
     }
 
     #[test]
-    fn no_time_is_shorter_than_three_scrapes() {
+    fn durations_span_at_least_three_scrapes() {
         assert_eq!(with_shorter_times("1m", 60), "5000ms");
         assert_eq!(with_shorter_times("a[2m]", 60), "a[5000ms]");
-        let scrapes: u32 = SCRAPES.strip_suffix('s').unwrap().parse().unwrap();
+        let scrapes: u32 = SCRAPE_INTERVAL.strip_suffix('s').unwrap().parse().unwrap();
         assert!(SHORTEST_MS > 2 * scrapes * 1000);
     }
 
     #[test]
-    fn both_autoscalers_send_the_same_queries_for_the_given_cluster() {
+    fn hpa_and_keda_queries_match() {
         let all = scaling_queries("shop", "orders").unwrap();
         let (hpa, keda) = all.split_at(3);
         assert_eq!(keda.len(), 3);
@@ -358,9 +360,9 @@ mod tests {
     }
 
     #[test]
-    fn the_files_for_users_are_read() {
+    fn parses_shipped_monitoring_files() {
         assert_eq!(rule_groups(60).unwrap()["groups"][0]["rules"][0]["for"], "5000ms");
-        assert_eq!(configuration().unwrap()["scrape_configs"][0]["scrape_interval"], SCRAPES);
+        assert_eq!(configuration().unwrap()["scrape_configs"][0]["scrape_interval"], SCRAPE_INTERVAL);
         assert_eq!(monitoring_file("fleet.json").unwrap()["uid"], "valkey-fleet");
     }
 }

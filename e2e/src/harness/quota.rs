@@ -13,7 +13,7 @@ use crate::harness::wait::eventually;
 
 const NAME: &str = "limit";
 /// Timeout for Kubernetes to calculate the quota's usage.
-const COUNTED: Duration = Duration::from_mins(2);
+const ENFORCEMENT_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Limits the number of Pods and waits until the quota is enforced.
 pub(crate) async fn limit_pods(context: &TestContext, namespace: &str, pods: usize) -> Result<()> {
@@ -29,7 +29,7 @@ async fn limit(context: &TestContext, namespace: &str, hard: Value) -> Result<()
     let quotas: Api<ResourceQuota> = Api::namespaced(context.client.clone(), namespace);
     let quota = json!({ "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": NAME }, "spec": { "hard": hard } });
     quotas.patch(NAME, &PatchParams::apply("scenario").force(), &Patch::Apply(&quota)).await?;
-    eventually("the quota to be in force", COUNTED, async || {
+    eventually("the quota to be in force", ENFORCEMENT_TIMEOUT, async || {
         let status = quotas.get(NAME).await?.status.unwrap_or_default();
         ensure!(json!(status.hard) == hard && status.used.is_some(), "its status is {status:?}");
         Ok(())

@@ -25,11 +25,11 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 
 /// The delay between attempts, and also the timeout for each attempt.
-const EVERY: Duration = Duration::from_secs(3);
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// How long attempts may keep failing while the status is healthy.
-const TOLERATED: Duration = Duration::from_secs(15);
+const FAILURE_TOLERANCE: Duration = Duration::from_secs(15);
 /// Maximum Lease age, in seconds. Beyond it, no operator is active and the status may be stale.
-const ACTIVE_S: i64 = 5;
+const MAX_LEASE_AGE_SECS: i64 = 5;
 
 /// Watches a scenario's clusters. It runs in its own task, since scenarios may block their thread.
 pub(crate) struct ReadyWatch(Option<JoinHandle<anyhow::Error>>);
@@ -60,7 +60,7 @@ impl ReadyWatch {
 async fn first_violation(client: Client, clusters: Arc<Mutex<Vec<Cluster>>>) -> anyhow::Error {
     let mut failing: BTreeMap<String, Instant> = BTreeMap::new();
     loop {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(PROBE_INTERVAL).await;
         let all = lock(&clusters).clone();
         for cluster in all {
             let name = format!("{}/{}", cluster.namespace, cluster.name);
@@ -68,9 +68,10 @@ async fn first_violation(client: Client, clusters: Arc<Mutex<Vec<Cluster>>>) -> 
                 failing.remove(&name);
                 continue;
             };
-            if failing.entry(name.clone()).or_insert_with(Instant::now).elapsed() >= TOLERATED {
-                return error
-                    .context(format!("{name} has been ClusterHealthy and unusable for {TOLERATED:?}"));
+            if failing.entry(name.clone()).or_insert_with(Instant::now).elapsed() >= FAILURE_TOLERANCE {
+                return error.context(format!(
+                    "{name} has been ClusterHealthy and unusable for {FAILURE_TOLERANCE:?}"
+                ));
             }
         }
     }
@@ -79,9 +80,10 @@ async fn first_violation(client: Client, clusters: Arc<Mutex<Vec<Cluster>>>) -> 
 /// Attempts the writes and returns the error, provided the cluster reported healthy both before and
 /// after.
 async fn failure(client: &Client, cluster: &Cluster) -> Option<anyhow::Error> {
-    let healthy = || async { tokio::time::timeout(EVERY, healthy_spec(client, cluster)).await.ok()? };
+    let healthy =
+        || async { tokio::time::timeout(PROBE_INTERVAL, healthy_spec(client, cluster)).await.ok()? };
     let spec = healthy().await?;
-    let attempt = tokio::time::timeout(EVERY, write_everywhere(client, cluster, &spec)).await;
+    let attempt = tokio::time::timeout(PROBE_INTERVAL, write_everywhere(client, cluster, &spec)).await;
     let error = attempt.context("a write hangs").and_then(|result| result).err()?;
     healthy().await.map(|_| error)
 }
@@ -91,7 +93,7 @@ async fn healthy_spec(client: &Client, cluster: &Cluster) -> Option<Desired> {
     let object = cluster.get().await.ok()?;
     object.status.as_ref().filter(|status| status.reason == "ClusterHealthy")?;
     let lease = Api::<Lease>::namespaced(client.clone(), NAMESPACE).get(LEASE).await.ok()?.spec?;
-    let is_active = Timestamp::now().as_second() - lease.renew_time?.0.as_second() <= ACTIVE_S;
+    let is_active = Timestamp::now().as_second() - lease.renew_time?.0.as_second() <= MAX_LEASE_AGE_SECS;
     desired(&object).ok().filter(|spec| is_active && !spec.deleting)
 }
 
@@ -119,8 +121,8 @@ async fn write_everywhere(client: &Client, cluster: &Cluster, spec: &Desired) ->
 /// Returns a ready endpoint of the Service.
 async fn endpoint(client: &Client, cluster: &Cluster) -> Result<SocketAddr> {
     let slices: Api<EndpointSlice> = Api::namespaced(client.clone(), &cluster.namespace);
-    let of_service = format!("kubernetes.io/service-name={}", labels::common_name(&cluster.name));
-    let slices = slices.list(&ListParams::default().labels(&of_service)).await?;
+    let selector = format!("kubernetes.io/service-name={}", labels::common_name(&cluster.name));
+    let slices = slices.list(&ListParams::default().labels(&selector)).await?;
     let ready = slices.iter().flat_map(|slice| &slice.endpoints).filter(|endpoint| {
         endpoint.conditions.as_ref().is_some_and(|conditions| conditions.ready == Some(true))
     });

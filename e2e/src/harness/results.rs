@@ -75,13 +75,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_line_says_why_something_was_skipped() {
+    fn summary_includes_skip_reason() {
         let skipped = Count::skipped("heal: needs the sandbox".to_owned());
         assert_eq!(skipped.to_string(), "0 passed, 0 failed, 1 skipped (heal: needs the sandbox)");
     }
 
     #[test]
-    fn all_failures_are_named_before_the_details_of_any() {
+    fn lists_failures_before_details() {
         let mut count = Count::failed("drain: a gap\n  of 3 s".to_owned());
         count.add(Count::failed("lints".to_owned()));
         assert_eq!(

@@ -61,8 +61,8 @@ impl Routes {
 
     /// Returns the name of the stable address Service assigned to the Pod with the given IP.
     pub(crate) fn service_of(&self, pod: IpAddr) -> Option<String> {
-        let is_of_node = |service: &Service| !service.name_any().ends_with("-primary");
-        self.services.find(|s| is_of_node(s) && holder(s) == Some(pod)).map(|service| service.name_any())
+        let is_node_service = |service: &Service| !service.name_any().ends_with("-primary");
+        self.services.find(|s| is_node_service(s) && holder(s) == Some(pod)).map(|service| service.name_any())
     }
 }
 
@@ -71,8 +71,8 @@ where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug + Send + Sync + 'static,
 {
     let (store, writer) = reflector::store();
-    let of_cluster = watcher::Config::default().labels(&format!("{}={cluster}", labels::CLUSTER));
-    watches.spawn(watcher(api, of_cluster).default_backoff().reflect(writer).for_each(async |_| ()));
+    let config = watcher::Config::default().labels(&format!("{}={cluster}", labels::CLUSTER));
+    watches.spawn(watcher(api, config).default_backoff().reflect(writer).for_each(async |_| ()));
     store
 }
 

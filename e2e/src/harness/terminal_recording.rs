@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_program_replaces_its_lines_on_a_terminal_of_this_size() {
+    async fn records_redraws_at_configured_size() {
         let mut command = Command::new("sh");
         command.args(["-c", r"printf 'busy\n\033[1F\033[J'; stty size <&1"]);
         let (mut program, shown) = start_on_terminal(command).unwrap();

@@ -15,9 +15,9 @@ use ledger::cluster_check::{ClusterCheck, Expected};
 use ledger::resp::Access;
 
 /// Timeout for formation, which takes half a second on an idle machine plus Valkey's 2 s startup delay.
-const WHOLE: Duration = Duration::from_secs(30);
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// A low node timeout lets new primaries start serving sooner. Valkey always waits at least 500 ms.
-const FORMING_TIMEOUT: &str = "500";
+const INITIAL_NODE_TIMEOUT_MS: &str = "500";
 /// The setting that keeps a replica from starting an election.
 const NO_FAILOVER: &str = "cluster-replica-no-failover";
 
@@ -28,14 +28,17 @@ pub(crate) async fn form_cluster(nodes: &[SocketAddr], shape: Shape) -> Result<(
         let reply = call_node(node, &["CONFIG", "GET", "cluster-node-timeout"]).await;
         timeouts.push(reply.items().unwrap()[1].text().unwrap().to_owned());
         // Disable failover, since with such a short timeout a brief stall would demote a primary.
-        call_node(node, &["CONFIG", "SET", NO_FAILOVER, "yes", "cluster-node-timeout", FORMING_TIMEOUT])
-            .await;
+        call_node(
+            node,
+            &["CONFIG", "SET", NO_FAILOVER, "yes", "cluster-node-timeout", INITIAL_NODE_TIMEOUT_MS],
+        )
+        .await;
     }
     let ranges: Vec<_> = (0..shape.shards).map(|shard| shape.slots(shard)).collect();
     start_formation(nodes, &ranges);
     let expected =
         Expected { shards: Some(shape.shards), replicas: Some(shape.replicas), node_timeout_ms: None };
-    ClusterCheck::wait(&Access::default(), nodes, &expected, WHOLE).await?;
+    ClusterCheck::wait(&Access::default(), nodes, &expected, FORMATION_TIMEOUT).await?;
     for (&node, timeout) in nodes.iter().zip(&timeouts) {
         call_node(node, &["CONFIG", "SET", "cluster-node-timeout", timeout, NO_FAILOVER, "no"]).await;
     }

@@ -1,13 +1,13 @@
 //! Helpers for tests against real Valkey processes: fetching versions, serializing tests and sending
 //! commands.
 
-#![allow(dead_code, reason = "each test program uses a part")]
+#![allow(dead_code, reason = "each test binary uses only some helpers")]
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a test that cannot go on fails"
+    reason = "tests fail by panicking"
 )]
 
 mod formation;
@@ -78,7 +78,7 @@ pub(crate) async fn counter_sum(addr: SocketAddr, key: &str) -> u64 {
 pub(crate) async fn wait_until(what: &str, mut met: impl AsyncFnMut() -> bool) {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     while !met().await {
-        assert!(tokio::time::Instant::now() < deadline, "within 30 s this did not happen: {what}");
+        assert!(tokio::time::Instant::now() < deadline, "timed out after 30 s: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -15,7 +15,7 @@ pub struct ViewLine {
     /// The node's id.
     pub id: String,
     /// The node's announced address, or `None` if the viewer does not know it.
-    pub place: Option<Endpoint>,
+    pub endpoint: Option<Endpoint>,
     /// Whether this entry describes the viewer itself.
     pub myself: bool,
     /// Whether the node is a primary, with or without slots.
@@ -23,7 +23,7 @@ pub struct ViewLine {
     /// For a replica, its primary's ID.
     pub replica_of: Option<String>,
     /// The flags that indicate a problem: `fail?`, `fail`, `handshake` or `noaddr`.
-    pub trouble: Vec<String>,
+    pub problem_flags: Vec<String>,
     /// The node's config epoch. For a replica, this is its primary's epoch.
     pub epoch: u64,
     /// Whether the viewer's cluster bus link to the node is up.
@@ -62,7 +62,7 @@ impl ViewLine {
     /// Parses `id ip:port@bus[,hostname[,key=value…]] flags primary ping pong epoch link slot…`.
     fn read(line: &str) -> Option<Self> {
         let mut words = line.split_whitespace();
-        let (id, place, flags, primary) = (words.next()?, words.next()?, words.next()?, words.next()?);
+        let (id, endpoint, flags, primary) = (words.next()?, words.next()?, words.next()?, words.next()?);
         let (_, _, epoch, bus) = (words.next()?, words.next()?, words.next()?, words.next()?);
         let flags: Vec<_> = flags.split(',').collect();
         let bad = ["fail?", "fail", "handshake", "noaddr"];
@@ -76,14 +76,15 @@ impl ViewLine {
             }
         }
         slots.sort_unstable();
-        let place = place.split(['@', ',']).next()?;
+        let endpoint = endpoint.split(['@', ',']).next()?;
         Some(Self {
             id: id.to_owned(),
-            place: Endpoint::read(place, "").filter(|place| !place.host.is_empty() && place.port != 0),
+            endpoint: Endpoint::read(endpoint, "")
+                .filter(|endpoint| !endpoint.host.is_empty() && endpoint.port != 0),
             myself: flags.contains(&"myself"),
             primary: flags.contains(&"master"),
             replica_of: (primary != "-").then(|| primary.to_owned()),
-            trouble: flags.iter().filter(|flag| bad.contains(flag)).map(ToString::to_string).collect(),
+            problem_flags: flags.iter().filter(|flag| bad.contains(flag)).map(ToString::to_string).collect(),
             epoch: epoch.parse().ok()?,
             linked: bus == "connected",
             slots,
@@ -112,20 +113,26 @@ e5 :0@0 slave,noaddr,fail 77a1 0 0 2 disconnected
 ";
 
     #[test]
-    fn lines_are_read_with_flags_slots_and_open_slots() {
+    fn parses_flags_slots_and_migrations() {
         let view = View::read(TEXT).unwrap();
         let me = view.myself().unwrap();
         assert_eq!((me.slot_count(), me.open.len(), me.primary), (5461, 1, true));
-        assert_eq!(view.of("77a1").unwrap().place.as_ref().unwrap().to_string(), "127.0.1.2:7000");
+        assert_eq!(view.of("77a1").unwrap().endpoint.as_ref().unwrap().to_string(), "127.0.1.2:7000");
         let c3 = view.of("c3").unwrap();
-        assert_eq!((c3.trouble.as_slice(), c3.linked, c3.epoch), (["fail?".to_owned()].as_slice(), false, 3));
+        assert_eq!(
+            (c3.problem_flags.as_slice(), c3.linked, c3.epoch),
+            (["fail?".to_owned()].as_slice(), false, 3)
+        );
         let d4 = view.of("d4").unwrap();
-        assert_eq!((d4.replica_of.as_deref(), d4.trouble.len()), (Some("9e0f86d4"), 0));
-        assert_eq!((view.of("e5").unwrap().place.clone(), view.of("e5").unwrap().trouble.len()), (None, 2));
+        assert_eq!((d4.replica_of.as_deref(), d4.problem_flags.len()), (Some("9e0f86d4"), 0));
+        assert_eq!(
+            (view.of("e5").unwrap().endpoint.clone(), view.of("e5").unwrap().problem_flags.len()),
+            (None, 2)
+        );
     }
 
     #[test]
-    fn what_is_no_view_is_refused() {
+    fn rejects_malformed_replies() {
         assert!(View::read("ERR This instance has cluster support disabled").is_err());
         assert!(View::read("id 1.1.1.1:1@2 master - 0 0 1 connected 5-x").is_err());
         assert_eq!(View::read("\n").unwrap(), View::default());

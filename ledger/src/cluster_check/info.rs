@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// A replica's entry in its primary's `INFO replication`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct ListedReplica {
     /// The replica's IP, as seen by the primary.
     pub ip: String,
     /// The replica's client port.
@@ -30,7 +30,7 @@ pub struct Replication {
     /// Whether the node is loading a data set from disk or the network.
     pub loading: bool,
     /// The connected replicas.
-    pub replicas: Vec<Listed>,
+    pub replicas: Vec<ListedReplica>,
     /// The replication offset: how much of the stream a primary has written, or a replica has
     /// processed.
     pub offset: u64,
@@ -72,10 +72,10 @@ impl Replication {
 }
 
 /// Parses `slave0:ip=127.0.1.4,port=7000,state=online,offset=42,lag=0`.
-fn listed(name: &str, value: &str) -> Option<Listed> {
+fn listed(name: &str, value: &str) -> Option<ListedReplica> {
     name.strip_prefix("slave")?.parse::<u32>().ok()?;
     let fields: BTreeMap<_, _> = value.split(',').filter_map(|field| field.split_once('=')).collect();
-    Some(Listed {
+    Some(ListedReplica {
         ip: (*fields.get("ip")?).to_owned(),
         port: fields.get("port")?.parse().ok()?,
         state: (*fields.get("state")?).to_owned(),
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_primary_lists_its_replicas() {
+    fn parses_replica_list() {
         let text = "# Replication\r\nrole:master\r\nconnected_slaves:2\r\n\
                     slave0:ip=127.0.1.4,port=7000,state=online,offset=42,lag=0,type=replica\r\n\
                     slave1:ip=127.0.1.5,port=7000,state=wait_bgsave,offset=0,lag=0\r\n\
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_says_what_keeps_it_behind() {
+    fn reports_out_of_sync_reason() {
         let with = |change: &str| {
             let text = "role:slave\nmaster_link_status:up\nmaster_sync_in_progress:0\nloading:0\nslave_repl_offset:9\n";
             let (name, _) = change.split_once(':').unwrap();

@@ -20,17 +20,17 @@ use crate::resp::Access;
 
 pub use crate::cluster_check::cluster_nodes::{View, ViewLine};
 pub use crate::cluster_check::info::info_fields;
-pub use crate::cluster_check::info::{Listed, Replication};
+pub use crate::cluster_check::info::{ListedReplica, Replication};
 pub use crate::cluster_check::probe::{Answer, NodeFacts, Prober};
 pub use crate::cluster_check::redundancy_sampler::{History, Sample, Sampler, SamplerHandle, Second};
 pub use crate::cluster_check::verdict::{ClusterCheck, Expected, Replica, Shard};
 
 /// Per-node timeout in a single check.
-const ANSWER: Duration = Duration::from_millis(500);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Delay between checks while waiting.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How many problems an error message lists.
-const NAMED: usize = 12;
+const MAX_LISTED_PROBLEMS: usize = 12;
 
 impl ClusterCheck {
     /// Queries all nodes once, with a timeout of 500 ms plus [`Access::slack`].
@@ -58,8 +58,8 @@ impl ClusterCheck {
                 return Ok((check, begun.elapsed()));
             }
             if begun.elapsed() >= limit {
-                let more = problems.len().saturating_sub(NAMED);
-                let named = problems.into_iter().take(NAMED).collect::<Vec<_>>().join("\n  ");
+                let more = problems.len().saturating_sub(MAX_LISTED_PROBLEMS);
+                let named = problems.into_iter().take(MAX_LISTED_PROBLEMS).collect::<Vec<_>>().join("\n  ");
                 bail!("after {limit:?} the cluster is still not healthy:\n  {named}\n  and {more} more");
             }
             sleep(PAUSE).await;

@@ -51,7 +51,7 @@ impl Prober {
 
     /// Creates a prober with the default timeout of 500 ms plus [`Access::slack`].
     pub fn patient(access: Access) -> Self {
-        let limit = super::ANSWER + access.slack;
+        let limit = super::REPLY_TIMEOUT + access.slack;
         Self::new(access, limit)
     }
 
@@ -61,7 +61,7 @@ impl Prober {
         let (access, limit) = (&self.access, self.limit);
         let asked = nodes.iter().map(|addr| {
             let connection = kept.remove(addr);
-            async move { (*addr, ask_one(access, *addr, connection, limit).await) }
+            async move { (*addr, query_node(access, *addr, connection, limit).await) }
         });
         let mut seen = BTreeMap::new();
         for (addr, answer) in join_all(asked).await {
@@ -78,7 +78,7 @@ impl Prober {
     }
 }
 
-async fn ask_one(
+async fn query_node(
     access: &Access,
     addr: SocketAddr,
     kept: Option<Connection>,

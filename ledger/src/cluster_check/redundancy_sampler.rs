@@ -20,7 +20,7 @@ use crate::AddressMap;
 use crate::resp::{Access, SLOTS};
 
 /// Per-node timeout.
-const ANSWER: Duration = Duration::from_millis(250);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(250);
 /// Maximum number of concurrent checks. They overlap while waiting for an unreachable node.
 const MAX_PARALLEL: usize = 4;
 
@@ -71,7 +71,7 @@ pub struct SamplerHandle {
     nodes: watch::Sender<Vec<SocketAddr>>,
     latest: watch::Receiver<ClusterCheck>,
     samples: Arc<Mutex<Vec<Sample>>>,
-    zero: Instant,
+    start_time: Instant,
     task: JoinHandle<()>,
     stop: CancellationToken,
 }
@@ -89,87 +89,87 @@ impl Sampler {
         follow: Option<AddressMap>,
         every: Duration,
     ) -> SamplerHandle {
-        let limit = ANSWER + access.slack;
-        let (nodes, given) = watch::channel(nodes);
-        let (shown, latest) = watch::channel(ClusterCheck::default());
-        let (samples, stop, zero) = (Arc::default(), CancellationToken::new(), Instant::now());
-        let work = Arc::new(Work {
+        let limit = REPLY_TIMEOUT + access.slack;
+        let (nodes, seeds) = watch::channel(nodes);
+        let (latest_check, latest) = watch::channel(ClusterCheck::default());
+        let (samples, stop, start_time) = (Arc::default(), CancellationToken::new(), Instant::now());
+        let work = Arc::new(SamplerTask {
             access,
             limit,
             idle: Mutex::default(),
-            given,
+            seeds,
             follow,
-            shown,
+            latest_check,
             samples: Arc::clone(&samples),
-            zero,
+            start_time,
         });
         let task = tokio::spawn(work.run(every, stop.clone()));
-        SamplerHandle { nodes, latest, samples, zero, task, stop }
+        SamplerHandle { nodes, latest, samples, start_time, task, stop }
     }
 
     /// Returns a map for `follow` that uses the announced addresses unchanged.
     pub fn as_announced() -> AddressMap {
-        Arc::new(|place| Some(SocketAddr::new(place.host.parse().ok()?, place.port)))
+        Arc::new(|endpoint| Some(SocketAddr::new(endpoint.host.parse().ok()?, endpoint.port)))
     }
 }
 
-struct Work {
+struct SamplerTask {
     access: Access,
     limit: Duration,
     /// A pool of idle probers with their open connections.
     idle: Mutex<Vec<Prober>>,
-    given: watch::Receiver<Vec<SocketAddr>>,
+    seeds: watch::Receiver<Vec<SocketAddr>>,
     follow: Option<AddressMap>,
-    shown: watch::Sender<ClusterCheck>,
+    latest_check: watch::Sender<ClusterCheck>,
     samples: Arc<Mutex<Vec<Sample>>>,
-    zero: Instant,
+    start_time: Instant,
 }
 
-impl Work {
+impl SamplerTask {
     async fn run(self: Arc<Self>, every: Duration, stop: CancellationToken) {
         let mut due = interval(every);
         due.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let mut looks = JoinSet::new();
+        let mut checks = JoinSet::new();
         loop {
             tokio::select! {
                 _ = due.tick() => {}
                 () = stop.cancelled() => break,
             }
-            while looks.try_join_next().is_some() {}
-            if looks.len() < MAX_PARALLEL {
-                looks.spawn(Arc::clone(&self).sample());
+            while checks.try_join_next().is_some() {}
+            if checks.len() < MAX_PARALLEL {
+                checks.spawn(Arc::clone(&self).sample());
             }
         }
-        looks.join_all().await;
+        checks.join_all().await;
     }
 
     async fn sample(self: Arc<Self>) {
-        let at = self.zero.elapsed();
+        let at = self.start_time.elapsed();
         let nodes: Vec<_> = self.nodes().into_iter().collect();
         let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let mut prober = idle.unwrap_or_else(|| Prober::new(self.access.clone(), self.limit));
         let check = ClusterCheck { seen: prober.ask(&nodes).await };
         self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(prober);
-        if self.keep(Sample::of(&check, at)) {
-            self.shown.send_replace(check);
+        if self.insert_sample(Sample::of(&check, at)) {
+            self.latest_check.send_replace(check);
         }
     }
 
     /// Inserts a sample in chronological order and returns whether it is the newest. Checks finish out
     /// of order when they wait for an unreachable node.
-    fn keep(&self, sample: Sample) -> bool {
+    fn insert_sample(&self, sample: Sample) -> bool {
         let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = samples.partition_point(|other| other.at <= sample.at);
-        samples.insert(place, sample);
-        place + 1 == samples.len()
+        let index = samples.partition_point(|other| other.at <= sample.at);
+        samples.insert(index, sample);
+        index + 1 == samples.len()
     }
 
     fn nodes(&self) -> BTreeSet<SocketAddr> {
-        let mut nodes: BTreeSet<_> = self.given.borrow().iter().copied().collect();
+        let mut nodes: BTreeSet<_> = self.seeds.borrow().iter().copied().collect();
         if let Some(map) = &self.follow {
-            let check = self.shown.borrow();
+            let check = self.latest_check.borrow();
             let lines = check.answered().flat_map(|(_, facts, _)| &facts.view.lines);
-            nodes.extend(lines.filter_map(|line| map(line.place.as_ref()?)));
+            nodes.extend(lines.filter_map(|line| map(line.endpoint.as_ref()?)));
         }
         nodes
     }
@@ -188,7 +188,7 @@ impl SamplerHandle {
 
     /// Returns the time since the start, on the same clock as the samples.
     pub fn elapsed(&self) -> Duration {
-        self.zero.elapsed()
+        self.start_time.elapsed()
     }
 
     /// Stops the sampler and returns its history.
@@ -199,7 +199,7 @@ impl SamplerHandle {
         self.stop.cancel();
         (&mut self.task).await.context("the sampler died")?;
         let samples = std::mem::take(&mut *self.samples.lock().unwrap_or_else(PoisonError::into_inner));
-        Ok(History { samples, end: self.zero.elapsed() })
+        Ok(History { samples, end: self.start_time.elapsed() })
     }
 }
 
@@ -234,26 +234,26 @@ impl History {
         self.samples.iter().find(|sample| sample.formed && sample.covered == usize::from(SLOTS)).map(|s| s.at)
     }
 
-    /// Returns the total time that each shard had fewer than `wanted` copies in sync, omitting shards
+    /// Returns the total time that each shard had fewer than `desired` copies in sync, omitting shards
     /// that always had enough. Each sample is assumed to hold until the next.
-    pub fn below(&self, wanted: usize) -> BTreeMap<String, Duration> {
+    pub fn below(&self, desired: usize) -> BTreeMap<String, Duration> {
         let mut below = BTreeMap::new();
-        for (sample, lasted) in self.lasting() {
-            for (shard, _) in sample.copies.iter().filter(|(_, copies)| **copies < wanted) {
+        for (sample, lasted) in self.with_durations() {
+            for (shard, _) in sample.copies.iter().filter(|(_, copies)| **copies < desired) {
                 *below.entry(shard.clone()).or_default() += lasted;
             }
         }
         below
     }
 
-    /// Returns the longest uninterrupted time during which each shard had fewer than `wanted`
+    /// Returns the longest uninterrupted time during which each shard had fewer than `desired`
     /// copies in sync. Shards that always had enough are left out.
-    pub fn longest_below(&self, wanted: usize) -> BTreeMap<String, Duration> {
+    pub fn longest_below(&self, desired: usize) -> BTreeMap<String, Duration> {
         let mut now: BTreeMap<&String, Duration> = BTreeMap::new();
         let mut longest: BTreeMap<String, Duration> = BTreeMap::new();
-        for (sample, lasted) in self.lasting() {
-            now.retain(|shard, _| sample.copies.get(*shard).is_some_and(|copies| *copies < wanted));
-            for (shard, _) in sample.copies.iter().filter(|(_, copies)| **copies < wanted) {
+        for (sample, lasted) in self.with_durations() {
+            now.retain(|shard, _| sample.copies.get(*shard).is_some_and(|copies| *copies < desired));
+            for (shard, _) in sample.copies.iter().filter(|(_, copies)| **copies < desired) {
                 let stretch = now.entry(shard).or_default();
                 *stretch += lasted;
                 let most = longest.entry(shard.clone()).or_default();
@@ -267,8 +267,9 @@ impl History {
     /// responsive owner.
     pub fn uncovered(&self) -> Duration {
         let since = self.first_formed().unwrap_or(self.end);
-        let holes =
-            self.lasting().filter(|(sample, _)| sample.at >= since && sample.covered < usize::from(SLOTS));
+        let holes = self
+            .with_durations()
+            .filter(|(sample, _)| sample.at >= since && sample.covered < usize::from(SLOTS));
         holes.map(|(_, lasted)| lasted).sum()
     }
 
@@ -309,7 +310,7 @@ impl History {
         builder.build().with(Style::blank()).to_string()
     }
 
-    fn lasting(&self) -> impl Iterator<Item = (&Sample, Duration)> {
+    fn with_durations(&self) -> impl Iterator<Item = (&Sample, Duration)> {
         let ends = self.samples.iter().skip(1).map(|sample| sample.at).chain([self.end]);
         self.samples.iter().zip(ends).map(|(sample, end)| (sample, end.saturating_sub(sample.at)))
     }
@@ -325,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn time_below_and_uncovered_lasts_until_the_next_look() {
+    fn sample_holds_until_next_sample() {
         let all = usize::from(SLOTS);
         let samples = vec![
             sample(0, 0, 0),

@@ -41,7 +41,7 @@ fn facts(viewer: usize) -> NodeFacts {
     }
 }
 
-fn whole() -> BTreeMap<usize, NodeFacts> {
+fn healthy_nodes() -> BTreeMap<usize, NodeFacts> {
     (1..=4).map(|n| (n, facts(n))).collect()
 }
 
@@ -54,7 +54,7 @@ fn check(nodes: &BTreeMap<usize, NodeFacts>) -> ClusterCheck {
 }
 
 fn problems(change: impl FnOnce(&mut BTreeMap<usize, NodeFacts>)) -> Vec<String> {
-    let mut nodes = whole();
+    let mut nodes = healthy_nodes();
     change(&mut nodes);
     check(&nodes).problems()
 }
@@ -67,8 +67,8 @@ fn edit(nodes: &mut BTreeMap<usize, NodeFacts>, viewer: usize, from: &str, to: &
 }
 
 #[test]
-fn a_whole_cluster_has_no_problems_and_says_who_is_where() {
-    let check = check(&whole());
+fn healthy_cluster_reports_topology_without_problems() {
+    let check = check(&healthy_nodes());
     assert_eq!(check.problems(), Vec::<String>::new());
     assert!(check.formed());
     assert_eq!(check.covered(), 16_384);
@@ -83,7 +83,7 @@ fn a_whole_cluster_has_no_problems_and_says_who_is_where() {
 }
 
 #[test]
-fn doubts_of_one_node_about_another_are_named() {
+fn detects_disagreements_between_nodes() {
     let seen = problems(|nodes| {
         edit(nodes, 4, "id1 127.0.1.1:7000@17000 master", "id1 127.0.1.1:7000@17000 master,fail?");
     });
@@ -93,12 +93,12 @@ fn doubts_of_one_node_about_another_are_named() {
     let seen = problems(|nodes| edit(nodes, 3, " 8192-16383", " 8192-16000"));
     assert_eq!(seen, ["127.0.1.3:7000 sees 7809 slots at 127.0.1.2:7000, it owns 8192"]);
     let seen = problems(|nodes| edit(nodes, 2, "id4 127.0.1.4", "id9 127.0.1.9"));
-    assert_eq!(seen.len(), 2, "does not know one, knows a stranger: {seen:?}");
+    assert_eq!(seen.len(), 2, "one missing and one unexpected node: {seen:?}");
     assert!(seen[1].contains("id9 at 127.0.1.9:7000"), "{seen:?}");
 }
 
 #[test]
-fn holes_double_owners_and_open_slots_are_found() {
+fn detects_unowned_contested_and_migrating_slots() {
     let seen = problems(|nodes| (1..=4).for_each(|viewer| edit(nodes, viewer, " 8192-16383", " 8193-16383")));
     assert_eq!(seen, ["1 slots have no responsive owner"]);
     let seen = problems(|nodes| (1..=4).for_each(|viewer| edit(nodes, viewer, " 8192-16383", " 8191-16383")));
@@ -108,7 +108,7 @@ fn holes_double_owners_and_open_slots_are_found() {
 }
 
 #[test]
-fn shared_epochs_and_bad_states_are_found() {
+fn detects_epoch_collision_and_failed_state() {
     let seen = problems(|nodes| {
         (1..=4).for_each(|viewer| {
             let myself = if viewer == 2 { "myself," } else { "" };
@@ -123,21 +123,21 @@ fn shared_epochs_and_bad_states_are_found() {
 }
 
 #[test]
-fn a_replica_is_in_sync_only_if_both_sides_say_so() {
+fn in_sync_requires_both_sides_to_agree() {
     let seen = problems(|nodes| nodes.get_mut(&3).unwrap().replication.link_up = false);
     assert_eq!(seen, ["replica 127.0.1.3:7000 has no link to its primary"]);
     let seen =
         problems(|nodes| nodes.get_mut(&1).unwrap().replication.replicas[0].state = "wait_bgsave".into());
     assert_eq!(seen, ["replica 127.0.1.3:7000 is not listed online by its primary"]);
-    let mut nodes = whole();
+    let mut nodes = healthy_nodes();
     nodes.get_mut(&3).unwrap().replication.syncing = true;
     let copies: Vec<_> = check(&nodes).shards().iter().map(Shard::copies).collect();
     assert_eq!(copies, [1, 2]);
 }
 
 #[test]
-fn a_silent_primary_leaves_a_shard_without_copies_under_the_same_id() {
-    let mut nodes = whole();
+fn unresponsive_primary_leaves_zero_copies() {
+    let mut nodes = healthy_nodes();
     nodes.remove(&1);
     let check = check(&nodes);
     let found: Vec<_> = check.shards().iter().map(|s| (s.id.clone(), s.primary_addr, s.copies())).collect();

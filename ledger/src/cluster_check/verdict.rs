@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use super::cluster_nodes::ViewLine;
-use super::info::Listed;
+use super::info::ListedReplica;
 use super::probe::{Answer, NodeFacts};
 use crate::resp::{Endpoint, SLOTS};
 
@@ -105,9 +105,10 @@ impl ClusterCheck {
             // A node that announces a Service address still replicates from its Pod address, which is
             // where we queried it.
             let asked = Endpoint { host: addr.ip().to_string(), port: addr.port() };
-            let places = [me.place.as_ref(), Some(&asked)];
-            let online =
-                listed.is_some_and(|primary| places.iter().any(|place| is_online(*place, &primary.replicas)));
+            let endpoints = [me.endpoint.as_ref(), Some(&asked)];
+            let online = listed.is_some_and(|primary| {
+                endpoints.iter().any(|endpoint| is_online(*endpoint, &primary.replicas))
+            });
             let own = facts.replication.behind();
             let behind = own.or((!online).then_some("is not listed online by its primary"));
             Replica { id: me.id.clone(), addr, behind: behind.map(str::to_owned) }
@@ -159,22 +160,22 @@ impl ClusterCheck {
     pub fn problems_against(&self, expected: &Expected) -> Vec<String> {
         let mut problems = self.problems();
         let shards = self.shards();
-        if let Some(wanted) = expected.shards.filter(|wanted| *wanted != shards.len()) {
-            problems.push(format!("{} shards own slots, expected {wanted}", shards.len()));
+        if let Some(desired) = expected.shards.filter(|desired| *desired != shards.len()) {
+            problems.push(format!("{} shards own slots, expected {desired}", shards.len()));
         }
-        if let Some(wanted) = expected.replicas {
-            for shard in shards.iter().filter(|shard| shard.copies() != wanted + 1) {
+        if let Some(desired) = expected.replicas {
+            for shard in shards.iter().filter(|shard| shard.copies() != desired + 1) {
                 let (id, copies) = (short_id(&shard.id), shard.copies());
-                problems.push(format!("shard {id} has {copies} copies in sync, expected {}", wanted + 1));
+                problems.push(format!("shard {id} has {copies} copies in sync, expected {}", desired + 1));
             }
         }
-        if let Some(wanted) = expected.node_timeout_ms {
+        if let Some(desired) = expected.node_timeout_ms {
             for (addr, facts, _) in
-                self.answered().filter(|(_, facts, _)| facts.node_timeout_ms != Some(wanted))
+                self.answered().filter(|(_, facts, _)| facts.node_timeout_ms != Some(desired))
             {
                 let value =
                     facts.node_timeout_ms.map_or_else(|| "unreadable".to_owned(), |ms| ms.to_string());
-                problems.push(format!("cluster-node-timeout on {addr} is {value}, expected {wanted}"));
+                problems.push(format!("cluster-node-timeout on {addr} is {value}, expected {desired}"));
             }
         }
         problems
@@ -200,11 +201,11 @@ impl ClusterCheck {
                 }
             }
             for unmatched in facts.view.lines.iter().filter(|line| !all.contains_key(line.id.as_str())) {
-                let place =
-                    unmatched.place.as_ref().map_or_else(|| "no address".to_owned(), Endpoint::to_string);
-                let (id, flags) = (short_id(&unmatched.id), unmatched.trouble.join(","));
+                let endpoint =
+                    unmatched.endpoint.as_ref().map_or_else(|| "no address".to_owned(), Endpoint::to_string);
+                let (id, flags) = (short_id(&unmatched.id), unmatched.problem_flags.join(","));
                 problems.push(format!(
-                    "{viewer} knows {id} at {place}, which did not respond with that ID ({flags})"
+                    "{viewer} knows {id} at {endpoint}, which did not respond with that ID ({flags})"
                 ));
             }
         }
@@ -269,8 +270,8 @@ impl ClusterCheck {
 /// differences.
 fn differences(viewer: SocketAddr, addr: SocketAddr, line: &ViewLine, me: &ViewLine) -> Vec<String> {
     let mut differences = Vec::new();
-    if !line.trouble.is_empty() {
-        differences.push(format!("{viewer} sees {addr} as {}", line.trouble.join(",")));
+    if !line.problem_flags.is_empty() {
+        differences.push(format!("{viewer} sees {addr} as {}", line.problem_flags.join(",")));
     }
     if !line.myself && !line.linked {
         differences.push(format!("{viewer} has no bus link to {addr}"));
@@ -294,10 +295,10 @@ fn differences(viewer: SocketAddr, addr: SocketAddr, line: &ViewLine, me: &ViewL
 /// Returns whether the primary lists this replica as online. Ports are only compared if several
 /// replicas share an IP, because during a switch to TLS the announced port depends on whether the
 /// querying connection uses TLS.
-fn is_online(place: Option<&Endpoint>, listed: &[Listed]) -> bool {
-    let Some(place) = place else { return false };
-    let here: Vec<_> = listed.iter().filter(|l| l.ip == place.host).collect();
-    here.iter().any(|l| l.state == "online" && (here.len() == 1 || l.port == place.port))
+fn is_online(endpoint: Option<&Endpoint>, listed: &[ListedReplica]) -> bool {
+    let Some(endpoint) = endpoint else { return false };
+    let here: Vec<_> = listed.iter().filter(|l| l.ip == endpoint.host).collect();
+    here.iter().any(|l| l.state == "online" && (here.len() == 1 || l.port == endpoint.port))
 }
 
 /// Returns the first eight characters of an id, which is enough for messages.

@@ -29,11 +29,11 @@ impl fmt::Display for Endpoint {
 
 impl Endpoint {
     /// Parses `host:port`, splitting at the last colon and stripping IPv6 brackets. An empty host
-    /// refers to the replying node, `said_by`.
-    pub fn read(text: &str, said_by: &str) -> Option<Self> {
+    /// refers to the replying node, `sender_host`.
+    pub fn read(text: &str, sender_host: &str) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        let host = if host.is_empty() || host == "?" { said_by } else { host };
+        let host = if host.is_empty() || host == "?" { sender_host } else { host };
         Some(Self { host: host.to_owned(), port: port.parse().ok()? })
     }
 }
@@ -49,13 +49,13 @@ pub enum Redirect {
 
 impl Redirect {
     /// Parses `MOVED 3999 127.0.0.1:6381` and `ASK 3999 127.0.0.1:6381`.
-    pub fn read(error: &str, said_by: &str) -> Option<Self> {
+    pub fn read(error: &str, sender_host: &str) -> Option<Self> {
         let mut words = error.split(' ');
-        let (kind, _slot, place) = (words.next()?, words.next()?, words.next()?);
-        let place = Endpoint::read(place, said_by)?;
+        let (kind, _slot, endpoint) = (words.next()?, words.next()?, words.next()?);
+        let endpoint = Endpoint::read(endpoint, sender_host)?;
         match kind {
-            "MOVED" => Some(Self::Moved(place)),
-            "ASK" => Some(Self::Ask(place)),
+            "MOVED" => Some(Self::Moved(endpoint)),
+            "ASK" => Some(Self::Ask(endpoint)),
             _ => None,
         }
     }
@@ -86,16 +86,18 @@ impl SlotMap {
     ///
     /// # Errors
     /// If the reply is malformed.
-    pub fn read(reply: &Reply, said_by: &str) -> Result<Self, String> {
+    pub fn read(reply: &Reply, sender_host: &str) -> Result<Self, String> {
         let rows = reply.items().ok_or_else(|| format!("CLUSTER SLOTS returned {reply:?}"))?;
         let mut ranges = BTreeMap::new();
         for row in rows {
-            let (first, last, places) =
-                read_row(row, said_by).ok_or_else(|| format!("CLUSTER SLOTS row {row:?}"))?;
-            let mut places = places.into_iter();
-            if let Some(Some(primary)) = places.next() {
-                ranges
-                    .insert(first, SlotRange { first, last, primary, replicas: places.flatten().collect() });
+            let (first, last, endpoints) =
+                read_row(row, sender_host).ok_or_else(|| format!("CLUSTER SLOTS row {row:?}"))?;
+            let mut endpoints = endpoints.into_iter();
+            if let Some(Some(primary)) = endpoints.next() {
+                ranges.insert(
+                    first,
+                    SlotRange { first, last, primary, replicas: endpoints.flatten().collect() },
+                );
             }
         }
         Ok(Self { ranges })
@@ -113,19 +115,19 @@ impl SlotMap {
     }
 }
 
-fn read_row(row: &Reply, said_by: &str) -> Option<(u16, u16, Vec<Option<Endpoint>>)> {
+fn read_row(row: &Reply, sender_host: &str) -> Option<(u16, u16, Vec<Option<Endpoint>>)> {
     let [first, last, nodes @ ..] = row.items()? else { return None };
     let (first, last) = (u16::try_from(first.number()?).ok()?, u16::try_from(last.number()?).ok()?);
-    Some((first, last, nodes.iter().map(|node| read_node(node, said_by)).collect()))
+    Some((first, last, nodes.iter().map(|node| read_node(node, sender_host)).collect()))
 }
 
-fn read_node(node: &Reply, said_by: &str) -> Option<Endpoint> {
+fn read_node(node: &Reply, sender_host: &str) -> Option<Endpoint> {
     let [host, port, ..] = node.items()? else { return None };
     // A nil or "?" host means that the preferred endpoint is unknown. Only an empty host means the
     // node itself.
     let host = host.text().filter(|host| *host != "?")?;
     let port = u16::try_from(port.number()?).ok()?;
-    let host = if host.is_empty() { said_by } else { host };
+    let host = if host.is_empty() { sender_host } else { host };
     Some(Endpoint { host: host.to_owned(), port })
 }
 
@@ -156,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_of_keys_are_those_of_the_specification() {
+    fn key_slots_match_specification() {
         // The test vector from appendix A of the cluster specification.
         assert_eq!(crc16::State::<crc16::XMODEM>::calculate(b"123456789"), 0x31C3);
         assert_eq!(key_slot("123456789"), 0x31C3 % SLOTS);
@@ -166,14 +168,14 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_is_found_for_the_first_and_last_slot() {
+    fn finds_tags_for_boundary_slots() {
         for slot in [0, 1, 8191, SLOTS - 1] {
             assert_eq!(key_slot(&format!("any:{{{}}}", tag_for(slot))), slot);
         }
     }
 
     #[test]
-    fn redirects_name_a_place_and_an_empty_host_is_the_speaker() {
+    fn parses_redirects() {
         let moved = |host: &str| Some(Redirect::Moved(Endpoint { host: host.into(), port: 7000 }));
         assert_eq!(Redirect::read("MOVED 3999 10.0.0.1:7000", "x"), moved("10.0.0.1"));
         assert_eq!(Redirect::read("MOVED 3999 :7000", "10.0.0.9"), moved("10.0.0.9"));
@@ -185,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slot_map_finds_owner_and_replicas_and_knows_holes() {
+    fn parses_slot_map_with_unowned_slots() {
         let row = |first, last, nodes: Vec<Reply>| {
             Reply::Array([vec![Reply::Integer(first), Reply::Integer(last)], nodes].concat())
         };

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_port_forward_does_not_count_against_the_first_command() {
+    async fn command_timeout_excludes_tunnel_setup() {
         let limit = Duration::from_secs(1);
         let slow = Access::through_api_server(echo(5 * limit), limit);
         let mut node = Connection::open(&slow, ADDRESS, limit).await.unwrap();
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn commands_leave_a_stream_that_keeps_them_until_it_is_flushed() {
+    async fn flushes_buffered_streams() {
         let (access, limit) = (Access::through(echo(Duration::ZERO)), Duration::from_secs(5));
         let mut node = Connection::open(&access, ADDRESS, limit).await.unwrap();
         assert!(matches!(node.call(&["PING"], limit).await, Ok(Reply::Simple(word)) if word == "PING"));

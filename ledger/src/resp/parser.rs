@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_is_read() {
+    fn parses_every_reply_type() {
         assert_eq!(whole("+OK\r\n"), Reply::Simple("OK".into()));
         assert_eq!(whole("-MOVED 1 a:1\r\n").error(), Some("MOVED 1 a:1"));
         assert_eq!(whole(":-7\r\n"), Reply::Integer(-7));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_in_pieces_waits_at_every_cut_and_leaves_what_follows() {
+    fn handles_partial_and_trailing_input() {
         let text = b"*2\r\n$5\r\nhello\r\n:12\r\n+next\r\n";
         let reply_end = text.len() - "+next\r\n".len();
         for cut in 0..reply_end {
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_resp2_or_too_large_is_refused() {
+    fn rejects_malformed_or_oversized_replies() {
         for bad in [
             "\r\n",
             "?1\r\n",
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_an_array_of_bulk_strings() {
+    fn encodes_command_as_bulk_string_array() {
         let mut out = Vec::new();
         encode_command(&["GET", "kä"], &mut out);
         assert_eq!(out, "*2\r\n$3\r\nGET\r\n$3\r\nkä\r\n".as_bytes());

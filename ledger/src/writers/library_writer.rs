@@ -17,16 +17,16 @@ use crate::resp::Credentials;
 use crate::writers::relay::Relays;
 
 /// Delay between attempts to create the client.
-const RECONNECT: Duration = Duration::from_millis(100);
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 /// Timeout for one library call, including its retries.
-const GIVE_UP: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long to wait for the reply to the last write after the write checker is stopped.
-const LAST_ANSWER: Duration = Duration::from_secs(1);
+const STOP_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Creates `redis` cluster clients.
 #[derive(Clone)]
-pub(crate) struct ClientMaker {
+pub(crate) struct ClientFactory {
     /// Seed nodes, as `host:port`.
     pub seeds: Vec<String>,
     pub credentials: Credentials,
@@ -34,7 +34,7 @@ pub(crate) struct ClientMaker {
     pub relays: Option<Relays>,
 }
 
-impl ClientMaker {
+impl ClientFactory {
     async fn connect(&self) -> Result<ClusterConnection, RedisError> {
         let seeds: Vec<_> = self.seeds.iter().map(|seed| format!("redis://{seed}")).collect();
         let mut builder = ClusterClientBuilder::new(seeds);
@@ -54,7 +54,7 @@ impl ClientMaker {
 /// A lane that writes through the client library.
 pub(crate) struct ClientLane {
     pub lane: Lane,
-    pub maker: ClientMaker,
+    pub factory: ClientFactory,
     pub recorder: Recorder,
     pub interval: Duration,
 }
@@ -73,7 +73,7 @@ impl ClientLane {
             let first_attempt = *begun.get_or_insert_with(Instant::now);
             let result = tokio::select! {
                 result = self.attempt(&mut connection, field) => result,
-                () = stopped_for_long(&stop) => {
+                () = grace_period_expired(&stop) => {
                     self.recorder.failed(ErrorKind::Timeout, "stopped while the library was busy", Some(field));
                     break;
                 }
@@ -84,8 +84,8 @@ impl ClientLane {
                     begun = None;
                     due = (due + self.interval).max(Instant::now());
                 }
-                Err(Attempt { kind, sentence, sent }) => {
-                    self.recorder.failed(kind, &sentence, sent.then_some(field));
+                Err(Attempt { kind, message, sent }) => {
+                    self.recorder.failed(kind, &message, sent.then_some(field));
                     field += u32::from(sent);
                     due = Instant::now() + Duration::from_millis(1);
                 }
@@ -98,20 +98,21 @@ impl ClientLane {
     async fn attempt(&self, slot: &mut Option<ClusterConnection>, field: u32) -> Result<i64, Attempt> {
         let mut connection = match slot.take() {
             Some(connection) => connection,
-            None => match self.maker.connect().await {
+            None => match self.factory.connect().await {
                 Ok(connection) => connection,
                 Err(error) => {
-                    sleep(RECONNECT).await;
+                    sleep(RECONNECT_DELAY).await;
                     return Err(Attempt::failed(&error, false));
                 }
             },
         };
         let mut command = redis::cmd("HINCRBY");
         command.arg(&self.lane.key).arg(field).arg(1);
-        let Ok(result) = tokio::time::timeout(GIVE_UP, command.query_async(&mut connection)).await else {
+        let Ok(result) = tokio::time::timeout(CALL_TIMEOUT, command.query_async(&mut connection)).await
+        else {
             // The library is stuck. Drop the client, so that the next attempt recreates it.
-            let sentence = format!("the library did not respond within {GIVE_UP:?}");
-            return Err(Attempt { kind: ErrorKind::Timeout, sentence, sent: true });
+            let message = format!("the library did not respond within {CALL_TIMEOUT:?}");
+            return Err(Attempt { kind: ErrorKind::Timeout, message, sent: true });
         };
         *slot = Some(connection);
         result.map_err(|error| Attempt::failed(&error, true))
@@ -120,14 +121,14 @@ impl ClientLane {
 
 /// Completes a grace period after the write checker is stopped, so that the last write can still get
 /// its reply.
-async fn stopped_for_long(stop: &CancellationToken) {
+async fn grace_period_expired(stop: &CancellationToken) {
     stop.cancelled().await;
-    sleep(LAST_ANSWER).await;
+    sleep(STOP_GRACE_PERIOD).await;
 }
 
 struct Attempt {
     kind: ErrorKind,
-    sentence: String,
+    message: String,
     sent: bool,
 }
 
@@ -142,6 +143,6 @@ impl Attempt {
             _ if error.is_connection_dropped() => ErrorKind::Reset,
             _ => ErrorKind::Other,
         };
-        Self { kind, sentence: error.to_string(), sent }
+        Self { kind, message: error.to_string(), sent }
     }
 }

@@ -12,11 +12,11 @@ use crate::errors::ErrorKind;
 use crate::options::Lane;
 use crate::progress_counters::Recorder;
 use crate::resp::Reply;
-use crate::writers::router::{Miss, Router};
+use crate::writers::router::{FailedAttempt, Router};
 
 /// Delay before a retry. Even with the timer's 1 ms granularity, it stays below the write checker's 5
 /// ms resolution.
-const RETRY: Duration = Duration::from_millis(1);
+const RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// A lane that uses the write checker's own routing.
 pub(crate) struct PlainLane {
@@ -47,9 +47,10 @@ impl PlainLane {
                         self.check_earlier_field(before).await;
                     }
                 }
-                Err(miss) => {
-                    self.recorder.failed(miss.kind, &miss.sentence, miss.sent);
-                    due = Instant::now() + if miss.at_once { Duration::ZERO } else { RETRY };
+                Err(failure) => {
+                    self.recorder.failed(failure.kind, &failure.message, failure.sent);
+                    due =
+                        Instant::now() + if failure.retry_immediately { Duration::ZERO } else { RETRY_DELAY };
                 }
             }
         }
@@ -57,7 +58,7 @@ impl PlainLane {
         self
     }
 
-    async fn increment(&mut self) -> Result<(u32, i64), Miss> {
+    async fn increment(&mut self) -> Result<(u32, i64), FailedAttempt> {
         let key = &self.lane.key;
         let command = |field: u32| vec!["HINCRBY".into(), key.clone(), field.to_string(), "1".into()];
         let (number, reply) = self.router.write(&command, self.copies).await?;
@@ -75,7 +76,7 @@ impl PlainLane {
         let Ok((_, reply)) = self.router.call(&command).await else { return };
         let found = reply.number().and_then(|value| u64::try_from(value).ok());
         if let Some(found) = found.or((reply == Reply::Nil).then_some(0)) {
-            self.recorder.glimpsed(field, found);
+            self.recorder.observed_counter(field, found);
         }
     }
 }
@@ -93,14 +94,14 @@ pub(crate) async fn read_counters(
         let why = match router.call(&|_| vec!["HGETALL".into(), key.to_owned()]).await {
             Ok((_, reply)) => match counters(&reply) {
                 Some(found) => return Ok(found),
-                None => unexpected(&reply, None).sentence,
+                None => unexpected(&reply, None).message,
             },
-            Err(miss) => miss.sentence,
+            Err(failure) => failure.message,
         };
         if Instant::now() >= deadline {
             bail!("{why}");
         }
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -121,8 +122,13 @@ fn counters(reply: &Reply) -> Option<BTreeMap<u32, u64>> {
     pairs.collect()
 }
 
-fn unexpected(reply: &Reply, sent: Option<u32>) -> Miss {
-    Miss { kind: ErrorKind::Other, sentence: format!("unexpected reply {reply:?}"), sent, at_once: false }
+fn unexpected(reply: &Reply, sent: Option<u32>) -> FailedAttempt {
+    FailedAttempt {
+        kind: ErrorKind::Other,
+        message: format!("unexpected reply {reply:?}"),
+        sent,
+        retry_immediately: false,
+    }
 }
 
 #[cfg(test)]
@@ -130,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counters_are_read_from_a_hash_and_from_nothing_else() {
+    fn parses_counters_only_from_hashes() {
         let bulk = |text: &str| Reply::Bulk(text.as_bytes().to_vec());
         let reply = Reply::Array(vec![bulk("1"), bulk("791"), bulk("2"), bulk("9")]);
         assert_eq!(counters(&reply), Some(BTreeMap::from([(1, 791), (2, 9)])));

@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::resp::{Connector, Endpoint, Socket};
-use crate::topology::Directory;
+use crate::topology::Resolver;
 
 /// The relays for all nodes resolved so far. They stop when the last clone is dropped.
 #[derive(Clone)]
@@ -22,24 +22,24 @@ pub(crate) struct Relays(Arc<Inner>);
 
 struct Inner {
     connector: Connector,
-    directory: Directory,
+    resolver: Resolver,
     ports: Mutex<BTreeMap<SocketAddr, SocketAddr>>,
     ended: CancellationToken,
     _end: DropGuard,
 }
 
 impl Relays {
-    pub(crate) fn new(connector: Connector, directory: Directory) -> Self {
+    pub(crate) fn new(connector: Connector, resolver: Resolver) -> Self {
         let ended = CancellationToken::new();
         let end = ended.clone().drop_guard();
-        Self(Arc::new(Inner { connector, directory, ports: Mutex::default(), ended, _end: end }))
+        Self(Arc::new(Inner { connector, resolver, ports: Mutex::default(), ended, _end: end }))
     }
 
     async fn port_for(&self, host: &str, port: u16) -> io::Result<SocketAddr> {
-        let place = Endpoint { host: host.to_owned(), port };
-        let node = self.0.directory.locate(&place).await;
-        let node =
-            node.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("no address for {place}")))?;
+        let endpoint = Endpoint { host: host.to_owned(), port };
+        let node = self.0.resolver.locate(&endpoint).await;
+        let node = node
+            .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("no address for {endpoint}")))?;
         let mut ports = self.0.ports.lock().await;
         if let Some(near) = ports.get(&node) {
             return Ok(*near);
@@ -99,7 +99,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[tokio::test]
-    async fn bytes_pass_both_ways_and_a_node_keeps_its_relay() {
+    async fn relays_both_ways_and_reuses_port() {
         let node = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = node.local_addr().unwrap();
         tokio::spawn(async move {
@@ -108,7 +108,7 @@ mod tests {
             socket.read_exact(&mut word).await.unwrap();
             socket.write_all(b"pong").await.unwrap();
         });
-        let relays = Relays::new(direct_connector(), Directory::default());
+        let relays = Relays::new(direct_connector(), Resolver::default());
         let near = relays.port_for("127.0.0.1", addr.port()).await.unwrap();
         assert_eq!(relays.port_for("127.0.0.1", addr.port()).await.unwrap(), near);
         let mut socket = TcpStream::connect(near).await.unwrap();

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::errors::{ErrorKind, UNCONFIRMED};
 use crate::resp::{Access, Connection, Fault, Redirect, Reply};
-use crate::topology::{Directory, Hints, TroubleGuard};
+use crate::topology::{Hints, Resolver, StallGuard};
 
 /// How long an attempt runs before a hint about a new owner can abort it.
 const HINT_DELAY: Duration = Duration::from_millis(3);
@@ -24,7 +24,7 @@ type Command<'a> = &'a (dyn Fn(u32) -> Vec<String> + Sync);
 #[derive(Clone)]
 pub(crate) struct Routes {
     pub access: Access,
-    pub directory: Directory,
+    pub resolver: Resolver,
     pub hints: Hints,
     /// Connect and command timeout.
     pub limit: Duration,
@@ -32,16 +32,16 @@ pub(crate) struct Routes {
 
 /// A failed attempt.
 #[derive(Debug)]
-pub(crate) struct Miss {
+pub(crate) struct FailedAttempt {
     pub kind: ErrorKind,
-    pub sentence: String,
+    pub message: String,
     /// The connection number, if the command may have been executed despite the failure.
     pub sent: Option<u32>,
     /// Whether to retry without a delay.
-    pub at_once: bool,
+    pub retry_immediately: bool,
 }
 
-impl Miss {
+impl FailedAttempt {
     /// Records the connection number if too few replicas confirmed the write, since the primary did
     /// execute it.
     fn on(self, number: u32) -> Self {
@@ -51,7 +51,7 @@ impl Miss {
 }
 
 /// An open connection. Its number is the counter field that it writes to.
-struct Wire {
+struct NumberedConnection {
     number: u32,
     addr: SocketAddr,
     connection: Connection,
@@ -64,9 +64,9 @@ pub(crate) struct Router {
     /// The slot owner's address, if known.
     owner: Option<SocketAddr>,
     /// The connection to the owner.
-    main: Option<Wire>,
+    main: Option<NumberedConnection>,
     /// The connection to the target of the last ASK redirect.
-    asked: Option<Wire>,
+    asked: Option<NumberedConnection>,
     /// The target of an ASK redirect for the next attempt.
     ask: Option<SocketAddr>,
     /// Failed attempts and redirects since the last reply.
@@ -74,7 +74,7 @@ pub(crate) struct Router {
     /// How many connections have been opened.
     opened: u32,
     /// Held while this lane is stalled.
-    guard: Option<TroubleGuard>,
+    guard: Option<StallGuard>,
     /// How many replicas must confirm the current write.
     copies: u16,
 }
@@ -96,7 +96,11 @@ impl Router {
     }
 
     /// Attempts a write once. It succeeds only if `copies` replicas have it.
-    pub(crate) async fn write(&mut self, command: Command<'_>, copies: u16) -> Result<(u32, Reply), Miss> {
+    pub(crate) async fn write(
+        &mut self,
+        command: Command<'_>,
+        copies: u16,
+    ) -> Result<(u32, Reply), FailedAttempt> {
         self.copies = copies;
         let answer = self.call(command).await;
         self.copies = 0;
@@ -104,7 +108,7 @@ impl Router {
     }
 
     /// Attempts a command once.
-    pub(crate) async fn call(&mut self, command: Command<'_>) -> Result<(u32, Reply), Miss> {
+    pub(crate) async fn call(&mut self, command: Command<'_>) -> Result<(u32, Reply), FailedAttempt> {
         let result = match self.ask.take() {
             Some(addr) => self.call_asking(addr, command).await,
             None => self.call_owner(command).await,
@@ -115,77 +119,90 @@ impl Router {
                 self.hops = 0;
                 Ok(answer)
             }
-            Err(miss) => {
-                if !miss.kind.is_redirect() && self.guard.is_none() {
-                    self.guard = Some(self.routes.hints.trouble.enter());
+            Err(failure) => {
+                if !failure.kind.is_redirect() && self.guard.is_none() {
+                    self.guard = Some(self.routes.hints.stalled.enter());
                 }
                 self.hops += 1;
-                Err(Miss { at_once: miss.at_once && self.hops <= MAX_REDIRECTS, ..miss })
+                Err(FailedAttempt {
+                    retry_immediately: failure.retry_immediately && self.hops <= MAX_REDIRECTS,
+                    ..failure
+                })
             }
         }
     }
 
-    async fn call_owner(&mut self, command: Command<'_>) -> Result<(u32, Reply), Miss> {
-        let mut wire = match self.main.take() {
-            Some(wire) => wire,
+    async fn call_owner(&mut self, command: Command<'_>) -> Result<(u32, Reply), FailedAttempt> {
+        let mut conn = match self.main.take() {
+            Some(conn) => conn,
             None => self.open_owner().await?,
         };
-        let (number, addr, limit) = (wire.number, wire.addr, self.routes.limit);
+        let (number, addr, limit) = (conn.number, conn.addr, self.routes.limit);
         let args = command(number);
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let commands = [args.as_slice()];
-        let work = exchange(&mut wire.connection, &commands, self.copies, limit);
+        let work = exchange(&mut conn.connection, &commands, self.copies, limit);
         // During a planned failover, the primary pauses writes and then replies MOVED. Abandoning the
         // write early would leave its outcome unknown, so the first attempt waits for the full timeout,
         // as any client would.
-        let answer = if self.guard.is_some() { self.racing(addr, work).await } else { work.await };
+        let answer =
+            if self.guard.is_some() { self.unless_owner_changes(addr, work).await } else { work.await };
         match answer {
             Ok(Reply::Error(text)) => {
-                let miss = self.redirected(addr, text).await;
-                if miss.kind != ErrorKind::Moved && !self.named_elsewhere(addr) {
-                    self.main = Some(wire);
+                let failure = self.redirected(addr, text).await;
+                if failure.kind != ErrorKind::Moved && !self.adopt_new_owner(addr) {
+                    self.main = Some(conn);
                 }
-                Err(miss.on(number))
+                Err(failure.on(number))
             }
             Ok(reply) => {
-                self.main = Some(wire);
+                self.main = Some(conn);
                 self.asked = None;
                 Ok((number, reply))
             }
             Err(fault) => {
                 self.owner = None;
-                Err(Miss { sent: Some(number), ..unanswered(addr, &fault) })
+                Err(FailedAttempt { sent: Some(number), ..unanswered(addr, &fault) })
             }
         }
     }
 
-    async fn call_asking(&mut self, addr: SocketAddr, command: Command<'_>) -> Result<(u32, Reply), Miss> {
-        let mut wire = match self.asked.take().filter(|wire| wire.addr == addr) {
-            Some(wire) => wire,
+    async fn call_asking(
+        &mut self,
+        addr: SocketAddr,
+        command: Command<'_>,
+    ) -> Result<(u32, Reply), FailedAttempt> {
+        let mut conn = match self.asked.take().filter(|conn| conn.addr == addr) {
+            Some(conn) => conn,
             None => self.open(addr).await?,
         };
-        let args = command(wire.number);
+        let args = command(conn.number);
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let (number, limit) = (wire.number, self.routes.limit);
-        match exchange(&mut wire.connection, &[&["ASKING"], &args], self.copies, limit).await {
+        let (number, limit) = (conn.number, self.routes.limit);
+        match exchange(&mut conn.connection, &[&["ASKING"], &args], self.copies, limit).await {
             Ok(Reply::Error(text)) => {
-                let miss = self.redirected(addr, text).await;
-                self.asked = Some(wire);
-                Err(miss.on(number))
+                let failure = self.redirected(addr, text).await;
+                self.asked = Some(conn);
+                Err(failure.on(number))
             }
             Ok(reply) => {
-                self.asked = Some(wire);
+                self.asked = Some(conn);
                 Ok((number, reply))
             }
-            Err(fault) => Err(Miss { sent: Some(number), ..unanswered(addr, &fault) }),
+            Err(fault) => Err(FailedAttempt { sent: Some(number), ..unanswered(addr, &fault) }),
         }
     }
 
-    async fn open_owner(&mut self) -> Result<Wire, Miss> {
+    async fn open_owner(&mut self) -> Result<NumberedConnection, FailedAttempt> {
         let hinted = self.routes.hints.current.borrow().owner(self.slot);
         let Some(addr) = self.owner.or(hinted) else {
-            let sentence = format!("no reachable node reports an owner for slot {}", self.slot);
-            return Err(Miss { kind: ErrorKind::Other, sentence, sent: None, at_once: false });
+            let message = format!("no reachable node reports an owner for slot {}", self.slot);
+            return Err(FailedAttempt {
+                kind: ErrorKind::Other,
+                message,
+                sent: None,
+                retry_immediately: false,
+            });
         };
         self.owner = Some(addr);
         let opened = self.open(addr).await;
@@ -195,17 +212,18 @@ impl Router {
         opened
     }
 
-    async fn open(&mut self, addr: SocketAddr) -> Result<Wire, Miss> {
+    async fn open(&mut self, addr: SocketAddr) -> Result<NumberedConnection, FailedAttempt> {
         let (access, limit) = (self.routes.access.clone(), self.routes.limit);
-        let connection = self.racing(addr, Connection::open(&access, addr, limit)).await;
+        let connection = self.unless_owner_changes(addr, Connection::open(&access, addr, limit)).await;
         // The command has not been sent. Wait briefly before retrying a failed connect.
-        let connection = connection.map_err(|fault| Miss { at_once: false, ..unanswered(addr, &fault) })?;
+        let connection = connection
+            .map_err(|fault| FailedAttempt { retry_immediately: false, ..unanswered(addr, &fault) })?;
         self.opened += 1;
-        Ok(Wire { number: self.opened, addr, connection })
+        Ok(NumberedConnection { number: self.opened, addr, connection })
     }
 
     /// Awaits `work`, but gives up on a slow node as soon as a hint reports a different slot owner.
-    async fn racing<T>(
+    async fn unless_owner_changes<T>(
         &mut self,
         addr: SocketAddr,
         work: impl Future<Output = Result<T, Fault>>,
@@ -217,22 +235,22 @@ impl Router {
             () = sleep(HINT_DELAY) => {}
         }
         if self.guard.is_none() {
-            self.guard = Some(self.routes.hints.trouble.enter());
+            self.guard = Some(self.routes.hints.stalled.enter());
         }
         loop {
-            if self.named_elsewhere(addr) {
+            if self.adopt_new_owner(addr) {
                 return Err(Fault::Timeout(begun.elapsed()));
             }
             tokio::select! {
                 done = &mut work => return done,
-                news = self.routes.hints.current.changed() => if news.is_err() { return work.await },
+                changed = self.routes.hints.current.changed() => if changed.is_err() { return work.await },
             }
         }
     }
 
     /// Returns whether the newest hint names an owner other than `addr`, and marks the hint as
     /// seen.
-    fn named_elsewhere(&mut self, addr: SocketAddr) -> bool {
+    fn adopt_new_owner(&mut self, addr: SocketAddr) -> bool {
         let owner = self.routes.hints.current.borrow_and_update().owner(self.slot);
         let elsewhere = owner.is_some_and(|owner| owner != addr);
         if elsewhere {
@@ -241,25 +259,25 @@ impl Router {
         elsewhere
     }
 
-    async fn redirected(&mut self, addr: SocketAddr, text: String) -> Miss {
+    async fn redirected(&mut self, addr: SocketAddr, text: String) -> FailedAttempt {
         let kind = ErrorKind::of_reply(&text);
-        let mut at_once = false;
+        let mut retry_immediately = false;
         match Redirect::read(&text, &addr.ip().to_string()) {
-            Some(Redirect::Moved(place)) => {
-                self.owner = self.routes.directory.locate(&place).await;
+            Some(Redirect::Moved(endpoint)) => {
+                self.owner = self.routes.resolver.locate(&endpoint).await;
                 if let Some(owner) = self.owner {
                     // This only fails during shutdown.
                     let _ = self.routes.hints.redirects.send(owner);
                 }
-                at_once = true;
+                retry_immediately = true;
             }
-            Some(Redirect::Ask(place)) => {
-                self.ask = self.routes.directory.locate(&place).await;
-                at_once = true;
+            Some(Redirect::Ask(endpoint)) => {
+                self.ask = self.routes.resolver.locate(&endpoint).await;
+                retry_immediately = true;
             }
             None => {}
         }
-        Miss { kind, sentence: format!("{addr}: {text}"), sent: None, at_once }
+        FailedAttempt { kind, message: format!("{addr}: {text}"), sent: None, retry_immediately }
     }
 }
 
@@ -287,8 +305,13 @@ async fn exchange(
     Ok(Reply::Error(format!("{UNCONFIRMED} {have} of {copies} replicas have it")))
 }
 
-fn unanswered(addr: SocketAddr, fault: &Fault) -> Miss {
+fn unanswered(addr: SocketAddr, fault: &Fault) -> FailedAttempt {
     // Retry immediately: a broken connection can simply be reopened, and a timeout has already caused a
     // delay.
-    Miss { kind: ErrorKind::of_fault(fault), sentence: format!("{addr}: {fault}"), sent: None, at_once: true }
+    FailedAttempt {
+        kind: ErrorKind::of_fault(fault),
+        message: format!("{addr}: {fault}"),
+        sent: None,
+        retry_immediately: true,
+    }
 }

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use futures::FutureExt;
 use futures::future::try_join_all;
 
-use super::contender::{Contender, SHARDS, SHORT_TIMEOUT_MS, finish_writes, start_writes};
+use super::contender::{ClusterVariant, SHARDS, SHORT_TIMEOUT_MS, finish_writes, start_writes};
 use crate::benchmark::measurement::{Measurement, Run};
 use crate::benchmark::table::{Goal, Row, Table};
 use crate::harness::context::TestContext;
@@ -38,12 +38,13 @@ enum Work {
 }
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
-    let contenders = [Some(SHORT_TIMEOUT_MS), None, Some(LONG_TIMEOUT_MS)]
-        .map(|node_timeout_ms| Contender { node_timeout_ms, is_alone: false });
-    let clusters = try_join_all(contenders.map(|contender| contender.create(context))).await?;
+    let variants = [Some(SHORT_TIMEOUT_MS), None, Some(LONG_TIMEOUT_MS)]
+        .map(|node_timeout_ms| ClusterVariant { node_timeout_ms, is_paused: false });
+    let clusters = try_join_all(variants.map(|variant| variant.create(context))).await?;
     for (shard, work, what) in [(0, Work::Script, "runs a script"), (1, Work::Stopped, "stands still")] {
         let kept =
-            try_join_all(clusters.iter().map(|cluster| keeps_role(context, cluster, shard, work))).await?;
+            try_join_all(clusters.iter().map(|cluster| time_as_primary(context, cluster, shard, work)))
+                .await?;
         let [baseline, default, long] = kept[..] else { anyhow::bail!("three clusters give three times") };
         for (timeout, figure) in [("default node timeout", default), ("node timeout 15 s", long)] {
             let work = format!("a primary that {what} for {} s keeps its role, {timeout}", BUSY.as_secs());
@@ -56,7 +57,12 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
 
 /// Keeps a shard's primary busy and returns how long it kept its role. Returns [`BUSY`] only if there
 /// was no failover.
-async fn keeps_role(context: &TestContext, cluster: &Cluster, shard: u16, work: Work) -> Result<Duration> {
+async fn time_as_primary(
+    context: &TestContext,
+    cluster: &Cluster,
+    shard: u16,
+    work: Work,
+) -> Result<Duration> {
     let primary = cluster.primary_of(shard).await?;
     let mut replica = Server::of_pod(cluster, &cluster.replica_of(shard, &primary).await?).await?;
     let checker = start_writes(cluster, 1).await?;
@@ -77,14 +83,14 @@ async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, work: Wo
             stopped.repair()
         }
         Work::Script => {
-            let (mut runs, mut ends) =
+            let (mut script_client, mut kill_client) =
                 (Server::of_pod(cluster, pod).await?, Server::of_pod(cluster, pod).await?);
-            let script = runs.attempt(&["EVAL", "while true do end", "0"]);
+            let script = script_client.attempt(&["EVAL", "while true do end", "0"]);
             // A demoted primary may close its client connections, or be deleted.
             if let Ok(Ok(reply)) = tokio::time::timeout(BUSY, script).await {
                 anyhow::bail!("{pod} ends the script with {reply:?}");
             }
-            if let Ok(reply) = ends.attempt(&["SCRIPT", "KILL"]).await {
+            if let Ok(reply) = kill_client.attempt(&["SCRIPT", "KILL"]).await {
                 ensure!(reply.error().is_none(), "{pod} answers SCRIPT KILL with {reply:?}");
             }
             Ok(())

@@ -19,23 +19,23 @@ pub(super) const SHARDS: u16 = 3;
 
 /// How a cluster differs from the default.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Contender {
+pub(super) struct ClusterVariant {
     /// `cluster-node-timeout` in milliseconds. [`SHORT_TIMEOUT_MS`] also selects Valkey's default ping
     /// interval of half the timeout.
     pub(super) node_timeout_ms: Option<u32>,
     /// Whether to pause the cluster once it is healthy, so that Valkey handles failures without the
     /// operator.
-    pub(super) is_alone: bool,
+    pub(super) is_paused: bool,
 }
 
-impl Contender {
+impl ClusterVariant {
     /// Creates the cluster and waits until it is fully replicated.
     pub(super) async fn create(self, context: &TestContext) -> Result<Cluster> {
         let cluster = context.cluster(self.spec(false)).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
         cluster.whole(SHARDS.into(), 1, LIMIT).await?;
         cluster.ready(Instant::now(), LIMIT).await?;
-        if self.is_alone {
+        if self.is_paused {
             cluster.change(self.spec(true)).await?;
             let has_seen = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
                 cr.status.as_ref().is_some_and(|status| status.observed_generation == cr.metadata.generation)
@@ -65,11 +65,11 @@ pub(super) async fn start_writes(cluster: &Cluster, copies: u16) -> Result<Write
 }
 
 /// Stops a write checker once all its lanes have resumed writing. Fails if any lane lost more than
-/// `may_lose` writes.
-pub(super) async fn finish_writes(checker: WriteCheckerHandle, may_lose: u64) -> Result<WriteReport> {
+/// `max_lost` writes.
+pub(super) async fn finish_writes(checker: WriteCheckerHandle, max_lost: u64) -> Result<WriteReport> {
     checker.wait_flowing().await.context("after the fault")?;
     let report = checker.stop().await?;
-    let is_kept = report.judged.unread == 0 && report.lanes.iter().all(|lane| lane.lost <= may_lose);
+    let is_kept = report.judged.unread == 0 && report.lanes.iter().all(|lane| lane.lost <= max_lost);
     ensure!(is_kept, "acknowledged writes are lost or cannot be read: {}", report.summary());
     Ok(report)
 }

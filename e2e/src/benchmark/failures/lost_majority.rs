@@ -30,18 +30,18 @@ pub(in crate::benchmark) const OTHER_WORKER: Measurement = Measurement {
 };
 
 /// The number of clusters in one round. Each has a client that writes at full speed.
-const AT_ONCE: usize = 3;
+const CLUSTERS_PER_ROUND: usize = 3;
 
 /// The topologies with more primaries on one worker than on the other, where it matters which worker is
 /// lost.
-const UNEVEN: [Shape; AT_ONCE] = [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(3, 1)];
+const UNEVEN: [Shape; CLUSTERS_PER_ROUND] = [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(3, 1)];
 
 async fn measure(context: &TestContext, table: &Table, with_leader: bool) -> Result<()> {
     let shapes = [&SHAPES[..], &[Shape::safe(1, 1)]].concat();
     for loss in [WorkerLoss::Power, WorkerLoss::Cable] {
         let round = Round { loss, with_leader, with_most_primaries: true, is_loaded: true };
-        for some in shapes.chunks(AT_ONCE) {
-            measure_round(context, table, round, some).await?;
+        for batch in shapes.chunks(CLUSTERS_PER_ROUND) {
+            measure_round(context, table, round, batch).await?;
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ use ledger::cluster_check::Shard;
 use ledger::resp::{Access, Connection, tag_for};
 use valkey_cluster_operator::model::Slots;
 
-use super::contender::{Contender, SHARDS, SHORT_TIMEOUT_MS, finish_writes, start_writes};
+use super::contender::{ClusterVariant, SHARDS, SHORT_TIMEOUT_MS, finish_writes, start_writes};
 use crate::benchmark::measurement::{Measurement, Run};
 use crate::benchmark::table::{Goal, Row, Table};
 use crate::harness::context::TestContext;
@@ -37,27 +37,27 @@ pub(in crate::benchmark) const NODE_TIMEOUT: Measurement = Measurement {
 /// Number of samples per median. Each sample uses new clusters.
 const ROUNDS: usize = 3;
 /// The cluster that the others are compared with.
-const BASELINE: Contender = Contender { node_timeout_ms: Some(SHORT_TIMEOUT_MS), is_alone: true };
+const BASELINE: ClusterVariant = ClusterVariant { node_timeout_ms: Some(SHORT_TIMEOUT_MS), is_paused: true };
 /// Reply timeout for a node on the same worker.
-const ANSWER: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
     for (loss, what) in [(WorkerLoss::Power, "power"), (WorkerLoss::Cable, "network")] {
-        let [ours, baseline] = median_outcomes(context, loss, Contender::default()).await?;
+        let [ours, baseline] = median_outcomes(context, loss, ClusterVariant::default()).await?;
         table.add(
             Row::new(format!("a worker loses its {what}: longest gap"), ours.gap)
                 .against("Valkey's election, node timeout 2 s", baseline.gap)
                 .with_goal(Goal::RatioAtMost(0.5)),
         );
         let work = format!("a worker loses its {what}: all copies in sync again, small nodes");
-        table.add(Row::new(work, ours.copies_again).with_goal(Goal::AtMost(8.0)));
+        table.add(Row::new(work, ours.recovery_time).with_goal(Goal::AtMost(8.0)));
     }
     Ok(())
 }
 
 /// Measures the cost of the default node timeout when the operator cannot intervene.
 async fn costs_of_node_timeout(context: &TestContext, table: &Table) -> Result<()> {
-    let alone = Contender { is_alone: true, ..Contender::default() };
+    let alone = ClusterVariant { is_paused: true, ..ClusterVariant::default() };
     let [ours, baseline] = median_outcomes(context, WorkerLoss::Cable, alone).await?;
     for (work, figure, baseline) in [
         ("a worker is lost while no operator acts: longest gap", ours.gap, baseline.gap),
@@ -80,14 +80,18 @@ struct Outcome {
     /// The longest time without an acknowledged write, for clients on the other workers.
     gap: Duration,
     /// Time until every shard had two in-sync copies on the other workers. Zero for a paused cluster.
-    copies_again: Duration,
+    recovery_time: Duration,
     /// Time until the primary rejected writes from a client on its own worker. Zero after a power
     /// failure.
     accepts_writes: Duration,
 }
 
 /// Returns the median outcomes of the given variant and the baseline.
-async fn median_outcomes(context: &TestContext, loss: WorkerLoss, ours: Contender) -> Result<[Outcome; 2]> {
+async fn median_outcomes(
+    context: &TestContext,
+    loss: WorkerLoss,
+    ours: ClusterVariant,
+) -> Result<[Outcome; 2]> {
     let mut rounds = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         let outcomes = lose_worker(context, loss, ours).await?;
@@ -97,13 +101,17 @@ async fn median_outcomes(context: &TestContext, loss: WorkerLoss, ours: Contende
     }
     Ok([rounds.0, rounds.1].map(|all: Vec<Outcome>| Outcome {
         gap: median(all.iter().map(|one| one.gap).collect()),
-        copies_again: median(all.iter().map(|one| one.copies_again).collect()),
+        recovery_time: median(all.iter().map(|one| one.recovery_time).collect()),
         accepts_writes: median(all.iter().map(|one| one.accepts_writes).collect()),
     }))
 }
 
 /// Fails a worker shared by the given variant and the baseline, then restores it.
-async fn lose_worker(context: &TestContext, loss: WorkerLoss, ours: Contender) -> Result<(Outcome, Outcome)> {
+async fn lose_worker(
+    context: &TestContext,
+    loss: WorkerLoss,
+    ours: ClusterVariant,
+) -> Result<(Outcome, Outcome)> {
     let worker = workers_without_leader(context).await?.pop().context("there is one worker alone")?;
     let (first, second) = tokio::try_join!(
         Victim::prepare(context, ours, &worker),
@@ -122,23 +130,23 @@ async fn lose_worker(context: &TestContext, loss: WorkerLoss, ours: Contender) -
 /// A cluster with a primary on the worker that is lost.
 struct Victim<'a> {
     cluster: Cluster,
-    is_alone: bool,
+    is_paused: bool,
     worker: &'a str,
     /// A connection to that primary from the same worker.
-    neighbour: Connection,
+    local_client: Connection,
     /// A key owned by that primary.
     key: String,
 }
 
 impl<'a> Victim<'a> {
-    async fn prepare(context: &TestContext, contender: Contender, worker: &'a str) -> Result<Self> {
-        let cluster = contender.create(context).await?;
+    async fn prepare(context: &TestContext, variant: ClusterVariant, worker: &'a str) -> Result<Self> {
+        let cluster = variant.create(context).await?;
         let (shard, primary, _) = primary_on(&cluster, |w| w == worker).await?;
         let slot = Slots::share(shard, SHARDS).iter().next().context("a shard without slots")?;
-        let beside = worker_connector(context.sandbox("connects from a worker")?, parse_worker(worker)?);
+        let connector = worker_connector(context.sandbox("connects from a worker")?, parse_worker(worker)?);
         let address = cluster.address(&primary).await?;
-        let neighbour = Connection::open(&Access::through(beside), address, ANSWER).await?;
-        Ok(Self { cluster, is_alone: contender.is_alone, worker, neighbour, key: tag_for(slot) })
+        let local_client = Connection::open(&Access::through(connector), address, REPLY_TIMEOUT).await?;
+        Ok(Self { cluster, is_paused: variant.is_paused, worker, local_client, key: tag_for(slot) })
     }
 
     async fn observe(
@@ -147,8 +155,8 @@ impl<'a> Victim<'a> {
         loss: WorkerLoss,
         lost_at: Instant,
     ) -> Result<Outcome> {
-        let copies_again = async {
-            if self.is_alone {
+        let recovery_time = async {
+            if self.is_paused {
                 return Ok(Duration::ZERO);
             }
             wait_for_copies_elsewhere(&self.cluster, self.worker).await.map(|()| lost_at.elapsed())
@@ -157,12 +165,12 @@ impl<'a> Victim<'a> {
             if loss == WorkerLoss::Power {
                 return Ok(Duration::ZERO);
             }
-            write_until_refused(&mut self.neighbour, &self.key).await.map(|()| lost_at.elapsed())
+            write_until_refused(&mut self.local_client, &self.key).await.map(|()| lost_at.elapsed())
         };
-        let (copies_again, accepts_writes) = tokio::try_join!(copies_again, accepts_writes)?;
+        let (recovery_time, accepts_writes) = tokio::try_join!(recovery_time, accepts_writes)?;
         // Each lane may lose one write, which the primary acknowledged but could no longer replicate.
         let report = finish_writes(checker, 1).await?;
-        Ok(Outcome { gap: report.longest_gap(), copies_again, accepts_writes })
+        Ok(Outcome { gap: report.longest_gap(), recovery_time, accepts_writes })
     }
 }
 
@@ -185,7 +193,7 @@ async fn wait_for_copies_elsewhere(cluster: &Cluster, lost: &str) -> Result<()> 
 async fn write_until_refused(node: &mut Connection, key: &str) -> Result<()> {
     let began = Instant::now();
     loop {
-        if let Some(error) = node.call(&["SET", key, "1"], ANSWER).await?.error() {
+        if let Some(error) = node.call(&["SET", key, "1"], REPLY_TIMEOUT).await?.error() {
             let has_stopped = error.starts_with("CLUSTERDOWN") || error.starts_with("NOREPLICAS");
             ensure!(has_stopped, "the primary that is cut off replies {error}");
             return Ok(());

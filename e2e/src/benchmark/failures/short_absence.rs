@@ -24,7 +24,7 @@ pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
 };
 
 /// How long the worker is partitioned.
-const AWAY: Duration = Duration::from_secs(10);
+const PARTITION_DURATION: Duration = Duration::from_secs(10);
 /// Shard size in megabytes. It exceeds 256 MiB, because smaller shards get a missing copy replaced
 /// immediately.
 const MEGABYTES: usize = 300;
@@ -33,7 +33,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let spec = json!({ "shards": SHARDS, "replicas": 1, "resources": { "limits": { "memory": "1Gi" } } });
     let cluster = context.cluster(spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let (shard, worker) = replica_apart_from(&cluster, &worker_of_leader(context).await?).await?;
+    let (shard, worker) = replica_not_on(&cluster, &worker_of_leader(context).await?).await?;
     let data = BulkData::of(Values::Strings(20_000)).in_shard(&cluster, shard).await?;
     data.fill(&cluster, Level::Bytes(MEGABYTES * 1_000_000)).await?;
     let primary = cluster.primary_of(shard).await?;
@@ -41,22 +41,25 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let [before] = full_syncs().await?;
     let checker = start_writes(&cluster, 1).await?;
 
-    let cable = cut_worker(context.sandbox("takes cables from workers")?, &worker)?;
-    tokio::time::sleep(AWAY).await;
-    cable.repair()?;
+    let partition = cut_worker(context.sandbox("takes cables from workers")?, &worker)?;
+    tokio::time::sleep(PARTITION_DURATION).await;
+    partition.repair()?;
     wait_for_worker(context, &worker).await?;
     cluster.whole(SHARDS.into(), 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
 
     let [after] = full_syncs().await?;
     let syncs = Figure::new(u32::try_from(after - before)?.into(), "full syncs");
-    let work = format!("the worker of a replica with {MEGABYTES} MB is back after {} s", AWAY.as_secs());
+    let work = format!(
+        "the worker of a replica with {MEGABYTES} MB is back after {} s",
+        PARTITION_DURATION.as_secs()
+    );
     table.add(Row::new(work, syncs).with_goal(Goal::AtMost(0.0)));
     finish_writes(checker, 0).await.map(drop)
 }
 
 /// Returns a shard whose replica is not on the worker `spared`, along with the replica's worker.
-async fn replica_apart_from(cluster: &Cluster, spared: &str) -> Result<(u16, String)> {
+async fn replica_not_on(cluster: &Cluster, spared: &str) -> Result<(u16, String)> {
     let mut workers = cluster.workers().await?;
     let mut found = None;
     for shard in 0..SHARDS {

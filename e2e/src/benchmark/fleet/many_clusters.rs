@@ -43,7 +43,7 @@ const MEMBERS: usize = 2 * SHARDS;
 const VICTIM: &str = "victim";
 const NAME: &str = "c";
 /// Number of primary crashes per median.
-const DEATHS: usize = 7;
+const CRASHES: usize = 7;
 /// The time from startup to the first periodic passes. Measuring earlier would understate the idle CPU.
 const WARM_UP: Duration = Duration::from_secs(40);
 /// How long the CPU time is measured. It covers at least one periodic pass of every cluster.
@@ -171,9 +171,9 @@ async fn ready_pair(
 
 /// Grows the fleet to `total` clusters, starts an operator, and waits until it is idle.
 async fn start_with_more_clusters(program: &Path, api: &ApiServer, total: usize) -> Result<OperatorProcess> {
-    let present = api.names::<ValkeyCluster>().len();
-    let namespaces: Vec<String> = (present..total).map(|number| format!("copy-{number}")).collect();
-    block_in_place(|| copy_prototype(api, &namespaces, (present * MEMBERS..).map(worker_name)))?;
+    let existing = api.names::<ValkeyCluster>().len();
+    let namespaces: Vec<String> = (existing..total).map(|number| format!("copy-{number}")).collect();
+    block_in_place(|| copy_prototype(api, &namespaces, (existing * MEMBERS..).map(worker_name)))?;
     let operator = OperatorProcess::start(program, api).await?;
     eventually("the operator to observe every cluster", LIMIT, async || {
         let idle = operator.idle_namespaces().len();
@@ -189,7 +189,7 @@ async fn start_with_more_clusters(program: &Path, api: &ApiServer, total: usize)
 async fn median_failover(api: &ApiServer, kubelet: &mut Kubelet, relabelled: usize) -> Result<Figure> {
     let (mut times, mut dead) = (Vec::new(), None::<String>);
     // Rotate through the shards, because repeated crashes in one shard delay its replacement Pod.
-    for shard in (0..SHARDS).cycle().take(DEATHS) {
+    for shard in (0..SHARDS).cycle().take(CRASHES) {
         let (primary, replica) = ready_pair(api, VICTIM, kubelet, shard, dead.as_deref()).await?;
         relabel(api, 0..relabelled / 2).await?;
         let rest = relabel(api, relabelled / 2..relabelled);

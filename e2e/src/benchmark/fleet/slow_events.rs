@@ -21,7 +21,7 @@ pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
 };
 
 /// Latency injected into each event write.
-const SLOW: Duration = Duration::from_secs(10);
+const EVENT_LATENCY: Duration = Duration::from_secs(10);
 /// Number of samples per median.
 const CHANGES: usize = 9;
 /// Delay before each change, so that reconciliation of the previous change can finish.
@@ -31,7 +31,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 
 async fn run(program: &Path, table: &Table) -> Result<()> {
     let without = milliseconds_to_next_step(program, Duration::ZERO).await?;
-    let with = milliseconds_to_next_step(program, SLOW).await?;
+    let with = milliseconds_to_next_step(program, EVENT_LATENCY).await?;
     let row = Row::new("next step while events take 10 s to write", with);
     table.add(row.against("events without delay", without).with_goal(Goal::RatioAtMost(1.5)));
     Ok(())

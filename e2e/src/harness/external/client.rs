@@ -18,7 +18,7 @@ use crate::harness::external::zone::Zone;
 /// A placeholder IP that is never connected to. The write checker identifies nodes by socket address,
 /// but all nodes behind a gateway share the same address. Each endpoint is therefore represented by
 /// this IP, with the endpoint's index as the port.
-const NUMBERED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 200, 0, 1));
+const PLACEHOLDER_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 200, 0, 1));
 /// Connection and reply timeout for operations that are retried. It allows for a handshake and the
 /// gateway's lookup.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
@@ -65,19 +65,19 @@ impl ExternalClient {
         login: Credentials,
         limit: Duration,
     ) -> Result<Connection> {
-        let number = self.number_of(endpoint).context("there are too many endpoints")?;
+        let placeholder = self.placeholder_for(endpoint).context("there are too many endpoints")?;
         let access = Access::through(self.connector()).with_login(login);
-        Connection::open(&access, number, limit).await.with_context(|| format!("connect to {endpoint}"))
+        Connection::open(&access, placeholder, limit).await.with_context(|| format!("connect to {endpoint}"))
     }
 
     /// Starts a write checker with `first` as its only seed, at `rate` writes per second per
     /// connection.
     pub(crate) async fn start_writing(&self, first: &Endpoint, rate: f64) -> Result<WriteCheckerHandle> {
-        let seed = self.number_of(first).context("there are too many endpoints")?;
+        let seed = self.placeholder_for(first).context("there are too many endpoints")?;
         let client = self.clone();
         let options = Options {
             access: Access::through(self.connector()).with_login(self.login.clone()),
-            address_map: Some(Arc::new(move |endpoint| client.number_of(endpoint))),
+            address_map: Some(Arc::new(move |endpoint| client.placeholder_for(endpoint))),
             client_lanes: client_lanes(0),
             rate,
             timeout: PATIENCE,
@@ -89,25 +89,25 @@ impl ExternalClient {
         Ok(checker)
     }
 
-    fn number_of(&self, endpoint: &Endpoint) -> Option<SocketAddr> {
-        if endpoint.host.parse() == Ok(NUMBERED) {
-            return Some(SocketAddr::new(NUMBERED, endpoint.port));
+    fn placeholder_for(&self, endpoint: &Endpoint) -> Option<SocketAddr> {
+        if endpoint.host.parse() == Ok(PLACEHOLDER_IP) {
+            return Some(SocketAddr::new(PLACEHOLDER_IP, endpoint.port));
         }
         let mut endpoints = lock(&self.endpoints);
         if !endpoints.contains(endpoint) {
             endpoints.push(endpoint.clone());
         }
         let index = endpoints.iter().position(|known| known == endpoint)?;
-        Some(SocketAddr::new(NUMBERED, u16::try_from(index + 1).ok()?))
+        Some(SocketAddr::new(PLACEHOLDER_IP, u16::try_from(index + 1).ok()?))
     }
 
     fn connector(&self) -> Connector {
         let client = self.clone();
-        Arc::new(move |number| Box::pin(client.clone().connect(number)))
+        Arc::new(move |placeholder| Box::pin(client.clone().connect(placeholder)))
     }
 
-    async fn connect(self, number: SocketAddr) -> io::Result<Socket> {
-        let index = usize::from(number.port()).wrapping_sub(1);
+    async fn connect(self, placeholder: SocketAddr) -> io::Result<Socket> {
+        let index = usize::from(placeholder.port()).wrapping_sub(1);
         let endpoint = lock(&self.endpoints).get(index).cloned();
         let Endpoint { host, port } =
             endpoint.ok_or_else(|| io::Error::other("no endpoint has this number"))?;

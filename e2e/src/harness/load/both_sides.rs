@@ -25,7 +25,7 @@ use crate::harness::valkey_cluster::Cluster;
 /// Delay between a client's writes.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Connection and reply timeout.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The `WAIT` timeout, in milliseconds.
 const CONFIRMATION_MS: &str = "200";
 
@@ -123,7 +123,7 @@ impl BothSides {
             found.fenced += clients.iter().map(|client| client.fenced).sum::<usize>();
             for first in &clients {
                 for second in clients.iter().filter(|second| second.pod != first.pod) {
-                    found.overlap = found.overlap.max(common_time(&first.periods, &second.periods));
+                    found.overlap = found.overlap.max(total_overlap(&first.periods, &second.periods));
                 }
             }
         }
@@ -137,7 +137,7 @@ impl Client {
             let mut attempts = 0..;
             loop {
                 // Keep retrying an unresponsive node, since its worker may come back.
-                if let Ok(mut node) = Connection::open(&access, address, PATIENCE).await {
+                if let Ok(mut node) = Connection::open(&access, address, REPLY_TIMEOUT).await {
                     let _ = self.write_until_lost(&mut node, &mut attempts).await;
                 }
                 tokio::time::sleep(10 * PAUSE).await;
@@ -155,7 +155,7 @@ impl Client {
         let mut is_accepting = false;
         for attempt in attempts {
             let (value, sent) = (format!("{}/{}/{attempt}", self.pod, self.replicas), Instant::now());
-            let reply = node.call(&["SADD", &self.key, &value], PATIENCE).await?;
+            let reply = node.call(&["SADD", &self.key, &value], REPLY_TIMEOUT).await?;
             if let Some(error) = reply.error() {
                 self.fenced += usize::from(error.starts_with("NOREPLICAS"));
                 is_accepting = false;
@@ -180,13 +180,13 @@ impl Client {
         if self.replicas == 0 {
             return Ok(false);
         }
-        let reply = node.call(&["WAIT", &self.replicas.to_string(), CONFIRMATION_MS], PATIENCE).await?;
+        let reply = node.call(&["WAIT", &self.replicas.to_string(), CONFIRMATION_MS], REPLY_TIMEOUT).await?;
         Ok(reply.number().is_some_and(|count| count >= i64::from(self.replicas)))
     }
 }
 
 /// Returns the total overlap between two lists of periods.
-fn common_time(first: &[(Instant, Instant)], second: &[(Instant, Instant)]) -> Duration {
+fn total_overlap(first: &[(Instant, Instant)], second: &[(Instant, Instant)]) -> Duration {
     let mut common = Duration::ZERO;
     for (start, end) in first {
         for (other_start, other_end) in second {
@@ -201,10 +201,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_time_in_which_both_accept_writes_counts() {
+    fn sums_overlapping_periods() {
         let zero = Instant::now();
         let period = |from, to| (zero + Duration::from_secs(from), zero + Duration::from_secs(to));
-        assert_eq!(common_time(&[period(0, 4)], &[period(5, 9)]), Duration::ZERO);
-        assert_eq!(common_time(&[period(0, 4), period(8, 20)], &[period(1, 9)]), Duration::from_secs(4));
+        assert_eq!(total_overlap(&[period(0, 4)], &[period(5, 9)]), Duration::ZERO);
+        assert_eq!(total_overlap(&[period(0, 4), period(8, 20)], &[period(1, 9)]), Duration::from_secs(4));
     }
 }

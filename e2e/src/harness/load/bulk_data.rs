@@ -18,7 +18,7 @@ const PIPELINE_BYTES: usize = 512 << 10;
 /// Maximum number of keys per pipeline.
 const PIPELINE_KEYS: usize = 2000;
 /// Pipeline timeout, allowing for a busy machine.
-const ANSWER: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Size of each hash field, in bytes. Above 64 bytes, Valkey allocates each field separately.
 const FIELD_BYTES: usize = 100;
 /// A TTL, in seconds, that outlasts every scenario.
@@ -95,7 +95,7 @@ impl BulkData {
     /// Restricts the keys to the slots that `shard` currently owns.
     pub(crate) async fn in_shard(mut self, cluster: &Cluster, shard: u16) -> Result<Self> {
         let primary = cluster.address(&cluster.primary_of(shard).await?).await?;
-        let pipelines = Pipelines::new(cluster, ANSWER).await?;
+        let pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
         let routes = cluster.routes().await?;
         let is_primary = |owner: SocketAddr| routes.pod_behind(&owner.ip().to_string()) == Some(primary.ip());
         self.tags.retain(|tag| pipelines.owner(tag.slot).is_some_and(is_primary));
@@ -111,7 +111,7 @@ impl BulkData {
 
     /// Adds keys until `level` is reached, waiting for the replicas after each pipeline.
     pub(crate) async fn fill(mut self, cluster: &Cluster, level: Level) -> Result<Self> {
-        let mut pipelines = Pipelines::new(cluster, ANSWER).await?;
+        let mut pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
         let owners: BTreeSet<SocketAddr> = self.tags.iter().filter_map(|t| pipelines.owner(t.slot)).collect();
         let mut primaries = try_join_all(owners.into_iter().map(|at| Server::at(cluster, at))).await?;
         let replicas = u64::try_from(cluster.get().await?.spec.replicas)?;
@@ -132,9 +132,9 @@ impl BulkData {
     async fn has_reached(&self, level: Level, primaries: &mut [Server]) -> Result<bool> {
         match level {
             Level::Bytes(bytes) => Ok(self.count * self.bytes_per_key() >= bytes),
-            Level::Percent(wanted) => {
+            Level::Percent(target) => {
                 let shares = try_join_all(primaries.iter_mut().map(percent_used)).await?;
-                Ok(shares.into_iter().any(|share| share >= wanted))
+                Ok(shares.into_iter().any(|share| share >= target))
             }
             Level::Full => {
                 let evicted = try_join_all(primaries.iter_mut().map(|p| p.info(["evicted_keys"]))).await?;
@@ -145,7 +145,7 @@ impl BulkData {
 
     /// Deletes all keys but the first `count`.
     pub(crate) async fn shrink_to(&mut self, cluster: &Cluster, count: usize) -> Result<()> {
-        let mut pipelines = Pipelines::new(cluster, ANSWER).await?;
+        let mut pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
         for keys in self.keys(count..self.count).chunks(PIPELINE_KEYS) {
             let deletions = keys.iter().map(|(slot, name)| Command { slot: *slot, words: vec!["DEL", name] });
             let replies = pipelines.send(&deletions.collect::<Vec<_>>()).await?;
@@ -208,9 +208,10 @@ impl BulkData {
 
 /// Returns the percentage of `maxmemory` in use, calculated as Valkey does for eviction.
 async fn percent_used(server: &mut Server) -> Result<u64> {
-    let [used, apart, most] = server.info(["used_memory", "mem_not_counted_for_evict", "maxmemory"]).await?;
-    ensure!(most > 0, "a server without maxmemory is never full");
-    Ok(used.saturating_sub(apart) * 100 / most)
+    let [used, not_counted, maxmemory] =
+        server.info(["used_memory", "mem_not_counted_for_evict", "maxmemory"]).await?;
+    ensure!(maxmemory > 0, "a server without maxmemory is never full");
+    Ok(used.saturating_sub(not_counted) * 100 / maxmemory)
 }
 
 /// Fills one shard with more data than its servers can write to a file.
@@ -224,14 +225,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_differ_and_know_their_slots() {
+    fn keys_are_unique_with_correct_slots() {
         let keys = BulkData::of(Values::Hashes).keys([0, 1, 16_384, 5_000_000].into_iter());
         assert_eq!(keys.iter().collect::<BTreeSet<_>>().len(), 4);
         assert!(keys.iter().all(|(slot, name)| key_slot(name) == *slot), "{keys:?}");
     }
 
     #[test]
-    fn a_value_repeats_nothing_that_a_compressor_could_use() {
+    fn values_are_incompressible() {
         let value = random_text(12_000).as_bytes();
         assert_eq!(value.windows(10).collect::<BTreeSet<_>>().len(), 12_000 - 9);
     }

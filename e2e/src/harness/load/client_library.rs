@@ -16,9 +16,9 @@ use tokio::process::{Child, ChildStdin, ChildStdout};
 use crate::harness::results::Skipped;
 
 /// Timeout for checking that a toolchain is installed.
-const CHECK: Duration = Duration::from_secs(20);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for downloading dependencies and compiling a program.
-const BUILD: Duration = Duration::from_mins(10);
+const BUILD_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The toolchain that a program requires.
 pub(crate) struct Language {
@@ -100,7 +100,7 @@ impl Library {
     /// # Errors
     /// If the build fails, or [`Skipped`] if the toolchain is not installed.
     pub(crate) fn program(&self, cache: &Cache, progress: &Progress) -> Result<PathBuf> {
-        if !succeeds_within(&mut shell(self.language.check), CHECK) {
+        if !succeeds_within(&mut shell(self.language.check), CHECK_TIMEOUT) {
             bail!(Skipped(format!("needs {} for {}", self.language.needs, self.name)));
         }
         let texts = self.files.iter().flat_map(|(name, text)| [*name, *text]);
@@ -110,7 +110,7 @@ impl Library {
             for (name, text) in self.files {
                 fs::write(dir.join(name), text)?;
             }
-            run_shown(shell(self.build).current_dir(dir), BUILD, &step)?;
+            run_shown(shell(self.build).current_dir(dir), BUILD_TIMEOUT, &step)?;
             step.done("");
             Ok(())
         });

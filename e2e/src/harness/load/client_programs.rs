@@ -20,9 +20,9 @@ use crate::harness::wait::eventually;
 
 /// Timeout for a program's report. The final report requires reading back every key, and each read may
 /// be retried for a few seconds.
-const ANSWER: Duration = Duration::from_mins(1);
+const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 /// Number of log lines to show if a program exits unexpectedly.
-const SHOWN: usize = 10;
+const LOG_TAIL_LINES: usize = 10;
 
 pub(crate) const LIBRARIES: [Library; 3] = [
     Library {
@@ -122,11 +122,11 @@ impl Application {
     /// # Errors
     /// If the program has exited, or does not complete the writes within `limit`.
     pub(crate) async fn noticed(&mut self, writes: u64, limit: Duration) -> Result<ClientFigures> {
-        let mut sum = self.ask().await?;
-        let (name, wanted) = (self.name, sum.writes + writes);
+        let mut sum = self.request_report().await?;
+        let (name, target) = (self.name, sum.writes + writes);
         eventually(&format!("{name} to write {writes} times"), limit, async || {
-            sum.add(self.ask().await?);
-            ensure!(sum.writes >= wanted, "{name}: {sum:?}");
+            sum.add(self.request_report().await?);
+            ensure!(sum.writes >= target, "{name}: {sum:?}");
             Ok(())
         })
         .await?;
@@ -139,24 +139,28 @@ impl Application {
     /// If the program has already exited, or cannot read all keys within a minute.
     pub(crate) async fn end(mut self) -> Result<ClientFigures> {
         drop(self.input.take());
-        let last = self.answer().await?;
-        tokio::time::timeout(ANSWER, self.process.wait()).await??;
+        let last = self.read_report().await?;
+        tokio::time::timeout(REPLY_TIMEOUT, self.process.wait()).await??;
         Ok(last)
     }
 
-    async fn ask(&mut self) -> Result<ClientFigures> {
+    async fn request_report(&mut self) -> Result<ClientFigures> {
         if let Some(input) = &mut self.input {
             // If the program has exited, the read below reports the error.
             let _ = input.write_all(b"\n").await;
         }
-        self.answer().await
+        self.read_report().await
     }
 
-    async fn answer(&mut self) -> Result<ClientFigures> {
-        let line = tokio::time::timeout(ANSWER, self.output.next_line()).await;
+    async fn read_report(&mut self) -> Result<ClientFigures> {
+        let line = tokio::time::timeout(REPLY_TIMEOUT, self.output.next_line()).await;
         let Ok(Ok(Some(line))) = line else {
             let log = fs::read_to_string(&self.log)?;
-            bail!("the client with {} does not answer:\n{}", self.name, last_lines(&log, SHOWN).join("\n"));
+            bail!(
+                "the client with {} does not answer:\n{}",
+                self.name,
+                last_lines(&log, LOG_TAIL_LINES).join("\n")
+            );
         };
         Ok(serde_json::from_str(&line)?)
     }

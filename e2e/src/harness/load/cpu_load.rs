@@ -21,9 +21,9 @@ const SCRIPT: &str = "local x = 0; for i = 1, tonumber(ARGV[1]) do x = x + i end
 /// Interval between script runs on each primary.
 const PERIOD: Duration = Duration::from_millis(100);
 /// Timeout for one script run, allowing for a busy machine.
-const ANSWER: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of iterations used for calibration, which takes a few tenths of a second.
-const MEASURED: u64 = 20_000_000;
+const CALIBRATION_STEPS: u64 = 20_000_000;
 
 /// The fraction of the error that each adjustment corrects.
 const GAIN: f64 = 0.7;
@@ -31,7 +31,7 @@ const GAIN: f64 = 0.7;
 /// CPU load that continues until this is dropped.
 pub(crate) struct CpuLoad {
     /// The total load, in millicores.
-    milli: Arc<AtomicU32>,
+    millicores: Arc<AtomicU32>,
     task: JoinHandle<()>,
 }
 
@@ -52,30 +52,30 @@ impl CpuLoad {
         let access = access.with_login(ledger::resp::Credentials::default());
         let first = *primaries(cluster).await?.first().context("there is no primary")?;
         let per_second = steps_per_second(&access, first).await?;
-        let milli = Arc::new(AtomicU32::new(0));
-        let task = tokio::spawn(work(cluster.clone(), access, per_second, Arc::clone(&milli)));
-        Ok(Self { milli, task })
+        let millicores = Arc::new(AtomicU32::new(0));
+        let task = tokio::spawn(work(cluster.clone(), access, per_second, Arc::clone(&millicores)));
+        Ok(Self { millicores, task })
     }
 
     /// Sets the total CPU usage of all primaries, including their other work, in millicores.
-    pub(crate) fn set(&self, milli: u32) {
-        self.milli.store(milli, Ordering::Relaxed);
+    pub(crate) fn set(&self, millicores: u32) {
+        self.millicores.store(millicores, Ordering::Relaxed);
     }
 }
 
 /// Returns the number of script iterations per CPU second.
 async fn steps_per_second(access: &Access, addr: SocketAddr) -> Result<f64> {
-    let mut connection = Connection::open(access, addr, ANSWER).await.map_err(anyhow::Error::msg)?;
+    let mut connection = Connection::open(access, addr, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     let before = cpu_seconds(&mut connection).await?;
-    run(&mut connection, MEASURED).await?;
+    run(&mut connection, CALIBRATION_STEPS).await?;
     let seconds = cpu_seconds(&mut connection).await? - before;
     #[expect(clippy::cast_precision_loss, reason = "a measurement")]
-    Ok(MEASURED as f64 / seconds.max(0.001))
+    Ok(CALIBRATION_STEPS as f64 / seconds.max(0.001))
 }
 
 /// Returns the CPU time that the server has used, in seconds.
 async fn cpu_seconds(connection: &mut Connection) -> Result<f64> {
-    let reply = connection.call(&["INFO", "cpu"], ANSWER).await.map_err(anyhow::Error::msg)?;
+    let reply = connection.call(&["INFO", "cpu"], REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     let text = reply.text().context("INFO is text")?.to_owned();
     let value = |name: &str| text.lines().find_map(|l| l.strip_prefix(name)?.trim().parse::<f64>().ok());
     let (user, system) =
@@ -84,21 +84,24 @@ async fn cpu_seconds(connection: &mut Connection) -> Result<f64> {
 }
 
 async fn run(connection: &mut Connection, steps: u64) -> Result<()> {
-    connection.call(&["EVAL", SCRIPT, "0", &steps.to_string()], ANSWER).await.map_err(anyhow::Error::msg)?;
+    connection
+        .call(&["EVAL", SCRIPT, "0", &steps.to_string()], REPLY_TIMEOUT)
+        .await
+        .map_err(anyhow::Error::msg)?;
     Ok(())
 }
 
-async fn work(cluster: Cluster, access: Access, per_second: f64, milli: Arc<AtomicU32>) {
+async fn work(cluster: Cluster, access: Access, per_second: f64, millicores: Arc<AtomicU32>) {
     let mut every = interval(PERIOD);
     every.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut open: Vec<(SocketAddr, Connection)> = Vec::new();
     let mut script_cores = 0.0;
     loop {
-        let target_cores = f64::from(milli.load(Ordering::Relaxed)) / 1000.0;
+        let target_cores = f64::from(millicores.load(Ordering::Relaxed)) / 1000.0;
         let (began, count, before) = (Instant::now(), open.len(), total_cpu_seconds(&mut open).await);
         for _ in 0..10 {
             every.tick().await;
-            run_portion(&mut open, script_cores * per_second).await;
+            run_on_primaries(&mut open, script_cores * per_second).await;
         }
         if let (Ok(before), Ok(after)) = (before, total_cpu_seconds(&mut open).await)
             && open.len() == count
@@ -111,7 +114,7 @@ async fn work(cluster: Cluster, access: Access, per_second: f64, milli: Arc<Atom
         open.retain(|(addr, _)| leaders.contains(addr));
         for addr in leaders {
             if !open.iter().any(|(known, _)| *known == addr)
-                && let Ok(connection) = Connection::open(&access, addr, ANSWER).await
+                && let Ok(connection) = Connection::open(&access, addr, REPLY_TIMEOUT).await
             {
                 open.push((addr, connection));
             }
@@ -129,7 +132,7 @@ async fn total_cpu_seconds(open: &mut [(SocketAddr, Connection)]) -> Result<f64>
 
 /// Runs the script once on each connection. A failed connection is dropped, and reopened later if its
 /// node is still a primary.
-async fn run_portion(open: &mut Vec<(SocketAddr, Connection)>, steps_per_second: f64) {
+async fn run_on_primaries(open: &mut Vec<(SocketAddr, Connection)>, steps_per_second: f64) {
     if open.is_empty() {
         return;
     }

@@ -13,9 +13,9 @@ use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::valkey_cluster::Cluster;
 
 /// Pipeline timeout, allowing for a busy machine.
-const ANSWER: Duration = Duration::from_mins(1);
+const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 /// The number of keys of each type.
-const SETS: usize = 200;
+const KEYS_PER_TYPE: usize = 200;
 /// Writes one key of each type. The size argument selects compact or large encodings.
 const WRITE: &str = include_str!("every_type/write.lua");
 /// Returns a digest of everything that a client can read from a key.
@@ -26,10 +26,10 @@ pub(crate) struct Contents(BTreeMap<String, String>);
 
 /// Writes keys of every type to a standalone server or a cluster.
 pub(crate) async fn write_every_type(pipelines: &mut Pipelines) -> Result<()> {
-    for number in 0..SETS {
+    for number in 0..KEYS_PER_TYPE {
         let (prefix, size) = (format!("typed:{{{number}}}"), if number % 20 == 0 { "700" } else { "5" });
         let write = Command { slot: key_slot(&prefix), words: vec!["EVAL", WRITE, "1", &prefix, size] };
-        succeed(&pipelines.send(&[write]).await?)?;
+        ensure_no_errors(&pipelines.send(&[write]).await?)?;
     }
     Ok(())
 }
@@ -38,12 +38,12 @@ pub(crate) async fn write_every_type(pipelines: &mut Pipelines) -> Result<()> {
 pub(crate) async fn write_large_key(pipelines: &mut Pipelines, megabytes: usize) -> Result<()> {
     for _ in 0..megabytes {
         let push = Command { slot: key_slot("large"), words: vec!["RPUSH", "large", random_text(1_000_000)] };
-        succeed(&pipelines.send(&[push]).await?)?;
+        ensure_no_errors(&pipelines.send(&[push]).await?)?;
     }
     Ok(())
 }
 
-fn succeed(replies: &[Reply]) -> Result<()> {
+fn ensure_no_errors(replies: &[Reply]) -> Result<()> {
     replies.iter().find_map(Reply::error).map_or(Ok(()), |error| bail!("{error}"))
 }
 
@@ -64,20 +64,20 @@ impl Contents {
     pub(crate) async fn at(access: &Access, servers: impl IntoIterator<Item = SocketAddr>) -> Result<Self> {
         let mut all = BTreeMap::new();
         for address in servers {
-            let mut server = Connection::open(access, address, ANSWER).await?;
+            let mut server = Connection::open(access, address, REPLY_TIMEOUT).await?;
             // A standalone server rejects this, and does not need it.
-            server.call(&["READONLY"], ANSWER).await?;
-            let script = server.call(&["SCRIPT", "LOAD", DIGEST], ANSWER).await?;
+            server.call(&["READONLY"], REPLY_TIMEOUT).await?;
+            let script = server.call(&["SCRIPT", "LOAD", DIGEST], REPLY_TIMEOUT).await?;
             let script = script.text().with_context(|| format!("SCRIPT LOAD: {script:?}"))?;
             let mut cursor = "0".to_owned();
             loop {
-                let page = server.call(&["SCAN", &cursor, "COUNT", "200"], ANSWER).await?;
+                let page = server.call(&["SCAN", &cursor, "COUNT", "200"], REPLY_TIMEOUT).await?;
                 let Some([next, Reply::Array(keys)]) = page.items() else { bail!("SCAN: {page:?}") };
                 let keys: Vec<&str> = keys.iter().filter_map(Reply::text).collect();
                 let calls: Vec<[&str; 4]> = keys.iter().map(|key| ["EVALSHA_RO", script, "1", key]).collect();
                 let calls: Vec<&[&str]> = calls.iter().map(<[_; 4]>::as_slice).collect();
-                let digests = server.pipeline(&calls, ANSWER).await?;
-                succeed(&digests)?;
+                let digests = server.pipeline(&calls, REPLY_TIMEOUT).await?;
+                ensure_no_errors(&digests)?;
                 all.extend(
                     keys.iter()
                         .zip(&digests)

@@ -10,9 +10,9 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{REPLY, TICK};
 
 /// How long the `PFCOUNT` client waits for a primary before moving on to the next.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Distance between the slots that get a key.
-const EVERY: usize = 512;
+const SLOT_STRIDE: usize = 512;
 /// The non-default database.
 const DATABASE: &str = "5";
 /// A function library that must be available on every primary.
@@ -56,7 +56,7 @@ pub(crate) async fn function_is_everywhere(cluster: &Cluster) -> Result<()> {
 pub(crate) async fn write_aside(cluster: &Cluster) -> Result<i64> {
     for mut primary in connections(cluster).await? {
         primary.call(&["SELECT", DATABASE], REPLY).await?;
-        for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(EVERY) {
+        for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(SLOT_STRIDE) {
             // Ignore the redirects for slots owned by other primaries.
             primary.call(&["SET", &format!("{{{}}}aside", tag_for(slot)), "x"], REPLY).await?;
         }
@@ -77,14 +77,14 @@ pub(crate) async fn keys_in_other_database(cluster: &Cluster) -> Result<i64> {
 /// Runs `PFADD` and `PFCOUNT` on many slots forever. `PFCOUNT` also writes, because it caches its
 /// result in the key.
 pub(crate) async fn keep_counting(cluster: &Cluster) -> Result<()> {
-    let patience = PATIENCE + cluster.open_access().slack;
+    let reply_timeout = REPLY_TIMEOUT + cluster.open_access().slack;
     for number in 0_u64.. {
         for mut primary in connections(cluster).await? {
-            for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(EVERY) {
+            for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(SLOT_STRIDE) {
                 let (set, element) = (format!("{{{}}}set", tag_for(slot)), number.to_string());
                 let commands: [&[&str]; 2] = [&["PFADD", &set, &element], &["PFCOUNT", &set]];
                 // A primary that is being removed may not reply.
-                if primary.pipeline(&commands, patience).await.is_err() {
+                if primary.pipeline(&commands, reply_timeout).await.is_err() {
                     break;
                 }
             }

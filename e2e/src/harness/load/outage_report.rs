@@ -71,7 +71,7 @@ pub(crate) async fn measure_fault(
     cluster: &Cluster,
     (shards, replicas): (usize, usize),
     what: &str,
-    strike: impl AsyncFnOnce(&Load) -> Result<()>,
+    inject_fault: impl AsyncFnOnce(&Load) -> Result<()>,
 ) -> Result<OutageReport> {
     measure_fault_under(
         context,
@@ -79,7 +79,7 @@ pub(crate) async fn measure_fault(
         Load::start(context, cluster).await?,
         (shards, replicas),
         what,
-        strike,
+        inject_fault,
     )
     .await
 }
@@ -94,11 +94,11 @@ pub(crate) async fn measure_fault_under(
     load: Load,
     (shards, replicas): (usize, usize),
     what: &str,
-    strike: impl AsyncFnOnce(&Load) -> Result<()>,
+    inject_fault: impl AsyncFnOnce(&Load) -> Result<()>,
 ) -> Result<OutageReport> {
     load.mark(what);
     let began = Instant::now();
-    strike(&load).await?;
+    inject_fault(&load).await?;
     load.follow(cluster).await?;
     cluster.whole(shards, replicas, LIMIT).await.with_context(|| what.to_owned())?;
     let whole = began.elapsed();

@@ -14,9 +14,9 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{TICK, eventually};
 
 /// Reply timeout, after which the client refreshes its slot map.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the first acknowledged write.
-const START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The running client, which stops on drop.
 pub(crate) struct Overwrites {
@@ -32,7 +32,7 @@ impl Overwrites {
         let (counter, acknowledged) = watch::channel(0);
         let task = tokio::spawn(overwrite(cluster.clone(), data.clone(), counter));
         let this = Self { acknowledged, task, began: Instant::now() };
-        eventually("the first overwrite", START, async || {
+        eventually("the first overwrite", START_TIMEOUT, async || {
             ensure!(*this.acknowledged.borrow() > 0, "none is acknowledged");
             Ok(())
         })
@@ -66,7 +66,7 @@ async fn until_owners_change(
     data: &BulkData,
     counter: &watch::Sender<usize>,
 ) -> Result<()> {
-    let mut pipelines = Pipelines::new(cluster, PATIENCE).await?;
+    let mut pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
     while !counter.is_closed() {
         let numbers = (0..data.keys_per_pipeline()).map(|_| rand::random_range(0..data.count));
         let replies = data.write(&mut pipelines, numbers).await?;

@@ -23,7 +23,7 @@ pub(crate) struct Command<'a> {
 pub(crate) struct Pipelines {
     access: Access,
     /// Timeout for one node's replies.
-    patience: Duration,
+    reply_timeout: Duration,
     /// The owner of each slot.
     owners: Vec<Option<SocketAddr>>,
     connections: BTreeMap<SocketAddr, Connection>,
@@ -32,26 +32,27 @@ pub(crate) struct Pipelines {
 impl Pipelines {
     /// Fetches the slot map from the first Pod to reply. Terminating Pods are included, since they are
     /// still serving.
-    pub(crate) async fn new(cluster: &Cluster, patience: Duration) -> Result<Self> {
+    pub(crate) async fn new(cluster: &Cluster, reply_timeout: Duration) -> Result<Self> {
         let access = cluster.open_access();
         let pods = cluster.pods().await?.into_values();
         let hosts: Vec<String> = pods.filter_map(|pod| pod.status?.pod_ip).collect();
         ensure!(!hosts.is_empty(), "no Pod has an address");
-        let (map, _) = select_ok(hosts.iter().map(|host| slot_map(&access, host, patience).boxed())).await?;
+        let (map, _) =
+            select_ok(hosts.iter().map(|host| slot_map(&access, host, reply_timeout).boxed())).await?;
         let mut owners = vec![None; usize::from(SLOTS)];
         for range in map.ranges() {
             let owner = SocketAddr::new(range.primary.host.parse()?, range.primary.port);
             let slots = owners.get_mut(usize::from(range.first)..=usize::from(range.last));
             slots.context("a slot out of range")?.fill(Some(owner));
         }
-        Ok(Self { access, patience, owners, connections: BTreeMap::new() })
+        Ok(Self { access, reply_timeout, owners, connections: BTreeMap::new() })
     }
 
     /// Creates a client for primaries that own equal slot ranges, in the given order.
-    pub(crate) fn to_servers(access: Access, primaries: &[SocketAddr], patience: Duration) -> Self {
+    pub(crate) fn to_servers(access: Access, primaries: &[SocketAddr], reply_timeout: Duration) -> Self {
         let slots = usize::from(SLOTS);
         let owners = (0..slots).map(|slot| primaries.get(slot * primaries.len() / slots).copied()).collect();
-        Self { access, patience, owners, connections: BTreeMap::new() }
+        Self { access, reply_timeout, owners, connections: BTreeMap::new() }
     }
 
     /// Returns the owner of a slot.
@@ -70,9 +71,11 @@ impl Pipelines {
         for (owner, commands) in by_owner {
             let connection = match self.connections.entry(owner) {
                 Entry::Occupied(open) => open.into_mut(),
-                Entry::Vacant(new) => new.insert(Connection::open(&self.access, owner, self.patience).await?),
+                Entry::Vacant(new) => {
+                    new.insert(Connection::open(&self.access, owner, self.reply_timeout).await?)
+                }
             };
-            replies.extend(connection.pipeline(&commands, self.patience).await.context(owner)?);
+            replies.extend(connection.pipeline(&commands, self.reply_timeout).await.context(owner)?);
         }
         Ok(replies)
     }
@@ -81,16 +84,17 @@ impl Pipelines {
     pub(crate) async fn wait_for_replicas(&mut self, replicas: u64) -> Result<()> {
         let wait = ["WAIT", &replicas.to_string(), "0"];
         for (owner, connection) in &mut self.connections {
-            let reply = connection.call(&wait, self.patience).await;
+            let reply = connection.call(&wait, self.reply_timeout).await;
             reply.with_context(|| format!("wait for the replicas of {owner}"))?;
         }
         Ok(())
     }
 }
 
-async fn slot_map(access: &Access, host: &str, patience: Duration) -> Result<SlotMap> {
-    let mut node = Connection::open(access, SocketAddr::new(host.parse()?, CLIENT_PORT), patience).await?;
-    let map = SlotMap::read(&node.call(&["CLUSTER", "SLOTS"], patience).await?, host);
+async fn slot_map(access: &Access, host: &str, reply_timeout: Duration) -> Result<SlotMap> {
+    let mut node =
+        Connection::open(access, SocketAddr::new(host.parse()?, CLIENT_PORT), reply_timeout).await?;
+    let map = SlotMap::read(&node.call(&["CLUSTER", "SLOTS"], reply_timeout).await?, host);
     let map = map.map_err(anyhow::Error::msg)?;
     ensure!(map.ranges().next().is_some(), "{host} knows no owner of a slot");
     Ok(map)

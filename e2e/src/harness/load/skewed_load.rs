@@ -21,7 +21,7 @@ const PIPELINE: usize = 60;
 /// Distance between the slots that receive the remaining, cold requests.
 const STRIDE: u16 = 32;
 /// Reply timeout, after which the client refreshes its slot map.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size of each value, in bytes.
 const VALUE_BYTES: usize = 30_000;
 /// A script that takes about 0.2 ms. The shebang makes Valkey attribute its CPU time to the key's slot.
@@ -91,7 +91,7 @@ async fn until_owners_change(
     skews: &watch::Receiver<Skew>,
     counter: &watch::Sender<usize>,
 ) -> Result<()> {
-    let mut pipelines = Pipelines::new(cluster, PATIENCE).await?;
+    let mut pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
     let mut pace = interval(Duration::from_millis(if requests == Requests::Values { 40 } else { 1 }));
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

@@ -12,9 +12,9 @@ use crate::harness::valkey_cluster::Cluster;
 use ledger::resp::{Access, Connection, Credentials, Reply, key_slot};
 
 /// Commands in one pipeline.
-const BURST: usize = 200;
+const PIPELINE_SIZE: usize = 200;
 /// Timeout for a pipeline of large values, allowing for a busy machine.
-const ANSWER: Duration = Duration::from_secs(20);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Writes `count` keys of `size` bytes each, and reports how long that took.
 ///
@@ -58,13 +58,13 @@ async fn slot_owners(cluster: &Cluster) -> Result<Vec<(SocketAddr, Vec<u16>)>> {
 }
 
 async fn write(access: &Access, addr: SocketAddr, slots: &[u16], count: usize, value: &str) -> Result<()> {
-    let mut connection = Connection::open(access, addr, ANSWER).await.map_err(anyhow::Error::msg)?;
+    let mut connection = Connection::open(access, addr, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     let slots: BTreeSet<u16> = slots.iter().copied().collect();
     let mine: Vec<String> = (0..count).map(key).filter(|k| slots.contains(&key_slot(k))).collect();
-    for keys in mine.chunks(BURST) {
+    for keys in mine.chunks(PIPELINE_SIZE) {
         let commands: Vec<[&str; 3]> = keys.iter().map(|k| ["SET", k.as_str(), value]).collect();
         let commands: Vec<&[&str]> = commands.iter().map(<[&str; 3]>::as_slice).collect();
-        let answers = connection.pipeline(&commands, ANSWER).await.map_err(anyhow::Error::msg)?;
+        let answers = connection.pipeline(&commands, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
         if let Some(error) = answers.iter().find_map(Reply::error) {
             bail!("{addr} refuses a key: {error}");
         }
@@ -87,8 +87,9 @@ pub(crate) async fn count_keys(cluster: &Cluster) -> Result<i64> {
     ensure!(!primaries.is_empty(), "there is no primary");
     let mut sum = 0;
     for addr in primaries {
-        let mut connection = Connection::open(&access, addr, ANSWER).await.map_err(anyhow::Error::msg)?;
-        let answer = connection.call(&["DBSIZE"], ANSWER).await.map_err(anyhow::Error::msg)?;
+        let mut connection =
+            Connection::open(&access, addr, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
+        let answer = connection.call(&["DBSIZE"], REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
         sum += answer.number().with_context(|| format!("{addr} answers DBSIZE with {answer:?}"))?;
     }
     Ok(sum)

@@ -23,16 +23,16 @@ pub(crate) const GAP: Duration = Duration::from_millis(250);
 /// How long a shard may appear to be missing a copy. After a planned failover, the old primary
 /// reconnects with a partial sync (15 to 103 ms, measured on 8.0.1, 8.1.1 and 9.1.2). It has all the
 /// data, but a sample taken meanwhile shows it as out of sync.
-const BLINK: Duration = Duration::from_millis(250);
-/// Like `BLINK`, for a machine that may be busy (1.6 s measured while two cores started nine Pods).
+const RESYNC_GRACE: Duration = Duration::from_millis(250);
+/// Like `RESYNC_GRACE`, for a machine that may be busy (1.6 s measured while two cores started nine Pods).
 /// Replacing a copy that is really missing takes longer on such a machine, since it needs a Pod start,
 /// a sync and a round of gossip.
-const BUSY_BLINK: Duration = Duration::from_secs(2);
+const BUSY_RESYNC_GRACE: Duration = Duration::from_secs(2);
 
 /// Writes per second per connection when scenarios run concurrently. The load does not back off under
 /// CPU contention: on two slow cores, two loads at 100 writes per second use half of the machine.
 pub(crate) const SHARED_RATE: f64 = 25.0;
-/// The sampling interval when scenarios run concurrently, an eighth of [`BUSY_BLINK`].
+/// The sampling interval when scenarios run concurrently, an eighth of [`BUSY_RESYNC_GRACE`].
 const SHARED_INTERVAL: Duration = Duration::from_millis(250);
 /// Writes per second per connection for a light load, which gives a resolution of 20 ms.
 const LIGHT_RATE: f64 = 50.0;
@@ -219,7 +219,7 @@ pub(crate) fn never_below(context: &TestContext, history: &History, what: &str, 
     let most = longest.values().max().copied().unwrap_or_default();
     context
         .say(format_args!("{what}: fewer than {copies} copies in sync for {} ms at most", most.as_millis()));
-    let allowed = if context.suite == Suite::Full { BLINK } else { BUSY_BLINK };
+    let allowed = if context.suite == Suite::Full { RESYNC_GRACE } else { BUSY_RESYNC_GRACE };
     let below: Vec<_> = longest.into_iter().filter(|(_, d)| *d > allowed).collect();
     ensure!(below.is_empty(), "{what}: fewer than {copies} copies in sync: {below:?}");
     Ok(())

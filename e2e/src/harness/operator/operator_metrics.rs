@@ -17,20 +17,20 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{REPLY, eventually};
 
 /// Timeout for reading an HTTP response.
-const ASK: std::time::Duration = std::time::Duration::from_secs(5);
+const READ_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Fetches `path` from each operator Pod and returns the responses by Pod name.
 ///
 /// # Errors
 /// If a Pod does not serve it.
 pub(crate) async fn pages_by_pod(context: &TestContext, path: &str) -> Result<BTreeMap<String, String>> {
-    let way = context.kubernetes().access(operator_install::NAMESPACE).connector;
+    let connector = context.kubernetes().access(operator_install::NAMESPACE).connector;
     let mut all = BTreeMap::new();
     for pod in operator_install::operator_pods(&context.client).await? {
         let name = pod.name_any();
         let ip = pod.status.and_then(|s| s.pod_ip).with_context(|| format!("{name} has no address"))?;
         let at = SocketAddr::new(ip.parse()?, u16::try_from(HTTP_PORT)?);
-        let text = http_get(&way, at, path).await.with_context(|| name.clone())?;
+        let text = http_get(&connector, at, path).await.with_context(|| name.clone())?;
         all.insert(name, text);
     }
     Ok(all)
@@ -79,7 +79,7 @@ impl Failures {
         Ok(Self(all))
     }
 
-    /// Checks that there were no failures since these counts were read. Series that contain `but_for`
+    /// Checks that there were no failures since these counts were read. Series that contain `except`
     /// are expected failures and are ignored.
     ///
     /// # Errors
@@ -88,16 +88,16 @@ impl Failures {
         &self,
         context: &TestContext,
         what: &str,
-        but_for: Option<&str>,
+        except: Option<&str>,
     ) -> Result<()> {
         let now = Self::so_far(context).await?.0;
         let before = |series: &String| self.0.get(series).copied().unwrap_or_default();
         let new = now.iter().map(|(series, count)| (series, count.saturating_sub(before(series))));
         let (known, others): (Vec<_>, Vec<_>) = new
             .filter(|(_, count)| *count > 0)
-            .partition(|(series, _)| but_for.is_some_and(|words| series.contains(words)));
+            .partition(|(series, _)| except.is_some_and(|words| series.contains(words)));
         let sum = |all: &[(&String, u64)]| all.iter().map(|(_, count)| count).sum::<u64>();
-        let known = but_for.map(|words| format!(", {} of {words}", sum(&known))).unwrap_or_default();
+        let known = except.map(|words| format!(", {} of {words}", sum(&known))).unwrap_or_default();
         context.say(format_args!("{what}: {} failed commands of the operator{known}", sum(&others)));
         if let Err(why) = context.own_operator("counts what fails in all clusters together").await {
             context.leave_out(&format!("{what}: that no command of the operator fails"), &why);
@@ -122,11 +122,13 @@ fn failure_series(line: &str) -> Option<(&str, u64)> {
 ///
 /// # Errors
 /// If the request fails or times out, or the status is not 200.
-pub(crate) async fn http_get(way: &Connector, at: SocketAddr, path: &str) -> Result<String> {
-    let mut socket = way(at).await?;
+pub(crate) async fn http_get(connector: &Connector, at: SocketAddr, path: &str) -> Result<String> {
+    let mut socket = connector(at).await?;
     socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
     let mut text = String::new();
-    tokio::time::timeout(ASK, socket.read_to_string(&mut text)).await.context("it does not end")??;
+    tokio::time::timeout(READ_TIMEOUT, socket.read_to_string(&mut text))
+        .await
+        .context("it does not end")??;
     ensure!(text.starts_with("HTTP/1.0 200"), "it answers {text:?}");
     Ok(text)
 }
@@ -136,7 +138,7 @@ mod tests {
     use super::failure_series;
 
     #[test]
-    fn steps_and_passes_that_failed_are_counted_and_nothing_else() {
+    fn counts_only_failure_series() {
         let step =
             |outcome: &str| format!(r#"valkey_operator_steps_total{{outcome="{outcome}",step="Meet"}} 3"#);
         let pass = |reason: &str| format!(r#"valkey_operator_reconcile_errors_total{{reason="{reason}"}} 2"#);

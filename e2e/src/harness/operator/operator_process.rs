@@ -41,14 +41,14 @@ impl<'a> RestartingOperator<'a> {
     /// # Errors
     /// If the operator fails to restart.
     pub(crate) async fn killed(&mut self, times: usize, within: Duration) -> Result<String> {
-        let most = u64::try_from(within.as_millis())? / u64::try_from(times.max(1))?;
-        let moments: Vec<u64> = (0..times).map(|_| self.random.random_range(0..most.max(1))).collect();
-        for moment in &moments {
-            tokio::time::sleep(Duration::from_millis(*moment)).await;
+        let max_delay = u64::try_from(within.as_millis())? / u64::try_from(times.max(1))?;
+        let delays: Vec<u64> = (0..times).map(|_| self.random.random_range(0..max_delay.max(1))).collect();
+        for delay in &delays {
+            tokio::time::sleep(Duration::from_millis(*delay)).await;
             self.process.kill()?;
             self.process = OperatorProcess::start(self.sandbox, &self.program)?;
         }
-        Ok(format!("killed after {moments:?} ms"))
+        Ok(format!("killed after {delays:?} ms"))
     }
 }
 
