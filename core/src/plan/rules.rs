@@ -54,7 +54,7 @@ const CONFIGURATION: &[Rule] = &[
     ("admit refused clients", addresses::refusals::admit_refused_clients),
     ("routes of Services", addresses::routes::route_services),
     ("address problems", addresses::problems::report_address_problems),
-    ("close misled connections", addresses::connections::close_misled_connections),
+    ("close misled connections", addresses::connections::close_misrouted_connections),
     ("host names and zones", addresses::announcements::update_announcements),
     ("Services of nodes", addresses::services::apply_node_services),
     ("generated Secrets", configuration::generated_secrets::write_generated_secrets),
@@ -86,7 +86,7 @@ const TOPOLOGY: &[Rule] = &[
 /// wait for the groups above, since it runs in the urgent lane.
 const REPAIRS: &[Rule] = &[
     ("forced failover", failover::forced_failover::force_failovers),
-    ("outrank replicas behind a cut", topology::outrank_replicas::outrank_cut_off_replicas),
+    ("outrank replicas behind a cut", topology::outrank_replicas::outrank_partitioned_replicas),
     ("hand over from podless primaries", failover::podless_primary::hand_over_podless_primaries),
     ("give up unreachable shards", members::given_up::delete_given_up_members),
     ("restart lost shards", failover::lost_shard::restart_lost_shards),
@@ -105,7 +105,7 @@ const SLOT_LAYOUT: &[Rule] = &[
     ("purge keys", slots::purge_keys::purge_keys),
     ("merge duplicate slot owners", slots::duplicate_owners::merge_duplicate_owners),
     ("balance the load", slots::balance::record_layout),
-    ("scale in", slots::scale_in::empty_unwanted_shards),
+    ("scale in", slots::scale_in::drain_removed_shards),
 ];
 
 /// Reconciles each shard's members with the spec. Pods are placed in this order, so prestarts, which
@@ -147,6 +147,6 @@ const POD_METADATA: &[Rule] = &[
 const TRANSFERS: &[Rule] = &[
     ("restore", transfer::restore::load_closed_shards),
     ("rewind", transfer::rewind::prepare_rewind),
-    ("journal", transfer::journal::keep_journal),
+    ("journal", transfer::journal::ensure_journal),
     ("backup", transfer::backup::make_backups),
 ];

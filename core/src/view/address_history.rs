@@ -45,7 +45,7 @@ pub(super) fn record_clients(past: &mut ClientHistory, s: &Snapshot) {
     record_services(past, s);
     record_visits(past, s);
     record_unsettled_nodes(past, s);
-    record_work_of_leader(past, s);
+    assume_leader_disconnects(past, s);
 }
 
 /// How long until a standby assumes that the leader has performed any pending client disconnects, in
@@ -54,7 +54,7 @@ const LEFT_TO_LEADER_MS: i64 = 30_000;
 
 /// On a standby, marks old client disconnects as done, so that it neither waits for them nor repeats
 /// them when it becomes the leader. Nodes do not report when they last disconnected their clients.
-fn record_work_of_leader(past: &mut ClientHistory, s: &Snapshot) {
+fn assume_leader_disconnects(past: &mut ClientHistory, s: &Snapshot) {
     if s.leadership != LeadershipState::Standby {
         return;
     }

@@ -14,7 +14,7 @@ use crate::model::snapshot::Snapshot;
 /// A replica normally reconnects within a second.
 const BEHIND_MS: i64 = 3_000;
 /// How long after the last sync failure an in-sync shard's failure count is reset, in milliseconds.
-const CALM_MS: i64 = 60_000;
+const FAILURE_RESET_MS: i64 = 60_000;
 
 /// The responsive members, by node ID.
 type Nodes<'a> = BTreeMap<&'a NodeId, (&'a Pod, &'a NodeReport)>;
@@ -103,7 +103,7 @@ fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
         } else if others.iter().all(|node| is_linked(node)) {
             attempts.expected = 0;
             attempts.members.retain(|id| nodes.contains_key(id));
-            if attempts.failures == 0 || now.since(attempts.failed_at) >= CALM_MS {
+            if attempts.failures == 0 || now.since(attempts.failed_at) >= FAILURE_RESET_MS {
                 (attempts.failures, attempts.overflows) = (0, syncs.overflows);
             }
         }

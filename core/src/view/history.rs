@@ -53,9 +53,9 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
 }
 
 fn drop_unlisted_nodes(past: &mut ObservationHistory, reports: &[&NodeReport]) {
-    let there: BTreeSet<&NodeId> = reports.iter().map(|n| &n.id).collect();
+    let responding: BTreeSet<&NodeId> = reports.iter().map(|n| &n.id).collect();
     let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
-    let is_known = |id: &NodeId| there.contains(id) || lists.iter().any(|n| n.peers.contains_key(id));
+    let is_known = |id: &NodeId| responding.contains(id) || lists.iter().any(|n| n.peers.contains_key(id));
     past.synced.retain(|id, _| is_known(id));
     past.worker_of_node.retain(|id, _| is_known(id));
     past.copies.retain(is_known);
@@ -195,10 +195,10 @@ fn record_full_memory(past: &mut ObservationHistory, s: &Snapshot) {
 
 /// Records how long any listed slot owner has been unresponsive.
 fn record_missing_primary(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    let there: BTreeSet<&NodeId> =
+    let responding: BTreeSet<&NodeId> =
         s.valkey.nodes.values().filter_map(Observed::reported).map(|n| &n.id).collect();
     let lists_missing =
-        |n: &NodeReport| n.peers.iter().any(|(id, p)| !p.slots.is_empty() && !there.contains(id));
+        |n: &NodeReport| n.peers.iter().any(|(id, p)| !p.slots.is_empty() && !responding.contains(id));
     past.primary_missing_since = one_per_peer_list(reports.iter().copied())
         .any(lists_missing)
         .then(|| past.primary_missing_since.unwrap_or(s.now));

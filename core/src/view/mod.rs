@@ -46,7 +46,7 @@ pub struct ClusterView<'a> {
     ids_without_reply: BTreeSet<&'a NodeId>,
     missing_owners: Vec<(&'a NodeId, Slots)>,
     /// The unresponsive nodes listed as replicas, by primary.
-    silent_copies: BTreeMap<&'a NodeId, BTreeSet<&'a NodeId>>,
+    unresponsive_copies: BTreeMap<&'a NodeId, BTreeSet<&'a NodeId>>,
 }
 
 impl<'a> ClusterView<'a> {
@@ -68,9 +68,9 @@ impl<'a> ClusterView<'a> {
             shards.entry(pod.shard).or_default().push(member);
         }
         // Iterate in shard order, so that results do not depend on Pod names.
-        let answering = || shards.values().flatten().filter_map(|m| m.node().map(|n| (*m, n)));
+        let responsive = || shards.values().flatten().filter_map(|m| m.node().map(|n| (*m, n)));
         let mut replicas: BTreeMap<&NodeId, Vec<Member<'a>>> = BTreeMap::new();
-        for (member, _) in answering() {
+        for (member, _) in responsive() {
             if let Some((of, _)) = member.link() {
                 replicas.entry(of).or_default().push(member);
             }
@@ -81,14 +81,14 @@ impl<'a> ClusterView<'a> {
                 addresses.entry(ip).or_default().push(*member);
             }
         }
-        let lists = PeerLists::new(answering());
-        let ids = members_by_id(answering(), &lists);
-        let owned = Slots::from_ranges(answering().flat_map(|(_, n)| n.slots().ranges().iter().copied()));
+        let lists = PeerLists::new(responsive());
+        let ids = members_by_id(responsive(), &lists);
+        let owned = Slots::from_ranges(responsive().flat_map(|(_, n)| n.slots().ranges().iter().copied()));
         let unknown: Vec<_> = lists.iter().flat_map(|list| lines_without_member(list, &ids)).collect();
         let ids_without_reply: BTreeSet<&NodeId> = unknown.iter().map(|(id, _)| *id).collect();
-        let mut silent_copies: BTreeMap<&NodeId, BTreeSet<&NodeId>> = BTreeMap::new();
+        let mut unresponsive_copies: BTreeMap<&NodeId, BTreeSet<&NodeId>> = BTreeMap::new();
         for (id, of) in unknown.into_iter().filter_map(|(id, p)| Some((id, p.replica_of.as_ref()?))) {
-            silent_copies.entry(of).or_default().insert(id);
+            unresponsive_copies.entry(of).or_default().insert(id);
         }
         let missing_owners = ids_without_reply.iter().map(|id| (*id, lists.slots(id).minus(&owned)));
         let missing_owners = missing_owners.filter(|(_, slots)| !slots.is_empty()).collect();
@@ -119,7 +119,7 @@ impl<'a> ClusterView<'a> {
             primaries_by_worker,
             ids_without_reply,
             missing_owners,
-            silent_copies,
+            unresponsive_copies,
         }
     }
 
@@ -244,19 +244,19 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns the unresponsive nodes that are listed as this node's replicas.
-    pub fn silent_copies(&self, id: &NodeId) -> impl Iterator<Item = &'a NodeId> {
-        self.silent_copies.get(id).into_iter().flatten().copied()
+    pub fn unresponsive_copies(&self, id: &NodeId) -> impl Iterator<Item = &'a NodeId> {
+        self.unresponsive_copies.get(id).into_iter().flatten().copied()
     }
 }
 
 /// Returns the members by node id. If two members report the same id, the one at the listed address
 /// is used.
 fn members_by_id<'a>(
-    answering: impl Iterator<Item = (Member<'a>, &'a NodeReport)>,
+    responsive: impl Iterator<Item = (Member<'a>, &'a NodeReport)>,
     lists: &PeerLists<'_>,
 ) -> BTreeMap<&'a NodeId, Member<'a>> {
     let mut ids: BTreeMap<&NodeId, Member<'_>> = BTreeMap::new();
-    for (member, node) in answering {
+    for (member, node) in responsive {
         let first = ids.entry(&node.id).or_insert(member);
         if first.pod.uid != member.pod.uid && member.pod.ip == lists.address(&node.id) {
             *first = member;

@@ -66,7 +66,7 @@ impl<'a> PeerList<'a> {
     }
 
     /// Whether any node other than `id` has this list.
-    fn is_of_others(&self, id: &NodeId) -> bool {
+    fn has_other_holder(&self, id: &NodeId) -> bool {
         !matches!(self.holders.as_slice(), [(_, only)] if only.id == *id)
     }
 }
@@ -84,11 +84,11 @@ pub struct PeerLists<'a> {
 }
 
 impl<'a> PeerLists<'a> {
-    pub(crate) fn new(answering: impl Iterator<Item = (Member<'a>, &'a NodeReport)>) -> Self {
+    pub(crate) fn new(responsive: impl Iterator<Item = (Member<'a>, &'a NodeReport)>) -> Self {
         let mut all: Vec<PeerList<'a>> = Vec::new();
         let mut at: BTreeMap<*const BTreeMap<NodeId, Peer>, usize> = BTreeMap::new();
         let mut owners = BTreeMap::new();
-        for (member, node) in answering {
+        for (member, node) in responsive {
             let i = *at.entry(node.peers.list_identity()).or_insert(all.len());
             let owns = !node.slots().is_empty();
             if owns {
@@ -135,7 +135,7 @@ impl<'a> PeerLists<'a> {
 
     /// Returns this node's lines in the other nodes' lists.
     pub fn lines_about(&self, id: &NodeId) -> impl Iterator<Item = &'a Peer> {
-        self.all.iter().filter(|list| list.is_of_others(id)).filter_map(|list| list.line(id))
+        self.all.iter().filter(|list| list.has_other_holder(id)).filter_map(|list| list.line(id))
     }
 
     /// Returns the listed address of a node.
@@ -183,9 +183,9 @@ impl<'a> PeerLists<'a> {
         id: &NodeId,
     ) -> impl Iterator<Item = (usize, &'l PeerList<'a>)> + use<'l, 'a> {
         let itself = self.owners.get(id).copied();
-        let beside =
+        let other_owners =
             move |(i, list): (usize, &'l PeerList<'a>)| (list.owners - usize::from(itself == Some(i)), list);
-        self.all.iter().enumerate().map(beside).filter(|(count, _)| *count > 0)
+        self.all.iter().enumerate().map(other_owners).filter(|(count, _)| *count > 0)
     }
 
     /// Returns how many nodes with slots this node lists.
@@ -198,17 +198,17 @@ impl<'a> PeerLists<'a> {
         self.count_peers(node, |list| list.reached_owners, is_reached_owner)
     }
 
-    /// Counts the node's peers that match a condition, excluding the node itself. `once` returns the
+    /// Counts the node's peers that match a condition, excluding the node itself. `cached` returns the
     /// precomputed count for a shared list.
     fn count_peers(
         &self,
         node: &NodeReport,
-        once: fn(&PeerList<'a>) -> usize,
+        cached: fn(&PeerList<'a>) -> usize,
         counts: fn(&Peer) -> bool,
     ) -> usize {
         let list = self.all.iter().find(|list| std::ptr::eq(list.lines, node.peers.lines()));
         let Some(list) = list else { return node.peers.values().filter(|p| counts(p)).count() };
-        once(list) - usize::from(node.peers.lines().get(&node.id).is_some_and(counts))
+        cached(list) - usize::from(node.peers.lines().get(&node.id).is_some_and(counts))
     }
 }
 
@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_are_missing_if_their_ids_are_not_known() {
+    fn missing_from_returns_unknown_ids() {
         let [a, b, c] = ["a", "b", "c"].map(NodeId::new);
         let missing = |known: &[&NodeId], entries: &[&NodeId]| -> String {
             let entries = entries.iter().map(|id| (*id, id.as_str()));

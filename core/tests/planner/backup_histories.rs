@@ -225,9 +225,9 @@ impl World {
                     self.released.iter().chain([&chosen.name]).flat_map(|name| self.ancestry(name)).collect();
                 let passed_over = self.manifests.keys().find(|name| !covered.contains(name));
                 assert_eq!(passed_over, None, "latest has taken {}", chosen.name);
-                let is_of_several =
+                let spans_clusters =
                     self.ancestry(&chosen.name).any(|name| !name.ends_with(&chosen.cluster.uid));
-                if is_of_several { "taken after a restore" } else { "taken" }
+                if spans_clusters { "taken after a restore" } else { "taken" }
             }
             Ok(None) => return assert!(self.manifests.is_empty()),
             Err(why) => {
@@ -271,7 +271,7 @@ impl World {
 }
 
 #[test]
-fn retention_keeps_the_backup_before_a_loss_and_latest_never_changes_lineage_silently() {
+fn retention_and_latest_respect_lineages() {
     let mut counts = Counts::new();
     for seed in 0..600 {
         println!("seed {seed}");
@@ -289,7 +289,7 @@ fn retention_keeps_the_backup_before_a_loss_and_latest_never_changes_lineage_sil
 
 /// Resolves `latest` among backups without lineages, each given as a cluster UID and key count. Returns
 /// the selected backup's key count.
-fn latest_of_earlier_release(history: &[(&str, u64)]) -> Result<u64, String> {
+fn latest_legacy_backup(history: &[(&str, u64)]) -> Result<u64, String> {
     let mut world = World::new(0);
     for (uid, keys) in history {
         (*uid).clone_into(&mut world.clusters[0].key.uid);
@@ -300,27 +300,23 @@ fn latest_of_earlier_release(history: &[(&str, u64)]) -> Result<u64, String> {
 }
 
 #[test]
-fn the_backups_of_an_earlier_release_are_judged_by_their_keys() {
-    assert_eq!(latest_of_earlier_release(&[("a", 1000), ("a", 500)]), Ok(500));
-    assert_eq!(
-        latest_of_earlier_release(&[("a", 1000), ("b", 990), ("c", 2000)]),
-        Ok(2000),
-        "restored twice"
-    );
+fn legacy_backups_compare_by_key_count() {
+    assert_eq!(latest_legacy_backup(&[("a", 1000), ("a", 500)]), Ok(500));
+    assert_eq!(latest_legacy_backup(&[("a", 1000), ("b", 990), ("c", 2000)]), Ok(2000), "restored twice");
     for doubtful in [
         &[("a", 1000), ("a", 0), ("a", 0)][..],
         &[("a", 30_000), ("b", 8159)],
         &[("a", 1000), ("b", 1000), ("a", 1000)],
     ] {
         assert!(
-            latest_of_earlier_release(doubtful).unwrap_err().starts_with("latest is ambiguous"),
+            latest_legacy_backup(doubtful).unwrap_err().starts_with("latest is ambiguous"),
             "{doubtful:?}"
         );
     }
 }
 
 #[test]
-fn keys_have_vanished_only_if_a_shard_has_lost_most_of_its_keys_and_nearly_all_of_its_bytes() {
+fn loss_detection_uses_keys_and_bytes() {
     // Each shard is given as its key count and bytes per slot.
     let contents = |shards: &[(u64, u64)]| {
         let slots = |at: usize| Slots::share(at.try_into().unwrap(), shards.len().try_into().unwrap());
@@ -347,7 +343,7 @@ fn keys_have_vanished_only_if_a_shard_has_lost_most_of_its_keys_and_nearly_all_o
 }
 
 /// Returns two clusters with the same name in one directory. The second is restored from the first.
-fn production_and_its_copy() -> (World, String) {
+fn production_and_clone() -> (World, String) {
     let mut world = World::new(0);
     world.back_up(0, &mut Counts::new());
     let (source, mut copy) = (world.clusters[0].parent.clone(), world.new_cluster("shop"));
@@ -364,8 +360,8 @@ fn production_and_its_copy() -> (World, String) {
 }
 
 #[test]
-fn a_copy_does_not_stand_in_for_the_backup_before_a_loss() {
-    let (mut world, good) = production_and_its_copy();
+fn clone_never_supersedes_pre_loss_backup() {
+    let (mut world, good) = production_and_clone();
     world.lose_shard(0);
     world.clusters[0].keep.released = world.clusters[1].parent.iter().cloned().collect();
     world.back_up(0, &mut Counts::new());
@@ -373,8 +369,8 @@ fn a_copy_does_not_stand_in_for_the_backup_before_a_loss() {
 }
 
 #[test]
-fn a_cluster_that_backs_up_more_often_still_knows_that_the_folder_is_shared() {
-    let (mut world, _) = production_and_its_copy();
+fn detects_shared_directory_despite_frequent_backups() {
+    let (mut world, _) = production_and_clone();
     for at in [0, 1, 1] {
         world.back_up(at, &mut Counts::new());
     }
@@ -383,7 +379,7 @@ fn a_cluster_that_backs_up_more_often_still_knows_that_the_folder_is_shared() {
 }
 
 #[test]
-fn a_backup_of_an_earlier_release_is_the_latest_after_a_rollback() {
+fn legacy_backup_is_latest_after_rollback() {
     let mut world = World::new(0);
     world.back_up(0, &mut Counts::new());
     let newest = world.snapshot(0);

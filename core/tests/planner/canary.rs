@@ -26,7 +26,7 @@ fn lowest_shards_go_first() {
 }
 
 #[test]
-fn updated_shards_count_towards_the_limit() {
+fn updated_shards_count_towards_limit() {
     assert_eq!(images("a a b", "b", Some(1)), "a a b");
     assert_eq!(images("a a b", "b", Some(2)), "b a b");
 }
@@ -43,7 +43,7 @@ fn rollback_is_not_held() {
 }
 
 #[test]
-fn shards_without_pods_keep_their_side() {
+fn shards_without_pods_respect_limit() {
     assert_eq!(images("b - -", "b", Some(1)), "b a a");
     assert_eq!(images("- - -", "b", Some(1)), "b a a");
 }

@@ -5,7 +5,7 @@ use valkey_cluster_core::model::{FailureBackoff, Plan, StepKind};
 use valkey_cluster_core::plan::plan;
 
 #[test]
-fn a_backup_starts_while_a_failed_migration_is_delayed() {
+fn backup_starts_during_migration_backoff() {
     let lines = ["cluster 3x1 healthy", "backup", "done users", "spec shards=2"];
     let snapshot = parse_world(&lines).unwrap();
     let starts_backup = |plan: &Plan| plan.steps.iter().any(|p| p.step.kind() == StepKind::StartTransfer);

@@ -19,9 +19,9 @@ fn all(choices: &Choices) -> impl Iterator<Item = Chosen> + '_ {
     (0..total).map(|mut code| {
         choices
             .iter()
-            .map(|(shard, seats)| {
-                let i = code % seats.len();
-                code /= seats.len();
+            .map(|(shard, locations)| {
+                let i = code % locations.len();
+                code /= locations.len();
                 (*shard, i)
             })
             .collect()
@@ -44,12 +44,12 @@ fn loads(
 }
 
 #[allow(clippy::unnecessary_wraps, reason = "it is used like `zone`")]
-fn worker(seat: &Location<'static>) -> Option<&'static str> {
-    Some(seat.worker)
+fn worker(location: &Location<'static>) -> Option<&'static str> {
+    Some(location.worker)
 }
 
-fn zone(seat: &Location<'static>) -> Option<&'static str> {
-    seat.zone
+fn zone(location: &Location<'static>) -> Option<&'static str> {
+    location.zone
 }
 
 fn difference(loads: &[usize]) -> usize {
@@ -70,14 +70,14 @@ fn random(rng: &mut StdRng) -> Choices {
     let workers = ["w1", "w2", "w3", "w4", "w5"];
     let zoned = rng.random_bool(0.8);
     let zones: Vec<&'static str> = workers.iter().map(|_| ["a", "b", "c"][rng.random_range(0..3)]).collect();
-    let seat = |w: usize| Location { worker: workers[w], zone: zoned.then_some(zones[w]) };
+    let location = |w: usize| Location { worker: workers[w], zone: zoned.then_some(zones[w]) };
     (0..rng.random_range(1..=6))
-        .map(|s| (Shard(s), (0..rng.random_range(1..=3)).map(|_| seat(rng.random_range(0..5))).collect()))
+        .map(|s| (Shard(s), (0..rng.random_range(1..=3)).map(|_| location(rng.random_range(0..5))).collect()))
         .collect()
 }
 
 #[test]
-fn as_even_as_trying_everything_over_workers_and_zones() {
+fn spread_matches_exhaustive_search() {
     for seed in 0..3000 {
         let choices = random(&mut StdRng::seed_from_u64(seed));
         let chosen = spread_evenly(&choices, BOTH);
@@ -95,14 +95,14 @@ fn as_even_as_trying_everything_over_workers_and_zones() {
 }
 
 #[test]
-fn the_fewest_hand_overs_and_none_back() {
+fn converges_with_fewest_failovers() {
     for seed in 0..2000 {
         let mut rng = StdRng::seed_from_u64(seed);
         let choices = random(&mut rng);
         let mut now: Chosen = choices.iter().map(|(s, o)| (*s, rng.random_range(0..o.len()))).collect();
         let best = all(&choices).map(|c| cost(&choices, &c, &now)).min().unwrap();
-        let wanted = even_out(&choices, &now, BOTH);
-        assert_eq!(cost(&choices, &wanted, &now), best, "seed {seed}: {choices:?} from {now:?}");
+        let desired = even_out(&choices, &now, BOTH);
+        assert_eq!(cost(&choices, &desired, &now), best, "seed {seed}: {choices:?} from {now:?}");
         // Replanning after each failover must not change the total number of failovers.
         for left in (0..best.2).rev() {
             let (shard, to) =
@@ -115,7 +115,7 @@ fn the_fewest_hand_overs_and_none_back() {
 }
 
 #[test]
-fn no_primary_moves_without_a_balance_scope() {
+fn empty_scope_moves_no_primaries() {
     for seed in 0..200 {
         let mut rng = StdRng::seed_from_u64(seed);
         let choices = random(&mut rng);

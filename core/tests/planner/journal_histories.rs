@@ -181,7 +181,7 @@ impl History {
         let first = self.random.random_range(0..SHARDS);
         for at in (0..SHARDS).map(|at| (at + first) % SHARDS) {
             seen.extend(self.random.random_bool(0.9).then(|| (at, self.primary(at))));
-            self.go_on();
+            self.advance_cluster();
         }
         let targets: BTreeSet<&NodeId> =
             seen.iter().flat_map(|(_, primary)| primary.outgoing.keys()).collect();
@@ -198,7 +198,7 @@ impl History {
         }
     }
 
-    fn go_on(&mut self) {
+    fn advance_cluster(&mut self) {
         match self.random.random_range(0..4) {
             0 => self.write(),
             1 => self.migrate(),
@@ -316,7 +316,7 @@ impl History {
         self.now = self.now.plus_ms(20);
         let shard = self.random.random_range(0..SHARDS);
         match self.random.random_range(0..100) {
-            0..20 => self.go_on(),
+            0..20 => self.advance_cluster(),
             20..40 => self.round(),
             40..70 => self.read(shard),
             70..82 => self.store_segment(),
@@ -364,7 +364,7 @@ impl History {
 }
 
 #[test]
-fn every_confirmed_write_survives_a_power_cut_at_any_time() {
+fn confirmed_writes_survive_power_failure() {
     let (seeds, mut confirmations) = (std::env::var("SEEDS").map_or(100, |text| text.parse().unwrap()), 0);
     for seed in 0..seeds {
         let mut history = History::new(seed);
@@ -381,19 +381,19 @@ fn every_confirmed_write_survives_a_power_cut_at_any_time() {
         }
         confirmations += history.confirmations;
         history.settle();
-        let present: Counters = history.shards.iter().flat_map(|shard| state_of(&shard.stream)).collect();
+        let current: Counters = history.shards.iter().flat_map(|shard| state_of(&shard.stream)).collect();
         assert!(
             history.pod.recorder.is_whole(),
             "seed {seed}: the journal does not recover: {:?}",
             history.pod.recorder.stale_primaries()
         );
-        assert_eq!(history.refill(), Some((present, true)), "seed {seed}");
+        assert_eq!(history.refill(), Some((current, true)), "seed {seed}");
     }
     assert!(confirmations as u64 > 10 * seeds, "only {confirmations} writes were confirmed");
 }
 
 #[test]
-fn a_shard_that_restarts_empty_does_not_continue_the_journal_even_for_a_new_pod() {
+fn empty_shard_restart_requires_new_snapshot() {
     for crashes in [false, true] {
         let mut history = History::new(0);
         history.shards[1].stream.push((1, Some(7)));

@@ -17,7 +17,7 @@ const MINUTE_MS: i64 = 60_000;
 /// The minimum time between rounds with the default window.
 const PAUSE_MS: i64 = 60 * MINUTE_MS;
 /// The traffic of a slot without a tenant, in bytes per second.
-const USUAL: u64 = 2000;
+const BASELINE: u64 = 2000;
 
 /// A slot and its additional traffic, in bytes per second.
 type Tenant = (u16, u64);
@@ -55,7 +55,7 @@ impl Cluster {
     /// Simulates a minute of this load, samples it, and reconciles until no work is left.
     fn minute(&mut self, tenants: &[Tenant]) {
         self.snapshot.now = self.snapshot.now.plus_ms(MINUTE_MS);
-        for (slot, rate) in (0..SLOTS).map(|slot| (slot, USUAL)).chain(tenants.iter().copied()) {
+        for (slot, rate) in (0..SLOTS).map(|slot| (slot, BASELINE)).chain(tenants.iter().copied()) {
             self.counters[usize::from(slot)] += rate * 60;
         }
         self.window
@@ -118,7 +118,7 @@ impl Cluster {
     /// Returns six tenants in one shard that together generate half of the total load.
     fn tenants_in(&self, shard: u16, rng: &mut StdRng) -> Vec<Tenant> {
         let slots: Vec<u16> = self.owners[&Shard(shard)].iter().collect();
-        (0..6).map(|_| (slots[rng.random_range(0..slots.len())], USUAL * u64::from(SLOTS) / 6)).collect()
+        (0..6).map(|_| (slots[rng.random_range(0..slots.len())], BASELINE * u64::from(SLOTS) / 6)).collect()
     }
 }
 
@@ -128,7 +128,7 @@ fn noisy(tenants: &[Tenant], rng: &mut StdRng) -> Vec<Tenant> {
 }
 
 #[test]
-fn a_lasting_load_causes_one_round_and_no_write_after_it() {
+fn sustained_load_triggers_one_round() {
     let (mut cluster, mut rng) = (Cluster::new(3), StdRng::seed_from_u64(1));
     let tenants = cluster.tenants_in(1, &mut rng);
     for minute in 1..=6 {
@@ -144,7 +144,7 @@ fn a_lasting_load_causes_one_round_and_no_write_after_it() {
 }
 
 #[test]
-fn short_bursts_cause_no_round_and_no_write() {
+fn short_bursts_are_ignored() {
     let (mut cluster, mut rng) = (Cluster::new(3), StdRng::seed_from_u64(2));
     for _ in 0..40 {
         let tenants = cluster.tenants_in(rng.random_range(0..3), &mut rng);
@@ -158,14 +158,14 @@ fn short_bursts_cause_no_round_and_no_write() {
 
 /// Each load lasts just long enough to trigger a round, and targets the shard that last received slots.
 #[test]
-fn a_load_that_follows_the_moves_takes_none_back_within_the_pause() {
+fn shifting_load_respects_cooldown() {
     let (mut cluster, mut rng) = (Cluster::new(2), StdRng::seed_from_u64(3));
     for _ in 0..27 {
         let largest = *cluster.owners.iter().max_by_key(|(_, slots)| slots.len()).unwrap().0;
         let mut tenants = cluster.tenants_in(largest.0, &mut rng);
         let arrived =
             cluster.owners[&largest].iter().filter(|slot| cluster.moved_at[usize::from(*slot)].is_some());
-        tenants.extend(arrived.take(3).map(|slot| (slot, USUAL * 4000)));
+        tenants.extend(arrived.take(3).map(|slot| (slot, BASELINE * 4000)));
         for _ in 0..7 {
             cluster.minute(&tenants);
         }
@@ -174,7 +174,7 @@ fn a_load_that_follows_the_moves_takes_none_back_within_the_pause() {
 }
 
 #[test]
-fn changing_tenants_cause_at_most_a_round_an_hour_and_few_ranges() {
+fn tenant_churn_keeps_rounds_and_ranges_bounded() {
     const HOURS: usize = 6;
     let (mut cluster, mut rng) = (Cluster::new(6), StdRng::seed_from_u64(4));
     let mut tenants: Vec<Tenant> =

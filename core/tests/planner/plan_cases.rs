@@ -12,16 +12,16 @@ use valkey_cluster_core::model::{ApiStep, FailureBackoff, NodeStep, Observed, Pl
 use valkey_cluster_core::plan::plan;
 
 /// Separates a case from its plan.
-const RULER: &str = "----\n";
+const SEPARATOR: &str = "----\n";
 
 #[test]
-fn every_case_gives_its_plan() {
+fn cases_match_expected_plans() {
     cases::compare_with_generated("core/tests/planner/cases", |file, text| {
         let mut parts = text.split("\ncase ");
         let mut out = parts.next().unwrap_or_default().to_owned();
         for part in parts {
-            let question = part.split_once(RULER).map_or(part, |(question, _)| question).trim_end();
-            let mut lines = question.lines().map(|l| l.split('#').next().unwrap_or_default().trim());
+            let input = part.split_once(SEPARATOR).map_or(part, |(input, _)| input).trim_end();
+            let mut lines = input.lines().map(|l| l.split('#').next().unwrap_or_default().trim());
             let title = lines.next().unwrap_or_default();
             let lines: Vec<&str> = lines.filter(|l| !l.is_empty()).collect();
             let snapshot = plan_world::parse_world(&lines).map_err(|why| format!("case {title}: {why}"))?;
@@ -29,7 +29,7 @@ fn every_case_gives_its_plan() {
             if let Some(harm) = got.steps.iter().find(|p| file == LIES && !is_harmless(&p.step, &snapshot)) {
                 return Err(format!("case {title}: {} is done because of a lie", harm.step));
             }
-            write!(out, "\ncase {question}\n{RULER}{got}").unwrap();
+            write!(out, "\ncase {input}\n{SEPARATOR}{got}").unwrap();
             if file == FENCES {
                 write_fences(&mut out, &got, &snapshot);
             }

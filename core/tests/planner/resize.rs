@@ -132,7 +132,7 @@ fn primary_follows_its_replica() {
 }
 
 #[test]
-fn request_is_repeated_after_an_operator_crash() {
+fn retries_request_after_operator_crash() {
     let mut s = changed(SMALL, LARGE);
     request(&mut s, REPLICA).requested = resources(SMALL).with_default_requests();
     s.now = s.now.plus_ms(600_000);
@@ -155,7 +155,7 @@ fn fallback_names_its_cause() {
 }
 
 #[test]
-fn revert_withdraws_a_request_but_shrinks_nothing() {
+fn revert_cancels_request_without_shrinking() {
     let mut s = changed(SMALL, SMALL);
     request(&mut s, REPLICA);
     assert_eq!(steps(&mut s), [StepKind::ResizePod]);
@@ -176,7 +176,7 @@ fn growth_never_purges() {
 }
 
 #[test]
-fn backlog_of_a_full_primary_waits_for_maxmemory() {
+fn backlog_growth_waits_for_maxmemory() {
     let mut s = changed(LARGE, LARGE);
     let full = "node 0-0 config.maxmemory=174483046 config.repl-backlog-size=8388608 used=174000000";
     change_world(&mut s, &["pod 0-0 memory=1073741824", "pod 0-1 memory=268435456", full]).unwrap();
@@ -186,7 +186,7 @@ fn backlog_of_a_full_primary_waits_for_maxmemory() {
 }
 
 #[test]
-fn larger_replacement_gets_the_backlog_of_the_smallest_member() {
+fn backlog_fits_smallest_member() {
     let mut s = changed(LARGE, LARGE);
     let replacement = "node 0-1 config.repl-backlog-size=33554432";
     change_world(&mut s, &["pod 0-0 memory=268435456", "pod 0-1 memory=1073741824", replacement]).unwrap();

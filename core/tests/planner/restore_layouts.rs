@@ -33,8 +33,8 @@ fn even(shards: u16) -> Vec<Slots> {
     (0..shards).map(|shard| Slots::share(shard, shards)).collect()
 }
 
-/// Runs up to two Pods on shards with the `present` slots, and returns the layout that is loaded.
-fn loaded(shape: Shape, present: &[Slots], data: &SourceData) -> Result<Vec<Slots>, TooLarge> {
+/// Runs up to two Pods on shards with the `current` slots, and returns the layout that is loaded.
+fn loaded(shape: Shape, current: &[Slots], data: &SourceData) -> Result<Vec<Slots>, TooLarge> {
     let config = shape.maxmemory.iter().map(|size| ("maxmemory".to_owned(), size.to_string()));
     let budget = MemoryBudget::new(shape.limit, &config.collect::<BTreeMap<_, _>>());
     let maxmemory = shape.maxmemory.unwrap_or(budget.data + budget.client_buffers);
@@ -43,8 +43,8 @@ fn loaded(shape: Shape, present: &[Slots], data: &SourceData) -> Result<Vec<Slot
         seeds: Vec::new(),
         tls: false,
         memory: Some(NodeMemory { limit: budget.limit, data: budget.data, replica_buffer: 0 }),
-        slots: present.iter().fold(Slots::none(), |all, slots| all.or(slots)),
-        reshard_to: Some(shape.shards).filter(|shards| usize::from(*shards) != present.len()),
+        slots: current.iter().fold(Slots::none(), |all, slots| all.or(slots)),
+        reshard_to: Some(shape.shards).filter(|shards| usize::from(*shards) != current.len()),
         origin: Origin::default(),
         module_limits: BTreeMap::new(),
         journal: None,
@@ -52,8 +52,8 @@ fn loaded(shape: Shape, present: &[Slots], data: &SourceData) -> Result<Vec<Slot
         work: Work::Import(Server::default()),
         order: Order::default(),
     };
-    let layout = match choose_layout(&task, present, maxmemory, data) {
-        LayoutChoice::Keep => present.to_vec(),
+    let layout = match choose_layout(&task, current, maxmemory, data) {
+        LayoutChoice::Keep => current.to_vec(),
         LayoutChoice::TooLarge(why) => return Err(why),
         LayoutChoice::Change(division) => {
             assert!(TransferResult::NeedsLayout(division.clone()).into_message().len() < 4096);
@@ -68,7 +68,7 @@ fn loaded(shape: Shape, present: &[Slots], data: &SourceData) -> Result<Vec<Slot
 }
 
 #[test]
-fn tenants_in_the_slots_of_one_shard_are_divided_and_the_numbers_of_slots_stay_even() {
+fn splits_tenants_with_even_slot_counts() {
     let tenants = data((0..60).map(|tenant| (tenant * 131, 3 * MIB / 2)));
     let layout = loaded(shape(2, 128), &even(2), &tenants).unwrap();
     let sizes: Vec<_> = layout.iter().map(|slots| (tenants.bytes.sum(slots), slots.len())).collect();
@@ -76,7 +76,7 @@ fn tenants_in_the_slots_of_one_shard_are_divided_and_the_numbers_of_slots_stay_e
 }
 
 #[test]
-fn a_layout_with_room_or_without_a_better_one_is_kept() {
+fn keeps_adequate_or_optimal_layout() {
     let uneven = ["0-99".parse().unwrap(), "100-16383".parse().unwrap()];
     assert_eq!(loaded(shape(2, 128), &uneven, &data((0..16384).map(|slot| (slot, 1000)))).unwrap(), uneven);
     assert_eq!(
@@ -86,7 +86,7 @@ fn a_layout_with_room_or_without_a_better_one_is_kept() {
 }
 
 #[test]
-fn the_layout_of_the_source_is_found_where_no_other_fits() {
+fn falls_back_to_source_layout() {
     // Every source shard is exactly full, and swapping pairs of slots cannot find that layout.
     let sizes = [[13, 13, 0, 0, 0, 0], [9, 9, 8, 0, 0, 0], [5, 5, 4, 4, 4, 4]].concat();
     let mut source = data((0..).zip(sizes.iter().map(|size| size * MIB)));
@@ -96,13 +96,13 @@ fn the_layout_of_the_source_is_found_where_no_other_fits() {
 }
 
 #[test]
-fn a_thousand_shards_get_a_layout_that_can_be_reported() {
+fn thousand_shard_layout_fits_result_message() {
     let skewed = data((0..16384).map(|slot| (slot, if slot < 4000 { 6 * MIB } else { MIB })));
     assert!(loaded(shape(1000, 128), &even(1000), &skewed).is_ok());
 }
 
 #[test]
-fn the_message_names_only_remedies_that_can_work() {
+fn suggests_only_viable_remedies() {
     let advice = |shape, data: &SourceData| loaded(shape, &even(2), data).unwrap_err().to_string();
     let uniform = data((0..16384).map(|slot| (slot, 12 << 10)));
     assert_eq!(
@@ -118,7 +118,7 @@ fn the_message_names_only_remedies_that_can_work() {
 }
 
 #[test]
-fn any_data_is_loaded_at_once_or_after_either_remedy() {
+fn either_remedy_makes_data_fit() {
     let mut state = 1_u64;
     let mut below = |end: u64| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -131,16 +131,16 @@ fn any_data_is_loaded_at_once_or_after_either_remedy() {
         bytes.extend((0..tenants).map(|_| (u16::try_from(below(9000)).unwrap(), below(300 * MIB / tenants))));
         let source = SourceData { largest_value: below(2) * below(30 * MIB), ..data(bytes) };
         // A refill loads only some of the shards.
-        let present: Vec<Slots> = even(4).into_iter().step_by(1 + case % 3).collect();
-        let shards = u16::try_from(present.len()).unwrap();
+        let current: Vec<Slots> = even(4).into_iter().step_by(1 + case % 3).collect();
+        let shards = u16::try_from(current.len()).unwrap();
         let before = Shape { maxmemory: (below(3) == 0).then_some(50 * MIB), ..shape(shards, 128) };
-        let Err(why) = loaded(before, &present, &source) else { continue };
+        let Err(why) = loaded(before, &current, &source) else { continue };
         refusals += 1;
         let (limit, maxmemory) = (why.limit.unwrap_or(before.limit), why.maxmemory.or(before.maxmemory));
         let more =
             why.more_shards.map(|more| Shape { shards: shards + u16::try_from(more).unwrap(), ..before });
         for remedied in more.into_iter().chain([Shape { shards, limit, maxmemory }]) {
-            assert!(loaded(remedied, &present, &source).is_ok(), "case {case}: {remedied:?} after: {why}");
+            assert!(loaded(remedied, &current, &source).is_ok(), "case {case}: {remedied:?} after: {why}");
         }
     }
     assert!((15..55).contains(&refusals), "{refusals}");

@@ -6,7 +6,7 @@ use valkey_cluster_core::model::balance::{SizeObservation, SizeSurvey};
 use valkey_cluster_core::plan::plan;
 
 #[test]
-fn slots_are_measured_as_soon_as_they_leave_their_place() {
+fn measures_slots_once_migration_starts() {
     let is_needed = |change| {
         SizeSurvey::is_needed(
             &parse_world(&["cluster 2x0 healthy", "all nodes keys=10 data=100000000", change]).unwrap(),
@@ -29,7 +29,7 @@ fn negligible_data_is_not_measured() {
 }
 
 #[test]
-fn a_refusal_without_measured_sizes_says_so() {
+fn rejection_mentions_unmeasured_sizes() {
     let mut world = parse_world(&[
         "cluster 2x0 healthy",
         "node 0-0 primary=0-29 data=570000 used=570000",

@@ -24,30 +24,30 @@ fn after(owners: &BTreeMap<Shard, Slots>, moves: &[SlotMove]) -> BTreeMap<Shard,
 }
 
 /// Checks that the moves lead to complete, balanced shards, and that only surplus slots move.
-fn good(owners: &BTreeMap<Shard, Slots>, wanted: u16) -> BTreeMap<Shard, Slots> {
-    let found = balancing_moves(owners, wanted);
+fn assert_balanced(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Shard, Slots> {
+    let found = balancing_moves(owners, desired);
     let out = after(owners, &found);
     let total: u16 = owners.values().map(Slots::len).sum();
-    let sizes: Vec<u16> = (0..wanted).map(|i| out.get(&Shard(i)).map_or(0, Slots::len)).collect();
+    let sizes: Vec<u16> = (0..desired).map(|i| out.get(&Shard(i)).map_or(0, Slots::len)).collect();
     let (min, max) = (sizes.iter().min().unwrap(), sizes.iter().max().unwrap());
-    assert!(max - min <= 1, "{wanted}: {sizes:?}");
+    assert!(max - min <= 1, "{desired}: {sizes:?}");
     assert_eq!(sizes.iter().sum::<u16>(), total);
-    assert!(out.iter().all(|(s, slots)| s.0 < wanted || slots.is_empty()));
+    assert!(out.iter().all(|(s, slots)| s.0 < desired || slots.is_empty()));
     // To minimize moves, the largest shards keep the slots left over from the division.
-    let mut have: Vec<u16> = (0..wanted).map(|i| owners.get(&Shard(i)).map_or(0, Slots::len)).collect();
+    let mut have: Vec<u16> = (0..desired).map(|i| owners.get(&Shard(i)).map_or(0, Slots::len)).collect();
     have.sort_unstable_by(|a, b| b.cmp(a));
-    let larger = usize::from(total % wanted);
-    let size = |i: usize| total / wanted + u16::from(i < larger);
+    let larger = usize::from(total % desired);
+    let size = |i: usize| total / desired + u16::from(i < larger);
     let kept: u16 = have.iter().enumerate().map(|(i, n)| (*n).min(size(i))).sum();
     assert_eq!(found.iter().map(|m| m.slots.len()).sum::<u16>(), total - kept);
-    assert!(balancing_moves(&out, wanted).is_empty(), "a second look moves nothing");
+    assert!(balancing_moves(&out, desired).is_empty(), "a second look moves nothing");
     out
 }
 
 #[test]
-fn usual_changes_move_the_fewest_slots_in_whole_ranges() {
+fn scaling_moves_minimal_contiguous_ranges() {
     for (from, to) in [(3, 4), (4, 3), (3, 6), (6, 3), (1, 3), (3, 1), (1, 1000), (1000, 1), (5, 7)] {
-        good(&even(from), to);
+        assert_balanced(&even(from), to);
     }
     let three = balancing_moves(&even(3), 4);
     assert_eq!(
@@ -59,7 +59,7 @@ fn usual_changes_move_the_fewest_slots_in_whole_ranges() {
 }
 
 #[test]
-fn there_and_back_again_gives_the_ranges_back() {
+fn scaling_round_trip_restores_ranges() {
     let four = after(&even(3), &balancing_moves(&even(3), 4));
     let three = after(&four, &balancing_moves(&four, 3));
     // The one leftover slot may end up in a different shard.
@@ -68,7 +68,7 @@ fn there_and_back_again_gives_the_ranges_back() {
 }
 
 #[test]
-fn a_part_of_the_moves_done_leaves_the_rest_of_the_same() {
+fn replanning_midway_adds_no_moves() {
     let all = balancing_moves(&even(3), 4);
     let half = after(&even(3), all.get(..1).unwrap());
     let left: u16 = balancing_moves(&half, 4).iter().map(|m| m.slots.len()).sum();
@@ -91,7 +91,7 @@ fn random_owners_become_even() {
             }
             at = last + 1;
         }
-        good(&owners, rng.random_range(1..8));
+        assert_balanced(&owners, rng.random_range(1..8));
     }
     assert!(balancing_moves(&even(3), 0).is_empty());
 }

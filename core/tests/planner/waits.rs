@@ -31,7 +31,7 @@ fn ready_while_former_primary_redirects() {
 }
 
 #[test]
-fn early_hand_over_needs_tight_capacity_and_the_same_version() {
+fn early_failover_requires_shortage_and_same_version() {
     let mut s = parse_world(&[
         "cluster 1x1 healthy",
         "member 0-2",

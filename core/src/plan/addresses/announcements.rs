@@ -60,12 +60,12 @@ fn address_step(
     member: &Member<'_>,
     node: &NodeReport,
 ) -> Option<Proposal> {
-    let wanted = addresses::wanted_for(v, member);
-    let ip = wanted.map(|address| address.ip);
+    let desired = addresses::desired_for(v, member);
+    let ip = desired.map(|address| address.ip);
     if ip == node.announced_ip() {
         return None;
     }
-    let is_due = match wanted {
+    let is_due = match desired {
         Some(address) => {
             let awaits_name =
                 names.are_names() && host_names::name_verdict(v, address.target()) == Verdict::Pending;
@@ -73,9 +73,9 @@ fn address_step(
                 && addresses::route_verdict(v, address.ip, node) == Verdict::Works
                 && !awaits_name
         }
-        None => !addresses::are_wanted(v) || reach::unsettled_ms(v, node) >= ORPHANED_MS,
+        None => !addresses::are_enabled(v) || reach::unsettled_ms(v, node) >= ORPHANED_MS,
     };
-    let target = wanted.map(|address| address.target()).or_else(|| external::target_of(v, member));
+    let target = desired.map(|address| address.target()).or_else(|| external::target_of(v, member));
     let endpoint = names.with_service(v, member, node, target).into_iter().flat_map(Endpoint::settings);
     let why = if ip.is_some() { "it has a stable address" } else { "it has no stable address" };
     let step =
@@ -114,12 +114,12 @@ fn configure_step<'k>(
     v: &ClusterView<'_>,
     member: &Member<'_>,
     node: &NodeReport,
-    wanted: impl IntoIterator<Item = (&'k str, String)>,
+    desired: impl IntoIterator<Item = (&'k str, String)>,
     why: &str,
 ) -> Option<Proposal> {
     let differs = |(key, value): &(&str, String)| node.config.get(*key).is_some_and(|shown| shown != value);
     let settings: BTreeMap<String, String> =
-        wanted.into_iter().filter(differs).map(|(key, value)| (key.to_owned(), value)).collect();
+        desired.into_iter().filter(differs).map(|(key, value)| (key.to_owned(), value)).collect();
     let on = member.target().filter(|_| !settings.is_empty())?;
     let category = if v.snapshot.recorded.formation_complete { Reason::Settings } else { Reason::Form };
     Some(Proposal::new(NodeStep::Configure { on, settings, only_empty: false }, category, why))

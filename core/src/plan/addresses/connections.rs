@@ -12,14 +12,14 @@ use crate::model::addresses::history::{PATIENCE_MS, Visit};
 use crate::model::step::Clients;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::addresses::connections::{
-    expected_everywhere, has_closed_after, misleading_services, primary_behind, visits,
+    has_closed_after, primary_behind, propagation_deadline, rerouted_services, visits,
 };
 use crate::view::{ClusterView, Member};
 
 /// The minimum interval between attempts to disconnect stuck clients, in milliseconds.
-const SHORTEST_BACKOFF_MS: i64 = 500;
+const MIN_BACKOFF_MS: i64 = 500;
 
-pub(crate) fn close_misled_connections(v: &ClusterView<'_>) -> Plan {
+pub(crate) fn close_misrouted_connections(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     for (member, node) in v.responding().filter(|(m, node)| !node.is_released(&m.pod.uid)) {
         let Some(on) = member.target() else { continue };
@@ -28,11 +28,11 @@ pub(crate) fn close_misled_connections(v: &ClusterView<'_>) -> Plan {
             let other = primary_behind(v, target).filter(|primary| primary.pod.uid != member.pod.uid);
             let Some(primary) = other else { continue };
             if let Visit::Ended(at) = visit {
-                let everywhere = expected_everywhere(v, at);
-                if has_closed_after(v, &node.id, everywhere) {
+                let deadline = propagation_deadline(v, at);
+                if has_closed_after(v, &node.id, deadline) {
                     continue;
                 }
-                is_due |= v.snapshot.now > everywhere || !has_closed_after(v, &node.id, at);
+                is_due |= v.snapshot.now > deadline || !has_closed_after(v, &node.id, at);
             }
             let message = format!("Moving the clients of {} to {}", member.pod.name, primary.pod.name);
             plan.wait(Some(member.pod.shard), Stage::HandingOver, message);
@@ -52,11 +52,11 @@ pub(crate) fn close_misled_connections(v: &ClusterView<'_>) -> Plan {
 fn stuck_clients(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Clients> {
     let (now, past) = (v.snapshot.now, &v.snapshot.history.clients);
     let rejected_after = past.activity.get(&node.id)?.rejected_after?;
-    let services = misleading_services(v, member, node);
+    let services = rerouted_services(v, member, node);
     let left_at = services.iter().map(|(_, at)| *at).max()?;
     // A primary gets the maximum backoff, because most of its clients are connected to the right node.
     let backoff_ms = if node.slots().is_empty() {
-        (now.since(left_at) / 8).clamp(SHORTEST_BACKOFF_MS, PATIENCE_MS)
+        (now.since(left_at) / 8).clamp(MIN_BACKOFF_MS, PATIENCE_MS)
     } else {
         PATIENCE_MS
     };

@@ -23,7 +23,7 @@ pub(crate) fn report_address_problems(v: &ClusterView<'_>) -> Plan {
 /// Describes a Service that does not route to its node. The node keeps announcing the address, because
 /// the fault may affect only the operator's worker.
 fn broken_route(v: &ClusterView<'_>) -> Option<String> {
-    if !addresses::are_wanted(v) {
+    if !addresses::are_enabled(v) {
         return None;
     }
     let announced =
@@ -75,31 +75,31 @@ fn report_unsettled_members(v: &ClusterView<'_>, plan: &mut Plan) {
     if !addresses::are_routed(v) {
         return;
     }
-    let (mut on_the_way, mut overdue) = (Vec::new(), Vec::new());
+    let (mut switching, mut overdue) = (Vec::new(), Vec::new());
     for (member, node) in v.responding().filter(|(m, node)| m.is_staying() && node.replication_enabled) {
-        let wanted = addresses::wanted_for(v, member).map(|address| address.ip);
-        let has_wanted = node.announced_ip() == wanted && (wanted.is_some() || !addresses::are_wanted(v));
+        let desired = addresses::desired_for(v, member).map(|address| address.ip);
+        let has_desired = node.announced_ip() == desired && (desired.is_some() || !addresses::are_enabled(v));
         let is_routed = |address: Address<'_>| {
             address.leads_to(member) && addresses::route_verdict(v, address.ip, node) == Verdict::Works
         };
-        if !has_wanted
+        if !has_desired
             && reach::is_overdue(v, node)
-            && !addresses::wanted_for(v, member).is_some_and(is_routed)
+            && !addresses::desired_for(v, member).is_some_and(is_routed)
         {
             overdue.push(member);
-        } else if !has_wanted || !reach::is_address_known(v, member, node) {
-            on_the_way.push(member);
+        } else if !has_desired || !reach::is_address_known(v, member, node) {
+            switching.push(member);
         }
     }
-    if let Some(first) = on_the_way.first() {
-        let is_switch = !addresses::are_wanted(v)
+    if let Some(first) = switching.first() {
+        let is_switch = !addresses::are_enabled(v)
             || (first.is_in_service() && first.node().is_some_and(|node| node.announced_ip().is_none()));
         let stage = if is_switch { Stage::SwitchingEndpoints } else { Stage::Agreeing };
-        let kind = if addresses::are_wanted(v) { "stable addresses" } else { "Pod addresses" };
-        plan.wait(None, stage, format!("Switching clients to {kind}: {} nodes left", on_the_way.len()));
+        let kind = if addresses::are_enabled(v) { "stable addresses" } else { "Pod addresses" };
+        plan.wait(None, stage, format!("Switching clients to {kind}: {} nodes left", switching.len()));
     }
     if let Some(member) = overdue.first() {
-        let cause = match addresses::wanted_for(v, member) {
+        let cause = match addresses::desired_for(v, member) {
             Some(address) => format!(
                 "the operator cannot reach it through Service {}; check kube-proxy and the NetworkPolicies",
                 service_name(&v.snapshot.desired.key.name, address.target())

@@ -16,7 +16,7 @@ use crate::resources::addresses::services::{publishes_unready, service_name};
 use crate::view::{ClusterView, Member};
 
 /// How long a member may be unresponsive before its address is routed to another member, in milliseconds.
-const SILENT_MS: i64 = 1000;
+const UNRESPONSIVE_MS: i64 = 1000;
 
 pub(crate) fn route_services(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -110,7 +110,7 @@ fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, pla
             claimed.insert(address.index);
         }
     }
-    for address in all.iter().filter(|address| address.route.is_some() || addresses::are_wanted(v)) {
+    for address in all.iter().filter(|address| address.route.is_some() || addresses::are_enabled(v)) {
         let holder = holders.remove(&address.index);
         let route = Route { to: destination(v, address, holder.as_ref()), holder };
         if address.route == Some(&route) {
@@ -130,7 +130,9 @@ fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, pla
 fn remaining_holder(v: &ClusterView<'_>, address: &Address<'_>, listed: &BTreeSet<IpAddr>) -> Option<Holder> {
     let holder = address.holder()?;
     let is_needed = match v.by_id(&holder.node) {
-        Some(member) => addresses::wanted_for(v, member).is_some_and(|wanted| wanted.index == address.index),
+        Some(member) => {
+            addresses::desired_for(v, member).is_some_and(|desired| desired.index == address.index)
+        }
         None => v.responding().next().is_none() || v.listed_ids_without_reply().contains(&holder.node),
     };
     (is_needed || listed.contains(&address.ip)).then(|| holder.clone())
@@ -144,7 +146,7 @@ fn claimants<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>
     }
     let may_claim = |m: &&Member<'_>| {
         let is_due = m.node().is_some_and(|node| node.replication_enabled) && !is_retired(m);
-        is_due && m.takes_part() && (addresses::are_wanted(v) || addresses::best_held(v, m).is_some())
+        is_due && m.takes_part() && (addresses::are_enabled(v) || addresses::best_held(v, m).is_some())
     };
     let mut all: Vec<_> = v.members(shard).iter().filter(may_claim).collect();
     all.sort_by_key(|m| (addresses::best_held(v, m).is_none(), m.pod.index));
@@ -172,7 +174,7 @@ fn better_address<'f, 'a>(
     let announced = member.node().and_then(NodeReport::announced_ip);
     let better = free.filter(|address| fit(address) < held.as_ref().map_or(Fit::Reserved, fit));
     better.min_by_key(|address| {
-        let is_wrong_kind = (fit(address) == Fit::Lasting) == is_added;
+        let is_wrong_kind = (fit(address) == Fit::Permanent) == is_added;
         (Some(address.ip) != announced, is_wrong_kind, address.index != member.pod.index)
     })
 }
@@ -189,7 +191,8 @@ fn serves(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
         Observed::Reported(_) => !is_departing(member),
         Observed::Unreachable(ProbeFailure::Refused) => false,
         Observed::Unreachable(_) | Observed::NotProbed => {
-            let is_brief = v.snapshot.history.silent_for_ms(&member.pod.uid, v.snapshot.now) < SILENT_MS;
+            let is_brief =
+                v.snapshot.history.silent_for_ms(&member.pod.uid, v.snapshot.now) < UNRESPONSIVE_MS;
             member.pod.phase == Phase::Running && (is_brief || v.is_alive(member))
         }
     }
@@ -197,7 +200,7 @@ fn serves(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 
 /// Returns the Pod that the address should route to: its holder's Pod, or else another serving Pod.
 fn destination(v: &ClusterView<'_>, address: &Address<'_>, holder: Option<&Holder>) -> (Shard, u16) {
-    let present = address.route.map_or((address.shard, address.index), |route| route.to);
+    let current = address.route.map_or((address.shard, address.index), |route| route.to);
     let members = v.members(address.shard);
     let own = match holder {
         Some(holder) => v.by_id(&holder.node).or_else(|| {
@@ -208,17 +211,19 @@ fn destination(v: &ClusterView<'_>, address: &Address<'_>, holder: Option<&Holde
         None => members.iter().find(|m| m.pod.index == address.index && addresses::is_bound_to_name(v, m)),
     };
     own.filter(|member| serves(v, member))
-        .or_else(|| heir(v, address))
+        .or_else(|| next_holder(v, address))
         .or_else(|| v.primary(address.shard).map(|(primary, _)| primary))
-        .or_else(|| member_of_other_shard(v, address.shard, present))
-        .map_or(present, |member| member.pod.place())
+        .or_else(|| member_of_other_shard(v, address.shard, current))
+        .map_or(current, |member| member.pod.place())
 }
 
 /// Returns the member that will claim this regular address once it is free. Routing there early means
 /// that new connections already reach the right node.
-fn heir<'v, 'a>(v: &'v ClusterView<'a>, address: &Address<'_>) -> Option<&'v Member<'a>> {
+fn next_holder<'v, 'a>(v: &'v ClusterView<'a>, address: &Address<'_>) -> Option<&'v Member<'a>> {
     v.staying(address.shard).find(|m| {
-        addresses::is_at_spare(v, m) && addresses::fit(v, m, address.index) == Fit::Lasting && has_data(v, m)
+        addresses::is_at_spare(v, m)
+            && addresses::fit(v, m, address.index) == Fit::Permanent
+            && has_data(v, m)
     })
 }
 
@@ -227,14 +232,14 @@ fn heir<'v, 'a>(v: &'v ClusterView<'a>, address: &Address<'_>) -> Option<&'v Mem
 fn member_of_other_shard<'v, 'a>(
     v: &'v ClusterView<'a>,
     shard: Shard,
-    present: (Shard, u16),
+    current: (Shard, u16),
 ) -> Option<&'v Member<'a>> {
     if !v.snapshot.recorded.formation_complete || has_slots(v, shard) {
         return None;
     }
-    let stays = |m: &&Member<'_>| m.pod.place() == present && present.0 != shard && serves(v, m);
+    let stays = |m: &&Member<'_>| m.pod.place() == current && current.0 != shard && serves(v, m);
     let with_primary = (0..v.snapshot.desired.shards).map(Shard).filter(|other| v.primary(*other).is_some());
-    v.members(present.0).iter().find(stays).or_else(|| {
+    v.members(current.0).iter().find(stays).or_else(|| {
         let other = with_primary.cycle().nth(shard.0.into())?;
         v.synced_replicas(other).first().or(v.primary(other).map(|(primary, _)| primary))
     })

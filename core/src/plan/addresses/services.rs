@@ -10,7 +10,7 @@ use crate::model::{ApiStep, BlockReason, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::addresses::endpoints::WantedEndpoints;
 use crate::plan::analysis::addresses::external::{self, Obstacle};
-use crate::plan::analysis::addresses::services::{self, MOST_IN_A_PASS, WantedServices};
+use crate::plan::analysis::addresses::services::{self, DesiredServices, MOST_IN_A_PASS};
 use crate::resources::addresses::external::has_external_services;
 use crate::resources::addresses::services::service_name;
 use crate::view::ClusterView;
@@ -26,9 +26,9 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     if v.snapshot.desired.access.has_primary_service {
         write_service(v, ServiceTarget::Primary, ServiceKind::ClusterIp, true, &mut plan);
     }
-    let wanted = services::wanted_services(v);
+    let desired = services::wanted_services(v);
     let is_withdrawn = has_external_services(&v.snapshot.kubernetes)
-        && wanted.as_ref().is_none_or(|wanted| !wanted.kind.is_external());
+        && desired.as_ref().is_none_or(|desired| !desired.kind.is_external());
     if is_withdrawn {
         let message = "Removing the external Services once no node redirects clients to them";
         plan.wait(None, Stage::SwitchingEndpoints, message.to_owned());
@@ -36,14 +36,14 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
             return plan;
         }
     }
-    if let Some(wanted) = &wanted {
-        write_services(v, wanted, &mut plan);
+    if let Some(desired) = &desired {
+        write_services(v, desired, &mut plan);
         // Stable addresses are waited for separately, with a timeout.
-        if wanted.kind.is_external() || !addresses::are_wanted(v) {
-            wait_for_addresses(v, wanted, &mut plan);
+        if desired.kind.is_external() || !addresses::are_enabled(v) {
+            wait_for_addresses(v, desired, &mut plan);
         }
     }
-    remove_needless_services(v, &mut plan);
+    remove_unneeded_services(v, &mut plan);
     plan.steps.truncate(MOST_IN_A_PASS);
     plan
 }
@@ -62,14 +62,14 @@ fn report_obstacle(v: &ClusterView<'_>, plan: &mut Plan) {
     }
 }
 
-fn write_services(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut Plan) {
-    let may_expose = !wanted.kind.is_external() || external::open_node(v).is_none();
-    for target in &wanted.targets {
+fn write_services(v: &ClusterView<'_>, desired: &DesiredServices, plan: &mut Plan) {
+    let may_expose = !desired.kind.is_external() || external::open_node(v).is_none();
+    for target in &desired.targets {
         let may_write = match v.snapshot.kubernetes.services.get(target).and_then(ServiceState::present) {
-            Some(service) => !wanted.is_frozen && (may_expose || service.kind.is_external()),
+            Some(service) => !desired.is_frozen && (may_expose || service.kind.is_external()),
             None => may_expose,
         };
-        write_service(v, *target, wanted.kind, may_write, plan);
+        write_service(v, *target, desired.kind, may_write, plan);
     }
 }
 
@@ -97,11 +97,11 @@ fn write_service(
             let route = service.route.clone().or_else(|| first_route(v, target));
             ("the Service differs from the spec", KnownAddress::default(), route)
         }
-        Some(ServiceState::Foreign(sentence)) => {
+        Some(ServiceState::Foreign(conflict)) => {
             let is_optional = !kind.is_external() && first_route(v, target).is_some();
             let reason =
                 if is_optional { BlockReason::AddressUnusable } else { BlockReason::ForeignOperator };
-            return plan.block(reason, None, sentence.clone());
+            return plan.block(reason, None, conflict.clone());
         }
         Some(ServiceState::Absent | ServiceState::Present(_)) | None => return,
     };
@@ -119,7 +119,7 @@ fn first_route(v: &ClusterView<'_>, target: ServiceTarget) -> Option<Route> {
     let to = match target {
         ServiceTarget::AnyMember => None,
         ServiceTarget::Primary => Some(v.primary(Shard(0)).map_or((Shard(0), 0), |(m, _)| m.pod.place())),
-        ServiceTarget::Member(shard, index) => addresses::are_wanted(v).then_some((shard, index)),
+        ServiceTarget::Member(shard, index) => addresses::are_enabled(v).then_some((shard, index)),
     };
     to.map(|to| Route { to, holder: None })
 }
@@ -140,10 +140,10 @@ fn announced_port(v: &ClusterView<'_>, target: ServiceTarget, route: Option<&Rou
     port.filter(|port| *port != CLIENT_PORT)
 }
 
-fn wait_for_addresses(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut Plan) {
+fn wait_for_addresses(v: &ClusterView<'_>, desired: &DesiredServices, plan: &mut Plan) {
     let is_foreign =
         |target| matches!(v.snapshot.kubernetes.services.get(target), Some(ServiceState::Foreign(_)));
-    let mut lacking = wanted.targets.iter().filter(|t| !services::has_address(v, **t) && !is_foreign(*t));
+    let mut lacking = desired.targets.iter().filter(|t| !services::has_address(v, **t) && !is_foreign(*t));
     let Some(first) = lacking.next() else { return };
     let name = service_name(&v.snapshot.desired.key.name, *first);
     let more = match lacking.count() {
@@ -159,10 +159,10 @@ fn wait_for_addresses(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut P
 
 /// Deletes Services that are no longer needed. A stable address is kept, since it may be the only
 /// address that a client knows, but loses its node port and load balancer.
-fn remove_needless_services(v: &ClusterView<'_>, plan: &mut Plan) {
-    let (wanted, are_routed) = (services::wanted_targets(v), addresses::are_routed(v));
+fn remove_unneeded_services(v: &ClusterView<'_>, plan: &mut Plan) {
+    let (desired, are_routed) = (services::wanted_targets(v), addresses::are_routed(v));
     for (target, state) in
-        v.snapshot.kubernetes.services.iter().filter(|(target, _)| !wanted.contains(target))
+        v.snapshot.kubernetes.services.iter().filter(|(target, _)| !desired.contains(target))
     {
         let Some(service) = state.present().filter(|service| !service.terminating) else { continue };
         if are_routed && service.route.is_some() && *target != ServiceTarget::Primary {

@@ -35,13 +35,13 @@ pub struct BalanceScope {
 const WORKER: i64 = 1 << 40;
 const ZONE: i64 = 1 << 20;
 
-/// Returns the index of each shard's chosen location. `now` is the current assignment.
+/// Returns the index of each shard's chosen location. `current` is the current assignment.
 pub fn even_out(
     choices: &BTreeMap<Shard, Vec<Location<'_>>>,
-    now: &BTreeMap<Shard, usize>,
+    current: &BTreeMap<Shard, usize>,
     scope: BalanceScope,
 ) -> BTreeMap<Shard, usize> {
-    let mut flow = Flow::new(choices, now, scope);
+    let mut flow = Flow::new(choices, current, scope);
     while let Some(cycle) = flow.negative_cycle() {
         for moved in cycle {
             flow.chosen.insert(moved.0, moved.1);

@@ -20,27 +20,27 @@ pub fn fitted_layout(owners: &Layout, room: &Room, bytes: impl Fn(u16) -> u64) -
     let mut moves: Vec<SlotMove> = Vec::new();
     for SlotMove { from, mut to, mut slots } in even {
         let must_leave = from.0 >= room.shards;
-        let mut least = usize::from(!owners.contains_key(&to) && moves.iter().all(|m| m.to != to));
+        let mut min_slots = usize::from(!owners.contains_key(&to) && moves.iter().all(|m| m.to != to));
         while !slots.is_empty() {
-            let run = take_run(&slots, least, left.entry(to).or_default(), &bytes);
+            let run = take_run(&slots, min_slots, left.entry(to).or_default(), &bytes);
             slots = slots.minus(&run);
             moves.extend((!run.is_empty()).then_some(SlotMove { from, to, slots: run }));
             let roomiest = left.iter().rev().max_by_key(|(_, bytes)| **bytes).filter(|_| must_leave);
             let Some((next, _)) = roomiest else { break };
             // Once every shard is full, the remaining slots all go to one shard.
-            least = if left.values().all(|bytes| *bytes == 0) { usize::MAX } else { 1 };
+            min_slots = if left.values().all(|bytes| *bytes == 0) { usize::MAX } else { 1 };
             to = *next;
         }
     }
     layout_after(owners, &moves)
 }
 
-/// Returns the leading slots that fit into `room` bytes, but no fewer than `least`, and deducts their
+/// Returns the leading slots that fit into `room` bytes, but no fewer than `min_slots`, and deducts their
 /// size from `room`.
-fn take_run(slots: &Slots, least: usize, room: &mut u64, bytes: impl Fn(u16) -> u64) -> Slots {
+fn take_run(slots: &Slots, min_slots: usize, room: &mut u64, bytes: impl Fn(u16) -> u64) -> Slots {
     let fits = |(before, slot): &(usize, u16)| {
         let size = bytes(*slot);
-        let is_taken = size <= *room || *before < least;
+        let is_taken = size <= *room || *before < min_slots;
         if is_taken {
             *room = room.saturating_sub(size);
         }

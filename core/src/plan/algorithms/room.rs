@@ -70,11 +70,11 @@ impl Room {
             let ends = self.memory.get(&m.from).zip(self.memory.get(&m.to));
             let Some(((source, target), first)) = ends.zip(m.slots.iter().next()) else { continue };
             let all = bytes(m);
-            let lasting = unevictable_bytes(all, source, target);
-            let kept = if may_evict { lasting } else { all };
+            let unevictable = unevictable_bytes(all, source, target);
+            let kept = if may_evict { unevictable } else { all };
             let uncertain = match (self.ends_balance, self.is_scale_in) {
                 (true, _) => all,
-                (false, true) => lasting,
+                (false, true) => unevictable,
                 (false, false) => 0,
             };
             needs.insert(first, kept.saturating_add(percent_of(uncertain, ROOM_PERCENT - 100)));

@@ -60,10 +60,10 @@ mod tests {
 
     /// The error messages come from Valkey 8.0.1, 8.1.1 and 9.1.2.
     #[test]
-    fn common_spellings_are_understood() {
+    fn corrects_common_spellings() {
         let (memory, integer) =
             ("argument must be a memory value", "argument couldn't be parsed into an integer");
-        for (value, shown, why, wanted) in [
+        for (value, shown, why, expected) in [
             ("100Mi", "0", memory, Some("100mb")),
             ("1Gi", "0", memory, Some("1gb")),
             ("1.5gb", "0", memory, Some("1536mb")),
@@ -80,7 +80,7 @@ mod tests {
             ("lru", "noeviction", "argument(s) must be one of the following: volatile-lru", None),
         ] {
             let better = corrected_spelling(value, shown, why, Some(1_000_000_000));
-            assert_eq!(better.as_deref(), wanted, "{value}");
+            assert_eq!(better.as_deref(), expected, "{value}");
         }
         assert_eq!(corrected_spelling("60%", "0", memory, None), None, "of what?");
     }

@@ -11,7 +11,7 @@ use crate::model::{SlotRange, Slots};
 const HEAVY_SHARE: u64 = 200;
 
 /// The shortest run of empty slots that is used to even out slot counts.
-const SHORTEST_GAP: u16 = 32;
+const MIN_GAP: u16 = 32;
 
 /// The slots of one shard, and their size in bytes.
 #[derive(Clone, Default)]
@@ -29,11 +29,11 @@ pub(super) fn spread_by_count(slots: &Slots, count: usize) -> Vec<Slots> {
 
 /// Returns `count` parts of about the same size, each with at least one slot if there are enough.
 ///
-/// Up to `most_heavy` large slots are placed individually, which fragments the ranges. With 0, each
+/// Up to `max_heavy` large slots are placed individually, which fragments the ranges. With 0, each
 /// part is contiguous.
-pub(super) fn spread_by_size(bytes: &PerSlot, slots: &Slots, count: usize, most_heavy: usize) -> Vec<Slots> {
-    let least = bytes.sum(slots) / HEAVY_SHARE / count.max(1) as u64;
-    let heavy = bytes.ranked(slots).into_iter().take(most_heavy).filter(|(_, size)| *size > least);
+pub(super) fn spread_by_size(bytes: &PerSlot, slots: &Slots, count: usize, max_heavy: usize) -> Vec<Slots> {
+    let threshold = bytes.sum(slots) / HEAVY_SHARE / count.max(1) as u64;
+    let heavy = bytes.ranked(slots).into_iter().take(max_heavy).filter(|(_, size)| *size > threshold);
     let heavy: Vec<u16> = heavy.map(|(slot, _)| slot).collect();
     let gaps = if heavy.is_empty() { Slots::none() } else { long_gaps(bytes, slots) };
     let light: Vec<u16> = slots.minus(&heavy.iter().copied().collect()).minus(&gaps).iter().collect();
@@ -45,7 +45,7 @@ pub(super) fn spread_by_size(bytes: &PerSlot, slots: &Slots, count: usize, most_
 
 fn long_gaps(bytes: &PerSlot, slots: &Slots) -> Slots {
     let empty: Slots = slots.iter().filter(|slot| bytes.of(*slot) == 0).collect();
-    Slots::from_ranges(empty.ranges().iter().copied().filter(|gap: &SlotRange| gap.len() >= SHORTEST_GAP))
+    Slots::from_ranges(empty.ranges().iter().copied().filter(|gap: &SlotRange| gap.len() >= MIN_GAP))
 }
 
 /// Assigns each slot to the smallest part, largest slot first, then swaps slots as long as that shrinks

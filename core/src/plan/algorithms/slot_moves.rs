@@ -20,14 +20,14 @@ pub struct SlotMove {
     pub slots: Slots,
 }
 
-/// Returns the moves that spread all slots evenly across the first `wanted` shards.
+/// Returns the moves that spread all slots evenly across the first `desired` shards.
 ///
-/// Shards that are not listed own nothing. The result is empty if `wanted` is 0.
-pub fn balancing_moves(owners: &BTreeMap<Shard, Slots>, wanted: u16) -> Vec<SlotMove> {
-    if wanted == 0 {
+/// Shards that are not listed own nothing. The result is empty if `desired` is 0.
+pub fn balancing_moves(owners: &BTreeMap<Shard, Slots>, desired: u16) -> Vec<SlotMove> {
+    if desired == 0 {
         return Vec::new();
     }
-    let sizes = final_sizes(owners, wanted);
+    let sizes = final_sizes(owners, desired);
     if owners.iter().all(|(shard, slots)| slots.len() <= sizes.get(shard).copied().unwrap_or(0)) {
         return Vec::new();
     }
@@ -42,11 +42,11 @@ pub fn moves_between(owners: &Layout, layout: &Layout) -> Vec<SlotMove> {
     let mut moves = Vec::new();
     for (from, slots) in owners {
         let leaving = layout.get(from).map_or_else(|| slots.clone(), |kept| slots.minus(kept));
-        let takers = layout.iter().filter(|(_, wanted)| leaving.overlaps(wanted));
-        moves.extend(takers.map(|(to, wanted)| SlotMove {
+        let receivers = layout.iter().filter(|(_, desired)| leaving.overlaps(desired));
+        moves.extend(receivers.map(|(to, desired)| SlotMove {
             from: *from,
             to: *to,
-            slots: leaving.and(wanted),
+            slots: leaving.and(desired),
         }));
     }
     moves
@@ -64,13 +64,13 @@ pub fn layout_after(owners: &Layout, moves: &[SlotMove]) -> Layout {
 }
 
 /// Returns the final slot count of each desired shard.
-fn final_sizes(owners: &BTreeMap<Shard, Slots>, wanted: u16) -> BTreeMap<Shard, u16> {
+fn final_sizes(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Shard, u16> {
     let total: u16 = owners.values().map(Slots::len).sum();
     let have = |shard: &Shard| owners.get(shard).map_or(0, Slots::len);
-    let mut order: Vec<Shard> = (0..wanted).map(Shard).collect();
+    let mut order: Vec<Shard> = (0..desired).map(Shard).collect();
     order.sort_by_cached_key(|s| (std::cmp::Reverse(have(s)), *s));
-    let larger = usize::from(total % wanted);
-    order.into_iter().enumerate().map(|(i, s)| (s, total / wanted + u16::from(i < larger))).collect()
+    let larger = usize::from(total % desired);
+    order.into_iter().enumerate().map(|(i, s)| (s, total / desired + u16::from(i < larger))).collect()
 }
 
 /// The owner of each slot, the moves so far, and each shard's remaining surplus or deficit.
@@ -154,13 +154,13 @@ impl<'a> SlotAssignment<'a> {
 
     /// Moves each shard's remaining surplus, highest slot first, to the first shard with a deficit.
     fn assign_rest(&mut self) {
-        let mut takers: Vec<Shard> = self.deficit.keys().rev().copied().collect();
+        let mut receivers: Vec<Shard> = self.deficit.keys().rev().copied().collect();
         for from in self.surplus.keys().copied().collect::<Vec<_>>() {
             for slot in self.slots_of(from).into_iter().rev() {
-                while takers.last().is_some_and(|to| self.deficit.get(to) == Some(&0)) {
-                    takers.pop();
+                while receivers.last().is_some_and(|to| self.deficit.get(to) == Some(&0)) {
+                    receivers.pop();
                 }
-                let Some(to) = takers.last().copied() else { return };
+                let Some(to) = receivers.last().copied() else { return };
                 if self.surplus.get(&from) == Some(&0) {
                     break;
                 }

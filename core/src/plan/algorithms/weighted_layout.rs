@@ -79,8 +79,8 @@ impl<'f> Shards<'f> {
     fn new(facts: &'f LoadFacts, draft: &Draft) -> Self {
         let load = &facts.load;
         let mean = load.mean(draft.layout.len());
-        let most_light = percent_of(mean, HEAVY_PERCENT);
-        let is_heavy = |slot: &u16| load.weights.of(*slot) > most_light;
+        let max_light_weight = percent_of(mean, HEAVY_PERCENT);
+        let is_heavy = |slot: &u16| load.weights.of(*slot) > max_light_weight;
         let state = |(shard, slots): (&Shard, &Slots)| {
             let (heavy, light): (Vec<u16>, Vec<u16>) = slots.iter().partition(is_heavy);
             let state = ShardState {
@@ -125,51 +125,51 @@ impl<'f> Shards<'f> {
     }
 
     /// Returns the least busy shard that can take slots from `from`, along with those slots.
-    /// `longest_run` returns the maximum weight of a run for a target with a given load.
+    /// `max_run_weight` returns the maximum weight of a run for a target with a given load.
     fn next_move(
         &self,
         from: Shard,
         load: u64,
-        longest_run: impl Fn(u64) -> u64,
+        max_run_weight: impl Fn(u64) -> u64,
     ) -> Option<(Shard, Vec<u16>)> {
         let source = self.states.get(&from).filter(|source| source.slots > 1)?;
-        let mut most_room = None;
+        let mut max_room = None;
         self.by_load.iter().take_while(|((other, _), _)| *other < load).find_map(|((other, to), room)| {
             let (gap, room) = (load - other, *room);
             // The less busy shards could not take any slots, so only try a shard that has more free
             // memory.
-            if most_room >= Some(room) {
+            if max_room >= Some(room) {
                 return None;
             }
-            most_room = Some(room);
+            max_room = Some(room);
             let heavy = self.heaviest_slot(source, percent_of(gap, GAP_PERCENT), room);
             Some((
                 *to,
                 heavy
                     .map(|slot| vec![slot])
-                    .or_else(|| self.light_run(source, longest_run(*other).min(gap / 2), room))?,
+                    .or_else(|| self.light_run(source, max_run_weight(*other).min(gap / 2), room))?,
             ))
         })
     }
 
-    fn heaviest_slot(&self, source: &ShardState, most: u64, room: u64) -> Option<u16> {
-        let mut light_enough = source.heavy.range(..=(most, SLOTS)).rev().map(|(_, slot)| *slot);
+    fn heaviest_slot(&self, source: &ShardState, max_weight: u64, room: u64) -> Option<u16> {
+        let mut light_enough = source.heavy.range(..=(max_weight, SLOTS)).rev().map(|(_, slot)| *slot);
         light_enough.find(|slot| self.facts.load.bytes.of(*slot) <= room)
     }
 
     /// Returns the highest-numbered light slots whose total weight is within the limit.
-    fn light_run(&self, source: &ShardState, most: u64, room: u64) -> Option<Vec<u16>> {
+    fn light_run(&self, source: &ShardState, max_weight: u64, room: u64) -> Option<Vec<u16>> {
         let load = &self.facts.load;
         let (mut run, mut weight, mut bytes, mut worthwhile) = (Vec::new(), 0_u64, 0_u64, 0);
         for (slot, count) in source.light.iter().rev().take(source.slots - 1).zip(1..) {
             weight = weight.saturating_add(load.weights.of(*slot));
             bytes = bytes.saturating_add(load.bytes.of(*slot));
-            if weight > most || bytes > room {
+            if weight > max_weight || bytes > room {
                 break;
             }
             run.push(*slot);
-            let least = percent_of(part_of(self.total, count, SLOTS.into()), RUN_PERCENT);
-            if load.weights.of(*slot) > 0 && weight >= least {
+            let min_weight = percent_of(part_of(self.total, count, SLOTS.into()), RUN_PERCENT);
+            if load.weights.of(*slot) > 0 && weight >= min_weight {
                 worthwhile = run.len();
             }
         }

@@ -10,7 +10,7 @@ const SKEW_MS: i64 = 60_000;
 /// The reason given for a backup that the journal requests.
 pub(crate) const FOR_JOURNAL: &str = "the journal needs it";
 /// How long the journal may take to notice the latest backup, in milliseconds.
-const UNSEEN_MS: i64 = 120_000;
+const JOURNAL_NOTICE_MS: i64 = 120_000;
 
 /// Returns when the next backup is due, which may be in the past, and why. `None` if there is no
 /// schedule and nothing is left to do.
@@ -47,16 +47,17 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
 fn next_for_journal(s: &Snapshot, last: &BackupRecord) -> Option<(Moment, &'static str)> {
     let report =
         journal_report(s).filter(|report| report.wants_backup.is_some() && last.run.failures == 0)?;
-    let rest_ms = if report.newest_backup >= last.newest { report.backup_took_ms } else { UNSEEN_MS };
-    Some((last.run.ended.plus_ms(rest_ms.clamp(0, 10 * UNSEEN_MS)), FOR_JOURNAL))
+    let cooldown_ms =
+        if report.newest_backup >= last.newest { report.backup_took_ms } else { JOURNAL_NOTICE_MS };
+    Some((last.run.ended.plus_ms(cooldown_ms.clamp(0, 10 * JOURNAL_NOTICE_MS)), FOR_JOURNAL))
 }
 
 /// Returns when the next scheduled backup or retry is due, and why.
 pub(crate) fn next_planned_backup(desired: &Desired, last: &BackupRecord) -> Option<(Moment, &'static str)> {
     let schedule = desired.backup.as_ref()?.schedule.as_ref();
-    let again = last.run.repeated_at(desired.generation).map(|at| (at, "the last backup failed"));
+    let retry = last.run.repeated_at(desired.generation).map(|at| (at, "the last backup failed"));
     let scheduled = schedule.and_then(|text| next_scheduled(text, last.started).ok());
-    again.into_iter().chain(scheduled.map(|at| (at, "it is scheduled"))).min()
+    retry.into_iter().chain(scheduled.map(|at| (at, "it is scheduled"))).min()
 }
 
 /// Returns the storage and Pod settings for backup verification, taken from `spec.backup` or else

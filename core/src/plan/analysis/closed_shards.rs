@@ -103,7 +103,7 @@ pub(crate) fn is_unused_shard(v: &ClusterView<'_>, shard: Shard) -> bool {
 }
 
 /// The data to load into the closed shards.
-pub struct WantedLoad<'a> {
+pub struct DesiredLoad<'a> {
     /// Where the data comes from.
     pub work: Work,
     /// Whether an import should follow its source, which keeps the shards closed.
@@ -116,7 +116,7 @@ pub struct WantedLoad<'a> {
 
 /// Returns the data to load into the closed shards, or `None` if no shard is closed or the spec no
 /// longer requests a load.
-pub fn wanted_load<'a>(v: &ClusterView<'a>) -> Option<WantedLoad<'a>> {
+pub fn wanted_load<'a>(v: &ClusterView<'a>) -> Option<DesiredLoad<'a>> {
     let (desired, record) = (&v.snapshot.desired, v.snapshot.recorded.restore.as_ref()?);
     let (work, pod, target) = match record.reason {
         RestoreReason::Create => {
@@ -152,7 +152,7 @@ pub fn wanted_load<'a>(v: &ClusterView<'a>) -> Option<WantedLoad<'a>> {
     let settings = fingerprint_of(&(&work, pod, target));
     let import = desired.restore.as_ref().filter(|_| matches!(work, Work::Import(_)));
     let follow = import.map_or(Follow::Off, |restore| restore.follow);
-    Some(WantedLoad { work, follow, pod, settings })
+    Some(DesiredLoad { work, follow, pod, settings })
 }
 
 /// Returns the closed shards' slots and a fingerprint of their primaries, or `None` while any of these

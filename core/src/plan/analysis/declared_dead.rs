@@ -47,11 +47,11 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
         return Some(format!("node {node} is running in Pod {} and is responding", m.pod.name));
     }
     let at = v.peer_lists().address(id);
-    if let Some(m) = at.and_then(|ip| silent_member_at(v, ip)) {
+    if let Some(m) = at.and_then(|ip| unresponsive_member_at(v, ip)) {
         if v.is_alive(m) {
             return Some(format!("node {node} is still running in Pod {}", m.pod.name));
         }
-        let instead = give_up_advice(v, m, DATA_IS_GIVEN_UP);
+        let instead = give_up_advice(v, m, DATA_LOSS_WARNING);
         return Some(format!("Pod {} of node {node} still exists; {instead}", m.pod.name));
     }
     match v.snapshot.valkey.podless_nodes.get(id) {
@@ -68,13 +68,13 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
 }
 
 /// Message fragment that warns about giving up a member that may be the last copy.
-pub(crate) const DATA_IS_GIVEN_UP: &str = " and lose any data that only it holds";
+pub(crate) const DATA_LOSS_WARNING: &str = " and lose any data that only it holds";
 
-/// Returns instructions for giving up an unresponsive member. `price` describes what would be lost.
+/// Returns instructions for giving up an unresponsive member. `consequence` describes what would be lost.
 /// They never suggest tainting a Ready worker because of a single server, which may only be paused.
-pub(crate) fn give_up_advice(v: &ClusterView<'_>, member: &Member<'_>, price: &str) -> String {
+pub(crate) fn give_up_advice(v: &ClusterView<'_>, member: &Member<'_>, consequence: &str) -> String {
     if let Some(worker) = v.snapshot.worker_of(member.pod).filter(|worker| worker.is_given_up()) {
-        return taint_advice(&worker.name, price);
+        return taint_advice(&worker.name, consequence);
     }
     if !matches!(member.observed, Observed::Unreachable(ProbeFailure::Timeout | ProbeFailure::Refused)) {
         return "it may still be serving, so keep its Pod, and check certificates, passwords and maxclients"
@@ -83,15 +83,15 @@ pub(crate) fn give_up_advice(v: &ClusterView<'_>, member: &Member<'_>, price: &s
     let (pod, namespace) = (&member.pod.name, &v.snapshot.desired.key.namespace);
     format!(
         "its worker is not known to be down, so first check the network to the Pod and whether the server \
-         is paused or hung; only if it cannot recover, terminate it{price}: kubectl delete pod {pod} -n \
+         is paused or hung; only if it cannot recover, terminate it{consequence}: kubectl delete pod {pod} -n \
          {namespace}"
     )
 }
 
 /// Returns instructions for declaring every process on a worker dead.
-pub(crate) fn taint_advice(worker: &WorkerName, price: &str) -> String {
+pub(crate) fn taint_advice(worker: &WorkerName, consequence: &str) -> String {
     format!(
-        "bring worker {worker} or its network back; only if it is permanently down, declare it dead{price}: kubectl taint node {worker} \
+        "bring worker {worker} or its network back; only if it is permanently down, declare it dead{consequence}: kubectl taint node {worker} \
          node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
     )
 }
@@ -116,7 +116,7 @@ pub(crate) fn declare_dead_command(v: &ClusterView<'_>, ids: &[&NodeId]) -> Stri
 }
 
 /// Returns the newest unresponsive member at this address.
-pub(crate) fn silent_member_at<'v, 'a>(v: &'v ClusterView<'a>, ip: IpAddr) -> Option<&'v Member<'a>> {
+pub(crate) fn unresponsive_member_at<'v, 'a>(v: &'v ClusterView<'a>, ip: IpAddr) -> Option<&'v Member<'a>> {
     let here = v.members_at(ip).iter().filter(|m| m.node().is_none() && *m.observed != Observed::NotProbed);
     let ended = v.members_at(ip).iter().filter(|m| matches!(m.pod.phase, Phase::Finished { .. }));
     here.chain(ended).max_by_key(|m| m.pod.created)

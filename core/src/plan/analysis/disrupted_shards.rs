@@ -9,8 +9,8 @@ use crate::view::ClusterView;
 
 /// Returns the shards that currently count against the budget.
 pub(crate) fn disrupted_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
-    let wanted = v.shards().map(|(shard, _)| shard).filter(|s| v.snapshot.desired.wants(*s));
-    wanted.filter(|s| shards::has_slots(v, *s) && is_impaired(v, *s)).collect()
+    let in_spec = v.shards().map(|(shard, _)| shard).filter(|s| v.snapshot.desired.wants(*s));
+    in_spec.filter(|s| shards::has_slots(v, *s) && is_impaired(v, *s)).collect()
 }
 
 fn is_impaired(v: &ClusterView<'_>, shard: Shard) -> bool {

@@ -34,7 +34,7 @@ pub(crate) struct FailureDomains<'v, 'a> {
     has_zones: bool,
     missing: Vec<MissingPrimary<'v, 'a>>,
     /// The number of dead primaries that may have been on the other side of a partition.
-    dead_behind_cut: usize,
+    dead_across_partition: usize,
     /// The number of primaries in each domain.
     primaries: BTreeMap<Option<Domain<'a>>, usize>,
 }
@@ -48,9 +48,9 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
             missing_primaries(view).into_iter().partition(|primary| primary.proof_of_death(view).is_none());
         let is_reached =
             |worker| view.responding().any(|(member, _)| member.pod.worker.as_ref() == Some(worker));
-        let dead_behind_cut =
+        let dead_across_partition =
             dead.iter().filter(|primary| !primary.worker(view).is_some_and(is_reached)).count();
-        let domains = Self { view, has_zones, missing, dead_behind_cut, primaries: BTreeMap::new() };
+        let domains = Self { view, has_zones, missing, dead_across_partition, primaries: BTreeMap::new() };
         Self { primaries: domains.count_primaries(), ..domains }
     }
 
@@ -132,7 +132,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
     fn may_have_elected_majority(&self) -> bool {
         let (v, quorum) = (self.view, election_quorum(self.view));
         let had_majority =
-            v.peer_lists().voters() >= 3 && self.missing.len() + self.dead_behind_cut >= quorum;
+            v.peer_lists().voters() >= 3 && self.missing.len() + self.dead_across_partition >= quorum;
         if !v.snapshot.desired.failover.is_safe || !had_majority {
             return false;
         }

@@ -11,11 +11,11 @@ use crate::model::{LeadershipState, NodeId, NodeReport, Observed, Peer, Shard, S
 use crate::view::{ClusterView, Member};
 
 /// The other copies of a member's shard.
-pub(crate) struct Rivals {
+pub(crate) struct OtherCopies {
     /// The number of responsive, in-sync copies.
     pub linked: u64,
     /// The number of unresponsive copies that may be promoted on the other side of a partition.
-    pub silent: u64,
+    pub unresponsive: u64,
     /// The number of `linked` copies in the member's failure domain.
     linked_in_domain: u64,
     /// For a replica, the number of members in its failure domain that are not in sync yet. They would
@@ -25,34 +25,37 @@ pub(crate) struct Rivals {
     is_apart: bool,
 }
 
-impl Rivals {
+impl OtherCopies {
     /// Counts the other copies of the member's shard. All counts are 0 without a responsive primary.
     pub(crate) fn of<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>, member: &Member<'a>) -> Self {
-        let mut rivals = Self { linked: 0, silent: 0, linked_in_domain: 0, joining: 0, is_apart: false };
-        let Some((leader, primary)) = v.primary(member.pod.shard) else { return rivals };
+        let mut copies =
+            Self { linked: 0, unresponsive: 0, linked_in_domain: 0, joining: 0, is_apart: false };
+        let Some((leader, primary)) = v.primary(member.pod.shard) else { return copies };
         let is_replica = leader.pod.uid != member.pod.uid;
         for other in v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid) {
             let shares_domain = domains.of(other) == domains.of(member);
             if is_linked(other, primary) {
-                rivals.linked += 1;
+                copies.linked += 1;
                 if shares_domain {
-                    rivals.linked_in_domain += 1;
+                    copies.linked_in_domain += 1;
                 }
             } else if may_hold_copy(v, other) {
-                rivals.silent += 1;
+                copies.unresponsive += 1;
             } else {
                 if is_replica && shares_domain && other.node().is_some() {
-                    rivals.joining += 1;
+                    copies.joining += 1;
                 }
                 continue;
             }
-            rivals.is_apart |= other.pod.worker != member.pod.worker;
+            copies.is_apart |= other.pod.worker != member.pod.worker;
         }
-        if rivals.silent == 0 && v.silent_copies(&primary.id).any(|id| may_be_promoted(v, id, primary)) {
-            rivals.silent = 1;
-            rivals.is_apart = true;
+        if copies.unresponsive == 0
+            && v.unresponsive_copies(&primary.id).any(|id| may_be_promoted(v, id, primary))
+        {
+            copies.unresponsive = 1;
+            copies.is_apart = true;
         }
-        rivals
+        copies
     }
 
     /// Returns how many replicas the fence requires: one more than share the member's failure domain,
@@ -61,7 +64,7 @@ impl Rivals {
         if !self.is_apart {
             return None;
         }
-        Some((self.linked_in_domain + 1).min(self.linked + self.silent))
+        Some((self.linked_in_domain + 1).min(self.linked + self.unresponsive))
     }
 }
 
@@ -98,16 +101,16 @@ pub fn may_hold_fences(s: &Snapshot) -> bool {
 }
 
 /// Whether the node has a tripped fence's settings instead of the spec's.
-pub(crate) fn is_closed(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    shows_closed_fence(v.snapshot, node)
+pub(crate) fn is_tripped(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    shows_tripped_fence(v.snapshot, node)
 }
 
 /// Whether any responsive node has a tripped fence.
 pub fn has_tripped_fence(s: &Snapshot) -> bool {
-    s.valkey.nodes.values().filter_map(Observed::reported).any(|node| shows_closed_fence(s, node))
+    s.valkey.nodes.values().filter_map(Observed::reported).any(|node| shows_tripped_fence(s, node))
 }
 
-fn shows_closed_fence(s: &Snapshot, node: &NodeReport) -> bool {
+fn shows_tripped_fence(s: &Snapshot, node: &NodeReport) -> bool {
     let Some(shown) = WriteCondition::in_settings(&node.config) else { return false };
     let open = WriteCondition::of_spec(&s.desired);
     shown != open && shown == open.closed(shown.replicas.max(1))
@@ -134,19 +137,19 @@ fn has_effective_fence<'a>(
 ) -> bool {
     let Some(member) = primary.pod.filter(|member| was_armed(v, member)) else { return false };
     // The fence only accounts for replicas in the primary's failure domain.
-    let mut allowed_for = Vec::new();
+    let mut accounted_for = Vec::new();
     for replica in possibly_alive_replicas(v, primary) {
-        let silent = evidence_about(v, replica, Slots::none());
-        if !was_linked(v, replica, primary.id) || domains.of_missing(&silent) != domains.of(member) {
+        let unresponsive = evidence_about(v, replica, Slots::none());
+        if !was_linked(v, replica, primary.id) || domains.of_missing(&unresponsive) != domains.of(member) {
             return false;
         }
-        allowed_for.push(silent.address);
+        accounted_for.push(unresponsive.address);
     }
     for other in v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid) {
         // A member that has joined the cluster may have started syncing on the other side of the
         // partition.
         let may_follow = may_hold_copy(v, other) || (may_run_unseen(v, other) && is_listed(v, other));
-        if may_follow && !allowed_for.contains(&other.pod.ip) {
+        if may_follow && !accounted_for.contains(&other.pod.ip) {
             return false;
         }
     }
@@ -175,9 +178,9 @@ pub(crate) fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &Failure
     if !domains.can_elect_behind_cut() {
         return true;
     }
-    let mut cut_off_copies =
+    let mut partitioned_copies =
         v.all_members().filter(|m| v.primary(m.pod.shard).is_some() && may_hold_copy(v, m));
-    cut_off_copies.all(|m| was_armed(v, m))
+    partitioned_copies.all(|m| was_armed(v, m))
 }
 
 /// Whether Valkey or the operator could promote this replica of a lost primary.

@@ -5,7 +5,7 @@ use crate::view::peer_lists::PeerList;
 use crate::view::{ClusterView, Member};
 
 /// How long formation waits for a Pod to start before continuing without it, in milliseconds.
-pub(crate) const PATIENCE_MS: i64 = 10_000;
+pub(crate) const START_TIMEOUT_MS: i64 = 10_000;
 
 /// Returns the nodes that take part in formation: responsive nodes that are not being removed.
 pub(crate) fn forming_nodes<'a, 'v>(
@@ -22,7 +22,7 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     }
     let started = |m: &Member<'_>| {
         let cannot_start = m.pod.phase == Phase::Pending
-            && (m.pod.problem.is_some() || v.snapshot.now.since(m.pod.created) > PATIENCE_MS);
+            && (m.pod.problem.is_some() || v.snapshot.now.since(m.pod.created) > START_TIMEOUT_MS);
         // A replica that is loading a full sync is already past this stage.
         m.node().is_some_and(|n| !n.loading || m.link().is_some()) || cannot_start
     };
@@ -31,7 +31,7 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     if v.all_members().any(|m| m.is_staying() && !v.snapshot.desired.wants(m.pod.shard) && unreachable(m)) {
         return false;
     }
-    if silent_stopping_member(v).is_some() {
+    if unresponsive_stopping_member(v).is_some() {
         return false;
     }
     v.snapshot.desired.shards().all(|shard| {
@@ -44,7 +44,7 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
 
 /// Returns an unresponsive, stopping member that may own the slots with no known owner. That remains
 /// possible while it is running on a worker that has not been given up.
-pub(crate) fn silent_stopping_member<'a, 'v>(v: &'v ClusterView<'a>) -> Option<&'v Member<'a>> {
+pub(crate) fn unresponsive_stopping_member<'a, 'v>(v: &'v ClusterView<'a>) -> Option<&'v Member<'a>> {
     if !v.snapshot.recorded.formation_started || v.owned_slots().is_all() {
         return None;
     }
@@ -100,6 +100,6 @@ pub(crate) fn lists_as_reported(list: &PeerList<'_>, node: &NodeReport) -> bool 
 }
 
 pub(crate) fn has_final_timeout(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    let real = v.snapshot.desired.node_timeout_ms().to_string();
-    valkey_config::is_in_effect(node, "cluster-node-timeout", &real, &v.snapshot.valkey.applied)
+    let final_timeout = v.snapshot.desired.node_timeout_ms().to_string();
+    valkey_config::is_in_effect(node, "cluster-node-timeout", &final_timeout, &v.snapshot.valkey.applied)
 }

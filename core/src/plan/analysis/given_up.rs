@@ -9,13 +9,13 @@ use crate::view::{ClusterView, Member};
 
 /// Whether the member is unresponsive and its shard has been given up.
 pub(crate) fn is_given_up(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-    let Some(patience_ms) = patience_ms(v.snapshot) else { return false };
+    let Some(give_up_timeout_ms) = give_up_timeout_ms(v.snapshot) else { return false };
     if !times_out(member) || v.primary(member.pod.shard).is_some() {
         return false;
     }
     for other in v.members(member.pod.shard) {
         let has_copy = other.node().is_some_and(|node| node.keys > 0 || node.loading) && !other.is_stale();
-        let may_return = times_out(other) && !is_lost_for(v, other, patience_ms);
+        let may_return = times_out(other) && !is_lost_for(v, other, give_up_timeout_ms);
         if has_copy || may_return || other.replies_with_error() {
             return false;
         }
@@ -25,18 +25,18 @@ pub(crate) fn is_given_up(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 
 /// Whether a podless primary on this worker is given up because the worker has been unreachable long enough.
 pub(crate) fn is_given_up_with(s: &Snapshot, worker: &Worker) -> bool {
-    let Some(patience_ms) = patience_ms(s) else { return false };
-    worker.unreachable_since.is_some_and(|since| s.now.since(since) >= patience_ms)
+    let Some(give_up_timeout_ms) = give_up_timeout_ms(s) else { return false };
+    worker.unreachable_since.is_some_and(|since| s.now.since(since) >= give_up_timeout_ms)
 }
 
 /// Returns the configured timeout, but at least the node timeout, since the primary may only be busy.
 /// Returns `None` if it is not set, or if this process is not the leader.
-fn patience_ms(s: &Snapshot) -> Option<i64> {
+fn give_up_timeout_ms(s: &Snapshot) -> Option<i64> {
     if s.leadership != LeadershipState::Leader {
         return None;
     }
-    let asked = s.desired.failover.give_up_after_ms?;
-    Some(asked.max(i64::from(s.desired.node_timeout_ms())))
+    let configured = s.desired.failover.give_up_after_ms?;
+    Some(configured.max(i64::from(s.desired.node_timeout_ms())))
 }
 
 fn times_out(member: &Member<'_>) -> bool {
@@ -44,12 +44,12 @@ fn times_out(member: &Member<'_>) -> bool {
 }
 
 /// Whether the member has been unreachable for this long, as confirmed by a second witness.
-fn is_lost_for(v: &ClusterView<'_>, member: &Member<'_>, patience_ms: i64) -> bool {
+fn is_lost_for(v: &ClusterView<'_>, member: &Member<'_>, give_up_timeout_ms: i64) -> bool {
     let s = v.snapshot;
     let Some(since) = s.history.unreachable_since.get(&member.pod.uid) else { return false };
     let is_reached = v.peer_lists().lines().any(|(_, peer)| peer.ip == member.pod.ip && peer.is_reached());
     let is_lost_for_kubernetes =
         member.pod.unready || s.worker_of(member.pod).is_none_or(Worker::is_given_up);
     let has_witness = v.responding_owners().next().is_some() || is_lost_for_kubernetes;
-    s.now.since(*since) >= patience_ms && s.has_reached_api_since(*since) && has_witness && !is_reached
+    s.now.since(*since) >= give_up_timeout_ms && s.has_reached_api_since(*since) && has_witness && !is_reached
 }

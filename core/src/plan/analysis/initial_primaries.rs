@@ -17,11 +17,11 @@ pub(crate) fn initial_primaries<'v, 'a>(v: &'v ClusterView<'a>) -> BTreeMap<Shar
             primaries.partition(|m| m.node().is_some_and(|n| !n.slots().is_empty()));
         choices.insert(shard, if owners.is_empty() { others } else { owners });
     }
-    let seats: BTreeMap<Shard, Vec<Location<'_>>> = choices
+    let locations: BTreeMap<Shard, Vec<Location<'_>>> = choices
         .iter()
         .map(|(shard, members)| (*shard, members.iter().map(|m| location_of(v, m)).collect()))
         .collect();
-    let chosen = spread_evenly(&seats, balance_scope(v));
+    let chosen = spread_evenly(&locations, balance_scope(v));
     choices
         .into_iter()
         .filter_map(|(shard, members)| Some((shard, *members.get(*chosen.get(&shard)?)?)))

@@ -8,7 +8,7 @@ use crate::resources::system_users::JOURNAL_USER;
 use crate::view::{ClusterView, Member};
 
 /// How long other work waits for a new journal Pod, in milliseconds.
-const PATIENCE_MS: i64 = 60_000;
+const START_TIMEOUT_MS: i64 = 60_000;
 
 /// Returns `spec.backup` if continuous backup is enabled.
 pub fn journal_settings(s: &Snapshot) -> Option<&BackupSettings> {
@@ -22,7 +22,7 @@ pub fn journal_report(s: &Snapshot) -> Option<&JournalReport> {
 }
 
 /// Fingerprints everything whose change requires a new Pod, including its password and the operator version.
-pub(crate) fn journal_essentials(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
+pub(crate) fn journal_fingerprint(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
     let password = s.secrets.system_users.as_ref().map(|accounts| &accounts.transfer);
     let process = (s.desired.template.tls.is_some(), password, env!("CARGO_PKG_VERSION"));
     fingerprint_of(&(storage_with_keys(s, settings), &settings.pod, settings.journal_interval_ms, process))
@@ -54,11 +54,11 @@ pub(crate) fn is_changing_storage(s: &Snapshot) -> bool {
 
 /// Whether a journal Pod was started with an outdated [fingerprint](journal_essentials).
 pub(crate) fn has_outdated_journal(s: &Snapshot) -> bool {
-    let Some(essentials) = journal_settings(s).map(|settings| journal_essentials(s, settings)) else {
+    let Some(expected) = journal_settings(s).map(|settings| journal_fingerprint(s, settings)) else {
         return false;
     };
     let mut tasks = s.kubernetes.transfers.journals.iter().flatten().filter_map(|pod| pod.task.as_ref());
-    tasks.any(|task| task.order.settings != essentials)
+    tasks.any(|task| task.order.settings != expected)
 }
 
 /// Whether the journal user is enabled on the node.
@@ -78,7 +78,7 @@ pub(crate) fn is_journal_starting(v: &ClusterView<'_>) -> bool {
         return false;
     }
     let Some((_, pod)) = s.kubernetes.transfers.active_journal() else { return true };
-    let is_new = pod.task.as_ref().is_some_and(|task| s.now.since(task.order.at) < PATIENCE_MS);
+    let is_new = pod.task.as_ref().is_some_and(|task| s.now.since(task.order.at) < START_TIMEOUT_MS);
     let is_stuck = matches!(pod.state, TransferState::Pending(Some(_)));
     is_new
         && !is_stuck

@@ -13,10 +13,10 @@ use crate::view::{ClusterView, Member};
 const SMALL_SHARD_BYTES: u64 = 256 << 20;
 
 /// How long a small shard's member must be unreachable before it is replaced early, in milliseconds.
-const SMALL_SHARD_PATIENCE_MS: i64 = 1000;
+const SMALL_SHARD_TIMEOUT_MS: i64 = 1000;
 
 /// How long backups yield to a member that a quota or the scheduler rejects, in milliseconds.
-const ROOM_PATIENCE_MS: i64 = 60_000;
+const BACKUP_YIELD_MS: i64 = 60_000;
 
 /// Returns a shard's current and future copies: staying members that are neither missing nor stale.
 pub(crate) fn expected_members<'v, 'a>(
@@ -60,8 +60,8 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Some((_, primary)) = v.primary(m.pod.shard) else { return false };
     let is_host_lost = v.snapshot.is_unacknowledged(m.pod);
     let is_small = primary.memory.is_some_and(|memory| memory.data <= SMALL_SHARD_BYTES);
-    let patience = if is_host_lost && is_small { SMALL_SHARD_PATIENCE_MS } else { UNREACHABLE_MS };
-    if v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) < patience {
+    let timeout_ms = if is_host_lost && is_small { SMALL_SHARD_TIMEOUT_MS } else { UNREACHABLE_MS };
+    if v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) < timeout_ms {
         return false;
     }
     let mut witnesses = 0;
@@ -79,13 +79,13 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 
 /// Whether a quota or the scheduler recently rejected a new member. A backup then gives up its Pod.
 /// If that does not help in time, the backup was not the cause, and backups resume.
-pub(crate) fn has_just_found_no_room(v: &ClusterView<'_>) -> bool {
+pub(crate) fn recently_lacked_capacity(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
-    if s.history.quota_refusals.is_some_and(|refusals| s.now.since(refusals.first) < ROOM_PATIENCE_MS) {
+    if s.history.quota_refusals.is_some_and(|refusals| s.now.since(refusals.first) < BACKUP_YIELD_MS) {
         return true;
     }
     let mut needed = v.all_members().filter(|m| !m.is_prestarted() && m.pod.placement.replaces.is_none());
-    needed.any(|m| m.pod.is_unschedulable() && s.now.since(m.pod.created) < ROOM_PATIENCE_MS)
+    needed.any(|m| m.pod.is_unschedulable() && s.now.since(m.pod.created) < BACKUP_YIELD_MS)
 }
 
 /// Whether the node has not responded to this operator for a long time.

@@ -13,7 +13,7 @@ use crate::model::step::DeathEvidence;
 use crate::model::{
     NodeId, NodeReport, Observed, Peer, Phase, PodUid, ProbeFailure, Role, Shard, Slots, WorkerName,
 };
-use crate::plan::analysis::declared_dead::silent_member_at;
+use crate::plan::analysis::declared_dead::unresponsive_member_at;
 use crate::view::{ClusterView, Member};
 
 /// The result of the operator's attempt to reach a missing node.
@@ -56,7 +56,7 @@ pub(crate) fn evidence_about<'v, 'a>(
     slots: Slots,
 ) -> MissingPrimary<'v, 'a> {
     let address = v.peer_lists().address(id);
-    let pod = address.and_then(|ip| silent_member_at(v, ip));
+    let pod = address.and_then(|ip| unresponsive_member_at(v, ip));
     let replicas = v.replicas_of(id).iter().collect();
     MissingPrimary { id, address, slots, reachability: reachability_of(v, id, address, pod), pod, replicas }
 }
@@ -72,7 +72,7 @@ pub(crate) fn pods_needed_as_evidence<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a P
     let mut needed = BTreeSet::new();
     for id in v.listed_ids_without_reply() {
         if let Some(ip) = v.peer_lists().address(id)
-            && let Some(member) = silent_member_at(v, ip)
+            && let Some(member) = unresponsive_member_at(v, ip)
         {
             needed.insert(&member.pod.uid);
         }
@@ -311,11 +311,12 @@ pub(crate) fn possibly_alive_replicas<'v, 'a>(
     v: &'v ClusterView<'a>,
     primary: &'v MissingPrimary<'_, '_>,
 ) -> impl Iterator<Item = &'a NodeId> + use<'v, 'a> {
-    v.silent_copies(primary.id).filter(|id| evidence_about(v, id, Slots::none()).proof_of_death(v).is_none())
+    v.unresponsive_copies(primary.id)
+        .filter(|id| evidence_about(v, id, Slots::none()).proof_of_death(v).is_none())
 }
 
 /// Returns another member of the primary's shard that [may have the last copy](may_have_last_copy).
-pub(crate) fn silent_member_with_copy<'v, 'a>(
+pub(crate) fn unresponsive_member_with_copy<'v, 'a>(
     v: &'v ClusterView<'a>,
     primary: &MissingPrimary<'_, '_>,
 ) -> Option<&'v Member<'a>> {

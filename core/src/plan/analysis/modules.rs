@@ -11,7 +11,7 @@ use crate::view::{ClusterView, Member};
 /// unresponsive.
 ///
 /// A stale member is left as it is, since the setting would hide that it may have skipped writes.
-pub(crate) fn must_end_on_write_error(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
+pub(crate) fn must_exit_on_write_error(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
     let is_set = m.pod.original_config.contains_key(ON_WRITE_ERROR)
         && node.config.get(ON_WRITE_ERROR).is_some_and(|behavior| behavior == REPLICA_ENDS);
     let is_any_silent = || !v.listed_ids_without_reply().is_empty();

@@ -10,7 +10,7 @@ use crate::view::{ClusterView, Member};
 
 /// How long a prestarted Pod may wait for its turn, in milliseconds. This limits how long it reserves
 /// capacity and delays other shards.
-pub(crate) const LONGEST_WAIT_MS: i64 = 60_000;
+pub(crate) const MAX_WAIT_MS: i64 = 60_000;
 
 /// How long prestarting is suspended after a prestarted Pod is rejected or discarded, in milliseconds.
 const PAUSE_MS: i64 = 300_000;
@@ -34,7 +34,7 @@ pub(crate) fn replacements_left(v: &ClusterView<'_>, shard: Shard) -> usize {
 }
 
 /// Returns the reason to discard all prestarted Pods, if any.
-pub(crate) fn reason_against_all(v: &ClusterView<'_>) -> Option<&'static str> {
+pub(crate) fn reason_to_discard_all(v: &ClusterView<'_>) -> Option<&'static str> {
     let desired = &v.snapshot.desired;
     let mut staying = v.all_members().filter(|m| m.is_staying());
     if first_failing_shard(v).is_some() {
@@ -51,11 +51,11 @@ pub(crate) fn reason_against_all(v: &ClusterView<'_>) -> Option<&'static str> {
 }
 
 /// Returns the reason to discard this prestarted Pod, if any.
-pub(crate) fn reason_against(v: &ClusterView<'_>, m: &Member<'_>) -> Option<&'static str> {
+pub(crate) fn reason_to_discard(v: &ClusterView<'_>, m: &Member<'_>) -> Option<&'static str> {
     if m.pod.is_unschedulable() {
         return Some("no worker has capacity for it before its turn");
     }
-    (v.snapshot.now.since(m.pod.created) > LONGEST_WAIT_MS).then_some("it timed out waiting for its turn")
+    (v.snapshot.now.since(m.pod.created) > MAX_WAIT_MS).then_some("it timed out waiting for its turn")
 }
 
 /// Whether this prestarted Pod can join now. As with any node, replication cannot be enabled while
@@ -64,5 +64,5 @@ pub(crate) fn can_join(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.node().is_some_and(|node| !node.loading)
         && v.replacement_reason(m).is_none()
         && v.peer_lists().lines().all(|(_, peer)| peer.handshake || peer.ip != m.pod.ip)
-        && reason_against(v, m).or_else(|| reason_against_all(v)).is_none()
+        && reason_to_discard(v, m).or_else(|| reason_to_discard_all(v)).is_none()
 }

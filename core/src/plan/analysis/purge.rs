@@ -19,7 +19,7 @@ pub fn is_purge_pending(v: &ClusterView<'_>) -> bool {
         // A restore needs no purge: it waits for the desired layout and starts with empty shards.
         && v.snapshot.recorded.restore.is_none()
         && differs
-        && !has_wanted_layout(v)
+        && !has_desired_layout(v)
 }
 
 /// Whether the keys were purged for the current spec, so that there is no need to update one shard at a
@@ -36,7 +36,7 @@ pub(crate) fn was_purged(v: &ClusterView<'_>) -> bool {
 
 /// Returns the layout to record after this pass, which is the layout that the data currently follows.
 pub fn layout_to_record(v: &ClusterView<'_>) -> Option<DataLayout> {
-    if v.snapshot.recorded.formation_complete && has_wanted_layout(v) {
+    if v.snapshot.recorded.formation_complete && has_desired_layout(v) {
         Some(wanted_layout(v))
     } else {
         v.snapshot.recorded.shape.clone()
@@ -48,7 +48,7 @@ pub(crate) fn wanted_layout(v: &ClusterView<'_>) -> DataLayout {
 }
 
 /// Whether exactly the desired shards have slots and no rolling update is pending.
-pub(crate) fn has_wanted_layout(v: &ClusterView<'_>) -> bool {
+pub(crate) fn has_desired_layout(v: &ClusterView<'_>) -> bool {
     v.shards().all(|(shard, _)| has_slots(v, shard) == v.snapshot.desired.wants(shard))
         && v.snapshot.recorded.shards_with_slots.iter().all(|shard| v.snapshot.desired.wants(*shard))
         && v.snapshot.rollout.held.is_empty()

@@ -16,28 +16,28 @@ use crate::plan::analysis::modules::missing_module_problem;
 use crate::view::{ClusterView, Member};
 
 /// A node that was in service counts as failed if it exits within this many milliseconds of its start.
-const QUICK_MS: i64 = 10_000;
+const QUICK_EXIT_MS: i64 = 10_000;
 
-/// Like [`QUICK_MS`], for a node that was killed or never entered service. The cause is then its data
+/// Like [`QUICK_EXIT_MS`], for a node that was killed or never entered service. The cause is then its data
 /// or load, and the next Pod inherits both.
-const EARLY_MS: i64 = 600_000;
+const EARLY_EXIT_MS: i64 = 600_000;
 
 /// The delay after the second consecutive failure, in milliseconds. It doubles with each further
 /// failure. There is no delay after the first failure.
-const PAUSE_MS: i64 = 1_000;
+const INITIAL_BACKOFF_MS: i64 = 1_000;
 
-/// Replaces [`PAUSE_MS`] if no copy is missing or each attempt costs the primary a full sync, in
+/// Replaces [`INITIAL_BACKOFF_MS`] if no copy is missing or each attempt costs the primary a full sync, in
 /// milliseconds. It matches the kubelet's initial backoff.
-const LONG_PAUSE_MS: i64 = 10_000;
+const SLOW_INITIAL_BACKOFF_MS: i64 = 10_000;
 
 /// The maximum delay, in milliseconds. It matches the kubelet's maximum container backoff.
-const LONGEST_MS: i64 = 300_000;
+const MAX_BACKOFF_MS: i64 = 300_000;
 
 /// Returns a message fragment that describes how the Pod failed.
 pub(crate) fn failure_description(m: &Member<'_>) -> &'static str {
     match m.pod.phase {
         _ if m.pod.killed => "was killed shortly after starting",
-        Phase::Finished { ran_ms: ..QUICK_MS, .. } => "exited immediately after starting",
+        Phase::Finished { ran_ms: ..QUICK_EXIT_MS, .. } => "exited immediately after starting",
         _ => "exited before it was in service",
     }
 }
@@ -46,7 +46,7 @@ pub(crate) fn failure_description(m: &Member<'_>) -> &'static str {
 /// an earlier revision are ignored, since they say nothing about the current spec.
 pub(crate) fn failures_in_a_row(v: &ClusterView<'_>, m: &Member<'_>) -> u16 {
     let Phase::Finished { ran_ms, .. } = m.pod.phase else { return 0 };
-    let bound = if m.is_in_service() && !m.pod.killed { QUICK_MS } else { EARLY_MS };
+    let bound = if m.is_in_service() && !m.pod.killed { QUICK_EXIT_MS } else { EARLY_EXIT_MS };
     let failed = m.pod.revision == *v.snapshot.revision_of(m.pod.shard) && ran_ms < bound;
     if failed { m.pod.failures.saturating_add(1) } else { 0 }
 }
@@ -64,8 +64,8 @@ pub(crate) fn pause_ms(v: &ClusterView<'_>, m: &Member<'_>) -> i64 {
     }
     let costs_full_sync = m.pod.killed && !m.is_in_service() && v.primary(m.pod.shard).is_some();
     let has_all_members = members::expected_members(v, m.pod.shard).count() >= v.snapshot.desired.copies();
-    let first = if costs_full_sync || has_all_members { LONG_PAUSE_MS } else { PAUSE_MS };
-    doubled_delay(first, u32::from(failures - 2), LONGEST_MS)
+    let first = if costs_full_sync || has_all_members { SLOW_INITIAL_BACKOFF_MS } else { INITIAL_BACKOFF_MS };
+    doubled_delay(first, u32::from(failures - 2), MAX_BACKOFF_MS)
 }
 
 /// Whether the backoff after this Pod's exit is still running.
@@ -107,7 +107,7 @@ pub(crate) fn first_failing_shard(v: &ClusterView<'_>) -> Option<Shard> {
 }
 
 /// Whether the Pod was `OOMKilled` or evicted. Another worker may have more memory.
-pub(crate) fn was_squeezed_out(m: &Member<'_>) -> bool {
+pub(crate) fn was_oom_killed_or_evicted(m: &Member<'_>) -> bool {
     let ended = matches!(m.pod.phase, Phase::Finished { .. });
     ended && m.pod.problem.as_ref().is_some_and(|t| matches!(t.reason.as_str(), "OOMKilled" | "Evicted"))
 }

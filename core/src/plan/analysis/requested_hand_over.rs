@@ -89,9 +89,9 @@ pub(crate) fn requested_target<'v, 'a>(
     v: &'v ClusterView<'a>,
     request: &HandOverRequest,
 ) -> Result<RequestedTarget<'v, 'a>, String> {
-    let wanted = request.wanted.as_str();
+    let requested = request.wanted.as_str();
     let help = "set the annotation to a pod of this cluster or to a shard number";
-    if let Ok(number) = wanted.parse::<u16>() {
+    if let Ok(number) = requested.parse::<u16>() {
         let shard = Shard(number);
         return if shards::has_slots(v, shard) {
             Ok((shard, None))
@@ -99,6 +99,6 @@ pub(crate) fn requested_target<'v, 'a>(
             Err(format!("there is no shard {number}: {help}"))
         };
     }
-    let found = v.all_members().find(|m| m.pod.name.as_str() == wanted && m.is_staying());
-    found.map(|m| (m.pod.shard, Some(m))).ok_or_else(|| format!("there is no pod {wanted}: {help}"))
+    let found = v.all_members().find(|m| m.pod.name.as_str() == requested && m.is_staying());
+    found.map(|m| (m.pod.shard, Some(m))).ok_or_else(|| format!("there is no pod {requested}: {help}"))
 }

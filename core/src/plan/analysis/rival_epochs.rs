@@ -24,8 +24,9 @@ pub(crate) fn epoch_to_exceed(v: &ClusterView<'_>) -> Option<u64> {
     if !was_replaced {
         return None;
     }
-    let has_cut_off_replica = kept.iter().flat_map(|shard| v.members(*shard)).any(|m| may_hold_copy(v, m));
-    let may_elect = lost.len() >= election_quorum(v) && has_cut_off_replica;
+    let has_partitioned_replica =
+        kept.iter().flat_map(|shard| v.members(*shard)).any(|m| may_hold_copy(v, m));
+    let may_elect = lost.len() >= election_quorum(v) && has_partitioned_replica;
     // A primary can only bump its epoch past another primary's, so at least two must respond.
     let may_import = v.snapshot.history.was_migrating_at_loss && v.responding_owners().count() >= 2;
     if !may_elect && !may_import {

@@ -65,7 +65,7 @@ pub(crate) fn is_safe_without_timeout(s: &Snapshot, primary: &Member<'_>) -> boo
 }
 
 /// Returns why a lost primary rejects writes, and how many milliseconds after its loss that is certain.
-pub(crate) fn how_it_stops<'a>(
+pub(crate) fn stop_evidence<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
     primary: &MissingPrimary<'_, 'a>,

@@ -44,10 +44,10 @@ pub(crate) fn setting_change(
     if let Some(why) = harmful_settings::refusal(&v.snapshot.desired, key, value) {
         return SettingChange::Refused(why);
     }
-    let comes_with_pods = is_in_file(v, key);
+    let is_set_at_startup = is_in_file(v, key);
     let Some(shown) = node.config.get(key) else {
         let comes_with_module = is_module_setting(key) && v.snapshot.is_outdated(member.pod);
-        return if comes_with_pods || comes_with_module || key == DATABASES {
+        return if is_set_at_startup || comes_with_module || key == DATABASES {
             SettingChange::InEffect
         } else {
             SettingChange::Refused(format!(
@@ -56,7 +56,7 @@ pub(crate) fn setting_change(
             ))
         };
     };
-    if !is_live_on(key, node.version) || (is_live(key) && comes_with_pods) {
+    if !is_live_on(key, node.version) || (is_live(key) && is_set_at_startup) {
         let invalid = check_start_value(key, value).err();
         return invalid.map_or(SettingChange::InEffect, |how| {
             SettingChange::Refused(format!("{key} {value:?} is not valid: {how}"))
@@ -71,7 +71,7 @@ pub(crate) fn setting_change(
     let Some(why) = stored_refusal(node, key, value, &v.snapshot.valkey.applied) else {
         return SettingChange::Set(value.to_owned());
     };
-    let words: String =
+    let error_text: String =
         why.chars().take(REPORTED_CHARACTERS).map(|c| if c.is_control() { ' ' } else { c }).collect();
     let advice = match corrected_spelling(value, shown, why, lower_memory_limit(v, member)) {
         _ if is_module_setting(key) && is_read_once(node, key, &v.snapshot.valkey.applied) => {
@@ -80,7 +80,7 @@ pub(crate) fn setting_change(
         Some(better) => format!("use {better}"),
         None => "correct it".to_owned(),
     };
-    SettingChange::Refused(format!("Valkey {} rejects {key} {value:?}: {words}; {advice}", node.version))
+    SettingChange::Refused(format!("Valkey {} rejects {key} {value:?}: {error_text}; {advice}", node.version))
 }
 
 /// The maximum number of characters quoted from a Valkey error message.
@@ -101,9 +101,10 @@ fn lower_memory_limit(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64> {
 /// `OOMKilled`. Unlimited (0) is accepted as a deliberate choice.
 fn maxmemory_refusal(v: &ClusterView<'_>, member: &Member<'_>, key: &str, value: &str) -> Option<String> {
     let limit = lower_memory_limit(v, member).filter(|_| key == MAXMEMORY)?;
-    let most = setting_values::parse_bytes(value).filter(|most| *most > limit)?;
+    let requested_bytes =
+        setting_values::parse_bytes(value).filter(|requested_bytes| *requested_bytes > limit)?;
     Some(format!(
-        "maxmemory {value} ({most} bytes) exceeds the container's memory limit, {} ({limit} bytes); lower \
+        "maxmemory {value} ({requested_bytes} bytes) exceeds the container's memory limit, {} ({limit} bytes); lower \
          it, raise spec.resources.limits.memory, or omit it to use 65% of the limit",
         quantity::format_binary(limit)
     ))
@@ -236,37 +237,38 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
 /// Whether `maxmemory` is derived from the memory limit. If the spec's value is rejected, the current
 /// value is kept unless it is too high.
 fn maxmemory_follows_limit(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, limit: u64) -> bool {
-    let Some(asked) =
+    let Some(requested) =
         v.snapshot.desired.config.get(MAXMEMORY).map(|value| setting_values::without_quotes(value))
     else {
         return true;
     };
-    let is_taken = setting_values::parse_bytes(asked).is_some()
-        && maxmemory_refusal(v, member, MAXMEMORY, asked).is_none();
+    let is_accepted = setting_values::parse_bytes(requested).is_some()
+        && maxmemory_refusal(v, member, MAXMEMORY, requested).is_none();
     let now = node.config.get(MAXMEMORY).and_then(|now| setting_values::parse_bytes(now));
-    waits_for_smaller_member(v, member) || (!is_taken && !now.is_some_and(|now| (1..=limit).contains(&now)))
+    waits_for_smaller_member(v, member)
+        || (!is_accepted && !now.is_some_and(|now| (1..=limit).contains(&now)))
 }
 
 /// Whether the spec's `maxmemory` fits this member but exceeds another shard member's memory limit.
 fn waits_for_smaller_member(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-    let Some(asked) = v.snapshot.desired.config.get(MAXMEMORY) else { return false };
-    let Some(asked) = setting_values::parse_bytes(setting_values::without_quotes(asked)) else {
+    let Some(requested) = v.snapshot.desired.config.get(MAXMEMORY) else { return false };
+    let Some(requested) = setting_values::parse_bytes(setting_values::without_quotes(requested)) else {
         return false;
     };
-    lower_memory_limit(v, member).is_some_and(|own| asked <= own)
-        && smallest_limit(v, member.pod.shard).is_some_and(|smallest| asked > smallest)
+    lower_memory_limit(v, member).is_some_and(|own| requested <= own)
+        && smallest_limit(v, member.pod.shard).is_some_and(|smallest| requested > smallest)
 }
 
 /// Returns why the cluster keeps more databases than the spec asks for.
 pub(crate) fn databases_in_use(v: &ClusterView<'_>) -> Option<String> {
-    let wanted = start_settings::wanted_databases(&v.snapshot.desired);
+    let desired_count = start_settings::wanted_databases(&v.snapshot.desired);
     let kept = v.snapshot.desired.template.at_start.as_ref()?.get(CLUSTER_DATABASES)?;
     let in_use = || v.responding().filter_map(|(m, n)| Some((n.memory?.databases, m.pod.shard)));
     let (databases, shard) =
         in_use().max_by_key(|(databases, shard)| (*databases, std::cmp::Reverse(*shard)))?;
-    (databases > wanted && kept.parse::<u32>().is_ok_and(|kept| kept > wanted)).then(|| {
+    (databases > desired_count && kept.parse::<u32>().is_ok_and(|kept| kept > desired_count)).then(|| {
         format!(
-            "{CLUSTER_DATABASES} {wanted} would lose keys: shard {shard} has keys in database {}; the value \
+            "{CLUSTER_DATABASES} {desired_count} would lose keys: shard {shard} has keys in database {}; the value \
              stays at {kept} until you delete them or set it to {databases} or more",
             databases - 1
         )

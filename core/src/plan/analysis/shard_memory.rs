@@ -37,15 +37,15 @@ pub(crate) fn largest_backlog(v: &ClusterView<'_>, shard: Shard) -> u64 {
 pub(crate) fn default_maxmemory(v: &ClusterView<'_>, member: &Member<'_>, limit: u64) -> u64 {
     let shard = member.pod.shard;
     // Lowering `maxmemory` below the data size would evict keys or block writes.
-    let mut most = match overfull_member(v, shard).and_then(present_maxmemory) {
-        Some(present) => present,
+    let mut cap = match overfull_member(v, shard).and_then(current_maxmemory) {
+        Some(current) => current,
         None => data_share(smallest_limit(v, shard).unwrap_or(limit)),
     };
     // The limit of a missing replica is unknown until its Pod exists.
     if v.staying(shard).filter(|member| !is_leaving(member)).count() < v.snapshot.desired.copies() {
-        most = present_maxmemory(member).map_or(most, |present| present.min(most));
+        cap = current_maxmemory(member).map_or(cap, |current| current.min(cap));
     }
-    most.min(data_share(limit))
+    cap.min(data_share(limit))
 }
 
 /// Returns a member that already holds more data than the shard's smallest member is sized for.
@@ -53,17 +53,17 @@ pub(crate) fn overfull_member<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> O
     let room = data_share(smallest_limit(v, shard)?);
     let overfull = v.members(shard).iter().filter(|member| {
         let used = member.node().and_then(|node| node.memory).map_or(0, |memory| memory.used);
-        used > room && present_maxmemory(member) > Some(room)
+        used > room && current_maxmemory(member) > Some(room)
     });
-    overfull.max_by_key(|member| present_maxmemory(member))
+    overfull.max_by_key(|member| current_maxmemory(member))
 }
 
 /// Whether growing the replication backlog to `backlog` bytes would displace keys, since it counts towards
 /// `maxmemory`. That happens if a Pod is resized while the spec or a smaller replica keeps `maxmemory` down.
 pub(crate) fn backlog_would_evict(node: &NodeReport, backlog: u64, new_maxmemory: Option<&String>) -> bool {
-    let present = |key| node.config.get(key).and_then(|value| parse_bytes(value));
+    let current = |key| node.config.get(key).and_then(|value| parse_bytes(value));
     let (Some(old_backlog), Some(old_maxmemory), Some(memory)) =
-        (present(BACKLOG), present(MAXMEMORY), node.memory)
+        (current(BACKLOG), current(MAXMEMORY), node.memory)
     else {
         return false;
     };
@@ -73,7 +73,7 @@ pub(crate) fn backlog_would_evict(node: &NodeReport, backlog: u64, new_maxmemory
 }
 
 /// Returns the node's `maxmemory` in bytes; `u64::MAX` if it is unlimited.
-fn present_maxmemory(member: &Member<'_>) -> Option<u64> {
+fn current_maxmemory(member: &Member<'_>) -> Option<u64> {
     let bytes = parse_bytes(member.node()?.config.get(MAXMEMORY)?)?;
     Some(if bytes == 0 { u64::MAX } else { bytes })
 }

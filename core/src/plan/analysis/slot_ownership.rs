@@ -47,10 +47,10 @@ pub(crate) fn owners_after_migration(v: &ClusterView<'_>) -> Option<BTreeMap<Sha
     }
     for (from, to, slots) in running_migrations(v) {
         if let Some(mine) = out.get_mut(&from) {
-            let goes = mine.and(&slots);
-            *mine = mine.minus(&goes);
+            let moving = mine.and(&slots);
+            *mine = mine.minus(&moving);
             let theirs = out.entry(to).or_default();
-            *theirs = theirs.or(&goes);
+            *theirs = theirs.or(&moving);
         }
     }
     for shard in &unreachable {
@@ -110,16 +110,16 @@ pub(crate) fn can_read_all_keys(target: &NodeReport, source: &NodeReport) -> boo
 /// Whether the shard is being removed, but a remaining primary cannot read its keys.
 pub(crate) fn has_unreadable_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
     let Some((_, node)) = v.primary(shard) else { return false };
-    !v.snapshot.desired.wants(shard) && wanted_primaries(v).any(|there| !can_read_all_keys(there, node))
+    !v.snapshot.desired.wants(shard) && desired_primaries(v).any(|there| !can_read_all_keys(there, node))
 }
 
 /// Whether some slot owners have keys that this node could not read.
 pub(crate) fn is_too_old(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    wanted_primaries(v).any(|owner| !can_read_all_keys(node, owner))
+    desired_primaries(v).any(|owner| !can_read_all_keys(node, owner))
 }
 
 /// Returns the primaries of the desired shards.
-pub(crate) fn wanted_primaries<'v, 'a>(
+pub(crate) fn desired_primaries<'v, 'a>(
     v: &'v ClusterView<'a>,
 ) -> impl Iterator<Item = &'a NodeReport> + use<'v, 'a> {
     v.snapshot.desired.shards().filter_map(|shard| v.primary(shard)).map(|(_, node)| node)
@@ -127,20 +127,20 @@ pub(crate) fn wanted_primaries<'v, 'a>(
 
 /// Returns how many slots have yet to move, including migrations in progress.
 pub fn slots_left(v: &ClusterView<'_>) -> u16 {
-    let wanted = wanted_moves(v);
+    let desired = desired_moves(v);
     let open: u16 = running_migrations(v).iter().map(|(_, _, s)| s.len()).sum();
-    wanted.iter().map(|m| m.slots.len()).sum::<u16>().saturating_add(open)
+    desired.iter().map(|m| m.slots.len()).sum::<u16>().saturating_add(open)
 }
 
 /// Returns the estimated bytes in [`slots_left`].
 pub fn bytes_left(v: &ClusterView<'_>) -> u64 {
     let open = running_migrations(v).into_iter().map(|(from, _, slots)| (from, slots));
-    let wanted = wanted_moves(v).into_iter().map(|m| (m.from, m.slots));
-    open.chain(wanted).filter_map(|(from, slots)| Some(bytes_in(v, v.primary(from)?.1, &slots))).sum()
+    let desired = desired_moves(v).into_iter().map(|m| (m.from, m.slots));
+    open.chain(desired).filter_map(|(from, slots)| Some(bytes_in(v, v.primary(from)?.1, &slots))).sum()
 }
 
 /// Returns all required slot moves, or none if the resulting layout would not fit in memory.
-pub(crate) fn wanted_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
+pub(crate) fn desired_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
     checked_moves(v).unwrap_or_default()
 }
 
@@ -159,18 +159,18 @@ pub(crate) fn checked_moves(v: &ClusterView<'_>) -> Result<Vec<SlotMove>, Shorta
     }
     let Some(owners) = owners_after_migration(v) else { return Ok(Vec::new()) };
     let split = |shard| shards::duplicate_owners(v, shard).next().is_some();
-    let wanted = wanted_shards(v);
-    let mut moves = shards::moves_for_shards(v, &owners, wanted);
+    let desired = wanted_shards(v);
+    let mut moves = shards::moves_for_shards(v, &owners, desired);
     moves.retain(|m| !split(m.from) && !split(m.to));
-    if !moves.is_empty() && !awaits_sizes(v) && !shards::awaits_layout_for(v, wanted) {
-        let (room, is_recorded) = (room_for(v, wanted), shards::recorded_layout(v, wanted).is_some());
-        let is_optional = |m: &SlotMove| is_recorded && m.from.0 < wanted && owners.contains_key(&m.to);
+    if !moves.is_empty() && !awaits_sizes(v) && !shards::awaits_layout_for(v, desired) {
+        let (room, is_recorded) = (room_for(v, desired), shards::recorded_layout(v, desired).is_some());
+        let is_optional = |m: &SlotMove| is_recorded && m.from.0 < desired && owners.contains_key(&m.to);
         while let Some(short) = shortage(v, &room, &moves) {
             let dropped = moves.iter().rposition(|m| m.to == short.shard && is_optional(m)).ok_or(short)?;
             moves.remove(dropped);
         }
     }
-    leave_a_slot(&mut moves, &owners, wanted);
+    keep_last_slot(&mut moves, &owners, desired);
     Ok(moves)
 }
 
@@ -182,11 +182,11 @@ pub(crate) fn has_even_numbers(v: &ClusterView<'_>) -> bool {
         && owners_after_migration(v).is_some_and(is_even)
 }
 
-/// Trims the moves so that each of the first `wanted` shards keeps one slot until it has received
+/// Trims the moves so that each of the first `desired` shards keeps one slot until it has received
 /// others. A primary without slots would lose its vote.
-fn leave_a_slot(moves: &mut Vec<SlotMove>, owners: &Layout, wanted: u16) {
+fn keep_last_slot(moves: &mut Vec<SlotMove>, owners: &Layout, desired: u16) {
     let mut left: BTreeMap<Shard, u16> = owners.iter().map(|(shard, slots)| (*shard, slots.len())).collect();
-    for m in moves.iter_mut().filter(|m| m.from.0 < wanted) {
+    for m in moves.iter_mut().filter(|m| m.from.0 < desired) {
         let left = left.entry(m.from).or_default();
         m.slots = first_slots(&m.slots, left.saturating_sub(1));
         *left -= m.slots.len();
@@ -198,10 +198,10 @@ fn leave_a_slot(moves: &mut Vec<SlotMove>, owners: &Layout, wanted: u16) {
 pub(crate) fn awaits_layout(v: &ClusterView<'_>) -> bool {
     v.snapshot.desired.balance.is_some()
         && shards::awaits_layout_for(v, wanted_shards(v))
-        && (shards::balance_record(v).is_some() || !wanted_moves(v).is_empty())
+        && (shards::balance_record(v).is_some() || !desired_moves(v).is_empty())
 }
 
-/// Returns the [`wanted_moves`] that may start now.
+/// Returns the [`desired_moves`] that may start now.
 ///
 /// A layout can make a shard both a source and a target. It never acts as both at once, because the
 /// fork guard does not throttle incoming migrations.
@@ -209,7 +209,7 @@ pub(crate) fn next_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
     if awaits_layout(v) || awaits_sizes(v) {
         return Vec::new();
     }
-    let mut moves = wanted_moves(v);
+    let mut moves = desired_moves(v);
     if shards::balance_record(v).is_some() {
         let running = running_migrations(v).into_iter().map(|(from, to, _)| (from, to));
         let (mut sources, mut targets): (BTreeSet<Shard>, BTreeSet<Shard>) = running.unzip();

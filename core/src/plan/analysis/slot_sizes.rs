@@ -53,12 +53,12 @@ pub(crate) fn migration_bytes<'m, 'a: 'm>(
 /// Like [`migration_bytes`], for the target's only source. It may use the target's entire replica
 /// buffer, unless the longer fork would delay the source's writers.
 pub(crate) fn only_migration_bytes<'a>(v: &ClusterView<'_>, source: &Member<'a>, target: &Member<'a>) -> u64 {
-    let Some((node, there)) = source.node().zip(target.node()) else { return 0 };
+    let Some((node, target_node)) = source.node().zip(target.node()) else { return 0 };
     let usual = migration_bytes(v, [source, target], data_of(node));
     let larger = usual.saturating_mul(MIGRATIONS_IN_BUFFER).min(bytes_worth_a_fork(data_of(node)));
-    let is_unpaced = member_budget(source, &v.snapshot.desired)
+    let is_unthrottled = member_budget(source, &v.snapshot.desired)
         .is_none_or(|budget| node.memory.is_some_and(|memory| budget.fits_twice(memory.used)));
-    if is_unpaced && has_room(there, node, larger) { larger } else { usual }
+    if is_unthrottled && has_room(target_node, node, larger) { larger } else { usual }
 }
 
 /// Estimates the bytes in some of a node's slots by applying their measured share to its current data
@@ -97,9 +97,9 @@ fn shares_of(measured: &PerSlot, node: &NodeReport) -> (impl Fn(u16) -> u64, u64
 /// Returns the leading slots that fit in a migration of `bytes`, and always at least one slot.
 pub(crate) fn first_slots_within(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots, bytes: u64) -> Slots {
     let sizes = &v.snapshot.valkey.sizes.latest;
-    let within = |most: u64, amount: u64, measured: &PerSlot| {
+    let within = |limit: u64, amount: u64, measured: &PerSlot| {
         let (share, all) = shares_of(measured, node);
-        let allowed = if amount == 0 { u64::MAX } else { part_of(all, most, amount) };
+        let allowed = if amount == 0 { u64::MAX } else { part_of(all, limit, amount) };
         let take = |left: &mut u64, slot| left.checked_sub(share(slot)).map(|rest| *left = rest);
         slots.iter().scan(allowed, take).count()
     };
@@ -111,7 +111,7 @@ pub(crate) fn first_slots_within(v: &ClusterView<'_>, node: &NodeReport, slots: 
 /// Whether the target can currently accept this many bytes from the source. Clients may have filled it
 /// since the layout change began.
 pub(crate) fn has_room(target: &NodeReport, source: &NodeReport, bytes: u64) -> bool {
-    source.memory.zip(target.memory).is_none_or(|(here, there)| can_take(&there, bytes, &here))
+    source.memory.zip(target.memory).is_none_or(|(here, target_node)| can_take(&target_node, bytes, &here))
 }
 
 /// Returns the size of a node's keys and values in bytes, or 0 if it is not reported.

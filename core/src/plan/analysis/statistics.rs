@@ -34,12 +34,12 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
         }
         Some(_) => {}
         None => {
-            if let Some((version, mended)) =
+            if let Some((version, fixed_in)) =
                 versions().filter_map(|at| Some((at, statistics_crash_until(at)?))).min()
             {
                 return Some(format!(
                     "Slot statistics would crash Valkey {version} after a failover; set spec.image to \
-                     {mended} or newer, or spec.balance.by to Memory"
+                     {fixed_in} or newer, or spec.balance.by to Memory"
                 ));
             }
         }

@@ -41,9 +41,9 @@ pub(crate) fn decide_takeover<'a>(
         return Takeover::Never;
     }
     let stop = if s.desired.failover.is_safe {
-        safe_fences::how_it_stops(v, domains, primary)
+        safe_fences::stop_evidence(v, domains, primary)
     } else {
-        how_it_stops(v, domains, primary, successor)
+        stop_evidence(v, domains, primary, successor)
     };
     let Some((evidence, stops_after_ms)) = stop else {
         if s.desired.failover.is_safe {
@@ -60,7 +60,7 @@ pub(crate) fn decide_takeover<'a>(
     if s.now.since(since) < stops_after_ms {
         return Takeover::Later("waiting until it has stopped accepting writes");
     }
-    if s.now.since(since) < patience_ms(v, primary) {
+    if s.now.since(since) < min_partition_ms(v, primary) {
         return Takeover::Later("waiting briefly because it may have confirmed or migrated writes");
     }
     if !s.has_reached_api_since(since) {
@@ -71,7 +71,7 @@ pub(crate) fn decide_takeover<'a>(
 
 /// With `Fast`, returns why the primary stops accepting writes, and how many milliseconds after its
 /// loss a replica may rely on that.
-fn how_it_stops<'a>(
+fn stop_evidence<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
     primary: &MissingPrimary<'_, 'a>,
@@ -95,8 +95,8 @@ fn how_it_stops<'a>(
 
 /// Returns how long a partition must last before a takeover that could lose replicated or migrated
 /// data, in milliseconds.
-fn patience_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i64 {
-    if may_have_migrated_keys_alone(v, primary) {
+fn min_partition_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i64 {
+    if may_have_unreplicated_imports(v, primary) {
         return i64::from(v.snapshot.desired.node_timeout_ms());
     }
     if possibly_alive_replicas(v, primary).next().is_some() { WITH_REPLICA_MS } else { 0 }
@@ -104,7 +104,7 @@ fn patience_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i64 {
 
 /// Whether the primary may hold the only copy of migrated keys: the source has deleted them, and they
 /// have not been replicated yet.
-pub(crate) fn may_have_migrated_keys_alone(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
+pub(crate) fn may_have_unreplicated_imports(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
     primary.replicas.iter().filter_map(|m| m.node()).any(NodeReport::is_moving_slots)
         || v.responding_owners().any(|owner| has_recent_migration_with(owner, primary.id))
 }

@@ -41,17 +41,21 @@ pub(crate) fn certificate_settings_to_set(
     node: &NodeReport,
     trust: &CertificateSet,
 ) -> BTreeMap<String, String> {
-    let wanted = secret::certificate_settings(trust);
-    let same = wanted
+    let desired = secret::certificate_settings(trust);
+    let same = desired
         .iter()
         .all(|(k, value)| valkey_config::is_in_effect(node, k, value, &v.snapshot.valkey.applied));
-    if same { BTreeMap::new() } else { wanted }
+    if same { BTreeMap::new() } else { desired }
 }
 
 /// Returns the target TLS mode, given the spec and whether the existing members have certificates.
 pub(crate) fn target_tls_mode(v: &ClusterView<'_>) -> TlsMode {
-    let bare = v.responding().any(|(m, _)| !m.pod.has_certificates && !m.is_unused());
-    if v.snapshot.desired.template.tls.is_some() && !bare { TlsMode::Tls } else { TlsMode::Plain }
+    let lacks_certificates = v.responding().any(|(m, _)| !m.pod.has_certificates && !m.is_unused());
+    if v.snapshot.desired.template.tls.is_some() && !lacks_certificates {
+        TlsMode::Tls
+    } else {
+        TlsMode::Plain
+    }
 }
 
 /// Returns the TLS mode that the nodes should use now. While the switch is blocked, this is still the
@@ -62,7 +66,7 @@ pub(crate) fn current_tls_mode(v: &ClusterView<'_>) -> TlsMode {
         .filter(|(m, _)| !m.is_unused())
         .map(|(_, n)| TlsMode::of(n) == Some(goal))
         .peekable();
-    let begun = members.peek().is_none() || members.any(|there| there);
+    let begun = members.peek().is_none() || members.any(|has_switched| has_switched);
     match goal {
         _ if begun || switch_obstacle(v, goal).is_none() => goal,
         TlsMode::Tls => TlsMode::Plain,
@@ -80,17 +84,19 @@ pub(crate) fn can_talk_to_cluster(mode: TlsMode, member: &Member<'_>, node: &Nod
     if member.pod.has_certificates { TlsMode::of(node) == Some(mode) } else { mode == TlsMode::Plain }
 }
 
-pub(crate) type Answering<'v, 'a> = (&'v Member<'a>, &'a NodeReport);
+pub(crate) type RespondingMember<'v, 'a> = (&'v Member<'a>, &'a NodeReport);
 
 /// Returns the members that can use TLS.
-pub(crate) fn tls_capable_members<'v, 'a>(v: &'v ClusterView<'a>) -> impl Iterator<Item = Answering<'v, 'a>> {
+pub(crate) fn tls_capable_members<'v, 'a>(
+    v: &'v ClusterView<'a>,
+) -> impl Iterator<Item = RespondingMember<'v, 'a>> {
     v.responding().filter(|(m, n)| m.pod.has_certificates && !n.config.is_empty())
 }
 
 pub(crate) fn members_not_in_mode<'v, 'a>(
     v: &'v ClusterView<'a>,
     to: TlsMode,
-) -> impl Iterator<Item = Answering<'v, 'a>> {
+) -> impl Iterator<Item = RespondingMember<'v, 'a>> {
     tls_capable_members(v).filter(move |(_, n)| TlsMode::of(n) != Some(to))
 }
 
@@ -116,12 +122,12 @@ pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String
     if let Some(why) = certificate_obstacle(v) {
         return Some(why);
     }
-    let wanted = usize::from(v.snapshot.desired.replicas);
+    let desired = usize::from(v.snapshot.desired.replicas);
     let short = v
         .snapshot
         .desired
         .shards()
-        .find(|s| v.primary(*s).is_none() || v.synced_replicas(*s).len() < wanted)?;
+        .find(|s| v.primary(*s).is_none() || v.synced_replicas(*s).len() < desired)?;
     Some(format!("TLS change is waiting until all replicas of shard {short} are in sync"))
 }
 
@@ -129,8 +135,9 @@ pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String
 pub(crate) const ELECTING_MS: i64 = 30_000;
 
 pub(crate) fn certificate_obstacle(v: &ClusterView<'_>) -> Option<String> {
-    let bare = |m: &&Member<'_>| !m.pod.has_certificates && !matches!(m.pod.phase, Phase::Finished { .. });
-    if let Some(m) = v.all_members().find(bare) {
+    let lacks_certificates =
+        |m: &&Member<'_>| !m.pod.has_certificates && !matches!(m.pod.phase, Phase::Finished { .. });
+    if let Some(m) = v.all_members().find(lacks_certificates) {
         return Some(format!(
             "TLS change is waiting for {} to terminate: it has no certificates",
             m.pod.name

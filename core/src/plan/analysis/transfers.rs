@@ -9,6 +9,6 @@ pub(crate) fn is_recorded(pod: &TransferPod, run: Option<&LastRun>) -> bool {
 }
 
 /// Whether the Pod was started with different settings.
-pub(crate) fn has_other_settings(pod: &TransferPod, settings: &Fingerprint) -> bool {
+pub(crate) fn has_different_settings(pod: &TransferPod, settings: &Fingerprint) -> bool {
     pod.task.as_ref().is_none_or(|task| task.order.settings != *settings)
 }

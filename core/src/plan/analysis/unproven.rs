@@ -40,12 +40,12 @@ pub(crate) fn explain_unconfirmed_failures(
         "Slots {} are unavailable: {nodes} {} {are} not responding but may still be running, and {why}; {}",
         primary.slots,
         names.join(", "),
-        manual_remedy(v, &unproven, price_of_declaring(primary))
+        manual_remedy(v, &unproven, data_loss_clause(primary))
     ))
 }
 
 /// Returns the clause that explains what a user loses by declaring the nodes dead.
-fn price_of_declaring(primary: &MissingPrimary<'_, '_>) -> &'static str {
+fn data_loss_clause(primary: &MissingPrimary<'_, '_>) -> &'static str {
     if primary.replicas.iter().all(|m| has_no_data(m) && m.link().is_some_and(|(_, link)| link.offset <= 1)) {
         " and lose the data in these slots"
     } else if has_only_stale_copies(primary) {
@@ -56,10 +56,10 @@ fn price_of_declaring(primary: &MissingPrimary<'_, '_>) -> &'static str {
 }
 
 /// Returns the commands for a user who is sure that these nodes are dead.
-fn manual_remedy(v: &ClusterView<'_>, unproven: &[MissingPrimary<'_, '_>], price: &str) -> String {
+fn manual_remedy(v: &ClusterView<'_>, unproven: &[MissingPrimary<'_, '_>], consequence: &str) -> String {
     let (mut by_pod_or_worker, mut ids) = (BTreeSet::new(), Vec::new());
     for node in unproven {
-        match pod_or_worker_advice(v, node, price) {
+        match pod_or_worker_advice(v, node, consequence) {
             Some(advice) => {
                 by_pod_or_worker.insert(advice);
             }
@@ -71,7 +71,7 @@ fn manual_remedy(v: &ClusterView<'_>, unproven: &[MissingPrimary<'_, '_>], price
         let names: Vec<&str> = ids.iter().map(|id| short_id(id)).collect();
         let (nodes, have) = if names.len() == 1 { ("node", "has") } else { ("nodes", "have") };
         remedies.push(format!(
-            "if {nodes} {} {have} stopped, confirm it{price}: {}",
+            "if {nodes} {} {have} stopped, confirm it{consequence}: {}",
             names.join(", "),
             declared_dead::declare_dead_command(v, &ids)
         ));
@@ -80,11 +80,15 @@ fn manual_remedy(v: &ClusterView<'_>, unproven: &[MissingPrimary<'_, '_>], price
 }
 
 /// Returns instructions for giving up the node through its Pod or worker, if either still exists.
-fn pod_or_worker_advice(v: &ClusterView<'_>, node: &MissingPrimary<'_, '_>, price: &str) -> Option<String> {
+fn pod_or_worker_advice(
+    v: &ClusterView<'_>,
+    node: &MissingPrimary<'_, '_>,
+    consequence: &str,
+) -> Option<String> {
     if let Some(member) = node.pod {
-        return Some(declared_dead::give_up_advice(v, member, price));
+        return Some(declared_dead::give_up_advice(v, member, consequence));
     }
     // Tainting a healthy worker would evict all its other Pods.
     let worker = v.snapshot.kubernetes.workers.get(node.worker(v)?).filter(|worker| worker.is_given_up())?;
-    Some(declared_dead::taint_advice(&worker.name, price))
+    Some(declared_dead::taint_advice(&worker.name, consequence))
 }

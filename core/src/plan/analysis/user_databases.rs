@@ -8,9 +8,9 @@ use crate::resources::start_settings::wanted_databases;
 use crate::view::ClusterView;
 
 /// First version whose clusters can have more than one database.
-const SEVERAL_SINCE: Version = Version::new(9, 0, 0);
+const MULTIPLE_DATABASES_SINCE: Version = Version::new(9, 0, 0);
 /// First version with database-level ACLs (valkey-io/valkey, pull request 2309).
-const LIMIT_SINCE: Version = Version::new(9, 1, 0);
+const DATABASE_ACLS_SINCE: Version = Version::new(9, 1, 0);
 
 /// Rules that deny every command, including on open connections.
 const NO_COMMANDS: [&str; 2] = ["clearselectors", "-@all"];
@@ -23,7 +23,7 @@ pub(super) fn database_rules(desired: &Desired, node: &NodeReport, user: &str) -
     };
     if !can_enforce(desired, node, allowed) {
         NO_COMMANDS.map(str::to_owned).to_vec()
-    } else if node.version < LIMIT_SINCE {
+    } else if node.version < DATABASE_ACLS_SINCE {
         Vec::new()
     } else if allowed.is_empty() {
         vec!["resetdbs".to_owned()]
@@ -35,9 +35,12 @@ pub(super) fn database_rules(desired: &Desired, node: &NodeReport, user: &str) -
 /// Whether the node supports database-level ACLs, or only has databases that the user may access.
 fn can_enforce(desired: &Desired, node: &NodeReport, allowed: &BTreeSet<u32>) -> bool {
     let shown = node.config.get(CLUSTER_DATABASES).and_then(|number| number.parse().ok());
-    let databases =
-        if node.version < SEVERAL_SINCE { 1 } else { shown.unwrap_or_else(|| wanted_databases(desired)) };
-    node.version >= LIMIT_SINCE || (0..databases).all(|id| allowed.contains(&id))
+    let databases = if node.version < MULTIPLE_DATABASES_SINCE {
+        1
+    } else {
+        shown.unwrap_or_else(|| wanted_databases(desired))
+    };
+    node.version >= DATABASE_ACLS_SINCE || (0..databases).all(|id| allowed.contains(&id))
 }
 
 /// Returns a problem for each user that is denied all commands on a node because its database
@@ -49,7 +52,7 @@ pub(super) fn unenforceable_limits(v: &ClusterView<'_>) -> Vec<Blocked> {
         let (_, node) = v.responding().find(|(_, node)| !can_enforce(desired, node, allowed))?;
         Some(format!(
             "spec.users: Valkey {} cannot restrict {name} to specific databases, so the user cannot run any \
-             commands there; set spec.image to {LIMIT_SINCE} or newer, or remove databases",
+             commands there; set spec.image to {DATABASE_ACLS_SINCE} or newer, or remove databases",
             node.version
         ))
     });

@@ -38,12 +38,12 @@ pub(crate) fn publish_certificates(v: &ClusterView<'_>) -> Plan {
             };
             plan.blocked.push(certificate_refusal(why, until));
         }
-        (Ok(wanted), None) => {
-            let published = PublishedCertificates { current: wanted.clone(), previous: None };
+        (Ok(desired), None) => {
+            let published = PublishedCertificates { current: desired.clone(), previous: None };
             plan.steps.push(publish_step(published, "nodes need a certificate before they start"));
         }
-        (Ok(wanted), Some(published)) => {
-            if let Some((next, why)) = published.next_state(wanted) {
+        (Ok(desired), Some(published)) => {
+            if let Some((next, why)) = published.next_state(desired) {
                 let behind = nodes_with_old_certificates(v);
                 if behind == 0 {
                     plan.steps.push(publish_step(next, why));

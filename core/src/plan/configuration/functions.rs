@@ -16,19 +16,19 @@ pub(crate) fn copy_function_libraries(v: &ClusterView<'_>) -> Plan {
     }
     let owners = || v.responding().filter_map(|(m, n)| Some((m, functions.by_node.get(&n.id)?)));
     for (name, newest) in functions.differing() {
-        let wanted = match newest {
+        let desired = match newest {
             Newest::Is(digest) => Some(digest),
             Newest::Deleted => None,
             Newest::Unclear => continue,
         };
-        let has = owners().find(|(_, held)| wanted.is_some() && held.libraries.get(name) == wanted);
+        let has = owners().find(|(_, held)| desired.is_some() && held.libraries.get(name) == desired);
         let from = has.and_then(|(m, _)| m.target());
         // The library exists only in the record of the last agreed state, so no node has source code to
         // copy.
-        if wanted.is_some() && from.is_none() {
+        if desired.is_some() && from.is_none() {
             continue;
         }
-        for (member, held) in owners().filter(|(_, held)| held.libraries.get(name) != wanted) {
+        for (member, held) in owners().filter(|(_, held)| held.libraries.get(name) != desired) {
             if let Some(on) = member.target() {
                 let (name, was, from) = (name.to_owned(), held.libraries.get(name).cloned(), from.clone());
                 let note = "the function library was changed on other primaries only";

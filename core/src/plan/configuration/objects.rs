@@ -7,8 +7,8 @@ use crate::view::ClusterView;
 
 pub(crate) fn apply_objects(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    if let Some(sentence) = &v.snapshot.kubernetes.conflicting_manager {
-        plan.block(BlockReason::ForeignOperator, None, sentence.clone());
+    if let Some(conflict) = &v.snapshot.kubernetes.conflicting_manager {
+        plan.block(BlockReason::ForeignOperator, None, conflict.clone());
     }
     for read in &v.snapshot.kubernetes.failed_reads {
         plan.block(BlockReason::Unreadable, None, read.message.clone());

@@ -38,16 +38,20 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
     if !accounts.former {
         return;
     }
-    let only_now = |n: &NodeReport| {
+    let has_only_current = |n: &NodeReport| {
         let line = n.users.as_ref().and_then(|u| u.get(OPERATOR_USER));
         line.is_some_and(|line| password_digests(line).eq([accounts.operator.as_str()]))
     };
     // The watch can lag, so a Pod that appears pending or missing may already have started with the
     // previous files.
     let starting = v.all_members().find(|m| m.pod.phase == Phase::Pending);
-    let there = |shard| v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running).count();
-    let all_there = v.snapshot.desired.shards().all(|shard| there(shard) >= v.snapshot.desired.copies());
-    if all_there && starting.is_none() && all_nodes_reply(v) && v.responding().all(|(_, n)| only_now(n)) {
+    let running = |shard| v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running).count();
+    let all_running = v.snapshot.desired.shards().all(|shard| running(shard) >= v.snapshot.desired.copies());
+    if all_running
+        && starting.is_none()
+        && all_nodes_reply(v)
+        && v.responding().all(|(_, n)| has_only_current(n))
+    {
         let note = "no node accepts the operator's previous password any more";
         plan.steps.push(Proposal::new(ApiStep::DropPreviousPassword, Reason::Settings, note));
     } else {

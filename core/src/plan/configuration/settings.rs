@@ -24,7 +24,7 @@ use crate::model::{
 };
 use crate::plan::analysis::closed_shards::closed_shards;
 use crate::plan::analysis::fences::has_suspended_timeout;
-use crate::plan::analysis::modules::must_end_on_write_error;
+use crate::plan::analysis::modules::must_exit_on_write_error;
 use crate::plan::analysis::settings::{self, SettingChange};
 use crate::plan::analysis::statistics::wants_statistics;
 use crate::plan::analysis::tls::certificate_settings_to_set;
@@ -77,9 +77,9 @@ const FAST_NEW_SHARDS: usize = 10;
 
 /// Returns the node timeout that this node should currently use, in milliseconds.
 pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, forming: bool) -> u32 {
-    let real = v.snapshot.desired.node_timeout_ms();
+    let final_timeout = v.snapshot.desired.node_timeout_ms();
     if !forming || (node.state_ok && !peers_have_old_state(v, node)) {
-        return real;
+        return final_timeout;
     }
     let low = if v.snapshot.recorded.formation_complete {
         // All other nodes use the final node timeout, so the extra pings from a few nodes are
@@ -90,14 +90,17 @@ pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, forming: bool
     } else {
         FORMING_TIMEOUT_LARGE_MS
     };
-    real.min(low)
+    final_timeout.min(low)
 }
 
 /// Whether this node's current state has yet to reach some peers in a new cluster. That takes up to 250
 /// ms with the low node timeout, and up to a ping interval with the final timeout.
 fn peers_have_old_state(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let young = || {
-        v.all_members().map(|m| m.pod.created).max().is_some_and(|last| v.snapshot.now.since(last) < YOUNG_MS)
+        v.all_members()
+            .map(|m| m.pod.created)
+            .max()
+            .is_some_and(|last| v.snapshot.now.since(last) < PROPAGATION_TIMEOUT_MS)
     };
     !v.snapshot.recorded.formation_complete
         && young()
@@ -107,7 +110,7 @@ fn peers_have_old_state(v: &ClusterView<'_>, node: &NodeReport) -> bool {
 
 /// Once the newest Pod is this old, in milliseconds, the cluster stops waiting for every node to list the
 /// current state of all its peers.
-const YOUNG_MS: i64 = 30_000;
+const PROPAGATION_TIMEOUT_MS: i64 = 30_000;
 
 /// Caches the managed settings by version and node timeout, which are the same for nearly all nodes.
 type ManagedSettingsCache = BTreeMap<(Version, u32), BTreeMap<String, String>>;
@@ -121,7 +124,7 @@ fn apply_managed_settings(
     plan: &mut Plan,
 ) {
     let timeout = node_timeout(v, node, forming);
-    let wanted = known
+    let expected = known
         .entry((node.version, timeout))
         .or_insert_with(|| managed_settings(&v.snapshot.desired, node.version, timeout));
     let differs = |(key, value): &(&String, &String)| {
@@ -129,7 +132,7 @@ fn apply_managed_settings(
         !is_suspended && !is_in_effect(node, key, value, &v.snapshot.valkey.applied)
     };
     let differ: BTreeMap<String, String> =
-        wanted.iter().filter(differs).map(|(k, value)| (k.clone(), value.clone())).collect();
+        expected.iter().filter(differs).map(|(k, value)| (k.clone(), value.clone())).collect();
     let Some(on) = member.target().filter(|_| !differ.is_empty()) else { return };
     plan.steps.push(Proposal::new(
         NodeStep::Configure {
@@ -158,9 +161,9 @@ fn apply_memory_settings(
     let differs = |(key, bytes): &(String, String)| {
         node.config.contains_key(key) && !is_in_effect(node, key, bytes, &v.snapshot.valkey.applied)
     };
-    let mut wanted = settings::memory_settings(v, member, node);
-    wanted.extend(settings::restore_settings(v, member, node, is_closed));
-    let settings: BTreeMap<String, String> = wanted.into_iter().filter(differs).collect();
+    let mut expected = settings::memory_settings(v, member, node);
+    expected.extend(settings::restore_settings(v, member, node, is_closed));
+    let settings: BTreeMap<String, String> = expected.into_iter().filter(differs).collect();
     let Some(on) = member.target().filter(|_| !settings.is_empty()) else { return };
     plan.steps.push(Proposal::new(
         NodeStep::Configure { on, settings, only_empty: false },
@@ -171,9 +174,9 @@ fn apply_memory_settings(
 
 /// Returns the step that disables a replica's reads before its first sync, or enables them afterwards.
 fn stale_data_step(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
-    let wanted = settings::stale_data_setting(v, member)?;
-    node.config.get(SERVE_STALE_DATA).filter(|shown| *shown != wanted)?;
-    let settings = BTreeMap::from([(SERVE_STALE_DATA.to_owned(), wanted.to_owned())]);
+    let expected = settings::stale_data_setting(v, member)?;
+    node.config.get(SERVE_STALE_DATA).filter(|shown| *shown != expected)?;
+    let settings = BTreeMap::from([(SERVE_STALE_DATA.to_owned(), expected.to_owned())]);
     let step = NodeStep::Configure { on: member.target()?, settings, only_empty: false };
     Some(Proposal::new(step, Reason::Capacity, "only a replica with data may serve reads"))
 }
@@ -187,13 +190,13 @@ fn spec_settings<'a>(
 ) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
     let desired = &v.snapshot.desired;
     let statistics = wants_statistics(desired, node).then_some((SLOT_STATISTICS, "yes"));
-    let strict = must_end_on_write_error(v, member, node).then_some((ON_WRITE_ERROR, REPLICA_ENDS));
+    let strict = must_exit_on_write_error(v, member, node).then_some((ON_WRITE_ERROR, REPLICA_ENDS));
     let given = desired.config.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     given.filter(move |(key, _)| strict.is_none() || *key != ON_WRITE_ERROR).chain(statistics).chain(strict)
 }
 
 /// Returns the spec field that one of the [`spec_settings`] comes from.
-fn asking_field(v: &ClusterView<'_>, key: &str, value: &str) -> &'static str {
+fn source_field(v: &ClusterView<'_>, key: &str, value: &str) -> &'static str {
     match v.snapshot.desired.config.get(key) {
         given if key == ON_WRITE_ERROR && given.is_none_or(|given| given != value) => {
             "a change to spec.modules"
@@ -229,7 +232,7 @@ fn apply_spec_settings(
         if let Some(before) = node.config.get(key).filter(|_| !member.pod.original_config.contains_key(key)) {
             save_original(plan, member, key, Some(before), "saved before spec.config sets it");
         }
-        let why = format!("{} sets {key}", asking_field(v, key, &value));
+        let why = format!("{} sets {key}", source_field(v, key, &value));
         let settings = BTreeMap::from([(key.to_owned(), value)]);
         let step = NodeStep::Configure { on, settings, only_empty: false };
         plan.steps.push(Proposal::new(step, Reason::Settings, why));
@@ -242,10 +245,10 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
     if member.pod.original_config.is_empty() {
         return;
     }
-    let still: BTreeMap<&str, &str> = spec_settings(v, member, node).collect();
+    let in_spec: BTreeMap<&str, &str> = spec_settings(v, member, node).collect();
     let ours = settings::memory_settings(v, member, node);
     for (key, before) in
-        member.pod.original_config.iter().filter(|(key, _)| !still.contains_key(key.as_str()))
+        member.pod.original_config.iter().filter(|(key, _)| !in_spec.contains_key(key.as_str()))
     {
         if let Some(name) = main_name(key) {
             // An earlier release recorded the value under an alias.
@@ -272,8 +275,8 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
 /// Adds a key's original value to this Pod's `SaveOriginalSetting` step, creating the step if needed.
 fn save_original(plan: &mut Plan, member: &Member<'_>, key: &str, value: Option<&String>, why: &str) {
     let (pod, note) = (member.pod.reference(), (key.to_owned(), value.cloned()));
-    let is_of_member = |p: &&mut Proposal| p.step.member().is_some_and(|(name, _)| *name == pod.name);
-    for earlier in plan.steps.iter_mut().rev().take_while(is_of_member) {
+    let targets_member = |p: &&mut Proposal| p.step.member().is_some_and(|(name, _)| *name == pod.name);
+    for earlier in plan.steps.iter_mut().rev().take_while(targets_member) {
         if let Step::Api(ApiStep::SaveOriginalSetting { before, .. }) = &mut earlier.step {
             before.extend([note]);
             return;

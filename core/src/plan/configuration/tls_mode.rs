@@ -19,11 +19,11 @@ use crate::view::ClusterView;
 
 pub(crate) fn switch_tls_mode(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    let (goal, now) = (target_tls_mode(v), current_tls_mode(v));
-    for on in members_not_in_mode(v, now).filter(|(m, _)| m.is_unused()).filter_map(|(m, _)| m.target()) {
-        let note = format!("the cluster uses {now}");
+    let (goal, current) = (target_tls_mode(v), current_tls_mode(v));
+    for on in members_not_in_mode(v, current).filter(|(m, _)| m.is_unused()).filter_map(|(m, _)| m.target()) {
+        let note = format!("the cluster uses {current}");
         plan.steps.push(Proposal::new(
-            NodeStep::SwitchTlsMode { on: vec![on], to: now },
+            NodeStep::SwitchTlsMode { on: vec![on], to: current },
             Reason::Capacity,
             note,
         ));
@@ -34,10 +34,10 @@ pub(crate) fn switch_tls_mode(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     // The certificate problem is already reported, and waiting will not fix it.
-    if now != goal && v.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.wanted.is_err()) {
+    if current != goal && v.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.wanted.is_err()) {
         return plan;
     }
-    let message = if let Some(why) = switch_obstacle(v, goal).filter(|_| now != goal) {
+    let message = if let Some(why) = switch_obstacle(v, goal).filter(|_| current != goal) {
         why
     } else {
         let on = members.iter().filter_map(|(m, _)| m.target()).collect();
@@ -57,9 +57,12 @@ pub(crate) fn switch_tls_mode(v: &ClusterView<'_>) -> Plan {
 /// look finished even though the nodes have not switched to TLS.
 fn last_member_without_tls(v: &ClusterView<'_>) -> Option<Waiting> {
     let usable = v.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.wanted.is_ok());
-    let bare: Vec<_> = v.responding().filter(|(m, _)| !m.pod.has_certificates && !m.is_unused()).collect();
-    let last = bare.iter().all(|(m, _)| m.is_stopping());
-    let (m, _) = bare.first().filter(|_| last && usable && v.snapshot.desired.template.tls.is_some())?;
+    let without_certificates: Vec<_> =
+        v.responding().filter(|(m, _)| !m.pod.has_certificates && !m.is_unused()).collect();
+    let last = without_certificates.iter().all(|(m, _)| m.is_stopping());
+    let (m, _) = without_certificates
+        .first()
+        .filter(|_| last && usable && v.snapshot.desired.template.tls.is_some())?;
     let message = format!("TLS change is waiting for {} to terminate: it has no certificates", m.pod.name);
     Some(Waiting { shard: None, stage: Stage::SwitchingTls, message })
 }

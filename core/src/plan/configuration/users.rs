@@ -62,7 +62,7 @@ fn apply_system_users<'a>(
         return;
     };
     for user in SYSTEM_USERS {
-        let own = wanted_system_user(accounts, node, shown, user, rotated.contains(user));
+        let own = desired_system_user(accounts, node, shown, user, rotated.contains(user));
         let rules = known.entry(own).or_insert_with_key(|own| own.rules(v.snapshot.desired.failover.is_safe));
         if !is_in_effect(&node.id, user, shown.get(user), rules, &v.snapshot.valkey.applied) {
             set_user(member, user, rules.words.clone(), "operator system user", plan);
@@ -89,12 +89,12 @@ fn apply_transfer_users(
     let pods = &v.snapshot.kubernetes.transfers;
     let has_journal = has_backups && journal_settings(v.snapshot).is_some();
     // After a rotation, the previous password stays valid until the Pods that use it have exited.
-    for (user, is_wanted, keeps_former) in [
+    for (user, is_needed, keeps_former) in [
         (BACKUP_USER, has_backups, pods.backup.is_some()),
         (RESTORE_USER, is_closed, pods.restore.is_some()),
         (JOURNAL_USER, has_journal, has_outdated_journal(v.snapshot)),
     ] {
-        if is_wanted {
+        if is_needed {
             let former =
                 shown.get(user).filter(|_| keeps_former).into_iter().flat_map(|line| password_digests(line));
             let digests: BTreeSet<&str> = former.chain([accounts.transfer.as_str()]).collect();
@@ -163,7 +163,7 @@ impl SystemUser<'_> {
 
 /// Returns the desired state of a system user on this node: the current password, plus previous
 /// passwords that are still in use.
-fn wanted_system_user<'a>(
+fn desired_system_user<'a>(
     accounts: &'a SystemUserHashes,
     node: &NodeReport,
     shown: &'a AclList,

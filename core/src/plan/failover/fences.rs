@@ -8,7 +8,7 @@
 use crate::model::fence::{Fence, FenceOrder, WriteCondition};
 use crate::model::{LeadershipState, NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
-use crate::plan::analysis::fences::{Rivals, is_closed, is_followed, is_linked, may_hold_fences};
+use crate::plan::analysis::fences::{OtherCopies, is_followed, is_linked, is_tripped, may_hold_fences};
 use crate::plan::analysis::in_sync::unseen_successor;
 use crate::plan::analysis::safe_fences::recorded_fence;
 use crate::plan::analysis::shards::has_disputed_slots;
@@ -52,7 +52,7 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
         }
         if needs_spec_settings(v, node) {
             let settings = WriteCondition::of_spec(&v.snapshot.desired).settings();
-            let (reason, why) = if is_closed(v, node) {
+            let (reason, why) = if is_tripped(v, node) {
                 (Reason::Repair, "its fence has tripped")
             } else {
                 (Reason::Settings, "its settings differ from the spec")
@@ -68,7 +68,7 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
 fn needs_spec_settings(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let open = WriteCondition::of_spec(&v.snapshot.desired);
     match WriteCondition::in_settings(&node.config) {
-        Some(_) if v.snapshot.desired.paused => is_closed(v, node),
+        Some(_) if v.snapshot.desired.paused => is_tripped(v, node),
         Some(shown) => shown != open,
         None => false,
     }
@@ -106,15 +106,15 @@ fn decide<'a>(
     if !needs_fence {
         return Decision::Remove;
     }
-    let rivals = Rivals::of(v, domains, member);
-    let Some(needed) = rivals.needed_replicas() else { return Decision::Remove };
-    let lacks_replicas = rivals.linked < needed;
+    let copies = OtherCopies::of(v, domains, member);
+    let Some(needed) = copies.needed_replicas() else { return Decision::Remove };
+    let lacks_replicas = copies.linked < needed;
     if !may_hold_fences(s) {
-        let would_block_writes = lacks_replicas || is_closed(v, node);
+        let would_block_writes = lacks_replicas || is_tripped(v, node);
         if would_block_writes && domains.is_with_wide_majority(node) {
             return Decision::Remove;
         }
-        if rivals.silent > 0 || !is_followed(v, member.pod.shard) {
+        if copies.unresponsive > 0 || !is_followed(v, member.pod.shard) {
             return Decision::LetClose;
         }
         // The standby leaves arming to the leader, which may still be running.
@@ -125,7 +125,7 @@ fn decide<'a>(
     if lacks_replicas && domains.is_with_wide_majority(node) {
         return Decision::Remove;
     }
-    if rivals.silent > 0 && domains.is_majority_missing() {
+    if copies.unresponsive > 0 && domains.is_majority_missing() {
         // The missing majority will elect this node's replica, whose epoch wins unless that majority
         // is itself replaced.
         return Decision::LetClose;
@@ -143,7 +143,7 @@ fn decide<'a>(
     };
     Decision::Hold(Fence {
         open,
-        closed: open.closed(needed + rivals.joining),
+        closed: open.closed(needed + copies.joining),
         expires_after_ms,
         replicated_slot: if leads { None } else { primary.slots().iter().next() },
     })

@@ -30,11 +30,11 @@ use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::in_sync::{has_only_excluded_replicas, has_unseen_successor, set_of};
 use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, count_votes, election_quorum, has_no_data, has_stale_epoch,
-    missing_primaries, possibly_alive_replicas, silent_member_with_copy,
+    missing_primaries, possibly_alive_replicas, unresponsive_member_with_copy,
 };
 use crate::plan::analysis::safe_fences::{may_have_rival_majority, remaining_in_minority_ms};
 use crate::plan::analysis::surviving_replicas::{Candidate, candidate_with_most_data, surviving_replicas};
-use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_migrated_keys_alone};
+use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_unreplicated_imports};
 use crate::plan::analysis::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
 use crate::view::ClusterView;
 
@@ -47,7 +47,7 @@ const WITNESSES: usize = 8;
 const ELECTION_MS: i64 = 10_000;
 
 /// How long a node must be unreachable before the user is asked to act, in milliseconds.
-const PATIENCE_MS: i64 = 5_000;
+const REPORT_AFTER_MS: i64 = 5_000;
 
 /// Why a shard is unavailable although its replicas respond.
 const ONLY_STALE: &str = "only a stale copy is responding, and it is missing writes";
@@ -144,7 +144,7 @@ fn decide_failover<'a>(
     let proof = primary.proof_of_death(v);
     if primary.replicas.is_empty() {
         if proof.is_some()
-            && let Some(blocked) = decide_silent_copy(v, primary)
+            && let Some(blocked) = decide_unresponsive_copy(v, primary)
         {
             return blocked;
         }
@@ -238,7 +238,7 @@ fn lost_by_majority(
     }
     // A brief partition must not lose replicated data, and an unresponsive replica may still be
     // receiving writes.
-    if possibly_alive_replicas(v, primary).next().is_some() || may_have_migrated_keys_alone(v, primary) {
+    if possibly_alive_replicas(v, primary).next().is_some() || may_have_unreplicated_imports(v, primary) {
         return None;
     }
     // A majority within a single domain may itself be the partitioned side that is being replaced.
@@ -281,7 +281,7 @@ fn decide_without_synced_replica(
 ) -> Decision {
     let replicas = &primary.replicas;
     if replicas.iter().all(|m| has_no_data(m)) && possibly_alive_replicas(v, primary).next().is_none() {
-        if let Some(waiting) = decide_silent_copy(v, primary) {
+        if let Some(waiting) = decide_unresponsive_copy(v, primary) {
             return waiting;
         }
         if primary.proof_of_loss(v).is_none() {
@@ -313,14 +313,14 @@ fn decide_without_synced_replica(
 }
 
 /// Handles the case where a dead primary has an unresponsive copy that no node lists as its replica.
-fn decide_silent_copy(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Option<Decision> {
+fn decide_unresponsive_copy(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Option<Decision> {
     if possibly_alive_replicas(v, primary).next().is_some() {
         return None;
     }
-    let copy = silent_member_with_copy(v, primary)?;
-    let way_out = declared_dead::give_up_advice(v, copy, declared_dead::DATA_IS_GIVEN_UP);
+    let copy = unresponsive_member_with_copy(v, primary)?;
+    let advice = declared_dead::give_up_advice(v, copy, declared_dead::DATA_LOSS_WARNING);
     Some(Decision::Blocked(format!(
-        "Slots {} are unavailable: {} is not responding but may still have their keys; {way_out}",
+        "Slots {} are unavailable: {} is not responding but may still have their keys; {advice}",
         primary.slots, copy.pod.name
     )))
 }
@@ -328,8 +328,8 @@ fn decide_silent_copy(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> 
 /// Whether Valkey has had enough time for its own election. A successful election finishes within two
 /// node timeouts (measured).
 fn is_election_overdue(v: &ClusterView<'_>) -> bool {
-    let patience = ELECTION_MS.max(2 * i64::from(v.snapshot.desired.node_timeout_ms()));
-    v.snapshot.history.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) > patience)
+    let timeout_ms = ELECTION_MS.max(2 * i64::from(v.snapshot.desired.node_timeout_ms()));
+    v.snapshot.history.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) > timeout_ms)
 }
 
 /// Whether the slot owners have repeatedly withheld their votes.
@@ -396,8 +396,8 @@ fn failover_witnesses(
     });
     let (owning, rest): (Vec<_>, Vec<_>) = others.partition(|(_, n)| !n.slots().is_empty());
     let by_majority = matches!(by, FailoverBasis::MajoritySuspects | FailoverBasis::HostUnreachable);
-    let most = if by_majority { owning.len() } else { WITNESSES };
-    let others = owning.into_iter().chain(rest).take(most).filter_map(|(m, _)| m.target());
+    let limit = if by_majority { owning.len() } else { WITNESSES };
+    let others = owning.into_iter().chain(rest).take(limit).filter_map(|(m, _)| m.target());
     siblings.chain(others).collect()
 }
 
@@ -407,7 +407,9 @@ fn decide_unproven(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
     if primary.reachability == Reachability::Refused {
         return Decision::Wait("waiting until another node loses its connection to it");
     }
-    if primary.pod.is_some_and(|m| v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) < PATIENCE_MS)
+    if primary
+        .pod
+        .is_some_and(|m| v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) < REPORT_AFTER_MS)
     {
         return Decision::Wait("no response");
     }

@@ -18,7 +18,7 @@ use crate::model::{
 };
 use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, may_have_last_copy, missing_primaries, possibly_alive_replicas,
-    proof_for_member, silent_member_with_copy,
+    proof_for_member, unresponsive_member_with_copy,
 };
 use crate::plan::analysis::shards::{count_shards_with_slots, has_slots, orphaned_slots};
 use crate::plan::analysis::{declared_dead, formation};
@@ -47,7 +47,7 @@ fn forget_lost_primary(
         || primary.reachability == Reachability::Responding
         || !primary.replicas.is_empty()
         || possibly_alive_replicas(v, primary).next().is_some()
-        || silent_member_with_copy(v, primary).is_some()
+        || unresponsive_member_with_copy(v, primary).is_some()
     {
         return Vec::new();
     }
@@ -224,12 +224,12 @@ fn may_own_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 
 fn unproven_owner_problem(v: &ClusterView<'_>, m: &Member<'_>, slots: &Slots) -> Option<Blocked> {
     let silent_ms = v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now);
-    if silent_ms <= formation::PATIENCE_MS || v.is_alive(m) {
+    if silent_ms <= formation::START_TIMEOUT_MS || v.is_alive(m) {
         return None;
     }
-    let way_out = declared_dead::give_up_advice(v, m, declared_dead::DATA_IS_GIVEN_UP);
+    let advice = declared_dead::give_up_advice(v, m, declared_dead::DATA_LOSS_WARNING);
     let message = format!(
-        "Slots {slots} are unavailable: {} is not responding but may still be running; {way_out}",
+        "Slots {slots} are unavailable: {} is not responding but may still be running; {advice}",
         m.pod.name
     );
     Some(Blocked::new(BlockReason::Unproven, Some(m.pod.shard), message))

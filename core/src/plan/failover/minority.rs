@@ -10,7 +10,7 @@ use crate::model::pod::RoleLabel;
 use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::model::{NodeReport, NodeStep, Peer, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::FailureDomains;
-use crate::plan::analysis::fences::{Rivals, has_suspended_timeout, is_closed, may_hold_fences};
+use crate::plan::analysis::fences::{OtherCopies, has_suspended_timeout, is_tripped, may_hold_fences};
 use crate::plan::analysis::missing_primaries::election_quorum;
 use crate::plan::analysis::safe_fences::is_safe_without_timeout;
 use crate::view::{ClusterView, Member};
@@ -57,15 +57,15 @@ fn may_keep_serving<'a>(
     if s.desired.failover.is_safe && !node.slots().is_empty() && !is_safe_without_timeout(s, member) {
         return false;
     }
-    let has_silent_rival = Rivals::of(v, domains, member).silent > 0;
-    if v.primary(member.pod.shard).is_some() && !has_silent_rival {
+    let has_unresponsive_copy = OtherCopies::of(v, domains, member).unresponsive > 0;
+    if v.primary(member.pod.shard).is_some() && !has_unresponsive_copy {
         return true;
     }
     if !s.history.lost_primaries.values().all(|since| s.has_reached_api_since(*since)) {
         return false;
     }
     let is_held = may_hold_fences(s) && !domains.is_majority_missing();
-    node.slots().is_empty() || is_held || is_closed(v, node)
+    node.slots().is_empty() || is_held || is_tripped(v, node)
 }
 
 /// Whether the node would see a majority with the normal timeout. Its own links recover slowly after

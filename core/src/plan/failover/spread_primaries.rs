@@ -46,8 +46,8 @@ pub(crate) fn spread_primaries(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-fn has_replica(v: &ClusterView<'_>, like: impl Fn(&Member<'_>) -> bool) -> bool {
-    v.shards().any(|(shard, _)| v.synced_replicas(shard).iter().any(&like))
+fn has_replica(v: &ClusterView<'_>, predicate: impl Fn(&Member<'_>) -> bool) -> bool {
+    v.shards().any(|(shard, _)| v.synced_replicas(shard).iter().any(&predicate))
 }
 
 /// The possible primaries of each shard that has slots, starting with the current primary.
@@ -98,8 +98,8 @@ fn later_hand_over<'v, 'a>(v: &'v ClusterView<'a>) -> Option<(&'v Member<'a>, &'
 /// Returns a problem if the spec requires an even spread of primaries and a fully replicated cluster
 /// does not have it.
 fn uneven_spread_problem(v: &ClusterView<'_>) -> Option<Blocked> {
-    let wanted = usize::from(v.snapshot.desired.replicas);
-    if v.snapshot.desired.shards().any(|s| v.synced_replicas(s).len() < wanted) {
+    let desired = usize::from(v.snapshot.desired.replicas);
+    if v.snapshot.desired.shards().any(|s| v.synced_replicas(s).len() < desired) {
         return None;
     }
     let scheduling = &v.snapshot.desired.template.scheduling;

@@ -116,12 +116,12 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_does_everything() {
+    fn leader_keeps_all_steps() {
         assert_eq!(remaining_steps(LeadershipState::Leader, FailoverBasis::ConnectionRefused, 0), (2, false));
     }
 
     #[test]
-    fn without_a_valid_lease_only_what_votes_decide() {
+    fn expired_lease_allows_only_elected_failovers() {
         assert_eq!(
             remaining_steps(LeadershipState::LeaseExpired, FailoverBasis::ConnectionRefused, 0),
             (1, false)
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_leaves_the_leader_a_moment() {
+    fn standby_gives_leader_head_start() {
         assert_eq!(remaining_steps(LeadershipState::Standby, FailoverBasis::MajoritySuspects, 0), (0, true));
         assert_eq!(
             remaining_steps(LeadershipState::Standby, FailoverBasis::MajoritySuspects, HEAD_START_MS),

@@ -15,11 +15,12 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
     if v.snapshot.desired.deleting {
         return plan;
     }
-    let wanted = wanted_shards(v);
+    let target_shards = wanted_shards(v);
     // Create every shard's first member, then every shard's second member, and so on, so that each
     // round is spread evenly across the workers.
     for round in 0..v.snapshot.desired.copies() {
-        for shard in (0..shards_that_get_pods(v)).map(Shard).filter(|s| round < copies_to_fill(v, *s, wanted))
+        for shard in
+            (0..shards_that_get_pods(v)).map(Shard).filter(|s| round < copies_to_fill(v, *s, target_shards))
         {
             let have = members::expected_members(v, shard).count() + waiting_to_be_replaced(v, shard);
             if have <= round {
@@ -75,9 +76,9 @@ fn shards_that_get_pods(v: &ClusterView<'_>) -> u16 {
 
 /// Returns how many copies to maintain for the shard. A shard that is being removed only needs one
 /// member, to take its slots if all copies are lost.
-fn copies_to_fill(v: &ClusterView<'_>, shard: Shard, wanted: u16) -> usize {
+fn copies_to_fill(v: &ClusterView<'_>, shard: Shard, target_shards: u16) -> usize {
     match shard {
-        s if s.0 < wanted => v.snapshot.desired.copies(),
+        s if s.0 < target_shards => v.snapshot.desired.copies(),
         s if v.snapshot.recorded.formation_complete && has_slots(v, s) => 1,
         _ => 0,
     }

@@ -41,7 +41,7 @@ fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, why: Reason) -> Opt
     {
         return None;
     }
-    let indexes = Indexes { view: v, shard, wants_stable_addresses: addresses::are_wanted(v) };
+    let indexes = Indexes { view: v, shard, wants_stable_addresses: addresses::are_enabled(v) };
     if indexes.wants_stable_addresses || !services::carry_clients(v) {
         return indexes.unused().nth(nth);
     }

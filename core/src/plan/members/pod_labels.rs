@@ -78,11 +78,11 @@ fn is_deposed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 /// labels if a user has changed them.
 pub(crate) fn set_spec_metadata(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    let wanted = encode_added(&v.snapshot.desired.template.metadata);
+    let desired = encode_added(&v.snapshot.desired.template.metadata);
     for m in
-        v.all_members().filter(|m| m.is_staying() && (m.pod.applied_metadata != wanted || m.pod.mislabelled))
+        v.all_members().filter(|m| m.is_staying() && (m.pod.applied_metadata != desired || m.pod.mislabelled))
     {
-        let step = ApiStep::SetMetadata { pod: m.pod.reference(), added: wanted.clone() };
+        let step = ApiStep::SetMetadata { pod: m.pod.reference(), added: desired.clone() };
         let note = if m.pod.mislabelled {
             "its identifying labels were changed"
         } else {

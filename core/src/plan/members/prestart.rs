@@ -8,7 +8,7 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Step};
 use crate::plan::analysis::disrupted_shards::disrupted_shards;
 use crate::plan::analysis::prestarted::{
-    LONGEST_WAIT_MS, lacks_capacity, prestarted_in, reason_against, reason_against_all, replacements_left,
+    MAX_WAIT_MS, lacks_capacity, prestarted_in, reason_to_discard, reason_to_discard_all, replacements_left,
 };
 use crate::plan::members::new_member::create_step;
 use crate::view::{ClusterView, Member};
@@ -19,25 +19,27 @@ pub const MOST_AHEAD: usize = 3;
 
 /// The largest shard, in bytes, for which Pods are prestarted. Above this size, Pod startup is a small part
 /// of a replacement and does not justify the reserved resources.
-const MOST_DATA: u64 = 2 << 30;
+const MAX_SHARD_BYTES: u64 = 2 << 30;
 
 pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     if !v.all_members().any(|m| m.is_prestarted() || v.snapshot.is_outdated(m.pod)) {
         return plan;
     }
-    let against_all = reason_against_all(v);
+    let discard_all = reason_to_discard_all(v);
     for (shard, _) in v.shards() {
         for (place, m) in prestarted_in(v, shard).into_iter().enumerate() {
-            if let Some(reason) = reason_against(v, m).or(against_all) {
+            if let Some(reason) = reason_to_discard(v, m).or(discard_all) {
                 plan.steps.extend(delete_step(m, reason));
             } else if place >= replacements_left(v, shard) {
                 plan.steps.extend(delete_step(m, "its shard does not need it"));
             }
         }
     }
-    if plan.steps.is_empty() && against_all.is_none() && is_worthwhile(v) {
-        plan.steps.extend(v.snapshot.desired.shards().flat_map(|s| create_steps(v, s)).take(free_places(v)));
+    if plan.steps.is_empty() && discard_all.is_none() && is_worthwhile(v) {
+        plan.steps.extend(
+            v.snapshot.desired.shards().flat_map(|s| create_steps(v, s)).take(remaining_prestarts(v)),
+        );
     }
     plan
 }
@@ -52,7 +54,7 @@ fn is_worthwhile(v: &ClusterView<'_>) -> bool {
     }
     for (shard, _) in v.shards() {
         let Some((_, primary)) = v.primary(shard) else { return false };
-        let is_large = primary.memory.is_some_and(|memory| memory.data > MOST_DATA);
+        let is_large = primary.memory.is_some_and(|memory| memory.data > MAX_SHARD_BYTES);
         let has_unscheduled_pod = v.staying(shard).any(|m| m.pod.worker.is_none());
         if !s.desired.wants(shard) || is_large || has_unscheduled_pod {
             return false;
@@ -72,12 +74,12 @@ fn has_just_started(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         && m.pod.revision == v.snapshot.revision
         && m.pod.problem.is_none()
         && m.pod.failures == 0
-        && v.snapshot.now.since(m.pod.created) <= LONGEST_WAIT_MS
+        && v.snapshot.now.since(m.pod.created) <= MAX_WAIT_MS
 }
 
 /// Returns how many more Pods may be prestarted now. A departing member counts against the limit until
 /// its Pod terminates.
-fn free_places(v: &ClusterView<'_>) -> usize {
+fn remaining_prestarts(v: &ClusterView<'_>) -> usize {
     let desired = &v.snapshot.desired;
     let mut replacing = disrupted_shards(v);
     replacing.extend(desired.shards().filter(|shard| v.staying(*shard).count() > desired.copies()));

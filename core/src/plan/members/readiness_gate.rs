@@ -21,7 +21,7 @@ pub(crate) fn set_readiness_gates(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     let checks =
-        ReadinessChecks { view: v, user_rules: UserRules::new(v), by_name: host_names::are_wanted(v) };
+        ReadinessChecks { view: v, user_rules: UserRules::new(v), by_name: host_names::are_enabled(v) };
     for (member, node) in v.responding().filter(|(m, _)| m.is_staying()) {
         if v.primary(member.pod.shard).is_none() {
             continue;

@@ -214,7 +214,7 @@ fn is_primary_next(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> b
 /// redirecting clients for a while. If the next Pod needs its capacity, it fails over first and does
 /// the redirecting as a replica. The old members must then be able to replicate from the successor.
 fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
-    if addresses::are_wanted(v) || !prestarted::lacks_capacity(v) {
+    if addresses::are_enabled(v) || !prestarted::lacks_capacity(v) {
         return false;
     }
     v.staying(primary.pod.shard).all(|member| {

@@ -10,7 +10,9 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{
     NodeId, NodeReport, NodeStep, Phase, Plan, Proposal, Reason, Role, Shard, Slots, Stage, Waiting,
 };
-use crate::plan::analysis::addresses::connections::{has_arrivals, is_still_redirecting, is_still_routed_to};
+use crate::plan::analysis::addresses::connections::{
+    has_new_connections, is_still_redirecting, is_still_routed_to,
+};
 use crate::plan::analysis::failover_candidates::last_resort_candidates;
 use crate::plan::analysis::members::holds_obsolete_data;
 use crate::plan::analysis::shard_memory::holds_maxmemory_down;
@@ -45,7 +47,7 @@ fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeRe
         plan.steps.extend(release_step(member, None, "the cluster is being deleted"));
     } else if has_grace_time_left(v, member) && is_still_routed_to(v, member, node) {
         let until = match v.snapshot.history.clients.activity.get(&node.id).and_then(Activity::source) {
-            Some(ip) if has_arrivals(v, node) => {
+            Some(ip) if has_new_connections(v, node) => {
                 format!("while new connections arrive, most recently from {ip}")
             }
             _ => "until its clients have moved".to_owned(),
@@ -121,9 +123,9 @@ fn release_stopping_replica(v: &ClusterView<'_>, m: &Member<'_>, of: &NodeId, pl
     };
     // Do this even while the replica itself is out of sync: a primary that has just handed over is
     // out of sync for a moment.
-    let wanted = v.snapshot.desired.replicas;
-    if v.synced_replicas(shard).len() >= usize::from(wanted) {
-        let only_if = DeletionPrecondition::Replaced { others: wanted };
+    let desired = v.snapshot.desired.replicas;
+    if v.synced_replicas(shard).len() >= usize::from(desired) {
+        let only_if = DeletionPrecondition::Replaced { others: desired };
         plan.steps.extend(release_step(
             m,
             Some(only_if),

@@ -48,9 +48,9 @@ pub(crate) fn placement_constraints(
     let scheduling = &v.snapshot.desired.template.scheduling;
     let mut constraints =
         PlacementConstraints { zone: pinned_zone(v, occupancy, shard), ..PlacementConstraints::default() };
-    let there = |m: &&Member<'_>| !matches!(m.pod.phase, Phase::Finished { .. });
+    let is_alive = |m: &&Member<'_>| !matches!(m.pod.phase, Phase::Finished { .. });
     let stays = |m: &Member<'_>| m.is_staying() && v.replacement_reason(m).is_none();
-    let mut members = v.members(shard).iter().filter(there);
+    let mut members = v.members(shard).iter().filter(is_alive);
     constraints.uncounted =
         scheduling.is_strict() && members.any(|m| !stays(m) || !m.pod.placement.has_anti_affinity_label);
     if constraints.uncounted && scheduling.zone.shard == SpreadMode::Required {
@@ -65,8 +65,8 @@ pub(crate) fn placement_constraints(
 /// first pinned zone.
 pub(crate) fn pinned_zone(v: &ClusterView<'_>, occupancy: &Occupancy<'_>, shard: Shard) -> Option<Zone> {
     let zones = v.snapshot.desired.template.scheduling.zones_of(shard, v.snapshot.desired.copies());
-    let wanted = |zone: &Zone| zones.iter().filter(|z| **z == zone).count();
-    let short = zones.iter().find(|z| occupancy.shard_in(shard, occupancy.zone_number(z)) < wanted(z));
+    let desired = |zone: &Zone| zones.iter().filter(|z| **z == zone).count();
+    let short = zones.iter().find(|z| occupancy.shard_in(shard, occupancy.zone_number(z)) < desired(z));
     short.or(zones.first()).map(|z| (*z).clone())
 }
 
@@ -102,8 +102,8 @@ fn best_worker_among(
 ) -> Option<WorkerName> {
     let open = occupancy.open.iter().enumerate().filter(|(_, w)| suits(w));
     let open = open.filter(|(place, w)| is_worker_allowed(v, occupancy, shard, constraints, *place, w));
-    let leads = current_or_next_primary(v, shard).and_then(|m| m.pod.worker.as_ref());
-    open.min_by_key(|(place, w)| (score_worker(v, occupancy, shard, *place, w, leads), &w.name))
+    let primary_worker = current_or_next_primary(v, shard).and_then(|m| m.pod.worker.as_ref());
+    open.min_by_key(|(place, w)| (score_worker(v, occupancy, shard, *place, w, primary_worker), &w.name))
         .map(|(_, w)| w.name.clone())
 }
 
@@ -140,7 +140,7 @@ fn is_in_emptiest_zone(occupancy: &Occupancy<'_>, worker: usize, count_in: impl 
     occupancy.zone_of(worker).is_some_and(|zone| count_in(zone) <= fewest)
 }
 
-/// Returns the score of a worker for a copy of this shard. `leads` is the worker of the current or
+/// Returns the score of a worker for a copy of this shard. `primary_worker` is the worker of the current or
 /// next primary.
 pub(crate) fn score_worker(
     v: &ClusterView<'_>,
@@ -148,7 +148,7 @@ pub(crate) fn score_worker(
     shard: Shard,
     place: usize,
     w: &Worker,
-    leads: Option<&WorkerName>,
+    primary_worker: Option<&WorkerName>,
 ) -> Score {
     let counts = colocation_counts(v, occupancy, shard, place);
     let all = occupancy.members_on(place) + occupancy.leaving_on(place);
@@ -158,7 +158,7 @@ pub(crate) fn score_worker(
         killed_by_worker: occupancy.killed_on(place),
         shard_in_zone: counts.shard_in_zone,
         avoided: w.avoid,
-        beside_primary: leads == Some(&w.name),
+        beside_primary: primary_worker == Some(&w.name),
         leaving_on_worker: occupancy.leaving_of_shard_on(shard, place),
         members_on_worker: counts.members_on_worker,
         members_in_zone: counts.members_in_zone,
@@ -199,14 +199,14 @@ pub(crate) fn colocation_counts(
     number: usize,
 ) -> ColocationCounts {
     let scheduling = &v.snapshot.desired.template.scheduling;
-    let cares = |mode: SpreadMode, count: usize| if mode == SpreadMode::Disabled { 0 } else { count };
+    let if_enabled = |mode: SpreadMode, count: usize| if mode == SpreadMode::Disabled { 0 } else { count };
     let (node, zone) = (scheduling.node, scheduling.zone);
     // Zone pinning overrides zone spreading.
     let here = occupancy.zone_of(number).filter(|_| scheduling.pinned.is_empty());
     ColocationCounts {
-        shard_on_worker: cares(node.shard, occupancy.shard_on(shard, number)),
-        shard_in_zone: cares(zone.shard, here.map_or(0, |z| occupancy.shard_in(shard, z))),
-        members_on_worker: cares(node.pods, occupancy.members_on(number)),
-        members_in_zone: cares(zone.pods, here.map_or(0, |z| occupancy.members_in(z))),
+        shard_on_worker: if_enabled(node.shard, occupancy.shard_on(shard, number)),
+        shard_in_zone: if_enabled(zone.shard, here.map_or(0, |z| occupancy.shard_in(shard, z))),
+        members_on_worker: if_enabled(node.pods, occupancy.members_on(number)),
+        members_in_zone: if_enabled(zone.pods, here.map_or(0, |z| occupancy.members_in(z))),
     }
 }

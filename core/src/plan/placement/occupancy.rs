@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use crate::model::{Desired, Phase, Shard, Worker, WorkerName, Zone};
 use crate::plan::analysis::members;
-use crate::plan::analysis::replacement_backoff::was_squeezed_out;
+use crate::plan::analysis::replacement_backoff::was_oom_killed_or_evicted;
 use crate::view::{ClusterView, Member};
 
 /// With at most this many available workers, every cluster starts at the first worker. Most clusters
@@ -141,7 +141,9 @@ impl<'a> Occupancy<'a> {
             killed: Vec::new(),
             last: None,
         };
-        for worker in v.all_members().filter(|m| was_squeezed_out(m)).filter_map(|m| m.pod.worker.as_ref()) {
+        for worker in
+            v.all_members().filter(|m| was_oom_killed_or_evicted(m)).filter_map(|m| m.pod.worker.as_ref())
+        {
             increment_at(&mut occupancy.killed, occupancy.workers.number_for(worker));
         }
         for m in v.all_members().filter(|m| !matches!(m.pod.phase, Phase::Finished { .. })) {

@@ -30,20 +30,20 @@ pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<Misplaced> {
     let is_loading = v.snapshot.recorded.restore.is_some();
     let may_begin =
         || !is_loading && is_cluster_quiet(v) && !v.snapshot.history.rests_after_refusal(v.snapshot.now);
-    relocation_under_way(v).or_else(|| if may_begin() { best_relocation(v) } else { None })
+    relocation_in_progress(v).or_else(|| if may_begin() { best_relocation(v) } else { None })
 }
 
 /// Returns the relocation in progress, identified by a replacement that refers to its member. It is abandoned
 /// if the replacement does not start or lands on a worker that is no better. If the shard has since lost
 /// another member, the replacement takes that member's place.
-fn relocation_under_way(v: &ClusterView<'_>) -> Option<Misplaced> {
+fn relocation_in_progress(v: &ClusterView<'_>) -> Option<Misplaced> {
     let can_start = |m: &&Member<'_>| !m.pod.is_unschedulable() && !m.pod.is_failed_move(v.snapshot.now);
     v.all_members().filter(|m| m.is_staying()).filter(can_start).find_map(|m| {
         let uid = m.pod.placement.replaces.as_ref().filter(|_| is_surplus(v, m.pod.shard))?;
         let old = v.staying(m.pod.shard).find(|old| old.pod.uid == *uid)?;
         let to = actual_or_requested_worker(m)?;
-        let goes_on = !m.pod.missed_its_worker() || is_better_placed(v, m, old);
-        goes_on.then(|| Misplaced { uid: uid.clone(), to: to.clone() })
+        let continues = !m.pod.missed_its_worker() || is_better_placed(v, m, old);
+        continues.then(|| Misplaced { uid: uid.clone(), to: to.clone() })
     })
 }
 
@@ -87,7 +87,7 @@ fn best_relocation(v: &ClusterView<'_>) -> Option<Misplaced> {
         let Some(here) = m.pod.worker.as_ref() else { continue };
         occupancy.remove(m.pod.shard, here);
         if let Some(relocation) = relocation_of(v, &occupancy, &floor, m)
-            && (evens_out || relocation.gain.is_for_its_shard())
+            && (evens_out || relocation.gain.improves_shard_spread())
             && found.as_ref().is_none_or(|most| relocation.rank() > most.rank())
         {
             found = Some(relocation);
@@ -134,7 +134,7 @@ struct SpreadImprovement {
 
 impl SpreadImprovement {
     /// Whether the member moves into its pinned zone, or away from other copies of its shard.
-    fn is_for_its_shard(&self) -> bool {
+    fn improves_shard_spread(&self) -> bool {
         self.in_wrong_zone || self.shard_on_worker > 0 || self.shard_in_zone > 0
     }
 }
@@ -142,7 +142,7 @@ impl SpreadImprovement {
 /// A relocation that strictly improves placement.
 struct Relocation {
     gain: SpreadImprovement,
-    of_primary: bool,
+    moves_primary: bool,
     misplaced: Misplaced,
 }
 
@@ -155,7 +155,7 @@ impl Relocation {
             gain.in_wrong_zone,
             gain.shard_on_worker,
             gain.shard_in_zone,
-            !self.of_primary,
+            !self.moves_primary,
             gain.members_on_worker,
             gain.members_in_zone,
         )
@@ -187,8 +187,8 @@ fn relocation_of(
         .filter(|w| *w != here.name && has_settled(v, w))?;
     let gain = spread_improvement(v, occupancy, shard, here, &to);
     let misplaced = Misplaced { uid: m.pod.uid.clone(), to };
-    let of_primary = m.link().is_none();
-    (gain > SpreadImprovement::default()).then_some(Relocation { gain, of_primary, misplaced })
+    let moves_primary = m.link().is_none();
+    (gain > SpreadImprovement::default()).then_some(Relocation { gain, moves_primary, misplaced })
 }
 
 /// Whether the worker has been Ready for a while. After a partition, a kubelet reports Ready before its

@@ -35,7 +35,7 @@ pub(crate) fn successor<'v, 'a>(v: &'v ClusterView<'a>, primary: &'v Member<'a>)
     let later = replacement.or(is_missing.then_some(primary));
     let later = later.and_then(actual_or_requested_worker).map(|worker| location_on(v, worker));
     let options: Vec<Location<'_>> = candidates.iter().map(|m| location_of(v, m)).chain(later).collect();
-    let best = (0..options.len()).find(|chosen| stays(v, shard, &options, *chosen)).unwrap_or(0);
+    let best = (0..options.len()).find(|chosen| is_balanced(v, shard, &options, *chosen)).unwrap_or(0);
     match candidates.get(best) {
         Some(candidate) => Some(candidate),
         None if can_wait(v, primary, replacement) => None,
@@ -49,7 +49,7 @@ fn location_on<'a>(v: &ClusterView<'a>, worker: &'a WorkerName) -> Location<'a> 
 }
 
 /// Whether primary balancing would change nothing if the shard's primary were at the chosen location.
-fn stays(v: &ClusterView<'_>, shard: Shard, options: &[Location<'_>], chosen: usize) -> bool {
+fn is_balanced(v: &ClusterView<'_>, shard: Shard, options: &[Location<'_>], chosen: usize) -> bool {
     let of_shard = |(other, _): (Shard, _)| {
         let members = [v.primary(other)?.0].into_iter().chain(v.synced_replicas(other));
         Some((other, members.map(|m| location_of(v, m)).collect()))

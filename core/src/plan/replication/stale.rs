@@ -16,7 +16,7 @@ use crate::view::member::may_skip_writes;
 use crate::view::{ClusterView, Member};
 
 /// How long a new member may be unschedulable before a stale one is removed to make way, in milliseconds.
-const PATIENCE_MS: i64 = 10_000;
+const UNSCHEDULABLE_TIMEOUT_MS: i64 = 10_000;
 
 pub(crate) fn replace_stale_copies(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -68,17 +68,17 @@ fn accept_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> 
 /// the capacity.
 fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
     let shard = m.pod.shard;
-    let wanted = if shard.0 < wanted_shards(v) { v.snapshot.desired.replicas } else { 0 };
+    let desired = if shard.0 < wanted_shards(v) { v.snapshot.desired.replicas } else { 0 };
     let source = m.link().and_then(|(of, _)| v.by_id(of)?.node());
     let (only_if, note) = match source {
         Some(source) if source.slots().is_empty() && v.owned_slots().is_all() => {
             (DeletionPrecondition::Obsolete, "it is stale, and its keys belong to other nodes")
         }
-        Some(_) if v.synced_replicas(shard).len() >= usize::from(wanted) => (
-            DeletionPrecondition::Retired { others: wanted },
+        Some(_) if v.synced_replicas(shard).len() >= usize::from(desired) => (
+            DeletionPrecondition::Retired { others: desired },
             "it is stale, and its shard is fully replicated without it",
         ),
-        Some(_) if is_in_the_way(v, m) => (
+        Some(_) if blocks_replacement(v, m) => (
             DeletionPrecondition::Retired { others: 0 },
             "it is stale, and no worker has capacity for its replacement",
         ),
@@ -95,9 +95,9 @@ fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
 }
 
 /// Whether a new member of the shard is unschedulable and could take this member's place.
-fn is_in_the_way(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+fn blocks_replacement(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let s = v.snapshot;
     s.worker_of(m.pod).is_some_and(|worker| worker.schedulable)
         && v.staying(m.pod.shard)
-            .any(|new| new.pod.is_unschedulable() && s.now.since(new.pod.created) >= PATIENCE_MS)
+            .any(|new| new.pod.is_unschedulable() && s.now.since(new.pod.created) >= UNSCHEDULABLE_TIMEOUT_MS)
 }

@@ -23,18 +23,18 @@ pub(crate) fn merge_duplicate_owners(v: &ClusterView<'_>) -> Plan {
         message: format!("Slots {twice} are claimed by two nodes; waiting until the newer claim wins"),
     }));
     for (shard, _) in v.shards() {
-        let Some((leader, there)) = v.primary(shard) else { continue };
+        let Some((leader, primary_node)) = v.primary(shard) else { continue };
         for (member, node) in duplicate_owners(v, shard) {
             plan.wait(
                 Some(shard),
                 Stage::MovingSlots,
                 format!("{} and {} both own slots of shard {shard}", leader.pod.name, member.pod.name),
             );
-            let idle = !node.is_moving_slots() && !there.is_moving_slots();
+            let idle = !node.is_moving_slots() && !primary_node.is_moving_slots();
             // During a failover, both nodes briefly report being the primary. A disputed claim may be
             // outdated, so that node must not receive more slots or overwrite the other node's keys.
-            let settled = !has_disputed_slots(v, node) && !there.slots().overlaps(&twice);
-            if idle && settled && there.state_ok && ClusterView::know_each_other(node, there) {
+            let settled = !has_disputed_slots(v, node) && !primary_node.slots().overlaps(&twice);
+            if idle && settled && primary_node.state_ok && ClusterView::know_each_other(node, primary_node) {
                 let note = &format!("shard {shard} has two slot owners");
                 let all = Move {
                     source: member,

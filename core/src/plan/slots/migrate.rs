@@ -28,8 +28,8 @@ use crate::view::{ClusterView, Member};
 const QUEUED_MIGRATIONS: usize = 3;
 
 /// Proposes the moves that can start now, and reports why the rest are waiting or backing off.
-pub(crate) fn propose_moves(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str, plan: &mut Plan) {
-    if wanted.is_empty() {
+pub(crate) fn propose_moves(v: &ClusterView<'_>, desired_moves: &[SlotMove], note: &str, plan: &mut Plan) {
+    if desired_moves.is_empty() {
         return;
     }
     if let Some(why) = why_no_slots_move(v) {
@@ -37,7 +37,7 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str
         return;
     }
     let mut sources: BTreeMap<Shard, Vec<&SlotMove>> = BTreeMap::new();
-    for m in wanted {
+    for m in desired_moves {
         sources.entry(m.from).or_default().push(m);
     }
     let closing: BTreeSet<Shard> = stale_slots(v).keys().map(|on| on.shard).collect();
@@ -51,7 +51,7 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str
             if capacity == 0 {
                 break;
             }
-            let is_only_one = !wanted.iter().any(|other| other.to == m.to && other.from != from);
+            let is_only_one = !desired_moves.iter().any(|other| other.to == m.to && other.from != from);
             let Some(target) = ready_target(v, m.to, plan) else { continue };
             let m = Move { source, target, slots: &m.slots, is_only_one, why: Reason::Scale, note };
             capacity -= next_migration::propose_migrations(v, &m, capacity, plan);
@@ -138,8 +138,9 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
     if !host_names::is_known_by_name(v, node) {
         return Some(format!("not all nodes know the hostname of {}", member.pod.name));
     }
-    let real = v.snapshot.desired.node_timeout_ms().to_string();
-    if !valkey_config::is_in_effect(node, "cluster-node-timeout", &real, &v.snapshot.valkey.applied) {
+    let final_timeout = v.snapshot.desired.node_timeout_ms().to_string();
+    if !valkey_config::is_in_effect(node, "cluster-node-timeout", &final_timeout, &v.snapshot.valkey.applied)
+    {
         return Some(format!("{} still uses the node-timeout of an empty node", member.pod.name));
     }
     let members = v.staying(shard).filter_map(Member::node);

@@ -13,18 +13,18 @@ pub(super) fn check_target(
     target: &Member<'_>,
     plan: &mut Plan,
 ) -> bool {
-    let (Some(owner), Some(there), shard) = (source.node(), target.node(), target.pod.shard) else {
+    let (Some(owner), Some(target_node), shard) = (source.node(), target.node(), target.pod.shard) else {
         return false;
     };
     let lacking = |m: &Member<'_>| {
         let name = m.node()?.modules.first_missing(&owner.modules)?;
-        let is_passing = v.snapshot.is_outdated(m.pod) || v.snapshot.is_outdated(source.pod);
+        let is_transient = v.snapshot.is_outdated(m.pod) || v.snapshot.is_outdated(source.pod);
         Some((
             format!("{} is missing module {name}, which {} has loaded", m.pod.name, source.pod.name),
-            is_passing,
+            is_transient,
         ))
     };
-    let (has, needs) = (there.modules.search_indexes, owner.modules.search_indexes);
+    let (has, needs) = (target_node.modules.search_indexes, owner.modules.search_indexes);
     let why = match v.staying(shard).find_map(lacking) {
         Some((why, true)) => why,
         Some((why, false)) => {

@@ -58,7 +58,7 @@ fn open_slots_by_pair(v: &ClusterView<'_>) -> BTreeMap<(Target, Target), Slots> 
     // Skip replicas, which mirror their primary's migration state.
     for (m, n) in v.responding().filter(|(m, _)| m.link().is_none()) {
         for (id, slots) in &n.open_slots.outgoing {
-            reported.push((m.target(), present_target(v, id), slots.and(n.slots())));
+            reported.push((m.target(), current_target(v, id), slots.and(n.slots())));
         }
         // Only the target reports these slots. Their owner is the source.
         for slots in n.open_slots.incoming.values().filter(|_| may_lead_its_shard(v, m)) {
@@ -81,7 +81,7 @@ fn open_slots_by_pair(v: &ClusterView<'_>) -> BTreeMap<(Target, Target), Slots> 
 
 /// Returns the current target for slots that were migrating to `id`: that node, or the primary that
 /// replaced it.
-fn present_target(v: &ClusterView<'_>, id: &NodeId) -> Option<Target> {
+fn current_target(v: &ClusterView<'_>, id: &NodeId) -> Option<Target> {
     let member = v.by_id(id)?;
     v.primary(member.pod.shard).map_or(member, |(primary, _)| primary).target()
 }
@@ -102,11 +102,11 @@ pub(crate) fn clear_stale_migration_state(v: &ClusterView<'_>, plan: &mut Plan) 
 
 pub(super) fn stale_slots(v: &ClusterView<'_>) -> BTreeMap<Target, Slots> {
     let primaries = v.responding().filter(|(m, _)| m.link().is_none());
-    let under_way = primaries.fold(Slots::none(), |all, (_, n)| all.or(&moving_slots(v, n)));
+    let in_progress = primaries.fold(Slots::none(), |all, (_, n)| all.or(&moving_slots(v, n)));
     let mut out = BTreeMap::new();
     for (m, n) in v.responding().filter(|(_, n)| !n.open_slots.is_empty()) {
         let primary = m.link().map_or(Some(m), |(of, _)| v.by_id(of)).filter(|p| p.link().is_none());
-        let slots = n.open_slots.all().minus(&under_way);
+        let slots = n.open_slots.all().minus(&in_progress);
         if let Some(on) = primary.and_then(Member::target).filter(|_| !slots.is_empty()) {
             let all: &mut Slots = out.entry(on).or_insert_with(Slots::none);
             *all = all.or(&slots);

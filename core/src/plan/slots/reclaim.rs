@@ -9,7 +9,7 @@ use crate::view::ClusterView;
 
 /// How long slots must be unowned while all nodes respond, in milliseconds. A migration's source and
 /// target can briefly report inconsistent ownership.
-const PATIENCE_MS: i64 = 2_000;
+const UNOWNED_TIMEOUT_MS: i64 = 2_000;
 
 pub(crate) fn reclaim_given_up_slots(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -38,7 +38,7 @@ pub(crate) fn reclaim_given_up_slots(v: &ClusterView<'_>) -> Plan {
 /// Whether no other node can own the slots without this node knowing.
 fn is_only_possible_owner(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let s = v.snapshot;
-    s.history.slots_unowned_since.is_some_and(|since| s.now.since(since) >= PATIENCE_MS)
+    s.history.slots_unowned_since.is_some_and(|since| s.now.since(since) >= UNOWNED_TIMEOUT_MS)
         && !v.responding().any(|(_, other)| other.is_moving_slots())
         && v.responding_owners().all(|owner| owner.id == node.id || ClusterView::know_each_other(owner, node))
 }

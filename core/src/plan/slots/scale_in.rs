@@ -10,15 +10,16 @@ use crate::plan::analysis::slot_ownership;
 use crate::plan::analysis::slot_sizes::awaits_sizes;
 use crate::view::ClusterView;
 
-pub(crate) fn empty_unwanted_shards(v: &ClusterView<'_>) -> Plan {
+pub(crate) fn drain_removed_shards(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     if !v.snapshot.recorded.formation_complete {
         return plan;
     }
     plan.blocked
         .extend(scale_in_shortage(v).filter(|_| !awaits_sizes(v)).map(|short| scale_in_refusal(v, short)));
-    let wanted = slot_ownership::next_moves(v);
-    let (leaving, _): (Vec<_>, Vec<_>) = wanted.into_iter().partition(|m| !v.snapshot.desired.wants(m.from));
+    let desired_moves = slot_ownership::next_moves(v);
+    let (leaving, _): (Vec<_>, Vec<_>) =
+        desired_moves.into_iter().partition(|m| !v.snapshot.desired.wants(m.from));
     migrate::propose_moves(v, &leaving, "its shard is being removed", &mut plan);
     plan
 }

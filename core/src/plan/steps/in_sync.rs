@@ -31,7 +31,7 @@ pub(crate) fn change_to(
         if to.is_some() && !is_in(to.as_ref()) {
             continue;
         }
-        let (strict, wanted) =
+        let (strict, desired) =
             (settings_for(s, node, &both, storage), settings_for(s, node, &Vec::from_iter(&to), storage));
         if strict.iter().any(|(key, value)| node.config.get(key) != Some(value))
             || (from != to.as_ref() && !strict.is_empty())
@@ -42,8 +42,8 @@ pub(crate) fn change_to(
         {
             change.joining.push(on.clone());
         }
-        if wanted != strict {
-            change.relax.push((on, wanted));
+        if desired != strict {
+            change.relax.push((on, desired));
         }
     }
     if from == to.as_ref() && change.tighten.is_empty() {

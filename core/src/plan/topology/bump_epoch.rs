@@ -15,7 +15,7 @@ pub(crate) fn bump_outranked_epochs(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     for (shard, members) in v.shards() {
         let Some((member, primary)) = v.primary(shard) else { continue };
-        let Some(replica) = members.iter().find(|m| is_taken_for_stale(v, m, primary)) else { continue };
+        let Some(replica) = members.iter().find(|m| is_ignored_as_stale(v, m, primary)) else { continue };
         if let Some(on) = member.target().filter(|_| is_undisputed(v, primary)) {
             let note = format!("other nodes do not recognise {} as its replica", replica.pod.name);
             plan.steps.push(Proposal::new(NodeStep::BumpEpoch { on }, Reason::Repair, note));
@@ -26,7 +26,7 @@ pub(crate) fn bump_outranked_epochs(v: &ClusterView<'_>) -> Plan {
 
 /// Whether the member replicates from this primary, and is listed as an empty primary with a higher
 /// epoch.
-fn is_taken_for_stale(v: &ClusterView<'_>, member: &Member<'_>, primary: &NodeReport) -> bool {
+fn is_ignored_as_stale(v: &ClusterView<'_>, member: &Member<'_>, primary: &NodeReport) -> bool {
     let replica = member.node().filter(|n| n.uptime_ms >= KNOWN_AFTER_MS && is_in_sync_with(member, primary));
     replica.is_some_and(|node| {
         let mut lines = v.peer_lists().lines_about(&node.id);

@@ -9,7 +9,7 @@ use crate::model::{
     Waiting,
 };
 use crate::plan::analysis::formation::{
-    PATIENCE_MS, all_nodes_respond, forming_nodes, is_complete, silent_stopping_member,
+    START_TIMEOUT_MS, all_nodes_respond, forming_nodes, is_complete, unresponsive_stopping_member,
 };
 use crate::plan::analysis::initial_primaries::initial_primaries;
 use crate::view::{ClusterView, Member};
@@ -25,11 +25,11 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     if !all_nodes_respond(v) {
-        let there = forming_nodes(v).count();
-        let wanted = v.snapshot.desired.members();
-        let message = match silent_stopping_member(v) {
+        let responding = forming_nodes(v).count();
+        let desired = v.snapshot.desired.members();
+        let message = match unresponsive_stopping_member(v) {
             Some(m) => format!("{} is terminating and may own slots, but is not responding", m.pod.name),
-            None => format!("{there} of {wanted} nodes are responding"),
+            None => format!("{responding} of {desired} nodes are responding"),
         };
         plan.wait(None, Stage::AddingPods, message);
         plan.blocked.extend(v.all_members().filter_map(|m| unreachable_member_problem(v, m)));
@@ -44,13 +44,13 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     if !free.is_empty() {
-        match holder_of_keys(v) {
+        match not_empty_problem(v) {
             Some(blocked) => plan.blocked.push(blocked),
             None => plan.steps.extend(assign_slots(v, &free)),
         }
     }
     plan.steps.extend(assign_epochs(v));
-    plan.waiting.push(what_is_missing(v, &unowned));
+    plan.waiting.push(formation_progress(v, &unowned));
     plan
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
 /// data.
 fn unreachable_member_problem(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Blocked> {
     let Observed::Unreachable(failure) = m.observed else { return None };
-    let long = v.snapshot.now.since(m.pod.created) > PATIENCE_MS;
+    let long = v.snapshot.now.since(m.pod.created) > START_TIMEOUT_MS;
     (m.pod.phase == Phase::Running && long).then(|| Blocked::new(BlockReason::Unseen, Some(m.pod.shard), format!(
             "{} is running but not responding ({failure}): check its log, or delete the Pod to replace it",
             m.pod.name
@@ -66,7 +66,7 @@ fn unreachable_member_problem(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Blo
 }
 
 /// Returns a problem if any member holds keys. Slots are assigned only while all members are empty.
-fn holder_of_keys(v: &ClusterView<'_>) -> Option<Blocked> {
+fn not_empty_problem(v: &ClusterView<'_>) -> Option<Blocked> {
     v.responding().find(|(_, n)| n.keys > 0).map(|(m, n)| {
         Blocked::new(
             BlockReason::NotEmpty,
@@ -83,10 +83,10 @@ fn holder_of_keys(v: &ClusterView<'_>) -> Option<Blocked> {
 /// Assigns an even share to each primary that has no slots. Leftover slots go to the primary with the
 /// fewest.
 fn assign_slots(v: &ClusterView<'_>, unowned: &Slots) -> Vec<Proposal> {
-    let leads = initial_primaries(v);
+    let primaries = initial_primaries(v);
     let mut left = unowned.clone();
     let mut out: Vec<(Target, Slots)> = Vec::new();
-    for (shard, member) in &leads {
+    for (shard, member) in &primaries {
         let empty = member.node().is_some_and(|n| n.slots().is_empty());
         let share = Slots::share(shard.0, v.snapshot.desired.shards).and(&left);
         if let Some(on) = member.target().filter(|_| empty && !share.is_empty()) {
@@ -94,8 +94,8 @@ fn assign_slots(v: &ClusterView<'_>, unowned: &Slots) -> Vec<Proposal> {
             out.push((on, share));
         }
     }
-    let all_shards = leads.len() == usize::from(v.snapshot.desired.shards);
-    let fewest = leads.values().min_by_key(|m| m.node().map_or(0, |n| n.slots().len()));
+    let all_shards = primaries.len() == usize::from(v.snapshot.desired.shards);
+    let fewest = primaries.values().min_by_key(|m| m.node().map_or(0, |n| n.slots().len()));
     if let Some(on) =
         fewest.and_then(|m| m.target()).filter(|_| all_shards && !left.is_empty() && out.is_empty())
     {
@@ -119,8 +119,8 @@ fn assign_epochs(v: &ClusterView<'_>) -> Vec<Proposal> {
     let listed = v.peer_lists().lines().map(|(_, p)| p.epoch);
     let known = listed.chain(v.responding().map(|(_, n)| n.epoch));
     let mut fresh: Vec<_> = forming_nodes(v).filter(|(_, n)| n.is_isolated() && n.epoch == 0).collect();
-    let leads = initial_primaries(v);
-    fresh.sort_by_key(|(m, _)| leads.get(&m.pod.shard).is_some_and(|lead| lead.pod.uid == m.pod.uid));
+    let primaries = initial_primaries(v);
+    fresh.sort_by_key(|(m, _)| primaries.get(&m.pod.shard).is_some_and(|lead| lead.pod.uid == m.pod.uid));
     let free = known.max().unwrap_or(0).saturating_add(1)..;
     let give = |(on, epoch)| {
         Proposal::new(NodeStep::SetEpoch { on, epoch }, Reason::Form, "each node needs a unique epoch")
@@ -128,7 +128,7 @@ fn assign_epochs(v: &ClusterView<'_>) -> Vec<Proposal> {
     fresh.iter().filter_map(|(m, _)| m.target()).zip(free).map(give).collect()
 }
 
-fn what_is_missing(v: &ClusterView<'_>, unowned: &Slots) -> Waiting {
+fn formation_progress(v: &ClusterView<'_>, unowned: &Slots) -> Waiting {
     let (stage, message) = if unowned.is_empty() {
         let ok = forming_nodes(v).filter(|(_, n)| n.state_ok).count();
         (Stage::Agreeing, format!("{ok} of {} nodes report the cluster as ok", v.snapshot.desired.members()))

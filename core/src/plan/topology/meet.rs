@@ -174,8 +174,9 @@ fn claims_listed_slots(a: &NodeReport, b: &NodeReport) -> bool {
 /// isolated.
 fn refuse_isolated_node_with_data(v: &ClusterView<'_>, m: &Member<'_>, n: &NodeReport) -> Option<Blocked> {
     let others = || v.responding().any(|(o, other)| o.pod.uid != m.pod.uid && !holds_nothing(v, other));
-    let grown = v.snapshot.recorded.formation_complete && n.is_isolated() && !m.is_unused() && others();
-    grown.then(|| Blocked::new(BlockReason::NotEmpty, Some(m.pod.shard), format!(
+    let is_established =
+        v.snapshot.recorded.formation_complete && n.is_isolated() && !m.is_unused() && others();
+    is_established.then(|| Blocked::new(BlockReason::NotEmpty, Some(m.pod.shard), format!(
             "{} is isolated but has {} slots and {} keys, so it cannot join the cluster; delete the Pod to \
              replace it",
             m.pod.name,

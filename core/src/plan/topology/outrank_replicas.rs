@@ -5,7 +5,7 @@ use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::rival_epochs::epoch_to_exceed;
 use crate::view::ClusterView;
 
-pub(crate) fn outrank_cut_off_replicas(v: &ClusterView<'_>) -> Plan {
+pub(crate) fn outrank_partitioned_replicas(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let Some(above) = epoch_to_exceed(v) else { return plan };
     let primaries = || v.shards().filter_map(|(shard, _)| v.primary(shard));

@@ -44,7 +44,7 @@ fn replicate_step(
     by_name: bool,
 ) -> Option<Proposal> {
     let node = m.node()?;
-    if m.is_prestarted() || awaits_address(v, m, node) || (by_name && !is_presentable(v, node)) {
+    if m.is_prestarted() || awaits_address(v, m, node) || (by_name && !is_discoverable(v, node)) {
         return None;
     }
     let knows = || node.peers.get(&primary.id).is_some_and(|p| !p.handshake);
@@ -64,7 +64,7 @@ fn replicate_step(
 
 /// The uptime after which `Fast` lets a shard's only replica sync without knowing all voters, in
 /// milliseconds.
-const LONGEST_WITHOUT_VOTERS_MS: i64 = 15_000;
+const VOTERS_TIMEOUT_MS: i64 = 15_000;
 
 /// Whether a new node has yet to learn the slots of a responding primary.
 ///
@@ -76,7 +76,7 @@ fn awaits_voters(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool
     }
     // Redundancy takes priority if the only copy is about to stop.
     let is_stopping = v.primary(m.pod.shard).is_some_and(|(primary, _)| !primary.is_staying());
-    let is_overdue = node.uptime_ms > LONGEST_WITHOUT_VOTERS_MS && !v.snapshot.desired.failover.is_safe;
+    let is_overdue = node.uptime_ms > VOTERS_TIMEOUT_MS && !v.snapshot.desired.failover.is_safe;
     if (is_stopping || is_overdue) && v.synced_replicas(m.pod.shard).is_empty() {
         return false;
     }
@@ -86,15 +86,15 @@ fn awaits_voters(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool
 
 /// How long a new node waits for its stable address before it replicates, in milliseconds. That usually
 /// takes half a second, and redundancy matters more than the address.
-const LONGEST_WITHOUT_ADDRESS_MS: i64 = 3_000;
+const ADDRESS_TIMEOUT_MS: i64 = 3_000;
 
 /// Whether the node is about to announce its assigned address. A node that has not been assigned one
 /// syncs without waiting.
 fn awaits_address(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
     v.snapshot.recorded.formation_complete
-        && addresses::wanted_for(v, m).is_some()
+        && addresses::desired_for(v, m).is_some()
         && addresses::announced_by(v, m).is_none()
-        && reach::unsettled_ms(v, node) < LONGEST_WITHOUT_ADDRESS_MS
+        && reach::unsettled_ms(v, node) < ADDRESS_TIMEOUT_MS
 }
 
 /// Whether the node is ready for clients to discover it, in a cluster that redirects by hostname.
@@ -102,13 +102,12 @@ fn awaits_address(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> boo
 ///
 /// Hostnames take up to 1.6 s to propagate. After a timeout, the node replicates anyway, because
 /// redundancy matters more than the hostname.
-fn is_presentable(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    node.uptime_ms > LONGEST_WITHOUT_NAME_MS
-        || (node.refers_to_names() && host_names::is_known_by_name(v, node))
+fn is_discoverable(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    node.uptime_ms > HOST_NAME_TIMEOUT_MS || (node.refers_to_names() && host_names::is_known_by_name(v, node))
 }
 
 /// The uptime after which a node may replicate without a hostname, in milliseconds.
-const LONGEST_WITHOUT_NAME_MS: i64 = 15_000;
+const HOST_NAME_TIMEOUT_MS: i64 = 15_000;
 
 /// Whether the node with this ID owns no slots, according to both itself and its peers.
 fn owns_nothing(v: &ClusterView<'_>, node: &NodeReport, id: &crate::model::NodeId) -> bool {

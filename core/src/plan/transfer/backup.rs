@@ -13,7 +13,7 @@ use crate::plan::analysis::journal::is_journal_starting;
 use crate::plan::analysis::members;
 use crate::plan::analysis::rewind::holds_backups;
 use crate::plan::analysis::slot_ownership::is_migrating_slots;
-use crate::plan::analysis::transfers::has_other_settings;
+use crate::plan::analysis::transfers::has_different_settings;
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
@@ -44,7 +44,13 @@ fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
     if s.rewind_without_backup().is_some() {
         keep.pinned.extend(s.recorded.origin.source.clone());
     }
-    start_step(v, Work::Backup { storage, keep, consistency }, Slots::all(), essentials_of(settings), why)
+    start_step(
+        v,
+        Work::Backup { storage, keep, consistency },
+        Slots::all(),
+        settings_fingerprint(settings),
+        why,
+    )
 }
 
 fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
@@ -52,7 +58,7 @@ fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
     let obsolete = match &s.desired.backup {
         None => Some("spec.backup was removed"),
         Some(_) if pod.result().is_some() => None,
-        Some(settings) if has_other_settings(pod, &essentials_of(settings)) => {
+        Some(settings) if has_different_settings(pod, &settings_fingerprint(settings)) => {
             Some("spec.backup has changed")
         }
         // The backup would capture the damaged data but appear to predate the loss.
@@ -66,7 +72,7 @@ fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
 
 /// Fingerprints the settings that a Pod may be stuck on, and the backups that it must not delete. Other
 /// settings take effect with the next backup.
-fn essentials_of(settings: &BackupSettings) -> Fingerprint {
+fn settings_fingerprint(settings: &BackupSettings) -> Fingerprint {
     fingerprint_of(&(&settings.storage, &settings.pod, &settings.keep.pinned))
 }
 
@@ -74,7 +80,7 @@ fn start_verification(v: &ClusterView<'_>) -> Option<Proposal> {
     let s = v.snapshot;
     let (request, (storage, pod)) = (s.requests.verification.as_ref()?, verified_storage(&s.desired)?);
     let is_answered = s.recorded.verification.as_ref().is_some_and(|last| last.request == *request);
-    if is_answered || holds_backups(s) || members::has_just_found_no_room(v) {
+    if is_answered || holds_backups(s) || members::recently_lacked_capacity(v) {
         return None;
     }
     let name = request.split_whitespace().next().unwrap_or(LATEST).to_owned();
@@ -87,8 +93,8 @@ fn stop_verification(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal>
     let obsolete = match verified_storage(&s.desired) {
         _ if pod.result().is_some() => None,
         _ if holds_backups(s) => Some(REWINDING),
-        Some(settings) if !has_other_settings(pod, &fingerprint_of(&settings)) => {
-            members::has_just_found_no_room(v).then_some(NO_ROOM)
+        Some(settings) if !has_different_settings(pod, &fingerprint_of(&settings)) => {
+            members::recently_lacked_capacity(v).then_some(NO_ROOM)
         }
         _ => Some("the storage has changed"),
     };
@@ -108,7 +114,7 @@ fn more_important_work(v: &ClusterView<'_>) -> Option<&'static str> {
     if v.snapshot.recorded.in_sync.iter().any(|(shard, set)| is_missing_writes(v, *shard, set)) {
         return Some("a shard is missing confirmed writes");
     }
-    if members::has_just_found_no_room(v) {
+    if members::recently_lacked_capacity(v) {
         return Some(NO_ROOM);
     }
     v.shards().any(|(shard, _)| is_migrating_slots(v, shard)).then_some("slots are moving")

@@ -11,23 +11,23 @@ use crate::model::transfer::{
 use crate::model::{ApiStep, Moment, NodeReport, Plan, Proposal, Reason, Slots};
 use crate::plan::analysis::in_sync::is_unaccounted_for;
 use crate::plan::analysis::journal::{
-    admits_journal, journal_essentials, journal_report, journal_settings, storage_with_keys, too_old_version,
+    admits_journal, journal_fingerprint, journal_report, journal_settings, storage_with_keys, too_old_version,
 };
 use crate::plan::analysis::members;
-use crate::plan::analysis::transfers::{has_other_settings, is_recorded};
+use crate::plan::analysis::transfers::{has_different_settings, is_recorded};
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
 /// The backoff after the second consecutive failure, in milliseconds. It doubles with each further
 /// failure.
-const FIRST_DELAY_MS: i64 = 5_000;
+const INITIAL_BACKOFF_MS: i64 = 5_000;
 /// The maximum backoff, in milliseconds.
-const LONGEST_DELAY_MS: i64 = 60_000;
+const MAX_BACKOFF_MS: i64 = 60_000;
 /// How long a Pod may fail to find a primary before it is recreated with new seed addresses, in
 /// milliseconds.
-const LOST_MS: u64 = 120_000;
+const DISCOVERY_TIMEOUT_MS: u64 = 120_000;
 
-pub(crate) fn keep_journal(v: &ClusterView<'_>) -> Plan {
+pub(crate) fn ensure_journal(v: &ClusterView<'_>) -> Plan {
     let (s, mut plan) = (v.snapshot, Plan::default());
     for kind in Turn::ALL.map(TransferKind::Journal) {
         let Some(pod) = s.kubernetes.transfers.of(kind) else { continue };
@@ -63,11 +63,11 @@ fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> 
         None if s.is_loading_rewind() => Some("the cluster is being rewound"),
         // Without the Secret, the settings fingerprint cannot be computed.
         None if s.secrets.system_users.is_none() => None,
-        None if has_other_settings(pod, &journal_essentials(s, settings)) => {
+        None if has_different_settings(pod, &journal_fingerprint(s, settings)) => {
             Some("its settings have changed")
         }
         None if has_fallen_silent(v) => Some("it has stopped responding"),
-        None if has_lost_its_way(v, pod) => Some("it cannot find all primaries"),
+        None if cannot_find_primaries(v, pod) => Some("it cannot find all primaries"),
         None => None,
     }
 }
@@ -79,10 +79,11 @@ fn has_fallen_silent(v: &ClusterView<'_>) -> bool {
     contact.is_some_and(JournalContact::has_fallen_silent)
 }
 
-fn has_lost_its_way(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
+fn cannot_find_primaries(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
     let s = v.snapshot;
     let Some((report, task)) = journal_report(s).zip(pod.task.as_ref()) else { return false };
-    let has_had_time = report.lag_ms.min(s.now.since(task.order.at).max(0).unsigned_abs()) > LOST_MS;
+    let has_had_time =
+        report.lag_ms.min(s.now.since(task.order.at).max(0).unsigned_abs()) > DISCOVERY_TIMEOUT_MS;
     let is_missed = |node: &NodeReport| admits_journal(node) && !report.followed.contains(&node.id);
     has_had_time && report.problem.is_none() && v.responding_owners().any(is_missed)
 }
@@ -96,11 +97,11 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
             && !is_recorded(pod, s.recorded.journal.run.as_ref())
     });
     let is_delayed =
-        s.recorded.journal.run.as_ref().is_some_and(|run| s.now < repeated_at(run, s.desired.generation));
+        s.recorded.journal.run.as_ref().is_some_and(|run| s.now < retry_at(run, s.desired.generation));
     if pods.active_journal().is_some()
         || has_unread_failure
         || is_delayed
-        || members::has_just_found_no_room(v)
+        || members::recently_lacked_capacity(v)
     {
         return None;
     }
@@ -114,7 +115,7 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     let turn = Turn::ALL.into_iter().find(|turn| pods.of(TransferKind::Journal(*turn)).is_none())?;
     let work =
         Work::Journal { storage: settings.storage.clone(), interval_ms: settings.journal_interval_ms?, turn };
-    start_step(v, work, Slots::all(), journal_essentials(s, settings), "spec.backup.continuous is on")
+    start_step(v, work, Slots::all(), journal_fingerprint(s, settings), "spec.backup.continuous is on")
 }
 
 /// Whether the node has slots or keys. A replica is enough, because the journal Pod then reports
@@ -125,9 +126,9 @@ fn has_data_to_record(node: &NodeReport) -> bool {
 
 /// Returns when to retry. The first failure is retried immediately, while the replication backlogs
 /// still hold the writes.
-fn repeated_at(run: &LastRun, generation: i64) -> Moment {
+fn retry_at(run: &LastRun, generation: i64) -> Moment {
     match run.failures.checked_sub(2).filter(|_| run.generation == generation) {
-        Some(doublings) => run.ended.plus_ms(doubled_delay(FIRST_DELAY_MS, doublings, LONGEST_DELAY_MS)),
+        Some(doublings) => run.ended.plus_ms(doubled_delay(INITIAL_BACKOFF_MS, doublings, MAX_BACKOFF_MS)),
         None => Moment(i64::MIN),
     }
 }

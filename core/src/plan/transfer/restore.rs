@@ -15,9 +15,9 @@ use crate::model::{ApiStep, BlockReason, NodeReport, Plan, Proposal, Reason, Sha
 use crate::plan::algorithms::slot_moves::moves_between;
 use crate::plan::analysis::closed_layout::{ClosedLayout, all_slots, shards_joining_refill};
 use crate::plan::analysis::closed_shards::{
-    WantedLoad, admits_restore, closed_owners, closed_shards, is_closing, wanted_load,
+    DesiredLoad, admits_restore, closed_owners, closed_shards, is_closing, wanted_load,
 };
-use crate::plan::analysis::transfers::has_other_settings;
+use crate::plan::analysis::transfers::has_different_settings;
 use crate::plan::analysis::users::UserRules;
 use crate::plan::analysis::{purge, rewind, settings, slot_ownership};
 use crate::plan::slots::migrate;
@@ -55,7 +55,7 @@ fn stop_loading(v: &ClusterView<'_>) -> Plan {
 }
 
 /// Starts the next Pod, after moving the slots to the layout that the previous one asked for.
-fn start_loading(v: &ClusterView<'_>, record: &RestoreRecord, load: WantedLoad<'_>, plan: &mut Plan) {
+fn start_loading(v: &ClusterView<'_>, record: &RestoreRecord, load: DesiredLoad<'_>, plan: &mut Plan) {
     let Some(layout) = ClosedLayout::new(v) else { return };
     if layout.can_reach(&record.layout) && layout.owners != record.layout {
         move_empty_slots(v, &record.layout, plan);
@@ -70,7 +70,7 @@ fn start_loading(v: &ClusterView<'_>, record: &RestoreRecord, load: WantedLoad<'
 fn step_for_existing_pod(
     v: &ClusterView<'_>,
     record: &RestoreRecord,
-    load: &WantedLoad<'_>,
+    load: &DesiredLoad<'_>,
     pod: &TransferPod,
 ) -> Option<Proposal> {
     if let Some(stop) = stop_step(v, TransferKind::Restore, record.run.as_ref(), why_obsolete(pod, load)) {
@@ -91,8 +91,8 @@ fn step_for_existing_pod(
     Some(Proposal::new(step, Reason::Transfer, "spec.restore.server.follow has changed"))
 }
 
-fn why_obsolete(pod: &TransferPod, load: &WantedLoad<'_>) -> Option<&'static str> {
-    if has_other_settings(pod, &load.settings) {
+fn why_obsolete(pod: &TransferPod, load: &DesiredLoad<'_>) -> Option<&'static str> {
+    if has_different_settings(pod, &load.settings) {
         return Some("its source, settings or slots have changed");
     }
     // A Pod that was started without following may have taken a snapshot and missed later writes.
@@ -116,7 +116,7 @@ fn move_empty_slots(v: &ClusterView<'_>, layout: &Layout, plan: &mut Plan) {
     moves.retain_mut(|m| {
         if layout.contains_key(&m.from) {
             let own = owners.get(&m.from).cloned().unwrap_or_default();
-            let keeps_some = layout.get(&m.from).is_some_and(|wanted| wanted.overlaps(&own));
+            let keeps_some = layout.get(&m.from).is_some_and(|desired| desired.overlaps(&own));
             m.slots = m.slots.minus(&own.iter().take(usize::from(!keeps_some)).collect());
         }
         let may_begin = !m.slots.is_empty() && !sources.contains(&m.to) && !targets.contains(&m.from);
@@ -130,7 +130,7 @@ fn move_empty_slots(v: &ClusterView<'_>, layout: &Layout, plan: &mut Plan) {
     migrate::propose_moves(v, &moves, "the data to be loaded requires this layout", plan);
 }
 
-fn waiting_message(v: &ClusterView<'_>, record: &RestoreRecord, load: &WantedLoad<'_>) -> String {
+fn waiting_message(v: &ClusterView<'_>, record: &RestoreRecord, load: &DesiredLoad<'_>) -> String {
     match (&load.work, record.reason) {
         (Work::Import(server), _) if load.follow == Follow::On => {
             format!("Importing {}; the cluster is closed to clients until the cutover", server.address)
@@ -186,7 +186,7 @@ fn may_start(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout)
     match record.reason {
         // A new cluster is loaded only once its Pods and shards match the spec.
         RestoreReason::Create => {
-            let has_shards = layout.reshard_to().is_some() || purge::has_wanted_layout(v);
+            let has_shards = layout.reshard_to().is_some() || purge::has_desired_layout(v);
             v.owned_slots().is_all() && has_shards && !has_outdated_pods(v, layout) && !is_moving
         }
         // A refill does not wait for a migration that the loss has interrupted.

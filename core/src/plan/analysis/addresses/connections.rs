@@ -16,7 +16,7 @@ const QUIET_MS: i64 = 5_000;
 
 /// The maximum time that a previous primary keeps redirecting, in milliseconds. Lettuce refreshes the
 /// topology at most every 30 s (`adaptiveRefreshTriggersTimeout`).
-const LONGEST_REDIRECTING_MS: i64 = 35_000;
+const MAX_REDIRECTING_MS: i64 = 35_000;
 
 /// How long a departing node must go without new clients after a late connection, in milliseconds.
 const NO_ARRIVALS_MS: i64 = 2_500;
@@ -46,7 +46,7 @@ pub(crate) fn visits<'a>(
 
 /// Returns when a new route should have propagated to all workers, given that it started working for
 /// the operator at `ended`.
-pub(crate) fn expected_everywhere(v: &ClusterView<'_>, ended: Moment) -> Moment {
+pub(crate) fn propagation_deadline(v: &ClusterView<'_>, ended: Moment) -> Moment {
     ended.plus_ms(v.snapshot.desired.access.min_reachable_ms.min(PATIENCE_MS))
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn expected_everywhere(v: &ClusterView<'_>, ended: Moment) -> Moment 
 /// changed.
 ///
 /// A stable address only counts for a while, because some cluster clients cause redirects indefinitely.
-pub(crate) fn misleading_services(
+pub(crate) fn rerouted_services(
     v: &ClusterView<'_>,
     member: &Member<'_>,
     node: &NodeReport,
@@ -102,18 +102,18 @@ pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node:
     };
     let is_unobserved =
         s.history.clients.activity.get(&node.id).is_some_and(|activity| activity.since == s.now);
-    let may_have_clients = is_unobserved || has_arrivals(v, node);
+    let may_have_clients = is_unobserved || has_new_connections(v, node);
     let is_in_use = |(_, visit)| match visit {
         Visit::Open(_) => true,
         Visit::Ended(at) => {
-            s.now < expected_everywhere(v, at) || (s.now.since(at) < PATIENCE_MS && may_have_clients)
+            s.now < propagation_deadline(v, at) || (s.now.since(at) < PATIENCE_MS && may_have_clients)
         }
     };
     node.slots().is_empty() && has_other && visits(v, &node.id).any(is_in_use)
 }
 
 /// Whether clients still connect to a node after its Services were rerouted.
-pub(crate) fn has_arrivals(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+pub(crate) fn has_new_connections(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let used_after =
         v.snapshot.history.clients.activity.get(&node.id).and_then(|activity| activity.used_after);
     used_after.is_some_and(|at| v.snapshot.now.since(at) < NO_ARRIVALS_MS)
@@ -130,7 +130,7 @@ pub(crate) fn is_still_redirecting(v: &ClusterView<'_>, node: &NodeReport) -> bo
         && node.announced_ip().is_none()
         && has_had_clients
         && is_used
-        && s.now.since(former.until) < LONGEST_REDIRECTING_MS
+        && s.now.since(former.until) < MAX_REDIRECTING_MS
 }
 
 /// Whether a planned failover is about to demote this primary.

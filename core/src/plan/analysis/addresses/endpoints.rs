@@ -15,43 +15,43 @@ use crate::view::{ClusterView, Member};
 
 /// The hostnames and ports that nodes should announce.
 pub(crate) struct WantedEndpoints<'a> {
-    internal: InsideNames,
+    internal: InternalNames,
     external: Option<ExternalNames<'a>>,
 }
 
 /// The hostnames for nodes without an external name.
-enum InsideNames {
+enum InternalNames {
     /// Hostnames in this domain.
     InDomain(String),
     /// Nodes keep their current names, because DNS or their certificates may not cover the new names. A
     /// node without a name gets one in this domain, because clients are redirected to hostnames.
     Kept(String),
     /// No hostnames.
-    Without,
+    Disabled,
     /// Names are left unchanged: they cannot be used yet, or a node may still redirect clients to them.
-    AsTheyAre,
+    Unchanged,
 }
 
 impl<'a> WantedEndpoints<'a> {
     pub(crate) fn new(v: &ClusterView<'a>) -> Self {
         let internal = match labels::host_domain(&v.snapshot.desired) {
-            Some(domain) if host_names::are_wanted(v) => {
+            Some(domain) if host_names::are_enabled(v) => {
                 let used = host_names::domain_in_use(v).filter(|_| !host_names::is_domain_usable(v));
-                used.map_or(InsideNames::InDomain(domain), |used| InsideNames::Kept(used.to_owned()))
+                used.map_or(InternalNames::InDomain(domain), |used| InternalNames::Kept(used.to_owned()))
             }
-            None if !host_names::are_in_use(v) && !has_silent_member(v) => InsideNames::Without,
-            Some(_) | None => InsideNames::AsTheyAre,
+            None if !host_names::are_in_use(v) && !has_unresponsive_member(v) => InternalNames::Disabled,
+            Some(_) | None => InternalNames::Unchanged,
         };
-        let wanted = Self { internal, external: None };
-        if !wanted.are_names() {
-            return wanted;
+        let desired = Self { internal, external: None };
+        if !desired.are_names() {
+            return desired;
         }
-        Self { external: ExternalNames::wanted(v), ..wanted }
+        Self { external: ExternalNames::wanted(v), ..desired }
     }
 
     /// Whether clients should be redirected to hostnames.
     pub(crate) fn are_names(&self) -> bool {
-        matches!(self.internal, InsideNames::InDomain(_) | InsideNames::Kept(_))
+        matches!(self.internal, InternalNames::InDomain(_) | InternalNames::Kept(_))
     }
 
     /// Returns the endpoint that this node should announce, or `None` to leave it unchanged. An empty
@@ -74,15 +74,16 @@ impl<'a> WantedEndpoints<'a> {
         }
         let name_in = |domain: &str| Some(format!("{}.{domain}", first_label(v, member, target)?));
         let host = match &self.internal {
-            InsideNames::InDomain(domain) => name_in(domain)?,
-            InsideNames::Kept(domain) => {
-                let is_inside =
+            InternalNames::InDomain(domain) => name_in(domain)?,
+            InternalNames::Kept(domain) => {
+                let is_internal =
                     |name: &&String| !name.is_empty() && !is_external_name(&v.snapshot.desired.key, name);
-                let own = node.config.get(HOST_NAME).filter(is_inside).and_then(|name| name.split_once('.'));
+                let own =
+                    node.config.get(HOST_NAME).filter(is_internal).and_then(|name| name.split_once('.'));
                 name_in(own.map_or(domain, |(_, own_domain)| own_domain))?
             }
-            InsideNames::Without => String::new(),
-            InsideNames::AsTheyAre => return None,
+            InternalNames::Disabled => String::new(),
+            InternalNames::Unchanged => return None,
         };
         Some(Endpoint { host, port: CLIENT_PORT })
     }
@@ -94,20 +95,20 @@ impl<'a> WantedEndpoints<'a> {
             return 0;
         }
         let is_external = |endpoint: &Endpoint| is_external_name(&v.snapshot.desired.key, &endpoint.host);
-        let is_on_the_way = |(member, node): &(&Member<'_>, &NodeReport)| {
+        let is_switching = |(member, node): &(&Member<'_>, &NodeReport)| {
             let own = node.endpoint();
             let listed = v.peer_lists().iter().filter_map(|list| list.line(&node.id)?.endpoint.as_deref());
             let mut shown = own.iter().chain(listed);
             // Its internal hostname has not been resolved yet.
-            let Some(wanted) = self.of(v, member, node) else { return shown.any(is_external) };
-            shown.any(|shown| !is_same(&wanted, shown) && (is_external(&wanted) || is_external(shown)))
+            let Some(desired) = self.of(v, member, node) else { return shown.any(is_external) };
+            shown.any(|shown| !is_same(&desired, shown) && (is_external(&desired) || is_external(shown)))
         };
-        v.responding().filter(|(m, _)| !m.is_unused()).filter(is_on_the_way).count()
+        v.responding().filter(|(m, _)| !m.is_unused()).filter(is_switching).count()
     }
 
     /// Whether no node, even an unresponsive one, can redirect clients to a previous external endpoint.
     pub(crate) fn are_settled(&self, v: &ClusterView<'_>) -> bool {
-        !has_silent_member(v) && self.count_members_on_the_way(v) == 0
+        !has_unresponsive_member(v) && self.count_members_on_the_way(v) == 0
     }
 }
 
@@ -124,21 +125,21 @@ fn first_label(v: &ClusterView<'_>, member: &Member<'_>, target: Option<ServiceT
 
 /// Whether the endpoints match. TLS clients see a plaintext node listed with its separate TLS port, so
 /// that port also matches.
-fn is_same(wanted: &Endpoint, shown: &Endpoint) -> bool {
-    wanted.host == shown.host
-        && (wanted.port == shown.port || (wanted.port, shown.port) == (CLIENT_PORT, SEPARATE_TLS_PORT))
+fn is_same(desired: &Endpoint, shown: &Endpoint) -> bool {
+    desired.host == shown.host
+        && (desired.port == shown.port || (desired.port, shown.port) == (CLIENT_PORT, SEPARATE_TLS_PORT))
 }
 
-fn has_silent_member(v: &ClusterView<'_>) -> bool {
+fn has_unresponsive_member(v: &ClusterView<'_>) -> bool {
     v.all_members().any(|m| m.pod.phase == Phase::Running && m.node().is_none())
 }
 
 /// Returns the initial endpoint for external clients, once every member in service is reachable as specified.
 pub(crate) fn first_contact(v: &ClusterView<'_>) -> Option<Endpoint> {
-    let wanted = external::is_in_use(v).then(|| WantedEndpoints::new(v))?;
-    let names = wanted.external.as_ref().filter(|names| !names.is_frozen)?;
+    let desired = external::is_in_use(v).then(|| WantedEndpoints::new(v))?;
+    let names = desired.external.as_ref().filter(|names| !names.is_frozen)?;
     let mut in_service = v.responding().filter(|(m, _)| m.is_in_service());
-    let is_complete = wanted.count_members_on_the_way(v) == 0 && in_service.all(|(m, _)| names.reach(v, m));
+    let is_complete = desired.count_members_on_the_way(v) == 0 && in_service.all(|(m, _)| names.reach(v, m));
     let port = external::port_of(v, names.external, ServiceTarget::AnyMember).filter(|_| is_complete)?;
     let cluster = &v.snapshot.desired.key.name;
     Some(Endpoint {

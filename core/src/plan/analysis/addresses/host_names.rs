@@ -14,7 +14,7 @@ use crate::view::{ClusterView, Member};
 /// DNS name, and any TLS certificates cover the names.
 ///
 /// Once hostnames are in use, a certificate problem does not disable them.
-pub(crate) fn are_wanted(v: &ClusterView<'_>) -> bool {
+pub(crate) fn are_enabled(v: &ClusterView<'_>) -> bool {
     let has_name = |m: &Member<'_>| m.pod.has_host_name || matches!(m.pod.phase, Phase::Finished { .. });
     v.snapshot.desired.host_names.is_some()
         && v.all_members().all(has_name)
@@ -66,19 +66,19 @@ pub(crate) fn are_certified(v: &ClusterView<'_>) -> bool {
         && nodes_with_old_certificates(v) == 0
 }
 
-/// Whether the member must switch from IP addresses to hostnames (if `wanted` is true) or back. A new
+/// Whether the member must switch from IP addresses to hostnames (if `by_name` is true) or back. A new
 /// node must join the cluster first.
-pub(crate) fn needs_switch(v: &ClusterView<'_>, wanted: bool, m: &Member<'_>, n: &NodeReport) -> bool {
+pub(crate) fn needs_switch(v: &ClusterView<'_>, by_name: bool, m: &Member<'_>, n: &NodeReport) -> bool {
     v.snapshot.recorded.formation_complete
         && n.config.contains_key(ENDPOINT_TYPE)
-        && n.refers_to_names() != wanted
+        && n.refers_to_names() != by_name
         && !m.is_unused()
 }
 
 /// Counts the members that must switch between IP addresses and hostnames.
 pub(crate) fn count_members_to_switch(v: &ClusterView<'_>) -> usize {
-    let wanted = are_wanted(v);
-    v.responding().filter(|(m, n)| needs_switch(v, wanted, m, n)).count()
+    let by_name = are_enabled(v);
+    v.responding().filter(|(m, n)| needs_switch(v, by_name, m, n)).count()
 }
 
 /// Whether this peer list has a hostname for every node. Nodes marked as failed are ignored unless they
@@ -94,10 +94,11 @@ pub(crate) fn has_all_names(v: &ClusterView<'_>, list: &PeerList<'_>) -> bool {
 /// name.
 pub(crate) fn is_known_by_name(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let itself = |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
-    let asks = |list: &&PeerList<'_>| !itself(list) && list.holders.iter().any(|(_, n)| n.refers_to_names());
+    let needs_name =
+        |list: &&PeerList<'_>| !itself(list) && list.holders.iter().any(|(_, n)| n.refers_to_names());
     v.snapshot.desired.host_names.is_none()
         || v.peer_lists()
             .iter()
-            .filter(asks)
+            .filter(needs_name)
             .all(|list| list.line(&node.id).is_some_and(|p| p.endpoint.is_some()))
 }

@@ -53,15 +53,15 @@ impl Address<'_> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Fit {
     /// The member can keep the address permanently.
-    Lasting,
+    Permanent,
     /// The member can use the address until a permanent one is free.
-    Interim,
+    Temporary,
     /// The address is named after another Pod, which needs it.
     Reserved,
 }
 
 /// Whether the nodes should announce stable addresses.
-pub(crate) fn are_wanted(v: &ClusterView<'_>) -> bool {
+pub(crate) fn are_enabled(v: &ClusterView<'_>) -> bool {
     v.snapshot.desired.access.has_stable_addresses()
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn are_wanted(v: &ClusterView<'_>) -> bool {
 pub(crate) fn are_routed(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
     let is_recent = s.history.clients.last_used.is_none_or(|at| s.now.since(at) < DNS_CACHE_MS);
-    are_wanted(v) || (is_recent && s.kubernetes.has_stable_addresses())
+    are_enabled(v) || (is_recent && s.kubernetes.has_stable_addresses())
 }
 
 /// Returns the addresses of a shard, by index.
@@ -97,7 +97,7 @@ pub(crate) fn best_held<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<
 }
 
 /// Returns the address that the member should announce.
-pub(crate) fn wanted_for<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<Address<'a>> {
+pub(crate) fn desired_for<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<Address<'a>> {
     best_held(v, member).filter(|_| are_needed(v, member.pod.shard))
 }
 
@@ -105,11 +105,11 @@ pub(crate) fn wanted_for<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option
 /// until each member holds the address named after its Pod. That way no name moves to another node, which
 /// would misdirect clients until their DNS caches expire.
 pub(crate) fn are_needed(v: &ClusterView<'_>, shard: Shard) -> bool {
-    are_wanted(v) || (has_names(v, shard) && v.members(shard).iter().any(|m| has_name_of_other(v, m)))
+    are_enabled(v) || (has_names(v, shard) && v.members(shard).iter().any(|m| has_mismatched_index(v, m)))
 }
 
 /// Whether the member announces an address whose index differs from its Pod's.
-fn has_name_of_other(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+fn has_mismatched_index(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     announced_by(v, member).is_some_and(|address| address.index != member.pod.index)
 }
 
@@ -122,7 +122,7 @@ fn has_names(v: &ClusterView<'_>, shard: Shard) -> bool {
 /// resolves that name to the Pod's address, or will.
 pub(crate) fn is_bound_to_name(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let has_ended = matches!(member.pod.phase, Phase::Finished { .. });
-    (member.pod.has_own_name || !are_wanted(v)) && !has_ended && has_names(v, member.pod.shard)
+    (member.pod.has_own_name || !are_enabled(v)) && !has_ended && has_names(v, member.pod.shard)
 }
 
 /// Returns how well the address with this index suits the member.
@@ -130,16 +130,16 @@ pub(crate) fn fit(v: &ClusterView<'_>, member: &Member<'_>, index: u16) -> Fit {
     let namesake =
         v.members(member.pod.shard).iter().find(|m| m.pod.index == index && is_bound_to_name(v, m));
     match namesake {
-        Some(namesake) if namesake.pod.uid == member.pod.uid => Fit::Lasting,
+        Some(namesake) if namesake.pod.uid == member.pod.uid => Fit::Permanent,
         Some(_) => Fit::Reserved,
-        None if index <= v.snapshot.desired.replicas && !is_bound_to_name(v, member) => Fit::Lasting,
-        None => Fit::Interim,
+        None if index <= v.snapshot.desired.replicas && !is_bound_to_name(v, member) => Fit::Permanent,
+        None => Fit::Temporary,
     }
 }
 
 /// Whether the member announces a temporary address, which most clients do not know.
 pub(crate) fn is_at_spare(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-    announced_by(v, member).is_some_and(|address| fit(v, member, address.index) != Fit::Lasting)
+    announced_by(v, member).is_some_and(|address| fit(v, member, address.index) != Fit::Permanent)
 }
 
 /// Whether the hostname of the member's address would resolve to two nodes.
@@ -149,7 +149,7 @@ pub(crate) fn has_ambiguous_name(v: &ClusterView<'_>, member: &Member<'_>) -> bo
 
 /// Returns the index of the Service that clients reach the member through, if it has one.
 pub(crate) fn service_index(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u16> {
-    let own = (member.pod.has_own_name || !are_wanted(v)).then_some(member.pod.index);
+    let own = (member.pod.has_own_name || !are_enabled(v)).then_some(member.pod.index);
     announced_by(v, member).map(|address| address.index).or(own)
 }
 

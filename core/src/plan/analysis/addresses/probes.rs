@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::connections::misleading_services;
+use super::connections::rerouted_services;
 use super::host_names;
 use crate::model::addresses::activity::Activity;
 use crate::model::addresses::probes::{Probe, Verdict};
@@ -62,6 +62,6 @@ fn names(s: &Snapshot) -> Vec<Probe> {
 fn watched_nodes(v: &ClusterView<'_>) -> BTreeSet<NodeId> {
     let watched = v
         .responding()
-        .filter(|(member, node)| node.refuses_clients() || !misleading_services(v, member, node).is_empty());
+        .filter(|(member, node)| node.refuses_clients() || !rerouted_services(v, member, node).is_empty());
     watched.map(|(_, node)| node.id.clone()).collect()
 }

@@ -40,7 +40,7 @@ pub(crate) fn is_address_known(v: &ClusterView<'_>, member: &Member<'_>, node: &
 
 /// Whether clients that discover the member get a stable address for it, where one is required.
 pub(crate) fn has_stable_address(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-    let Some(node) = member.node().filter(|_| addresses::are_wanted(v)) else { return true };
+    let Some(node) = member.node().filter(|_| addresses::are_enabled(v)) else { return true };
     match addresses::announced_by(v, member) {
         Some(address) => address.leads_to(member) && is_address_known(v, member, node),
         None => is_overdue(v, node),
@@ -49,18 +49,18 @@ pub(crate) fn has_stable_address(v: &ClusterView<'_>, member: &Member<'_>) -> bo
 
 /// Whether the member is about to move from the spare address to a regular one. Some client libraries
 /// reject a redirect to an address that they have not seen before.
-fn awaits_usual_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
-    let is_passed_on = |address: Address<'_>| match address.holder().and_then(|holder| v.by_id(&holder.node))
-    {
-        Some(other) if other.pod.uid == member.pod.uid => true,
-        Some(other) => other.link().is_some() && (is_retired(other) || other.is_stopping()),
-        None => true,
-    };
-    let mut usual = addresses::of_shard(v, member.pod.shard)
-        .filter(|address| addresses::fit(v, member, address.index) == Fit::Lasting);
+fn awaits_regular_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
+    let is_becoming_free =
+        |address: Address<'_>| match address.holder().and_then(|holder| v.by_id(&holder.node)) {
+            Some(other) if other.pod.uid == member.pod.uid => true,
+            Some(other) => other.link().is_some() && (is_retired(other) || other.is_stopping()),
+            None => true,
+        };
+    let mut regular = addresses::of_shard(v, member.pod.shard)
+        .filter(|address| addresses::fit(v, member, address.index) == Fit::Permanent);
     addresses::is_at_spare(v, member)
         && announced_ms(v, member, node) < PATIENCE_MS
-        && usual.any(is_passed_on)
+        && regular.any(is_becoming_free)
 }
 
 /// Whether the member may receive slots or be promoted: internal and external clients have been able to
@@ -71,6 +71,6 @@ pub(crate) fn can_take_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool
         uses_service && announced_ms(v, member, node) < v.snapshot.desired.access.min_reachable_ms
     };
     let has_to_wait =
-        member.node().is_some_and(|node| is_early(node) || awaits_usual_address(v, member, node));
+        member.node().is_some_and(|node| is_early(node) || awaits_regular_address(v, member, node));
     has_stable_address(v, member) && external::is_reached(v, member) && !has_to_wait
 }

@@ -16,7 +16,7 @@ pub const MOST_IN_A_PASS: usize = 16;
 
 /// The Services that should currently exist.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WantedServices {
+pub struct DesiredServices {
     /// The Service type.
     pub kind: ServiceKind,
     /// The target of each Service.
@@ -31,25 +31,25 @@ pub struct WantedServices {
 /// Services for replacement Pod names are created in advance, so a rolling update never waits for a load
 /// balancer. A Pod with any other name has a Service while it exists, unless a stable address can route to
 /// it.
-pub fn wanted_services(v: &ClusterView<'_>) -> Option<WantedServices> {
+pub fn wanted_services(v: &ClusterView<'_>) -> Option<DesiredServices> {
     let desired = &v.snapshot.desired;
     let is_frozen = external::is_in_use(v) && ExternalNames::wanted(v).is_some_and(|names| names.is_frozen);
-    let is_stable = addresses::are_wanted(v);
-    let inside = (is_stable || desired.access.has_node_services).then_some(ServiceKind::ClusterIp);
-    let kind = external_kind(v, is_frozen).or(inside)?;
+    let is_stable = addresses::are_enabled(v);
+    let internal = (is_stable || desired.access.has_node_services).then_some(ServiceKind::ClusterIp);
+    let kind = external_kind(v, is_frozen).or(internal)?;
     let members = || v.all_members().filter(|m| !matches!(m.pod.phase, Phase::Finished { .. }));
     let shards: BTreeSet<Shard> = desired.shards().chain(members().map(|m| m.pod.shard)).collect();
     let by_name = members().filter(|m| !is_stable || addresses::is_bound_to_name(v, m));
     let by_name = by_name.map(|m| ServiceTarget::Member(m.pod.shard, m.pod.index));
     let in_use = members().filter_map(|m| addresses::best_held(v, m)).map(|address| address.target());
     let targets = usual_targets(desired, shards, kind).chain(by_name).chain(in_use);
-    Some(WantedServices { kind, targets: targets.collect(), is_frozen })
+    Some(DesiredServices { kind, targets: targets.collect(), is_frozen })
 }
 
 /// Returns the targets of all desired Services, including the primary Service.
 pub fn wanted_targets(v: &ClusterView<'_>) -> BTreeSet<ServiceTarget> {
     let primary = v.snapshot.desired.access.has_primary_service.then_some(ServiceTarget::Primary);
-    wanted_services(v).into_iter().flat_map(|wanted| wanted.targets).chain(primary).collect()
+    wanted_services(v).into_iter().flat_map(|services| services.targets).chain(primary).collect()
 }
 
 /// Returns the Service type that should currently expose the cluster.
