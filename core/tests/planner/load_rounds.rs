@@ -133,7 +133,7 @@ fn sustained_load_triggers_one_round() {
     let tenants = cluster.tenants_in(1, &mut rng);
     for minute in 1..=6 {
         cluster.minute(&noisy(&tenants, &mut rng));
-        assert_eq!(cluster.rounds, usize::from(minute == 6), "six readings make five looks");
+        assert_eq!(cluster.rounds, usize::from(minute == 6), "six readings yield five samples");
     }
     cluster.status_writes = 0;
     for _ in 0..90 {

@@ -27,7 +27,7 @@ fn cases_match_expected_plans() {
             let snapshot = plan_world::parse_world(&lines).map_err(|why| format!("case {title}: {why}"))?;
             let got = plan(&snapshot, &FailureBackoff::default());
             if let Some(harm) = got.steps.iter().find(|p| file == LIES && !is_harmless(&p.step, &snapshot)) {
-                return Err(format!("case {title}: {} is done because of a lie", harm.step));
+                return Err(format!("case {title}: {} was planned from a false report", harm.step));
             }
             write!(out, "\ncase {input}\n{SEPARATOR}{got}").unwrap();
             if file == FENCES {

@@ -40,7 +40,7 @@ fn assert_balanced(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Sh
     let size = |i: usize| total / desired + u16::from(i < larger);
     let kept: u16 = have.iter().enumerate().map(|(i, n)| (*n).min(size(i))).sum();
     assert_eq!(found.iter().map(|m| m.slots.len()).sum::<u16>(), total - kept);
-    assert!(balancing_moves(&out, desired).is_empty(), "a second look moves nothing");
+    assert!(balancing_moves(&out, desired).is_empty(), "replanning moves nothing");
     out
 }
 

@@ -82,6 +82,6 @@ mod tests {
             let better = corrected_spelling(value, shown, why, Some(1_000_000_000));
             assert_eq!(better.as_deref(), expected, "{value}");
         }
-        assert_eq!(corrected_spelling("60%", "0", memory, None), None, "of what?");
+        assert_eq!(corrected_spelling("60%", "0", memory, None), None, "a percentage needs a limit");
     }
 }

@@ -52,7 +52,7 @@ pub(crate) fn is_changing_storage(s: &Snapshot) -> bool {
     known.storage != settings.storage
 }
 
-/// Whether a journal Pod was started with an outdated [fingerprint](journal_essentials).
+/// Whether a journal Pod was started with an outdated [fingerprint](journal_fingerprint).
 pub(crate) fn has_outdated_journal(s: &Snapshot) -> bool {
     let Some(expected) = journal_settings(s).map(|settings| journal_fingerprint(s, settings)) else {
         return false;
