@@ -1,21 +1,21 @@
-//! What every scenario declares.
+//! The definition of a scenario.
 
 use anyhow::Result;
 use futures::future::LocalBoxFuture;
 
 use crate::harness::context::TestContext;
 
-/// One scenario.
+/// An end-to-end test scenario.
 pub struct Scenario {
-    /// The `module_path!()` of its file, which gives it its name.
+    /// The scenario's `module_path!()`, from which its name is derived.
     pub(super) module: &'static str,
-    /// What it shows, in a sentence.
+    /// A one-line description of what it verifies.
     pub about: &'static str,
     pub(super) run: fn(&TestContext) -> LocalBoxFuture<'_, Result<()>>,
 }
 
 impl Scenario {
-    /// Returns its name on the command line and in the output: the name of its file.
+    /// Returns the name used on the command line and in the output, which is the scenario's file name.
     pub fn name(&self) -> &'static str {
         self.module.rsplit_once("::").map_or(self.module, |(_, file)| file)
     }

@@ -54,7 +54,8 @@ async fn run(context: &TestContext) -> Result<()> {
     update(&plugin, &cluster, NEW, None, [NEW, NEW, NEW]).await
 }
 
-/// Sets the image and the limit. Checks the resulting images, and that `plan` knew how many Pods would be replaced.
+/// Sets the image and `canaryShards`. Checks the resulting images, and that `plan` predicted the number
+/// of replaced Pods.
 async fn update(
     plugin: &Plugin,
     cluster: &Cluster,
@@ -82,8 +83,9 @@ async fn ensure_images(cluster: &Cluster, expected: [&str; 3]) -> Result<()> {
     Ok(())
 }
 
-/// Removes both Pods during a pause, so that only the status still knows their image. The evidence of their
-/// death goes with them, so the nodes are declared dead.
+/// Deletes both of a shard's Pods while the cluster is paused, so that only the status still records
+/// their image. That also removes the proof that the nodes are dead, so they are declared dead by
+/// annotation.
 async fn lose_shard(context: &TestContext, cluster: &Cluster, shard: u16) -> Result<()> {
     patch(cluster, json!({ "paused": true })).await?;
     settled(cluster).await?;

@@ -23,7 +23,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(3);
-/// Limit from the end of a drain until the primaries are spread evenly over the remaining workers.
+/// Timeout for the primaries to spread evenly over the remaining workers after a drain.
 const EVEN: Duration = Duration::from_secs(30);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -54,16 +54,16 @@ async fn run(context: &TestContext) -> Result<()> {
     both.context("two at once")
 }
 
-/// Drains two of three workers at the same time: only the last one is left, and what can be kept is
-/// kept.
+/// Drains two of three workers concurrently. All members must move to the remaining worker without
+/// losing writes.
 async fn two_at_once(context: &TestContext, cluster: &Cluster, all: &[String]) -> Result<()> {
     let [first, second, rest @ ..] = all else { bail!("fewer than two workers") };
     ensure!(!rest.is_empty(), "no worker would be left");
     let load = Load::start(context, cluster).await?;
     let failovers = Failovers::so_far(cluster).await?;
     let began = Instant::now();
-    // A drain does not wait for a Pod that reaches its worker later, as a replacement for the other
-    // worker could.
+    // Cordon both first. Otherwise a replacement could land on the other worker after its drain has
+    // listed the Pods to evict.
     context.kubectl(&["cordon", first, second]).await?;
     let drain = async |worker: &str| {
         context.kubectl(&["drain", worker, "--ignore-daemonsets", "--timeout=170s"]).await

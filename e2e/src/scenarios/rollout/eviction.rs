@@ -1,4 +1,4 @@
-//! Tests that Pods that are deleted or evicted serve until they are replaced.
+//! Tests that deleted and evicted Pods keep serving until they are replaced.
 
 use std::time::{Duration, Instant};
 
@@ -32,8 +32,7 @@ async fn run(context: &TestContext) -> Result<()> {
     for evict in [false, true] {
         lose_primary(context, &cluster, 3, 1, evict).await?;
     }
-    // No replacement could start within this grace period: the operator gives the Pods a longer
-    // one.
+    // No replacement could start within this grace period, so the operator must extend it.
     let alone =
         context.cluster(json!({ "shards": 1, "replicas": 0, "terminationGracePeriodSeconds": 10 })).await?;
     alone.ready(alone.applied, LIMIT).await?;

@@ -31,8 +31,8 @@ async fn run(context: &TestContext) -> Result<()> {
     pause_in_an_upgrade(context).await.context("a pause in an upgrade")
 }
 
-/// Drains a cluster without replicas: first without another worker, then under a full quota. The
-/// drain ends once the user has done what the status says.
+/// Drains a cluster that has no replicas, first with no other schedulable worker and then with an
+/// exhausted quota. The drain completes once the user follows the advice in the status.
 async fn drain_without_room(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 2, "replicas": 0 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -63,13 +63,14 @@ async fn drain_without_room(context: &TestContext) -> Result<()> {
     load.kept(context, "a drain that had to wait", 1).await.map(drop)
 }
 
-/// Pauses a cluster while one shard has an additional Pod, and evicts both copies of the other.
+/// Pauses a cluster while one shard has a replacement Pod, then tries to evict both copies of the other
+/// shard.
 async fn pause_in_an_upgrade(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 2, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let primary = cluster.primary_of(1).await?;
     let replica = cluster.replica_of(1, &primary).await?;
-    // The quota admits the first replacement only, so that shard 1 stays as it is.
+    // The quota allows only the first replacement Pod, so shard 1 is unchanged.
     quota::limit_pods(context, &cluster.namespace, 5).await?;
     patch(&cluster, json!({ "spec": { "restartedAt": "1" } })).await?;
     eventually("the first replacement", LIMIT, async || {

@@ -1,4 +1,4 @@
-//! Members that are replaced: new images and templates, drained and tainted workers.
+//! Scenarios that replace members: image and template changes, drains and taints.
 
 pub(crate) mod canary;
 pub(crate) mod drain;

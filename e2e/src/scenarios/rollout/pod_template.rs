@@ -1,5 +1,4 @@
-//! Tests that Pods and the Service get what the spec defines for them, that a hand-over happens on
-//! request, and that copies are in the zones that they are pinned to.
+//! Tests Pod and Service customisation, planned failovers on request, and zone pinning.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -26,11 +25,11 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(4);
-/// Memory limits, and the percentage of each that is for data.
+/// Two memory limits, and the percentage of the limit that becomes `maxmemory`.
 const SMALL: &str = "1Gi";
 const LARGE: &str = "2Gi";
 const FOR_DATA: u64 = 65;
-/// The label with the zone of a worker.
+/// The zone label on workers.
 const ZONE: &str = "topology.kubernetes.io/zone";
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -53,8 +52,8 @@ async fn run(context: &TestContext) -> Result<()> {
     }
 }
 
-/// Returns a spec with a memory limit, which a variable of the server's container repeats, and with
-/// labels and annotations of this colour.
+/// Returns a spec with `memory` as both the memory limit and the `SCENARIO` environment variable, and
+/// with `colour` in its labels and annotations.
 fn spec(memory: &str, colour: &str) -> Value {
     json!({
         "shards": 3, "replicas": 1,
@@ -90,7 +89,7 @@ async fn wait_for_spec(context: &TestContext, cluster: &Cluster, memory: &str, c
     .await
 }
 
-/// Returns the variable of the server's container.
+/// Returns the server container's `SCENARIO` environment variable.
 fn scenario_label(pod: &Pod) -> Option<String> {
     let server = pod.spec.as_ref()?.containers.iter().find(|c| c.name == "server")?;
     server.env.as_ref()?.iter().find(|e| e.name == "SCENARIO")?.value.clone()
@@ -106,7 +105,7 @@ async fn check_metadata_change(context: &TestContext, cluster: &Cluster) -> Resu
     Ok(())
 }
 
-/// Checks that every node uses its share of this limit for data.
+/// Checks that every node's `maxmemory` is the expected percentage of `limit`.
 async fn check_maxmemory(cluster: &Cluster, limit: u64) -> Result<()> {
     let access = cluster.access().await?;
     for (pod, addr) in cluster.addresses().await? {
@@ -118,7 +117,7 @@ async fn check_maxmemory(cluster: &Cluster, limit: u64) -> Result<()> {
     Ok(())
 }
 
-/// Changes a container. Every Pod is replaced for that, the replacement first.
+/// Changes a container, which triggers a rolling update of every Pod.
 async fn check_container_change(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let (before, began) = (cluster.uids().await?, Instant::now());
     cluster.change(spec(LARGE, "red")).await?;
@@ -134,7 +133,8 @@ async fn check_container_change(context: &TestContext, cluster: &Cluster) -> Res
     Ok(())
 }
 
-/// Runs `kubectl annotate vkc/NAME valkey.io/hand-over=POD`.
+/// Requests a planned failover of shard 0 with the `valkey.io/hand-over` annotation, and waits for it
+/// to complete.
 pub(crate) async fn handed_over(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = cluster.primary_of(0).await?;
     let replica = cluster.replica_of(0, &before).await?;

@@ -1,7 +1,8 @@
-//! Tests copies that must never share a worker, on exactly as many workers as copies.
+//! Tests required spread, where a shard's copies must never share a worker, with exactly as many
+//! workers as copies.
 //!
-//! An upgrade succeeds. A draining worker keeps its copies and the status says why, until `kubectl
-//! drain` takes them. They return with the worker.
+//! An upgrade still succeeds. A cordoned worker keeps its copies, with an explanation in the status,
+//! until `kubectl drain` evicts them. They are recreated once the worker is uncordoned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -26,20 +27,22 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(5);
 const FROM: &str = "docker.io/valkey/valkey:9.1.2";
-/// The same version under another name, so that every Pod is replaced.
+/// Another tag for the same version, so that every Pod is replaced.
 const TO: &str = "docker.io/valkey/valkey:9.1";
-/// Limit until the status names what prevents the placement of members.
+/// Timeout for the status to report why members cannot be scheduled.
 const NAMED: Duration = Duration::from_secs(5);
-/// Grace period in seconds. A member that cannot be replaced waits until 15 s before its end.
+/// A grace period in seconds. A terminating member that cannot be replaced waits until 15 s before the
+/// period ends.
 const SHORT_GRACE: u16 = 20;
-/// Minimum time that it waits: 5 s, by a clock that counts whole seconds.
+/// The minimum time that such a member waits: 5 s, minus up to 1 s because its clock counts whole
+/// seconds.
 const HELD: Duration = Duration::from_secs(4);
 
 fn spec(image: &str) -> Value {
     spec_with_scheduling(image, &json!({}))
 }
 
-/// Returns the spec with further requirements for workers.
+/// Returns the spec with additional scheduling constraints.
 fn spec_with_scheduling(image: &str, more: &Value) -> Value {
     let mut scheduling = json!({ "node": { "spread": { "shard": { "mode": "Required" } } } });
     if let (Some(all), Some(more)) = (scheduling.as_object_mut(), more.as_object()) {
@@ -83,8 +86,7 @@ async fn run(context: &TestContext) -> Result<()> {
     drain_without_spare(context, &cluster, worker).await.context("drained without a spare worker")
 }
 
-/// Checks that a requirement that no worker meets is named by its field, and that every member
-/// stays where it is.
+/// Checks that the status names the field with an unsatisfiable constraint, and that no member moves.
 async fn unmatched_workers(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = cluster.uids().await?;
     for (more, words) in [
@@ -107,8 +109,8 @@ async fn unmatched_workers(context: &TestContext, cluster: &Cluster) -> Result<(
     Ok(())
 }
 
-/// Drains a worker although there is no spare one. `kubectl drain` takes the copies one after
-/// another. Each serves until its time is over, and a primary hands its role over.
+/// Drains a worker when there is no spare. `kubectl drain` evicts the copies one by one. Each serves
+/// for as long as its grace period allows, and a primary does a planned failover first.
 async fn drain_without_spare(context: &TestContext, cluster: &Cluster, worker: &str) -> Result<()> {
     let load = Load::start(context, cluster).await?;
     load.mark("drained");
@@ -138,8 +140,8 @@ async fn drain_without_spare(context: &TestContext, cluster: &Cluster, worker: &
     load.judged(context, "drained without a spare worker", 2, GAP).await
 }
 
-/// Checks that the worker is empty, that every shard has one copy less than wanted, and that the
-/// status says that there is no place for the replacements.
+/// Checks that the worker is empty, every shard is missing a copy, and the status reports that the
+/// replacements cannot be scheduled.
 async fn short_of_copies(cluster: &Cluster, worker: &str) -> Result<()> {
     let left = cluster.workers().await?.into_values().filter(|w| w == worker).count();
     ensure!(left == 0, "{left} Pods are still on {worker}");
@@ -149,8 +151,8 @@ async fn short_of_copies(cluster: &Cluster, worker: &str) -> Result<()> {
     cluster.says("the status to say that successors have no place", LIMIT, named).await.map(drop)
 }
 
-/// Checks that the primaries leave the worker, that the copies stay, and that the status says what
-/// is missing.
+/// Checks that primaries move off the cordoned worker, its Pods stay, and the status asks for another
+/// worker.
 async fn no_spare(context: &TestContext, cluster: &Cluster, worker: &str) -> Result<()> {
     let named = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.reason == "NoWorker" && s.message.contains("node.spread.shard"))

@@ -1,6 +1,5 @@
-//! Tests taints that announce the removal of a worker: by an autoscaler that would like to remove
-//! it, one that removes it, and one that changes its mind. A user also declares by a taint that a
-//! machine is off.
+//! Tests the taints that autoscalers set on a removal candidate and on a worker being removed,
+//! including a cancelled removal. Also tests the out-of-service taint.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -24,22 +23,21 @@ use sandbox::Sandbox;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "autoscalers taint a worker that may go, goes, or stays after all, and a person one that is off",
+    about: "members react to autoscaler taints, a cancelled removal and the out-of-service taint",
     run: |context| run(context).boxed_local(),
 };
 
-/// The cluster autoscaler's taint for a worker that it may remove: soft, and possibly there for
-/// hours.
+/// The Cluster Autoscaler's soft taint for a removal candidate, which can stay for hours.
 const CANDIDATE: &str = "DeletionCandidateOfClusterAutoscaler=1:PreferNoSchedule";
 /// The cluster autoscaler's taint for a worker that it is removing.
 const REMOVED: &str = "ToBeDeletedByClusterAutoscaler=1:NoSchedule";
-/// The taint of Karpenter.
+/// Karpenter's taint for a worker that it is removing.
 const DISRUPTED: &str = "karpenter.sh/disrupted=:NoSchedule";
-/// The taint by which a user declares that the machine is off.
+/// The taint that a user sets to declare that a worker is powered off.
 const OFF: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
-/// Limit until all copies exist again after that taint. There is no need to wait until the worker
-/// counts as unreachable, or until Kubernetes gives it up (47 to 58 s after its last report,
-/// measured by the scenario `worker_failure`).
+/// The maximum time to restore all copies after the out-of-service taint. The operator need not wait
+/// for the worker to count as unreachable, or for Kubernetes to give up on it (47 to 58 s after its
+/// last heartbeat, as measured by `worker_failure`).
 const WHOLE: Duration = Duration::from_secs(20);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -53,8 +51,8 @@ async fn run(context: &TestContext) -> Result<()> {
     check_out_of_service(context, sandbox, &cluster).await.context("a worker that is off")
 }
 
-/// Checks that a worker that an autoscaler would like to remove keeps its members, and gets no new
-/// ones while there are other workers.
+/// Checks that a removal candidate keeps its members, and gets no new members while other workers are
+/// available.
 async fn check_removal_candidate(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let on = by_worker(context, cluster).await?;
     // Without the taint, this worker would be the first to get a new member.
@@ -94,8 +92,8 @@ async fn check_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
     load.judged(context, "a worker that an autoscaler removes", 2, GAP).await
 }
 
-/// Removes the taint as soon as the first replacement exists. The shards that wait for their
-/// replacement stay where they are.
+/// Removes the taint as soon as the first replacement exists. Members that have no replacement yet must
+/// stay.
 async fn taken_back(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = pods(cluster).await?;
     let on = by_worker(context, cluster).await?;
@@ -120,13 +118,14 @@ async fn taken_back(context: &TestContext, cluster: &Cluster) -> Result<()> {
     cluster.whole(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     let stayed = pods(cluster).await?.intersection(here).count();
-    // The shards are replaced one after another, and some may be before the taint is removed.
+    // Shards move one at a time, and some may already have moved when the taint is removed.
     ensure!(stayed > 0, "all {} members have left {worker}, which stays after all", here.len());
     context.say(format_args!("{worker} stays after all: {stayed} of its {} members never left", here.len()));
     load.judged(context, "a worker that stays after all", 2, GAP).await
 }
 
-/// Switches a worker off, and declares that by a taint: this proves what missing replies do not.
+/// Powers off a worker and taints it out of service. Unlike unresponsiveness, the taint proves that its
+/// nodes are dead.
 async fn check_out_of_service(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
     let leader = worker_of_leader(context).await?;
     let (shard, primary, worker) = primary_on(cluster, |w| w != leader).await?;
@@ -144,13 +143,13 @@ async fn check_out_of_service(context: &TestContext, sandbox: &Sandbox, cluster:
     cluster.ready(Instant::now(), LIMIT).await.map(drop)
 }
 
-/// Returns the UIDs of its Pods that are not terminating.
+/// Returns the UIDs of the cluster's Pods that are not terminating.
 async fn pods(cluster: &Cluster) -> Result<BTreeSet<String>> {
     let all = cluster.pods().await?.into_values();
     Ok(all.filter(|p| p.metadata.deletion_timestamp.is_none()).filter_map(|p| p.uid()).collect())
 }
 
-/// Returns the UIDs of its Pods on each worker, including terminating ones.
+/// Returns the UIDs of the cluster's Pods by worker, including terminating Pods.
 async fn by_worker(context: &TestContext, cluster: &Cluster) -> Result<BTreeMap<String, BTreeSet<String>>> {
     let mut out: BTreeMap<String, BTreeSet<String>> =
         context.workers().await?.into_iter().map(|w| (w, BTreeSet::new())).collect();

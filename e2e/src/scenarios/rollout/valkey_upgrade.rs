@@ -1,5 +1,5 @@
-//! Replaces every Pod by one with another image under a write load: the replacement first, then the
-//! old Pod leaves.
+//! Upgrades the Valkey image under write load. Each replacement Pod starts before the old Pod is
+//! removed.
 
 use std::time::{Duration, Instant};
 
@@ -39,7 +39,7 @@ struct Path {
     to: &'static str,
 }
 
-/// The same version under another name, so that every Pod is replaced and nothing else changes.
+/// Two tags for the same version, so that every Pod is replaced and nothing else changes.
 const SAME: Path = Path { from: "docker.io/valkey/valkey:9.1.2", to: "docker.io/valkey/valkey:9.1" };
 const FIRST: Path = Path { from: "docker.io/valkey/valkey:8.0.1", to: "docker.io/valkey/valkey:8.1.1" };
 const SECOND: Path = Path { from: "docker.io/valkey/valkey:8.1.1", to: "docker.io/valkey/valkey:9.1.2" };
@@ -62,8 +62,7 @@ fn spec((shards, replicas): (u16, u16), at_once: u16, image: &str) -> Value {
     json!({ "shards": shards, "replicas": replicas, "image": image, "maxDisruptedShards": at_once })
 }
 
-/// Runs several upgrades of one kind, and judges the median of their gaps: a single gap depends on
-/// the machine.
+/// Repeats an upgrade and checks the median write gap, because a single measurement is noisy.
 async fn upgrades(context: &TestContext, size: (u16, u16), at_once: u16, paths: &[Path]) -> Result<()> {
     let mut gaps = Vec::new();
     for _ in 0..context.times(1, 3) {
@@ -77,14 +76,13 @@ async fn upgrades(context: &TestContext, size: (u16, u16), at_once: u16, paths: 
         size.1,
         median.as_millis()
     ));
-    // Three servers start at once on the cores that the servers of all shards share. So the gap
-    // may be longer.
+    // Allow a longer gap when three servers start at once, since all shards share the same cores.
     let gap = if at_once > 1 { 2 * GAP } else { GAP };
     ensure!(median < context.bound(gap), "the longest gap is {median:?} in the median");
     Ok(())
 }
 
-/// Returns the longest gap of a write.
+/// Takes a new cluster through `paths`, and returns the longest write gap.
 async fn upgrade(context: &TestContext, size: (u16, u16), at_once: u16, paths: &[Path]) -> Result<Duration> {
     let (shards, replicas) = (usize::from(size.0), usize::from(size.1));
     let first = paths.first().context("there is no path")?;
@@ -114,7 +112,8 @@ async fn upgrade(context: &TestContext, size: (u16, u16), at_once: u16, paths: &
     Ok(load.kept(context, &what, replicas + 1).await?.longest_gap())
 }
 
-/// Checks that evictions may take one member of each shard after the upgrade, unless it is the last.
+/// Checks that after the upgrade, each shard's disruption budget allows one eviction, or none if it has
+/// no replicas.
 async fn one_at_a_time(
     context: &TestContext,
     cluster: &Cluster,
@@ -132,8 +131,8 @@ async fn one_at_a_time(
     .await
 }
 
-/// Upgrades to an image that does not exist. The first Pod stops the upgrade, the cluster stays as
-/// it is, and the status gives the reason.
+/// Upgrades to a nonexistent image. The upgrade stalls at the first new Pod, the existing members keep
+/// running, and the status reports why.
 async fn bad_image(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec((3, 1), 1, SAME.from)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -161,12 +160,12 @@ async fn bad_image(context: &TestContext) -> Result<()> {
     load.judged(context, "wrong image", 2, GAP).await
 }
 
-/// Checks that servers are not started from an image in which the preStop hook cannot run. One
-/// shard tries it, with growing pauses.
+/// Checks that servers do not start from an image that has no shell for the preStop hook. Only one
+/// shard tries the image, with backoff.
 async fn no_shell(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let (before, began) = (cluster.uids().await?, Instant::now());
     cluster.change(spec((3, 1), 1, images::OPERATOR)).await?;
-    // The text and its quotation marks are those of the container runtime.
+    // The wording and quoting depend on the container runtime.
     let names_shell = |text: &str| text.split(|c: char| !c.is_alphanumeric()).any(|word| word == "sh");
     let named = |s: &valkey_cluster_operator::api::ValkeyCluster| {
         s.status.as_ref().is_some_and(|s| s.reason == "CrashLoop" && names_shell(&s.message))
@@ -177,7 +176,7 @@ async fn no_shell(context: &TestContext, cluster: &Cluster) -> Result<()> {
         ensure!(began.elapsed() < LIMIT, "the Pod that failed is not followed by another");
         tokio::time::sleep(TICK).await;
         let now = cluster.uids().await?;
-        // The replacement with the previous wrong image is removed.
+        // Only the six members must remain. The replacement with the previous bad image is deleted.
         let left = before.intersection(&now).count();
         ensure!(left >= 6, "{left} of the members are left");
         seen.extend(now);
@@ -191,11 +190,11 @@ async fn no_shell(context: &TestContext, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Goes back to the older version. This works like an upgrade as long as no data exists that only
-/// the newer version knows.
+/// Downgrades to the older version. This works like an upgrade as long as no data uses features of the
+/// newer version.
 ///
-/// Afterwards the change stops at the first replacement, gives the reason, and continues when the
-/// newer image is set again.
+/// Once such data exists, the downgrade stops at the first replacement and reports why. Setting the
+/// newer image again recovers the cluster.
 async fn no_way_back(context: &TestContext) -> Result<()> {
     let (size, Path { from: old, to: new }) = ((1, 1), SECOND);
     let cluster = context.cluster(spec(size, 1, old)).await?;

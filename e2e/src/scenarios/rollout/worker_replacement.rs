@@ -1,5 +1,5 @@
-//! Upgrades a worker in the usual way: a new one is added, the old one is drained and removed,
-//! without reduced redundancy.
+//! Replaces a worker as a node pool upgrade does: adds a new worker, then drains and removes the old
+//! one. Redundancy must never drop.
 
 use std::time::{Duration, Instant};
 
@@ -42,7 +42,7 @@ async fn run(context: &TestContext) -> Result<()> {
     result
 }
 
-/// Drains a worker, switches it off, and deletes it from Kubernetes.
+/// Drains a worker, powers it off, and deletes it from Kubernetes.
 async fn remove(context: &TestContext, sandbox: &Sandbox, (name, machine): (&str, Worker)) -> Result<()> {
     context
         .kubectl(&["drain", name, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=170s"])

@@ -1,9 +1,8 @@
-//! Tests a Kubernetes autoscaler on CPU time, with a real metrics server. A loaded cluster
-//! gets shards, keeps them while the load lasts, and loses them afterwards.
+//! Tests a CPU-based `HorizontalPodAutoscaler` with a real metrics server. The cluster scales out under
+//! load, stays stable while the load lasts, and scales in afterwards.
 //!
-//! The resulting number of shards also shows what the selector counts. The autoscaler multiplies
-//! the number of Pods that it finds by the ratio of the load: with replicas among them, it would
-//! double the cluster.
+//! The resulting shard count also verifies the scale selector. The autoscaler multiplies the number of
+//! selected Pods by the load ratio, so selecting replicas too would double the cluster.
 
 use std::time::{Duration, Instant};
 
@@ -30,24 +29,24 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Shards at the beginning and at the end.
+/// The shard count before and after the load.
 const LEAST: u16 = 3;
-/// Shards under load: three shards at 1.6 times their target, rounded up. With replicas
-/// among the counted Pods, the autoscaler would ask for ten.
+/// The shard count under load: three shards at 1.6 times their target, rounded up. If replicas were
+/// counted, the autoscaler would ask for ten.
 const LOADED: u16 = 5;
-/// Requested CPU time, in millicores.
+/// The CPU request, in millicores.
 const REQUEST: u32 = 200;
-/// Wanted use of the request, in percent.
+/// The target CPU utilisation, as a percentage of the request.
 const TARGET: u32 = 60;
-/// The whole load in millicores, including the other work of the servers: 1.6 times the target.
-/// If the autoscaler stops at four shards first, they are 20% above it, well beyond its tolerance of 10%.
+/// The total load in millicores, including the servers' other work: 1.6 times the target. If the
+/// autoscaler first stops at four shards, they are still 20% over target, well beyond its 10%
+/// tolerance.
 const WORK: u32 = LEAST as u32 * REQUEST * TARGET * 160 / 10_000;
-/// Limit for the first figures of the metrics server, which needs two queries of the kubelets.
+/// Timeout for the metrics server's first results, which take two kubelet scrapes.
 const FIGURES: Duration = Duration::from_mins(3);
-/// Limit for a decision of the autoscaler. It runs every 5 s (a setting of the sandbox), on figures
-/// of the last 10 s.
+/// Timeout for an autoscaler decision. In the sandbox, it runs every 5 s on the last 10 s of metrics.
 const DECIDES: Duration = Duration::from_mins(4);
-/// How long the load lasts once the cluster has grown: twelve decisions of the autoscaler.
+/// How long the load continues after the scale-out: twelve autoscaler cycles.
 const STEADY: Duration = Duration::from_mins(1);
 /// The longest time without an acknowledged write to a key.
 const GAP: Duration = Duration::from_millis(500);
@@ -93,7 +92,7 @@ async fn check_scale_out(
     let began = Instant::now();
     burn.set(WORK);
     if context.suite == Suite::Ci {
-        // A busy machine gives the load less than it asks for: fewer shards are right then.
+        // On a busy machine the load gets less CPU than it asks for, so accept any scale-out.
         let more = async || {
             let shards = cluster.get().await?.spec.shards;
             ensure!(shards > i32::from(LEAST), "it asks for {shards}");
@@ -170,8 +169,8 @@ async fn autoscale(context: &TestContext, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Returns the mean CPU time of a primary in millicores, once the metrics
-/// server has figures for all of them.
+/// Returns the primaries' mean CPU usage in millicores, once the metrics server has data for all of
+/// them.
 async fn figures(context: &TestContext, cluster: &Cluster) -> Result<f64> {
     let path = format!("/apis/metrics.k8s.io/v1beta1/namespaces/{}/pods", cluster.namespace);
     let primaries = cluster.primaries().await?;

@@ -1,5 +1,5 @@
-//! Kills a primary reliably in the middle of a slot migration. As soon as slots move, a script
-//! blocks the target for one second, so that nothing can end before the kill.
+//! Reliably kills a primary in the middle of a slot migration. As soon as slots move, a script blocks
+//! the target for one second, so that the migration cannot finish before the kill.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -16,26 +16,26 @@ use crate::harness::load::test_data::application_access;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// Runs for as many seconds of CPU time as its argument says.
+/// Busy-loops for `ARGV[1]` seconds of CPU time.
 const SCRIPT: &str = "local t = os.clock() while os.clock() - t < tonumber(ARGV[1]) do end return 1";
-/// Below the node timeout, so that the target does not count as failed.
+/// How long the target is blocked. This is below the node timeout, so it is not marked as failed.
 const HELD: Duration = Duration::from_secs(1);
-/// Limit for the script on a busy machine.
+/// Timeout for a reply, including the script's, on a busy machine.
 const ANSWER: Duration = Duration::from_secs(10);
 
-/// An end of a slot migration.
+/// One side of a slot migration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum End {
-    /// The primary that gives slots.
+    /// The primary that exports slots.
     Source,
-    /// The primary that takes slots.
+    /// The primary that imports slots.
     Target,
 }
 
-/// Kills the primary of one of these two shards while slots move from the first to the second.
+/// Kills the source or target primary while slots move from shard `from` to shard `to`.
 ///
 /// # Errors
-/// If no slot moves, or the kill came too late to be in the middle.
+/// If no slot moves, or the kill comes too late to interrupt the migration.
 pub(crate) async fn kill_during_migration(
     context: &TestContext,
     cluster: &Cluster,
@@ -58,7 +58,7 @@ pub(crate) async fn kill_during_migration(
     let held = Instant::now();
     let holds = tokio::spawn(async move {
         let seconds = HELD.as_secs_f64().to_string();
-        // The call ends with its server, or by itself.
+        // Ignore the result, since the target may be killed during the call.
         let _ = on_target.call(&["EVAL", SCRIPT, "0", &seconds], ANSWER).await;
     });
     sandbox.signal_running(&victim, nix::sys::signal::Signal::SIGKILL)?;
@@ -70,7 +70,7 @@ pub(crate) async fn kill_during_migration(
     Ok(())
 }
 
-/// Returns the member of a new shard that will own its slots, once the other one copies from it.
+/// Returns a new shard's primary. Fails until the other member has become its replica.
 async fn first_of(cluster: &Cluster, shard: u16) -> Result<String> {
     let check = cluster.check().await?;
     let leads: Vec<SocketAddr> =
@@ -92,7 +92,7 @@ async fn open(cluster: &Cluster, pod: &str) -> Result<Connection> {
     Connection::open(&application_access(cluster).await?, addr, ANSWER).await.map_err(anyhow::Error::msg)
 }
 
-/// Whether a slot migration of this node is under way, or one of its slots is migrated key by key.
+/// Whether the node has a slot migration in progress, either atomic or key by key.
 async fn is_migrating(node: &mut Connection) -> Result<bool> {
     let nodes = node.call(&["CLUSTER", "NODES"], ANSWER).await.map_err(anyhow::Error::msg)?;
     if nodes.text().is_some_and(|text| text.contains("->-")) {
@@ -103,7 +103,7 @@ async fn is_migrating(node: &mut Connection) -> Result<bool> {
     Ok(jobs.items().unwrap_or_default().iter().any(is_running))
 }
 
-/// Whether this slot migration has not ended.
+/// Whether a slot migration job is still in progress.
 fn is_running(job: &Reply) -> bool {
     let items = job.items().unwrap_or_default();
     let at = items.iter().position(|item| item.text() == Some("state"));

@@ -1,4 +1,4 @@
-//! Changes of the number of shards and replicas.
+//! Scenarios that change the number of shards or replicas.
 
 pub(crate) mod autoscaler;
 pub(crate) mod migration_interrupted;

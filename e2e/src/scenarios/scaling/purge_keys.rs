@@ -1,5 +1,5 @@
-//! Tests a cache whose keys may be dropped. A change of the spec drops them all once, and is
-//! complete as soon as its Pods run. Nothing else drops any.
+//! Tests `purgeKeysOnRebalance`. A shard count or image change drops all keys exactly once, and
+//! completes as soon as the new Pods run. Nothing else drops keys.
 
 use std::time::{Duration, Instant};
 
@@ -24,13 +24,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Another name of the same version: Pods are replaced, and slots still move by jobs.
+/// Another tag for the same version, so that Pods are replaced and slot migration stays atomic.
 const OTHER_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 /// Enough to distinguish an emptied cluster from one that was not emptied.
 const KEYS: usize = 3000;
-/// Changes that drop the keys.
+/// The number of changes that drop the keys.
 const CHANGES: i32 = 3;
-/// Bytes of each key.
+/// The size of each value, in bytes.
 const SIZE: usize = 100;
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -61,7 +61,7 @@ fn spec(shards: u16, purge: bool, image: Option<&str>) -> Value {
     spec
 }
 
-/// Checks that the keys are gone, and that the cluster has the wanted shape.
+/// Checks that the keys are gone and the cluster has the desired size.
 async fn changed(context: &TestContext, cluster: &Cluster, shards: u16, began: Instant) -> Result<()> {
     let ready = cluster.ready(began, LIMIT).await?.as_secs_f64();
     cluster.whole(usize::from(shards), 1, LIMIT).await?;
@@ -91,7 +91,7 @@ async fn kept_by_accidents(context: &TestContext, cluster: &Cluster) -> Result<(
     Ok(())
 }
 
-/// Checks that the same change moves the keys if the flag is not set.
+/// Checks that scaling keeps the keys when the flag is off.
 async fn without_the_flag(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = count_keys(cluster).await?;
     cluster.change(spec(2, false, Some(OTHER_IMAGE))).await?;
@@ -103,8 +103,7 @@ async fn without_the_flag(context: &TestContext, cluster: &Cluster) -> Result<()
     Ok(())
 }
 
-/// Returns how often the events say that keys were dropped. A repeated event counts as often as it
-/// happened.
+/// Returns the number of `KeysPurged` events, counting every occurrence in a series.
 async fn purge_events(context: &TestContext, cluster: &Cluster) -> Result<i32> {
     let api: Api<Event> = Api::namespaced(context.client.clone(), &cluster.namespace);
     eventually("the events", Duration::from_secs(20), async || {

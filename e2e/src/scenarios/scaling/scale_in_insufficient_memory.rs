@@ -1,6 +1,5 @@
-//! Tests that a scale-in is refused if its data would not fit into the remaining shards, and a
-//! memory limit if it is below the data. The status gives the bytes, and nothing is changed. With
-//! more memory the scale-in succeeds.
+//! Tests that a scale-in or a lower memory limit is rejected if the data would not fit. The status
+//! reports the sizes, and nothing changes. With more memory, the scale-in succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -23,12 +22,12 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Memory of each shard: two that are filled like this cannot take the data of the third.
+/// A `maxmemory` that is too small for two shards to absorb the third shard's data.
 const SMALL: &str = "32mb";
 const LARGE: &str = "128mb";
-/// 20 MB in each of three shards.
+/// The key count and the value size in bytes, for 20 MB in each of three shards.
 const KEYS: (usize, usize) = (3750, 16_000);
-/// How long nothing may change after the refusal.
+/// How long to check that nothing changes after the rejection.
 const WATCHED: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -61,8 +60,8 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Tests a memory limit with which members would be killed while they copy 20 MB: none is created,
-/// and the status says which limit is enough.
+/// Sets a memory limit at which new members would be `OOMKilled` while syncing 20 MB. No Pod is
+/// created, and the status suggests a sufficient limit.
 async fn below_the_data(cluster: &Cluster) -> Result<()> {
     let resources = json!({ "limits": { "memory": "32Mi" } });
     let low = json!({ "shards": 3, "replicas": 0, "config": { "maxmemory": SMALL }, "resources": resources });
@@ -82,7 +81,7 @@ fn spec(shards: u16, memory: &str) -> Value {
     json!({ "shards": shards, "replicas": 0, "config": { "maxmemory": memory } })
 }
 
-/// Whether the status says in bytes what a remaining shard needs and what it has.
+/// Whether the status reports how many bytes a remaining shard needs and has available.
 fn refused(cr: &ValkeyCluster) -> bool {
     let named = |message: &str| {
         ["shard 0 needs", "bytes of free memory", "bytes under maxmemory"].iter().all(|w| message.contains(w))
@@ -90,7 +89,7 @@ fn refused(cr: &ValkeyCluster) -> bool {
     cr.status.as_ref().is_some_and(|s| s.reason == "WouldNotFit" && named(&s.message))
 }
 
-/// What must not change: the Pods, the slots that each server reports, and the keys.
+/// The state that must not change: the Pods, each server's slots, and the key count.
 #[derive(Debug, PartialEq, Eq)]
 struct State {
     pods: BTreeSet<String>,

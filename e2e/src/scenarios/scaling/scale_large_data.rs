@@ -1,5 +1,5 @@
-//! Scales a cluster without data, where the operator adds little time, and one with a lot of data
-//! under a write load.
+//! Measures the operator's overhead when scaling an empty cluster, then scales a large dataset under
+//! write load.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -23,13 +23,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Limit for the operator's own time in a change of an empty cluster.
+/// The maximum time that the operator may add to scaling an empty cluster.
 const OVERHEAD: Duration = Duration::from_secs(2);
-/// A new primary serves only 2 s after its process has started.
+/// A new primary does not accept writes until 2 s after it starts.
 const WRITABLE: Duration = Duration::from_secs(2);
 /// Number of keys in the full suite.
 const FULL: usize = 125_000;
-/// Bytes of each key.
+/// The size of each value, in bytes.
 const SIZE: usize = 4096;
 /// The longest time without an acknowledged write to a key.
 const GAP: Duration = Duration::from_millis(500);
@@ -53,7 +53,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Moves as much data between servers that have no slot migration.
+/// Repeats the test on a Valkey version without atomic slot migration.
 async fn key_by_key(context: &TestContext) -> Result<()> {
     context.clean().await?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1, "image": OLD_IMAGE })).await?;
@@ -73,8 +73,8 @@ async fn out_and_in(context: &TestContext, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Measures a change of an empty cluster, from the end of what takes its time in any case until the
-/// nodes themselves report that all is done.
+/// Measures how long scaling an empty cluster takes until the nodes report completion, excluding the
+/// unavoidable server startup time.
 async fn measure_overhead(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<()> {
     let known: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
     let began = Instant::now();

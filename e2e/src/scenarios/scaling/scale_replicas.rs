@@ -17,8 +17,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
-/// The longest time without an acknowledged write. No role changes, so no write has to wait for
-/// one.
+/// The maximum write gap. No failover is involved, so writes should never pause.
 const GAP: Duration = Duration::from_millis(500);
 
 async fn run(context: &TestContext) -> Result<()> {

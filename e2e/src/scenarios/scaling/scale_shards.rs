@@ -1,5 +1,5 @@
-//! Shards up and down on live data: nothing acknowledged is lost, every write goes on, and the
-//! slots end up even.
+//! Adds and removes shards under write load. Writes continue, no acknowledged write is lost, and the
+//! slots end up evenly distributed.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,25 +20,25 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "shards are added and removed on live data, by jobs of the server, key by key, and together with an upgrade",
+    about: "shards are added and removed under load: atomically, key by key, and together with an upgrade",
     run: |context| run(context).boxed_local(),
 };
 
-/// A change of shape is done within this.
+/// Timeout for a scaling operation.
 pub(crate) const LIMIT: Duration = Duration::from_mins(3);
 
-/// The longest time in which no write to a key is acknowledged.
+/// The maximum time between acknowledged writes to a key.
 const GAP: Duration = Duration::from_millis(500);
 
-/// Another version, of before jobs.
+/// A Valkey version that predates atomic slot migration.
 pub(crate) const OLD_IMAGE: &str = "docker.io/valkey/valkey:8.1.1";
 const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 
 async fn run(context: &TestContext) -> Result<()> {
     let databases = json!({ "config": { "cluster-databases": "16" } });
     change_shards(context, "jobs", databases, (3, &[4, 3]), None).await?;
-    // The way back above is key by key as well, because of the second database. The script
-    // `scale_out_3_to_4` on real processes adds a shard key by key.
+    // CI skips this. The scale-in above already migrates key by key because of the second database, and
+    // the `scale_out_3_to_4` script covers a key-by-key scale-out on real processes.
     for _ in 0..context.times(0, 1) {
         let old = json!({ "image": OLD_IMAGE });
         change_shards(context, "key by key", old, (4, &[3]), Some(NEW_IMAGE)).await?;
@@ -54,8 +54,8 @@ fn spec(shards: u16, more: &Value) -> Value {
     spec
 }
 
-/// Changes the number of shards from `first` to each of `next`: by `kubectl scale`, or together
-/// with the image, so that slots move between servers of two versions.
+/// Scales from `first` shards to each count in `next`. Uses `kubectl scale` unless `new_image` is set,
+/// in which case the image changes too and slots move between two versions.
 async fn change_shards(
     context: &TestContext,
     way: &str,
@@ -69,7 +69,8 @@ async fn change_shards(
     functions_and_databases::load_function(&cluster).await?;
     let mut aside = 0;
     for shards in next.iter().copied() {
-        // Out by jobs; with keys in two databases, back key by key.
+        // The scale-out uses atomic migration. Keys in a second database make the scale-in go key by
+        // key.
         if new_image.is_none() && shards == 3 {
             aside = functions_and_databases::write_aside(&cluster).await?;
             ensure!(aside > 0, "no key is in another database");
@@ -118,7 +119,7 @@ async fn change_shards(
     Ok(())
 }
 
-/// Clients count for as long as this is waited for; one that finds a Pod gone starts again.
+/// Keeps clients incrementing counters until the future is dropped. They restart if a Pod disappears.
 async fn count_on(cluster: &Cluster) -> Result<()> {
     loop {
         if functions_and_databases::keep_counting(cluster).await.is_err() {
@@ -127,7 +128,7 @@ async fn count_on(cluster: &Cluster) -> Result<()> {
     }
 }
 
-/// Another number of shards and another image in one change.
+/// Changes the shard count and the image in a single update.
 async fn upgraded(cluster: &Cluster, shards: u16, image: &str) -> Result<()> {
     let began = Instant::now();
     cluster.change(spec(shards, &json!({ "image": image, "maxDisruptedShards": 3 }))).await?;
@@ -135,7 +136,7 @@ async fn upgraded(cluster: &Cluster, shards: u16, image: &str) -> Result<()> {
     Ok(())
 }
 
-/// No Pod that stays is of another image.
+/// Checks that every Pod that is not terminating runs `image`.
 async fn all_run(cluster: &Cluster, image: &str) -> Result<()> {
     for (name, pod) in cluster.pods().await?.iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none()) {
         let runs = pod.spec.as_ref().and_then(|s| s.containers.first()).and_then(|c| c.image.as_deref());
@@ -144,7 +145,7 @@ async fn all_run(cluster: &Cluster, image: &str) -> Result<()> {
     Ok(())
 }
 
-/// Every shard owns its share, give or take one slot, and the Pods of no other are left.
+/// Checks that the status lists exactly `shards` shards, whose slot counts differ by at most one.
 pub(crate) async fn check_even_slots(cluster: &Cluster, shards: u16) -> Result<()> {
     let status = cluster.get().await?.status.unwrap_or_default();
     let sizes: BTreeMap<i32, u16> = status
@@ -163,7 +164,7 @@ pub(crate) async fn check_even_slots(cluster: &Cluster, shards: u16) -> Result<(
     Ok(())
 }
 
-/// The selector of the scale subresource finds exactly one Pod a shard.
+/// Waits until the scale subresource's selector matches exactly one Pod per shard.
 pub(crate) async fn one_pod_a_shard(cluster: &Cluster, shards: u16) -> Result<()> {
     eventually("the scale's selector to find one Pod a shard", LIMIT, async || {
         let scale = cluster.api().get_scale(&cluster.name).await?;

@@ -1,6 +1,5 @@
-//! Changes the shape of a cluster while an application writes: with `kubectl scale` from one shard
-//! and back to it, with replicas in the same change, with another change in the middle of the
-//! first, and with a cordoned worker.
+//! Scales a cluster under write load: from one shard and back with `kubectl scale`, shards and replicas
+//! together, to a new target in mid-migration, and with a cordoned worker.
 
 use std::time::{Duration, Instant};
 
@@ -61,7 +60,7 @@ async fn by_kubectl(context: &TestContext, cluster: &Cluster, load: &Load, shard
     settled(context, cluster, load, (shards, 1), began).await
 }
 
-/// Waits until the cluster has this shape, according to its nodes and to its status.
+/// Waits until both the nodes and the status report the given shard and replica counts.
 async fn settled(
     context: &TestContext,
     cluster: &Cluster,
@@ -99,7 +98,7 @@ async fn change_of_mind(context: &TestContext, cluster: &Cluster, load: &Load) -
     settled(context, cluster, load, (4, 1), began).await.context("3 to 6, and to 4 in the middle")
 }
 
-/// Scales out and in while a worker is cordoned and gives up its Pods.
+/// Scales out and in while Pods are moving off a cordoned worker.
 async fn while_cordoned(context: &TestContext, cluster: &Cluster, load: &Load) -> Result<()> {
     let worker = context.workers().await?.into_iter().next().context("there is no worker")?;
     context.kubectl(&["cordon", &worker]).await?;
@@ -113,7 +112,8 @@ async fn while_cordoned(context: &TestContext, cluster: &Cluster, load: &Load) -
 async fn cordoned(context: &TestContext, cluster: &Cluster, load: &Load, worker: &str) -> Result<()> {
     for shards in [5, 3] {
         by_kubectl(context, cluster, load, shards).await.with_context(|| format!("{worker} is cordoned"))?;
-        // A cluster is Ready before its last members leave: they go when their replacements serve.
+        // The cluster can be Ready before the last members have left, since they wait for their
+        // replacements.
         eventually("everybody to leave the cordoned worker", LIMIT, async || {
             let here = cluster.workers().await?.into_iter().find(|(_, on)| on == worker);
             ensure!(here.is_none(), "{here:?} is on {worker}");

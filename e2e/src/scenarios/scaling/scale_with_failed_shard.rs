@@ -1,5 +1,5 @@
-//! Adds a shard while another one has no primary: the slots that can move do so, and the rest
-//! follows when that primary is back.
+//! Adds a shard while another shard has no primary. Slots migrate from the healthy shards first, and
+//! the rest follow when the primary is back.
 
 use std::time::{Duration, Instant};
 
@@ -25,13 +25,12 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The longest time without an acknowledged write to a key of another shard, as in any change of
-/// the shards.
+/// The maximum write gap on the healthy shards, the same as for any scaling operation.
 const GAP: Duration = Duration::from_millis(500);
 /// The shard whose only server hangs. No other node can take over, and nothing proves that its data
 /// is gone.
 const HUNG: u16 = 1;
-/// Slots of each of four shards.
+/// The number of slots per shard with four shards.
 const SHARE: usize = 4096;
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -73,8 +72,8 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the two shards that reply own no more than their share, by their own reports, and
-/// the new one owns the rest.
+/// Waits until the two healthy shards report that they have migrated their surplus slots to the new
+/// shard.
 async fn moved(cluster: &Cluster) -> Result<()> {
     eventually("the slots of the others to be where they belong", LIMIT, async || {
         let check = cluster.check().await?;

@@ -1,6 +1,6 @@
-//! A value is too large to move key by key. Its slot stays on its shard or returns to it, and
-//! neither a backup nor the upgrade that the status advises waits for it. Nor does a backup wait for
-//! a slot that is too large to return.
+//! Tests a value that is too large for key-by-key migration. Its slot stays on the source shard or is
+//! rolled back, and blocks neither backups nor the upgrade that the status recommends. Backups also
+//! work if the slot is too large to roll back.
 
 use std::time::Instant;
 
@@ -26,7 +26,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The last slot that a second shard gets.
+/// The last slot that migrates to the second shard.
 const SLOT: u16 = 16_383;
 const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 
@@ -69,8 +69,8 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Leaves the slot as an operator does that opens it without measuring its keys. The key `heavy` is
-/// too large to return.
+/// Leaves the slot half-migrated, as an operator would if it did not check key sizes first. The `heavy`
+/// key is too large to move back.
 async fn open_with_keys_on_target(cluster: &Cluster, small: &str, heavy: &str) -> Result<()> {
     patch(cluster, json!({ "spec": { "paused": true } })).await?;
     let is_paused = |cr: &ValkeyCluster| {
@@ -96,7 +96,7 @@ async fn ensure_closed(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Returns the line of a server about itself. It begins with its id.
+/// Returns the server's own line from `CLUSTER NODES`, which starts with its node ID.
 async fn own_line(server: &mut Server) -> Result<String> {
     let nodes = server.call(&["CLUSTER", "NODES"]).await?;
     Ok(nodes.text().unwrap_or_default().lines().filter(|line| line.contains("myself")).collect())

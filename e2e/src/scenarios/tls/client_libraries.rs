@@ -1,5 +1,5 @@
-//! Applications with public client libraries write and read by TLS, and verify the host name of
-//! every node, while roles, slots and Pods change. No error reaches them, and no write is lost.
+//! Applications with public client libraries read and write over TLS, verifying every node's hostname,
+//! during a planned failover, a scale-out and a rolling update. They see no errors and lose no writes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,9 +24,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(4);
-/// Limit for an application to write again after a change.
+/// Timeout for an application to resume writing after a change.
 const RECOVERY: Duration = Duration::from_secs(30);
-/// So many writes reach all shards: the slots of the keys are spread evenly.
+/// Enough writes to reach every shard, since the keys are spread evenly over the slots.
 const WRITES: u64 = 200;
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -71,7 +71,7 @@ async fn changed(cluster: &Cluster, pki: &Pki, shards: usize, restarted: &str) -
     Ok(())
 }
 
-/// Prints what applications notice, and collects what they should not.
+/// Prints each application's statistics, and collects its errors and lost writes.
 pub(crate) struct Report<'s> {
     context: &'s TestContext,
     faults: Vec<String>,
@@ -82,7 +82,7 @@ impl<'s> Report<'s> {
         Self { context, faults: Vec::new() }
     }
 
-    /// Ends the applications, and checks that none has ever noticed an error or a lost write.
+    /// Stops the applications, and checks that none saw an error or lost a write.
     pub(crate) async fn judge(mut self, applications: Vec<Application>) -> Result<()> {
         for application in applications {
             let name = application.name;
@@ -92,7 +92,7 @@ impl<'s> Report<'s> {
         Ok(())
     }
 
-    /// Waits until all applications write again after a change, and reports what they noticed.
+    /// Waits until all applications resume writing after a change, and records their statistics.
     pub(crate) async fn after(&mut self, what: &str, applications: &mut [Application]) -> Result<()> {
         for application in applications {
             let noticed = application.noticed(WRITES, RECOVERY).await?;

@@ -1,5 +1,5 @@
-//! Tests a cluster that uses TLS on all connections, under a write load by TLS: what is refused,
-//! the rotation of the certificate and of the CA without replacing a Pod, and the usual changes.
+//! Tests a cluster with TLS on all connections, under write load. Covers invalid certificates, rejected
+//! clients, certificate and CA rotation without replacing Pods, scaling, upgrades and a crash.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Limit from a change of the Secret to the beginning of the rotation.
+/// Timeout for the rotation to start after the Secret changes.
 const NOTICED: Duration = Duration::from_secs(2);
 const LIMIT: Duration = Duration::from_mins(5);
 const IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
@@ -51,7 +51,7 @@ async fn run(context: &TestContext) -> Result<()> {
     check_unusable_certificate(context, &cluster, &pki).await?;
     load.mark("mutual TLS");
     clients_need_a_certificate(context, &cluster, &pki, &load).await?;
-    // In CI, `external_gateway` has the upgrade with TLS.
+    // In CI, `external_gateway` covers upgrades with TLS.
     let changes: &[(&str, u16, &str)] = match context.suite {
         Suite::Ci => &[("scale out", 4, IMAGE), ("scale in", 3, IMAGE)],
         Suite::Full => &[("scale out", 4, IMAGE), ("upgrade", 4, OTHER), ("scale in", 3, OTHER)],
@@ -70,8 +70,7 @@ async fn run(context: &TestContext) -> Result<()> {
     secrets::check_no_secret_leaks(context, &cluster, &pki.keys()?).await
 }
 
-/// Checks that a missing or wrong Secret holds the first Pod back, with a message, and that the
-/// right one releases it.
+/// Checks that a missing or invalid Secret is reported and blocks Pod creation until it is fixed.
 async fn check_wrong_secret(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result<()> {
     cluster.change(spec(3, IMAGE, pki)).await?;
     said(cluster, "there is no Secret demo-tls").await?;
@@ -124,8 +123,8 @@ async fn rotation(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result
         check_new_certificate(context, cluster, pki, what).await?;
     }
     let what = "another certificate and another CA";
-    // A node refuses files that its kubelet has not updated yet, and the operator repeats the
-    // command: this is how it learns that they are there.
+    // These failures are expected. A node rejects the new files until the kubelet has mounted them, and
+    // the operator retries to find out when that has happened.
     failures.none_since(context, what, Some(r#"step="Configure""#)).await?;
     load.judged(context, what, 2, GAP).await
 }
@@ -136,8 +135,8 @@ async fn secret_of_nodes(context: &TestContext, cluster: &Cluster) -> Result<Sec
     Ok(secrets.get(&labels::certificates_name(&cluster.name)).await?)
 }
 
-/// Checks that the operator updates the nodes' Secret as soon as the user's Secret changes. When
-/// the nodes have it depends on the kubelet.
+/// Checks that the operator updates the nodes' Secret as soon as the user's Secret changes. Delivery to
+/// the Pods is up to the kubelet.
 async fn check_secret_is_followed(
     context: &TestContext,
     cluster: &Cluster,
@@ -192,8 +191,8 @@ async fn check_new_certificate(
     Ok(())
 }
 
-/// Checks that a certificate that cannot be used is named and changes nothing, and that the same is
-/// true if the Secret is deleted.
+/// Checks that an unusable certificate and a deleted Secret are both reported and leave the nodes
+/// unchanged.
 async fn check_unusable_certificate(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result<()> {
     let before = cluster.uids().await?;
     pki.write(&context.client, json!({ "tls.key": "-----BEGIN PRIVATE KEY-----\n" })).await?;
@@ -212,8 +211,8 @@ async fn check_unusable_certificate(context: &TestContext, cluster: &Cluster, pk
     Ok(())
 }
 
-/// Requires client certificates and reverts that, on running nodes. The connections of the load
-/// stay. New ones without a certificate are refused meanwhile, and those with one work as before.
+/// Turns mutual TLS on and off on running nodes. Existing connections stay open. While it is on, new
+/// connections succeed only with a client certificate.
 async fn clients_need_a_certificate(
     context: &TestContext,
     cluster: &Cluster,
@@ -236,7 +235,7 @@ async fn clients_need_a_certificate(
     served(true).await.context("with a certificate")?;
     replace_primary(context, cluster, load).await.context("while clients need a certificate")?;
     cluster.change(with_client_auth(pki, "Optional")?).await?;
-    // Until then, a connection of the load that is opened again still needs its certificate.
+    // Until the cluster is Ready, the write checker still needs its certificate to reconnect.
     cluster.ready(Instant::now(), LIMIT).await?;
     pki.clients_show_none()?;
     served(true).await.context("without a certificate again")?;
@@ -252,7 +251,7 @@ fn with_client_auth(pki: &Pki, auth: &str) -> Result<Value> {
     Ok(spec)
 }
 
-/// Deletes the Pod of a primary: its role goes to a replica, and another Pod replaces it.
+/// Deletes a primary's Pod, and waits for the failover and the replacement.
 pub(super) async fn replace_primary(context: &TestContext, cluster: &Cluster, load: &Load) -> Result<()> {
     let (primary, began) = (cluster.primary_of(0).await?, Instant::now());
     cluster.delete_pod(&primary).await?;
@@ -269,8 +268,8 @@ pub(super) async fn replace_primary(context: &TestContext, cluster: &Cluster, lo
 }
 
 async fn crashed(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    // Replication is asynchronous: a kill between the reply and the copy loses that write. So a
-    // write counts when a replica has it.
+    // Replication is asynchronous, so a kill can lose an acknowledged write. Count only the writes that
+    // a replica has confirmed.
     let load = Load::confirmed(context, cluster).await?;
     let primary = cluster.primary_of(0).await?;
     crate::harness::fault_guard::kill_server(context, cluster, &primary).await?;

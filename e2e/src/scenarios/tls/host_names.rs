@@ -1,9 +1,9 @@
-//! Refers clients of a running cluster with TLS to host names and back, under a write load. No Pod
-//! is replaced for it, and no acknowledged write is lost.
+//! Switches a running TLS cluster from announcing IP addresses to hostnames and back, under write load.
+//! No Pod is replaced, and no acknowledged write is lost.
 //!
-//! Meanwhile a client connects only to the host names that nodes give it, and verifies them in
-//! full. It asks the DNS server of the sandbox for their addresses. `kubectl valkey probe` finds
-//! the nodes without that server.
+//! Meanwhile, a client connects only to the announced hostnames, with full certificate verification. It
+//! resolves them with the sandbox's DNS server. `kubectl valkey probe` must reach the nodes without
+//! that server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -37,9 +37,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
-/// Limit for a connection and for a reply.
+/// Timeout for connecting and for each reply.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Pause between two writes of the client.
+/// The pause between the client's writes.
 const PAUSE: Duration = Duration::from_millis(20);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -97,7 +97,7 @@ fn spec(pki: &Pki, endpoints: &str) -> Value {
     json!({ "shards": 3, "replicas": 1, "networking": networking_spec(pki, endpoints) })
 }
 
-/// Returns `spec.networking` with TLS and what clients are referred to.
+/// Returns `spec.networking` with TLS and the given preferred endpoint type.
 pub(super) fn networking_spec(pki: &Pki, endpoints: &str) -> Value {
     let mut networking = pki.networking();
     if let Some(networking) = networking.as_object_mut() {
@@ -106,8 +106,8 @@ pub(super) fn networking_spec(pki: &Pki, endpoints: &str) -> Value {
     networking
 }
 
-/// Changes what clients are referred to, and waits until all nodes do so. No Pod may be replaced,
-/// and no node may answer `?`.
+/// Changes the preferred endpoint type and waits until all nodes announce it. No Pod may be replaced,
+/// and no node may announce `?` (an unknown hostname).
 async fn switch_endpoint_type(
     context: &TestContext,
     cluster: &Cluster,
@@ -139,14 +139,14 @@ async fn switch_endpoint_type(
     Ok(())
 }
 
-/// Returns the hosts in a reply to `CLUSTER SLOTS`, as they are.
+/// Returns the raw host fields from a `CLUSTER SLOTS` reply.
 fn hosts(reply: &Reply) -> Vec<String> {
     let rows = reply.items().unwrap_or_default().iter().filter_map(Reply::items);
     let nodes = rows.flat_map(|row| row.iter().skip(2)).filter_map(Reply::items);
     nodes.filter_map(|node| node.first()?.text().map(str::to_owned)).collect()
 }
 
-/// The DNS server of the sandbox.
+/// A minimal client for the sandbox's DNS server.
 struct Dns {
     over: Connector,
     server: SocketAddr,
@@ -161,15 +161,15 @@ impl Dns {
         Ok(Self { over, server: SocketAddr::new(ip, 53) })
     }
 
-    /// Asks for the address of a name, of the family of the server, over TCP (RFC 1035, RFC 3596).
+    /// Resolves `name` over TCP to an address in the DNS server's IP family (RFC 1035, RFC 3596).
     async fn address(&self, name: &str) -> Result<IpAddr> {
-        // Id 1, "recursion desired", one question.
+        // The header: ID 1, "recursion desired", one question.
         let mut query = vec![0, 1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
         for label in name.split('.') {
             query.push(u8::try_from(label.len())?);
             query.extend(label.as_bytes());
         }
-        // Type A or AAAA, and the bytes of an address.
+        // The record type (AAAA or A) and its address length in bytes.
         let (kind, length) = if self.server.is_ipv6() { (28, 16) } else { (1, 4) };
         // The end of the name, the type, class IN.
         query.extend([0, 0, kind, 0, 1]);
@@ -178,7 +178,7 @@ impl Dns {
         socket.write_all(&query).await?;
         let mut answer = vec![0; usize::from(socket.read_u16().await?)];
         socket.read_exact(&mut answer).await?;
-        // The type, class IN, the time to live, the length, the address. The question comes first.
+        // After the echoed question, look for a record: type, class IN, TTL, length and address.
         let address = |bytes: &[u8]| match bytes {
             [0, k, 0, 1, _, _, _, _, 0, n, ip @ ..] if (*k, *n) == (kind, length) => {
                 <[u8; 4]>::try_from(ip).map(IpAddr::from).or(<[u8; 16]>::try_from(ip).map(IpAddr::from)).ok()
@@ -196,7 +196,7 @@ struct NameClient {
     dns: Dns,
     pki: Arc<Pki>,
     access: Access,
-    /// The name of the Service, to begin with.
+    /// The Service's hostname, used as the seed.
     service: String,
     /// Slot → host name of its owner.
     owners: BTreeMap<u16, String>,
@@ -204,9 +204,9 @@ struct NameClient {
     stopped: watch::Receiver<()>,
     /// Acknowledged writes.
     written: u64,
-    /// Failed verifications.
+    /// Certificate verification errors.
     refused: Vec<String>,
-    /// What nodes have given instead of host names, such as addresses and `?`.
+    /// Announced endpoints that were not hostnames, such as IP addresses and `?`.
     others: BTreeSet<String>,
 }
 
@@ -234,7 +234,7 @@ impl NameClient {
                 match self.write(slot, &key, &value.to_string()).await {
                     Ok(true) => break,
                     Ok(false) => {}
-                    // Roles and Pods change: begin with the Service again.
+                    // The topology may have changed, so start over from the Service.
                     Err(_) => self.owners.clear(),
                 }
                 tokio::time::sleep(PAUSE).await;
@@ -248,20 +248,21 @@ impl NameClient {
         self
     }
 
-    /// Returns whether the write was acknowledged; otherwise the owner of the slot is known now.
+    /// Returns `true` if the write was acknowledged, or `false` after recording a redirect.
     async fn write(&mut self, slot: u16, key: &str, value: &str) -> Result<bool> {
         let host = self.owners.get(&slot).unwrap_or(&self.service).clone();
         let reply = self.call(&host, &["SET", key, value]).await?;
         let Some(error) = reply.error() else { return Ok(true) };
         let Some(Redirect::Moved(place)) = Redirect::read(error, "") else { bail!("{host}: {error}") };
         self.owners.insert(slot, place.host);
-        // As client libraries do after a redirect. A node that has just left does not answer.
+        // Refresh the topology, as client libraries do after a redirect. Ignore errors, since a node
+        // may have just left.
         drop(self.visit().await);
         Ok(false)
     }
 
-    /// Connects to every node that is listed, as clients do that read from replicas. Returns the
-    /// first labels of their names.
+    /// Connects to every listed node, like a client that reads from replicas. Returns the first DNS
+    /// label of each hostname.
     async fn visit(&mut self) -> Result<BTreeSet<String>> {
         let service = self.service.clone();
         let listed = hosts(&self.call(&service, &["CLUSTER", "SLOTS"]).await?);

@@ -1,4 +1,4 @@
-//! Clusters with TLS, the change to TLS and back, and host names that clients verify.
+//! Scenarios for TLS, turning it on and off, and hostname verification.
 
 pub(crate) mod client_libraries;
 pub(crate) mod encryption;

@@ -1,8 +1,8 @@
-//! Enables TLS on a running cluster and disables it again, while a client writes and changes with
-//! it. Every Pod is replaced by one that supports TLS, then all nodes are switched at once.
+//! Enables and then disables TLS on a running cluster, while a client keeps writing and follows the
+//! switch. Every Pod is first replaced by a TLS-capable Pod, and then all nodes switch at once.
 //!
-//! No acknowledged write is lost, and no shard lacks a copy except while links are reopened.
-//! Neither half of the nodes waits for the other.
+//! No acknowledged write is lost, and shards stay fully replicated except while replicas reconnect.
+//! Nodes that have switched and nodes that have not never block each other.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -34,16 +34,16 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(5);
-/// Limit from the first refused write to the next acknowledged one, for a client that tries the
-/// other transport at once. Nodes learn each other's new ports within about 1.5 s.
+/// The maximum write gap at the switch, for a client that immediately tries the other transport. Nodes
+/// learn each other's new ports within about 1.5 s.
 const SWITCH: Duration = Duration::from_secs(3);
-/// The longest time with a copy missing at the switch, when replicas reopen their links. The data
-/// stays, and only what they lack is sent.
+/// The maximum time that a replica may be out of sync while it reconnects at the switch. It keeps its
+/// data and needs only a partial sync.
 const RELINK: Duration = Duration::from_millis(1500);
 const SHARDS: u16 = 3;
-/// Counters, spread over all slots.
+/// The number of counter keys, which are spread over the slots.
 const KEYS: u16 = 60;
-/// Limit for a reply, and for the handshake.
+/// Timeout for the handshake and for each reply.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -76,7 +76,7 @@ async fn run(context: &TestContext) -> Result<()> {
         }
         wait_for_transport(context, (&stop, &sampler), cluster, tls).await?;
         context.say(format_args!("TLS {what}: {:.1} s", began.elapsed().as_secs_f64()));
-        // Otherwise TLS can be off again while the client still waits for one handshake.
+        // Otherwise TLS could be disabled again while the client is still waiting on a handshake.
         eventually("the client to write over the new transport", LIMIT, async || {
             ensure!(*written_by.borrow() == usize::from(tls), "its last write used the other one");
             Ok(())
@@ -102,13 +102,13 @@ async fn run(context: &TestContext) -> Result<()> {
     secrets::check_no_secret_leaks(context, &plain, &pki.keys()?).await
 }
 
-/// Starts a sampler of the redundancy that uses the transport that each node accepts at the time.
+/// Starts a redundancy sampler that uses whichever transport each node currently accepts.
 async fn sampler(plain: &Cluster, secured: &Cluster) -> Result<SamplerHandle> {
     let access = plain.access().await?;
     let connector = plain_or_tls_connector(access.connector.clone(), secured.open_access().connector);
     let nodes = plain.addresses().await?.into_values().collect();
     let routes = plain.routes().await?;
-    // For a while, the port that a node announces is that of the other transport.
+    // Ignore the announced port, which briefly belongs to the other transport.
     let follow: AddressMap =
         Arc::new(move |place| Some(SocketAddr::new(routes.pod_behind(&place.host)?, CLIENT_PORT)));
     Ok(Sampler::start(Access { connector, ..access }, nodes, Some(follow), Sampler::INTERVAL))
@@ -134,8 +134,8 @@ async fn pods_with_certificates(cluster: &Cluster) -> Result<usize> {
     Ok(pods.values().filter(has).count())
 }
 
-/// Waits until all Pods are of the wanted kind, the nodes report one whole cluster, and the
-/// operator has no more to do.
+/// Waits until all Pods match the `tls` setting, the cluster is fully replicated, and no operation is
+/// in progress.
 async fn wait_for_transport(
     context: &TestContext,
     (seeds, sampler): (&watch::Sender<Vec<IpAddr>>, &SamplerHandle),
@@ -162,13 +162,13 @@ async fn wait_for_transport(
     Ok(())
 }
 
-/// The result of the writes.
+/// The writer's statistics.
 struct Done {
     acked: u64,
     lost: u64,
-    /// The time without an acknowledged write at each change of the transport.
+    /// The write gap at each transport switch.
     switches: Vec<Duration>,
-    /// The longest wait otherwise.
+    /// The longest write gap at any other time.
     longest: Duration,
 }
 
@@ -177,7 +177,7 @@ struct Done {
 struct Writer {
     ways: [Access; 2],
     way: usize,
-    /// The index in `ways` of the last acknowledged write.
+    /// The index in `ways` that the last acknowledged write used.
     written_by: watch::Sender<usize>,
     seeds: watch::Receiver<Vec<IpAddr>>,
     map: Option<SlotMap>,
@@ -194,7 +194,7 @@ impl Writer {
         Self { ways, way: 0, written_by, seeds, map: None, open: BTreeMap::new(), acked: keys, done }
     }
 
-    /// Writes until the sender of the seeds is dropped, then reads everything back.
+    /// Writes until the `seeds` channel closes, then reads everything back.
     async fn run(mut self) -> Result<Done> {
         let keys: Vec<String> = self.acked.keys().cloned().collect();
         let mut last = Instant::now();
@@ -240,8 +240,8 @@ impl Writer {
 
     /// Asks all nodes for the slot owners, over both transports, and takes the first reply.
     ///
-    /// A server in plain text waits for the end of a TLS handshake, which is no command to it. So
-    /// only a missing reply shows that the transport is wrong.
+    /// A plaintext server treats a TLS handshake as an incomplete command and waits for more, so the
+    /// wrong transport only shows up as a timeout.
     async fn look_again(&mut self) {
         self.open.clear();
         let seeds = self.seeds.borrow().clone();

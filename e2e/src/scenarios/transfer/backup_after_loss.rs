@@ -1,4 +1,5 @@
-//! A user loses the only copy of a shard at night, and finds the way back with the plugin alone.
+//! A shard loses its only copy and later backups lack its data. The user recovers it with only the
+//! plugin's guidance.
 
 use std::time::Instant;
 
@@ -65,7 +66,7 @@ async fn run(context: &TestContext) -> Result<()> {
     expect_failure(&plugin, &["check", "demo"], "no encrypted backup can be made or read")
 }
 
-/// Returns the backup that the status names for the loss.
+/// Kills the shard's only node, and returns the backup named in `status.lastLoss`.
 async fn lose_the_shard(context: &TestContext, cluster: &Cluster) -> Result<String> {
     kill_server(context, cluster, &cluster.primary_of(0).await?).await?;
     let named = |cr: &ValkeyCluster| cr.status.as_ref()?.last_loss.as_ref()?.backup.clone();

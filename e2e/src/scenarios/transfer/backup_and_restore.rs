@@ -1,5 +1,5 @@
-//! A cluster with every type of value is backed up under writes, deleted, and restored into other
-//! numbers of shards.
+//! Backs up a cluster with every data type under write load, deletes it, and restores it with different
+//! shard counts.
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
@@ -24,7 +24,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The oldest line of Valkey that is supported.
+/// The oldest supported Valkey minor version.
 const OLDEST_IMAGE: &str = "docker.io/valkey/valkey:8.0";
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -101,7 +101,7 @@ async fn back_up_under_writes(
     Ok(())
 }
 
-/// Checks that the API server refuses the deletion, where Kubernetes can.
+/// Checks that the API server rejects the deletion, if it supports admission policies.
 async fn ensure_protected(context: &TestContext, cluster: &Cluster) -> Result<()> {
     if !has_admission_policies(&context.client).await? {
         let why = Skipped("this Kubernetes has no ValidatingAdmissionPolicy".to_owned());

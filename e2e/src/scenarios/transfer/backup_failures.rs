@@ -1,4 +1,4 @@
-//! What goes wrong with backups is named at once, and what interrupts one does not prevent it.
+//! Tests that backup errors are reported promptly, and that interrupted backups still complete.
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Limit from the apply of a wrong storage until the status names it.
+/// Timeout for the status to report misconfigured storage.
 const NAMED: Duration = Duration::from_secs(15);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -35,7 +35,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let bucket = BackupStorage::bucket(context, &namespace).await?;
     let cluster = filled_cluster(context, &namespace, json!({ "shards": 3, "replicas": 1 })).await?;
     wrong_storages(context, &cluster, &bucket).await?;
-    // Enough to keep the Pod busy for seconds.
+    // Enough data for a backup to take several seconds.
     BulkData::of(Values::Strings(20_000)).fill(&cluster, Level::Bytes(300_000_000)).await?;
     let before = Contents::of(&cluster).await?;
     let backup = json!({ "storage": bucket.spec, "keep": { "last": 2 } });
@@ -54,7 +54,8 @@ async fn wrong_storages(context: &TestContext, cluster: &Cluster, bucket: &Backu
     write_secret(context, namespace, "wrong", login).await?;
     write_secret(context, namespace, "other-ca", json!({ "ca.crt": Ca::new("other")?.pem })).await?;
     let full = BackupStorage::volume(context, namespace, "small", Some(8192)).await?;
-    // Kubernetes may bind a claim only at its next resync, which is no time of the operator.
+    // Kubernetes may not bind the claim until its next resync, which must not count against the
+    // operator.
     let bound = "--for=jsonpath={.status.phase}=Bound";
     context.kubectl(&["wait", "-n", namespace, bound, "pvc/small", "--timeout=60s"]).await?;
     let with = |field: &str, value: &str| -> Result<Value> {
@@ -85,7 +86,7 @@ async fn wrong_storages(context: &TestContext, cluster: &Cluster, bucket: &Backu
     Ok(())
 }
 
-/// What happens while a backup runs.
+/// A disruption during a backup.
 #[derive(Clone, Copy, Debug)]
 enum Interruption {
     PodDeleted,

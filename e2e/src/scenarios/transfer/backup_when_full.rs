@@ -1,4 +1,4 @@
-//! Nodes at their memory limit are backed up under the fastest writes, and restored into nodes of
+//! Backs up nodes at their memory limit while a client writes at full speed, and restores into nodes of
 //! the same size.
 
 use anyhow::{Context as _, Result, ensure};
@@ -16,7 +16,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "full nodes under the fastest writer are backed up without a kill, and fit into their like",
+    about: "full nodes are backed up under heavy writes without an OOM kill, and restored at the same size",
     run: |context| run(context).boxed_local(),
 };
 

@@ -59,11 +59,12 @@ const LIBRARIES: [Library; 4] = [
     },
 ];
 
-/// A key of each shard, one with a hash tag and one without. Their slots are 3300 and 15495.
+/// One key per shard, with and without a hash tag. Their slots are 3300 and 15495.
 const KEYS: [(u16, &str); 2] = [(0, "orders:{b}"), (1, "a")];
 const USER: &str = "app";
 const PASSWORD: &str = "password-of-the-scenario";
-/// The timeout of a `WAITAOF` that should end early. The programs' sockets time out after 15 s.
+/// The timeout for a `WAITAOF` that should return before it expires. The programs' sockets time out
+/// after 15 s.
 const LONG_WAIT: Duration = Duration::from_secs(10);
 /// The timeout of a `WAITAOF` that should expire. A false confirmation arrives at once.
 const SHORT_WAIT: Duration = Duration::from_secs(1);
@@ -119,7 +120,7 @@ async fn fail_over(cluster: &Cluster) -> Result<()> {
     .await
 }
 
-/// Repeats a write to each shard until it is confirmed, as an application would.
+/// Retries a write to each shard until it is confirmed, as an application would.
 async fn expect_confirmations(recipes: &mut [Recipe], member: &str) -> Result<()> {
     for recipe in recipes {
         for (_, key) in KEYS {
@@ -134,7 +135,7 @@ async fn expect_confirmations(recipes: &mut [Recipe], member: &str) -> Result<()
     Ok(())
 }
 
-/// Repeats a write until its `WAITAOF` times out, since an error would not show what `WAITAOF` returns.
+/// Retries a write until its `WAITAOF` times out, since an error would not show what `WAITAOF` returns.
 async fn expect_timeouts(recipes: &mut [Recipe], key: &str) -> Result<()> {
     let time_out = async |recipe: &mut Recipe| {
         eventually(&format!("{} to time out on {key}", recipe.name), LIMIT, async || {
@@ -167,7 +168,7 @@ async fn interrupt_writes(recipes: &mut [Recipe], cluster: &Cluster, shard: u16,
     try_join(try_join_all(writes), disconnect).await.map(drop)
 }
 
-/// The running program of a recipe.
+/// A running recipe program.
 struct Recipe {
     name: &'static str,
     log: PathBuf,
@@ -187,7 +188,7 @@ impl Recipe {
     /// Makes one attempt to add a member to a set, and returns the program's answer.
     async fn write(&mut self, key: &str, member: &str, timeout: Duration) -> Result<String> {
         let request = format!("{key} {}-{member} {}\n", self.name, timeout.as_millis());
-        // If the program has ended, there is no answer either.
+        // If the program has exited, the read below reports it.
         let _ = self.process.input.write_all(request.as_bytes()).await;
         match tokio::time::timeout(LIMIT, self.process.output.next_line()).await {
             Ok(Ok(Some(answer))) => Ok(answer),

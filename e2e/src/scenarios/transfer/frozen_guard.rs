@@ -1,4 +1,5 @@
-//! The backup Pod and the operator freeze while they guard the fork of an only copy.
+//! Freezes the backup Pod, and then the operator, while each is running the fork guard for a shard's
+//! only copy.
 
 use std::time::Instant;
 
@@ -27,7 +28,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// A pause of the child after each key, in microseconds. The copy then outlasts a dead man's switch.
+/// The forked child's delay per key, in microseconds. It makes the snapshot outlast the fork guard's
+/// dead man's switch.
 const SLOW_COPY: &str = "100";
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -69,7 +71,8 @@ async fn freeze_both(context: &TestContext, namespace: &str) -> Result<()> {
     Ok(())
 }
 
-/// Freezes a process once the primary has forked, until the fork has ended and writes go on.
+/// Freezes a process once the primary has forked, and keeps it frozen until the fork ends and writes
+/// resume.
 async fn freeze_in_fork(context: &TestContext, cluster: &Cluster, guard: &Container<'_>) -> Result<()> {
     let sandbox = context.sandbox("freezes processes")?;
     let state = async || {

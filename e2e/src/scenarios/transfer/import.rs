@@ -1,5 +1,6 @@
-//! A new cluster imports a running Redis or Valkey under writes, follows it over a link that is cut
-//! twice, refuses the cutover until the writes stop, and is then equal to it. Another one loads its RDB files.
+//! Imports a running Redis or Valkey under write load. The import survives two disconnects, rejects the
+//! cutover until writes stop, and ends up with the same data as the source. A second cluster loads the
+//! source's RDB files.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const PASSWORD: &str = "password-of-the-source";
 const FIRST_PORT: u16 = 7000;
 
-/// What is imported.
+/// The server or cluster to import from.
 struct Source {
     name: &'static str,
     access: Access,
@@ -42,7 +43,7 @@ struct Source {
     nodes: Vec<SocketAddr>,
     primaries: Vec<SocketAddr>,
     writer: Pipelines,
-    /// Its processes, unless it runs in Pods.
+    /// The source's host processes. Empty if it runs in Pods.
     servers: Vec<HostServer>,
 }
 
@@ -57,7 +58,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Starts the `redis-server` of Debian with a password: standalone, or a cluster of several.
+/// Starts Debian's `redis-server` with a password, as a cluster if `count` is more than one.
 async fn redis(context: &TestContext, count: u16) -> Result<Source> {
     let sandbox = context.sandbox("runs Redis")?;
     let root = sandbox::servers::redis_root(&Cache::open()?, &context.progress)?;
@@ -103,7 +104,7 @@ async fn form_cluster(access: &Access, nodes: &[SocketAddr], owners: &Pipelines)
     .await
 }
 
-/// Creates a cluster of Valkey 8.1, whose default user has no password.
+/// Creates a Valkey 8.1 cluster whose default user has no password.
 async fn valkey(context: &TestContext) -> Result<Source> {
     let cluster = context.cluster(json!({ "shards": 2, "replicas": 1, "image": OLD_IMAGE })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -163,7 +164,8 @@ async fn import(context: &TestContext, mut source: Source) -> Result<()> {
     load_files(context, &namespace, &source, &expected).await
 }
 
-/// Creates a cluster of another shape from the RDB files of the source: one on a volume, or several in a bucket.
+/// Creates a single-shard cluster from the source's RDB files: either one file on a volume, or several
+/// in a bucket.
 async fn load_files(
     context: &TestContext,
     namespace: &str,
@@ -200,7 +202,7 @@ fn ensure_cut_is_refused(plugin: &Plugin) -> Result<()> {
     Ok(())
 }
 
-/// Writes what shows if it is applied twice or not at all, and returns the number of commands.
+/// Increments counters, which reveal duplicated or dropped writes. Returns the number of commands.
 async fn write_counters(writer: &mut Pipelines) -> Result<usize> {
     let keys: Vec<String> = (0..100).map(|number| format!("counter:{number}")).collect();
     let commands: Vec<Command<'_>> =
@@ -210,7 +212,7 @@ async fn write_counters(writer: &mut Pipelines) -> Result<usize> {
     Ok(replies.len())
 }
 
-/// Cuts the links of the import twice while it follows.
+/// Kills the import's replication connections twice while it follows the source.
 async fn cut_link_twice(cluster: &Cluster, access: &Access, nodes: &[SocketAddr]) -> Result<()> {
     let follows = |cr: &ValkeyCluster| {
         cr.status.as_ref().and_then(|status| status.restore.as_ref()?.lag_bytes).is_some()

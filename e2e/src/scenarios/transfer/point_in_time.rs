@@ -1,5 +1,5 @@
-//! A client writes a history while the cluster goes through every kind of change. Restores to random times
-//! equal a second cluster that has had the same writes until then.
+//! A client writes a sequence of steps while the cluster goes through every kind of change. Restores to
+//! random points in time must match a model cluster that replayed the steps up to that point.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const OLDER: &str = "docker.io/valkey/valkey:8.1.1";
 const NEWER: &str = "docker.io/valkey/valkey:9.1.2";
 const LIBRARY: &str = include_str!("point_in_time/step.lua");
-/// The keys of one step, after their hash tag.
+/// The names of the keys that each step writes, without the hash tag prefix.
 const KEYS: [&str; 10] =
     ["last", "text", "list", "set", "sorted", "hash", "stream", "estimate", "session", "former"];
 /// The number of hash tags. Each change moves some of them.
@@ -48,7 +48,7 @@ const TAGS: usize = 16;
 /// The pause after each step.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The times at which a step was the last one.
+/// The time range during which a step was the most recent write.
 type Period = (Moment, Moment);
 
 fn now() -> Moment {
@@ -130,7 +130,7 @@ async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result
     cordon.repair()
 }
 
-/// Returns the words of a step, and one of its keys.
+/// Returns a step's command, and a key in the same slot for routing.
 fn step(number: usize, soon: Moment) -> (Vec<String>, String) {
     let keys = KEYS.map(|name| format!("{{{}}}{name}", number % TAGS));
     let start = ["FCALL".to_owned(), "step".to_owned(), keys.len().to_string()];
@@ -168,7 +168,8 @@ async fn restore(
     context.apply(namespace, "past", spec).await
 }
 
-/// Flushes the cluster, and finds the way back with the plugin. The cluster is deleted then.
+/// Flushes the cluster and checks that the plugin lists the time before the flush. Then deletes the
+/// cluster and restores to that time.
 async fn undo_a_flush(
     context: &TestContext,
     cluster: &Cluster,

@@ -1,5 +1,5 @@
-//! All workers lose their power under a write load. With a continuous backup, the cluster comes back by
-//! itself.
+//! All workers lose power under write load. With a continuous backup, the cluster recovers
+//! automatically.
 
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
@@ -29,12 +29,12 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Hash tags, one for each of three shards.
 const TAGS: [&str; 3] = ["b", "c", "a"];
-/// The most time of writes that may be lost although they were acknowledged.
+/// The maximum window of acknowledged writes that may be lost without `WAITAOF`.
 const LOST: Duration = Duration::from_secs(2);
-/// Limit for a reply. A writer ends when its node is silent for so long.
+/// Timeout for a reply. A writer stops once its node has been unresponsive for this long.
 const SILENT: Duration = Duration::from_secs(12);
 
-/// The values of a counter that a client has seen, each with its time.
+/// A counter's acknowledged values, with timestamps.
 type Acknowledged = RefCell<Vec<(i64, Instant)>>;
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -46,7 +46,8 @@ async fn run(context: &TestContext) -> Result<()> {
     let typed = Contents::of(&cluster).await?;
     for round in 0..context.times(1, 10) {
         wait_for_journal(&cluster).await?;
-        // `WAITAOF` makes the journal store the other writes as well, so it has a pause in every second round.
+        // `WAITAOF` also flushes other clients' writes to the journal, so the durable writers stop
+        // early in every second round.
         cut_the_power(context, &cluster, round % 2 == 0).await?;
         typed.are_in(&contents_when_ready(&cluster).await?)?;
     }
@@ -75,7 +76,7 @@ async fn cut_the_power(context: &TestContext, cluster: &Cluster, waits_to_the_en
             Ok(())
         })
         .await?;
-        // Ending the processes of a worker takes a while, so all lose their network first.
+        // Killing a worker's processes takes a while, so disconnect all workers first.
         let cables = workers.iter().map(|worker| cut_worker(sandbox, worker)).collect::<Result<Vec<_>>>()?;
         let off = workers.iter().map(|worker| power_off(sandbox, worker)).collect::<Result<Vec<_>>>()?;
         cables.into_iter().try_for_each(FaultGuard::repair).map(|()| off)
@@ -100,7 +101,8 @@ async fn cut_the_power(context: &TestContext, cluster: &Cluster, waits_to_the_en
     Ok(())
 }
 
-/// Increments a counter until its node is gone. With `durable`, at most so often, and with `WAITAOF`.
+/// Increments a counter until its node is gone. If `durable` is `Some(n)`, uses `WAITAOF` and stops
+/// after `n` writes.
 async fn count_up(cluster: &Cluster, key: &str, durable: Option<usize>, seen: &Acknowledged) -> Result<()> {
     let mut pipelines = Pipelines::new(cluster, SILENT).await?;
     while durable.is_none_or(|most| seen.borrow().len() < most) {
@@ -116,7 +118,8 @@ async fn count_up(cluster: &Cluster, key: &str, durable: Option<usize>, seen: &A
     Ok(())
 }
 
-/// Returns the number of confirmed writes, and the longest time of other writes that a counter has lost.
+/// Checks that no confirmed write was lost. Returns the number of confirmed writes, and the longest
+/// window of unconfirmed writes that any counter lost.
 async fn compare(cluster: &Cluster, counters: &[(String, bool, Acknowledged)]) -> Result<(usize, Duration)> {
     let (mut pipelines, mut confirmed, mut lost) = (Pipelines::new(cluster, LIMIT).await?, 0, Duration::ZERO);
     for (key, is_durable, seen) in counters {

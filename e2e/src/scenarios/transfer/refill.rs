@@ -1,5 +1,5 @@
-//! A shard that loses all its copies comes back from the newest backup, and the others keep what
-//! was written since.
+//! A shard that loses all its copies is refilled from the newest backup, while the other shards keep
+//! their newer writes.
 
 use std::time::Instant;
 

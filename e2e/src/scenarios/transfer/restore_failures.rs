@@ -1,5 +1,5 @@
-//! A restore that cannot succeed keeps its cluster closed and says why, and one that is interrupted
-//! ends with every key.
+//! A failed restore keeps the cluster closed to clients and reports why. An interrupted restore still
+//! loads every key.
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
@@ -70,7 +70,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Checks that a restore fails with these words before its first key.
+/// Checks that a restore fails before loading any key, with a message that contains `words`.
 async fn refused(context: &TestContext, namespace: &str, spec: Value, words: &str) -> Result<()> {
     let cluster = context.apply(namespace, "refused", spec).await?;
     let says_why = |cr: &ValkeyCluster| {

@@ -1,4 +1,5 @@
-//! Refills and restores fit whatever slot layout the cluster had, and more shards are a remedy.
+//! Tests that refills and restores work with any slot layout, and that adding shards fixes a restore
+//! that does not fit.
 
 use anyhow::Result;
 use futures::FutureExt;
@@ -26,7 +27,7 @@ async fn run(context: &TestContext) -> Result<()> {
     restore_after_balancing(context).await
 }
 
-/// The keys of two shards do not fit into one.
+/// Refills two shards of a scaled-out cluster. Their combined keys would not fit in one shard.
 async fn refill_after_scaling(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("kills processes on the workers")?;
     let namespace = context.namespace().await?;
@@ -53,7 +54,8 @@ async fn refill_after_scaling(context: &TestContext) -> Result<()> {
     before.equal(&contents_when_ready(&cluster).await?)
 }
 
-/// All hash tags are in the first half of the slots, and together exceed the memory of a shard.
+/// Restores a balanced cluster whose hash tags are all in the first half of the slots, and together
+/// exceed one shard's memory.
 async fn restore_after_balancing(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;

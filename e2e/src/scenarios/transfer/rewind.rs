@@ -1,5 +1,5 @@
-//! An application keeps writing through a `FLUSHALL`, a rewind to the second before it, and a rewind that undoes the
-//! first one.
+//! An application keeps writing through a `FLUSHALL`, a rewind to one second before the flush, and
+//! another rewind that undoes the first.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -37,10 +37,11 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The journal samples the primaries every 100 ms, and a round may take 250 ms.
+/// The precision of a rewind. The journal samples the primaries every 100 ms, and sampling can take 250
+/// ms.
 const PRECISION: Duration = Duration::from_millis(350);
 
-/// What is killed while the shards are being loaded.
+/// The process to kill while the shards are being loaded.
 #[derive(Clone, Copy, Debug)]
 enum Victim {
     RestorePod,
@@ -72,7 +73,7 @@ async fn run(context: &TestContext) -> Result<()> {
             json!({ "shards": 2, "replicas": 1, "failoverPolicy": { "mode": "Safe" }, "backup": backup });
         let cluster = filled_cluster(context, &namespace, spec).await?;
         if victim.is_some() {
-            // The load must last long enough to be interrupted.
+            // Add enough data that the restore lasts long enough to be interrupted.
             write_large_key(&mut Pipelines::new(&cluster, LIMIT).await?, 50).await?;
         }
         wait_for_journal(&cluster).await?;
@@ -112,7 +113,8 @@ pub(crate) async fn while_writing(
     futures::try_join!(application, Box::pin(work).inspect(|_| is_done.set(true))).map(drop)
 }
 
-/// Waits until the rewind with this number is done and the cluster is Ready. Returns the time that undoes it.
+/// Waits until rewind `number` is done and the cluster is Ready. Returns the time to rewind to in order
+/// to undo it.
 pub(crate) async fn wait_for_rewind(cluster: &Cluster, number: i64) -> Result<Moment> {
     let ended = |cr: &ValkeyCluster| {
         let rewind = cr.status.as_ref()?.rewind.clone()?;
@@ -166,7 +168,7 @@ impl Trial<'_> {
         })
         .await?;
 
-        // A Git revert brings the first request back.
+        // Simulate a Git revert that brings back the first request.
         annotate(cluster, 1, before).await?;
         cluster
             .says("the old request to be ignored", LIMIT, |cr| condition(cr, "RestoreIgnored").is_some())

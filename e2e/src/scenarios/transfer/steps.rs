@@ -1,4 +1,4 @@
-//! What the scenarios about backups, restores and imports do and check alike.
+//! Steps and checks shared by the backup, restore and import scenarios.
 
 use std::time::{Duration, Instant};
 
@@ -18,10 +18,10 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// Limit for each wait.
+/// Timeout for each wait.
 pub(super) const LIMIT: Duration = Duration::from_mins(3);
 
-/// Returns the spec of a cluster that restores the newest backup of a storage.
+/// Returns a spec that restores the newest backup in `storage`.
 pub(crate) fn restoring_spec(shards: u16, replicas: u16, storage: &BackupStorage) -> Value {
     json!({ "shards": shards, "replicas": replicas, "restore": { "backup": { "storage": storage.spec } } })
 }
@@ -34,26 +34,26 @@ pub(super) async fn filled_cluster(context: &TestContext, namespace: &str, spec:
     Ok(cluster)
 }
 
-/// Changes a part of the object, as `kubectl patch --type=merge` does.
+/// Applies a merge patch to the cluster, like `kubectl patch --type=merge`.
 pub(crate) async fn patch(cluster: &Cluster, part: Value) -> Result<()> {
     cluster.api().patch(&cluster.name, &PatchParams::default(), &Patch::Merge(part)).await?;
     Ok(())
 }
 
-/// Returns a condition, if it is about the present spec.
+/// Returns the named condition if it reflects the current generation.
 pub(crate) fn condition<'a>(cr: &'a ValkeyCluster, name: &str) -> Option<&'a Condition> {
     let conditions = &cr.status.as_ref()?.conditions;
     conditions.iter().find(|c| c.type_ == name && c.observed_generation == cr.metadata.generation)
 }
 
-/// Requests a backup by the annotation, and returns the value of the request.
+/// Requests a backup by setting the annotation, and returns the annotation's value.
 pub(crate) async fn request_backup(cluster: &Cluster) -> Result<String> {
     let request = rand::random::<u64>().to_string();
     patch(cluster, json!({ "metadata": { "annotations": { "valkey.io/backup": request } } })).await?;
     Ok(request)
 }
 
-/// Waits until the backup of a request is complete.
+/// Waits until the requested backup is complete.
 pub(super) async fn wait_for_backup(cluster: &Cluster, request: &str) -> Result<Duration> {
     let is_complete = |cr: &ValkeyCluster| {
         let backup = cr.status.as_ref().and_then(|status| status.backup.as_ref());
@@ -63,12 +63,12 @@ pub(super) async fn wait_for_backup(cluster: &Cluster, request: &str) -> Result<
     cluster.says("the backup to be complete", LIMIT, is_complete).await
 }
 
-/// Makes a backup of all that is written so far.
+/// Takes a backup and waits for it to complete.
 pub(crate) async fn back_up(cluster: &Cluster) -> Result<Duration> {
     wait_for_backup(cluster, &request_backup(cluster).await?).await
 }
 
-/// Waits until the journal stores all writes, and a restore would reach them.
+/// Waits until continuous backup is ready and no restore is in progress.
 pub(crate) async fn wait_for_journal(cluster: &Cluster) -> Result<Duration> {
     let is_recording = |cr: &ValkeyCluster| {
         condition(cr, CONTINUOUS_BACKUP_READY).is_some_and(|ready| ready.status == "True")
@@ -77,8 +77,8 @@ pub(crate) async fn wait_for_journal(cluster: &Cluster) -> Result<Duration> {
     cluster.says("the journal to store all writes", LIMIT, is_recording).await
 }
 
-/// Sends commands for one key, and `WAITAOF` after them. Returns their replies if the journal has confirmed
-/// them.
+/// Sends commands for one key, followed by `WAITAOF`. Returns their replies if the journal confirmed
+/// the writes.
 pub(crate) async fn write_durably(
     pipelines: &mut Pipelines,
     key: &str,
@@ -95,7 +95,7 @@ pub(crate) async fn write_durably(
     Ok(replies)
 }
 
-/// Waits until the Pod `backup` or `restore` of a cluster runs, and returns its name.
+/// Waits until the cluster's `backup` or `restore` Pod is running, and returns its name.
 pub(super) async fn running_pod(cluster: &Cluster, kind: &str) -> Result<String> {
     let name = format!("valkey-{}-{kind}", cluster.name);
     eventually(&format!("{name} to run"), LIMIT, async || {
@@ -117,7 +117,7 @@ pub(crate) async fn delete_cluster(context: &TestContext, cluster: &Cluster) -> 
     .await
 }
 
-/// Checks that a cluster is not Ready, and that no node gives an application a key.
+/// Checks that the cluster is not Ready and that every node rejects application reads.
 pub(super) async fn ensure_closed(cluster: &Cluster) -> Result<()> {
     let cr = cluster.get().await?;
     ensure!(condition(&cr, "Ready").context("it has no condition Ready")?.status == "False", "it is Ready");
@@ -130,7 +130,7 @@ pub(super) async fn ensure_closed(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Waits until a cluster is Ready, and returns what it has at that moment, on all copies.
+/// Waits until the cluster is Ready and returns its contents, after checking that the replicas match.
 pub(super) async fn contents_when_ready(cluster: &Cluster) -> Result<Contents> {
     cluster.ready(Instant::now(), LIMIT).await?;
     let contents = Contents::of(cluster).await?;
