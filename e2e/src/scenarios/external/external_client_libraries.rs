@@ -51,5 +51,5 @@ async fn run(context: &TestContext) -> Result<()> {
         change.make(&mut exposed).await?;
         report.after(change.name(), &mut applications).await?;
     }
-    report.judge(applications).await
+    report.verify(applications).await
 }

@@ -27,7 +27,7 @@ use crate::harness::operator::{operator_install, previous_release};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::scaling::scale_shards::kubectl_scale;
-use crate::scenarios::scaling::scale_shards::{check_even_slots, one_pod_a_shard};
+use crate::scenarios::scaling::scale_shards::{check_even_slots, check_scale_selector};
 use crate::scenarios::scenario::Scenario;
 use crate::scenarios::transfer::steps::patch;
 
@@ -166,7 +166,7 @@ async fn ensure_same_pods(cluster: &Cluster, before: &BTreeSet<String>, began: I
     patch(cluster, json!({ "spec": { "config": { "acllog-max-len": "129" } } })).await?;
     cluster.ready(began, LIMIT).await?;
     cluster.whole(3, 1, LIMIT).await?;
-    one_pod_a_shard(cluster, 3).await?;
+    check_scale_selector(cluster, 3).await?;
     let after = cluster.uids().await?;
     ensure!(after == *before, "Pods were replaced: {before:?} became {after:?}");
     Ok(())

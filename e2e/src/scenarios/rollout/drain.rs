@@ -24,7 +24,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(3);
 /// Timeout for the primaries to spread evenly over the remaining workers after a drain.
-const EVEN: Duration = Duration::from_secs(30);
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn run(context: &TestContext) -> Result<()> {
     if !std::env::var("DRAIN_WORKERS").is_ok_and(|consent| consent == "yes") {
@@ -47,7 +47,7 @@ async fn run(context: &TestContext) -> Result<()> {
         cluster.whole(3, 1, LIMIT).await?;
     }
     ensure!(broken.is_empty(), "{}", broken.join("; "));
-    let both = two_at_once(context, &cluster, &workers).await;
+    let both = drain_two_workers(context, &cluster, &workers).await;
     for worker in &workers {
         context.kubectl(&["uncordon", worker]).await?;
     }
@@ -56,7 +56,7 @@ async fn run(context: &TestContext) -> Result<()> {
 
 /// Drains two of three workers concurrently. All members must move to the remaining worker without
 /// losing writes.
-async fn two_at_once(context: &TestContext, cluster: &Cluster, all: &[String]) -> Result<()> {
+async fn drain_two_workers(context: &TestContext, cluster: &Cluster, all: &[String]) -> Result<()> {
     let [first, second, rest @ ..] = all else { bail!("fewer than two workers") };
     ensure!(!rest.is_empty(), "no worker would be left");
     let load = Load::start(context, cluster).await?;
@@ -93,12 +93,16 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all: &[St
     let drained = began.elapsed();
     cluster.whole(3, 1, LIMIT).await?;
     let open: Vec<&String> = all.iter().filter(|w| *w != worker).collect();
-    let even = eventually("primaries to be even over the open workers", context.bound(EVEN), async || {
-        let spread = primaries(cluster, &open).await?;
-        let (most, least) = (spread.values().max(), spread.values().min());
-        ensure!(most.zip(least).is_some_and(|(m, l)| m - l <= 1), "{spread:?}");
-        Ok(began.elapsed())
-    })
+    let even = eventually(
+        "primaries to be even over the open workers",
+        context.bound(REBALANCE_TIMEOUT),
+        async || {
+            let spread = primaries(cluster, &open).await?;
+            let (most, least) = (spread.values().max(), spread.values().min());
+            ensure!(most.zip(least).is_some_and(|(m, l)| m - l <= 1), "{spread:?}");
+            Ok(began.elapsed())
+        },
+    )
     .await?;
     let left = cluster.workers().await?.into_values().filter(|w| w == worker).count();
     ensure!(left == 0, "{left} Pods are still on {worker}");

@@ -27,13 +27,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
-    drain_without_room(context).await.context("a drain without room")?;
-    pause_in_an_upgrade(context).await.context("a pause in an upgrade")
+    drain_without_capacity(context).await.context("a drain without room")?;
+    pause_during_upgrade(context).await.context("a pause in an upgrade")
 }
 
 /// Drains a cluster that has no replicas, first with no other schedulable worker and then with an
 /// exhausted quota. The drain completes once the user follows the advice in the status.
-async fn drain_without_room(context: &TestContext) -> Result<()> {
+async fn drain_without_capacity(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 2, "replicas": 0 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let load = Load::start(context, &cluster).await?;
@@ -65,7 +65,7 @@ async fn drain_without_room(context: &TestContext) -> Result<()> {
 
 /// Pauses a cluster while one shard has a replacement Pod, then tries to evict both copies of the other
 /// shard.
-async fn pause_in_an_upgrade(context: &TestContext) -> Result<()> {
+async fn pause_during_upgrade(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 2, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let primary = cluster.primary_of(1).await?;

@@ -28,7 +28,7 @@ const LIMIT: Duration = Duration::from_mins(4);
 /// Two memory limits, and the percentage of the limit that becomes `maxmemory`.
 const SMALL: &str = "1Gi";
 const LARGE: &str = "2Gi";
-const FOR_DATA: u64 = 65;
+const MAXMEMORY_PERCENT: u64 = 65;
 /// The zone label on workers.
 const ZONE: &str = "topology.kubernetes.io/zone";
 
@@ -73,7 +73,7 @@ async fn wait_for_spec(context: &TestContext, cluster: &Cluster, memory: &str, c
             ensure!(teams == [&format!("team-{colour}")], "{name} has the labels {teams:?}");
             let shown = pod.annotations().get("example.com/colour");
             ensure!(shown.is_some_and(|c| c == colour), "{name} has the colour {shown:?}");
-            let found = scenario_label(&pod);
+            let found = scenario_variable(&pod);
             ensure!(found.as_deref() == Some(memory), "{name} has SCENARIO={found:?}");
         }
         let service = services.get(&labels::common_name(&cluster.name)).await?;
@@ -90,7 +90,7 @@ async fn wait_for_spec(context: &TestContext, cluster: &Cluster, memory: &str, c
 }
 
 /// Returns the server container's `SCENARIO` environment variable.
-fn scenario_label(pod: &Pod) -> Option<String> {
+fn scenario_variable(pod: &Pod) -> Option<String> {
     let server = pod.spec.as_ref()?.containers.iter().find(|c| c.name == "server")?;
     server.env.as_ref()?.iter().find(|e| e.name == "SCENARIO")?.value.clone()
 }
@@ -112,7 +112,10 @@ async fn check_maxmemory(cluster: &Cluster, limit: u64) -> Result<()> {
         let mut node = Connection::open(&access, addr, REPLY).await?;
         let reply = node.call(&["CONFIG", "GET", "maxmemory"], REPLY).await?;
         let shown = reply.items().and_then(|pair| pair.last()?.text()?.parse::<u64>().ok());
-        ensure!(shown == Some(limit * FOR_DATA / 100), "{pod} has maxmemory {shown:?} of {limit} bytes");
+        ensure!(
+            shown == Some(limit * MAXMEMORY_PERCENT / 100),
+            "{pod} has maxmemory {shown:?} of {limit} bytes"
+        );
     }
     Ok(())
 }
@@ -142,8 +145,8 @@ pub(crate) async fn handed_over(context: &TestContext, cluster: &Cluster) -> Res
     let began = Instant::now();
     context.kubectl(&["annotate", "-n", &cluster.namespace, &what, &request]).await?;
     eventually("the Pod that was named to lead", LIMIT, async || {
-        let leads = cluster.primary_of(0).await?;
-        ensure!(leads == replica, "{leads} leads, {replica} was named");
+        let primary = cluster.primary_of(0).await?;
+        ensure!(primary == replica, "{primary} leads, {replica} was named");
         Ok(())
     })
     .await?;
@@ -179,7 +182,7 @@ async fn check_zone_pinning(context: &TestContext, zones: &[String]) -> Result<(
         json!({ "shards": 3, "replicas": 1, "scheduling": { "zone": { "pinning": { "zones": zones } } } });
     let cluster = context.cluster(pinning).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    in_their_zones(&cluster, zones).await?;
+    ensure_pinned_zones(&cluster, zones).await?;
     let gone = cluster.primary_of(1).await?;
     cluster.delete_pod(&gone).await?;
     let began = Instant::now();
@@ -190,13 +193,13 @@ async fn check_zone_pinning(context: &TestContext, zones: &[String]) -> Result<(
     .await?;
     cluster.whole(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
-    in_their_zones(&cluster, zones).await?;
+    ensure_pinned_zones(&cluster, zones).await?;
     context.say(format_args!("copies pinned to {} zones, and {gone} replaced in its own", zones.len()));
     Ok(())
 }
 
 /// Checks the zones of the copies. Every shard starts one zone after the previous shard.
-async fn in_their_zones(cluster: &Cluster, zones: &[String]) -> Result<()> {
+async fn ensure_pinned_zones(cluster: &Cluster, zones: &[String]) -> Result<()> {
     let pods = cluster.pods().await?;
     let mut found: BTreeMap<usize, BTreeSet<String>> = BTreeMap::new();
     for (name, worker) in cluster.workers().await? {
@@ -205,9 +208,9 @@ async fn in_their_zones(cluster: &Cluster, zones: &[String]) -> Result<()> {
         found.entry(shard).or_default().insert(format!("zone-of-{worker}"));
     }
     for (shard, here) in &found {
-        let wanted = (*shard..*shard + 2).filter_map(|i| zones.get(i % zones.len().max(1)).cloned());
-        let wanted: BTreeSet<String> = wanted.collect();
-        ensure!(*here == wanted, "shard {shard} is in {here:?} and pinned to {wanted:?}");
+        let expected = (*shard..*shard + 2).filter_map(|i| zones.get(i % zones.len().max(1)).cloned());
+        let expected: BTreeSet<String> = expected.collect();
+        ensure!(*here == expected, "shard {shard} is in {here:?} and pinned to {expected:?}");
     }
     ensure!(found.len() == 3, "{} shards have Pods", found.len());
     Ok(())

@@ -30,13 +30,13 @@ const FROM: &str = "docker.io/valkey/valkey:9.1.2";
 /// Another tag for the same version, so that every Pod is replaced.
 const TO: &str = "docker.io/valkey/valkey:9.1";
 /// Timeout for the status to report why members cannot be scheduled.
-const NAMED: Duration = Duration::from_secs(5);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A grace period in seconds. A terminating member that cannot be replaced waits until 15 s before the
 /// period ends.
 const SHORT_GRACE: u16 = 20;
 /// The minimum time that such a member waits: 5 s, minus up to 1 s because its clock counts whole
 /// seconds.
-const HELD: Duration = Duration::from_secs(4);
+const MIN_TERMINATION_WAIT: Duration = Duration::from_secs(4);
 
 fn spec(image: &str) -> Value {
     spec_with_scheduling(image, &json!({}))
@@ -59,7 +59,7 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     let workers = check_spread(&cluster).await?;
     ensure!(workers.len() == 3, "the scenario needs three workers that take Pods, not {workers:?}");
-    unmatched_workers(context, &cluster).await?;
+    check_unsatisfiable_constraints(context, &cluster).await?;
     let load = Load::start(context, &cluster).await?;
     load.mark("an upgrade with as many workers as copies");
     let began = Instant::now();
@@ -75,11 +75,11 @@ async fn run(context: &TestContext) -> Result<()> {
     let Some(worker) = workers.first() else { return Ok(()) };
     load.mark("a worker is to be emptied, and there is no spare");
     context.kubectl(&["cordon", worker]).await?;
-    let emptied = no_spare(context, &cluster, worker).await;
-    let opened = Instant::now();
+    let emptied = check_cordon_without_spare(context, &cluster, worker).await;
+    let uncordoned_at = Instant::now();
     context.kubectl(&["uncordon", worker]).await?;
     emptied?;
-    cluster.ready(opened, LIMIT).await?;
+    cluster.ready(uncordoned_at, LIMIT).await?;
     cluster.whole(3, 2, LIMIT).await?;
     check_spread(&cluster).await?;
     load.judged(context, "spread", 3, GAP).await?;
@@ -87,7 +87,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Checks that the status names the field with an unsatisfiable constraint, and that no member moves.
-async fn unmatched_workers(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn check_unsatisfiable_constraints(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = cluster.uids().await?;
     for (more, words) in [
         (
@@ -97,10 +97,10 @@ async fn unmatched_workers(context: &TestContext, cluster: &Cluster) -> Result<(
         (json!({ "zone": { "pinning": { "zones": ["scenario"] } } }), "spec.scheduling.zone.pinning"),
     ] {
         cluster.change(spec_with_scheduling(FROM, &more)).await?;
-        let named = |cr: &ValkeyCluster| {
+        let is_reported = |cr: &ValkeyCluster| {
             cr.status.as_ref().is_some_and(|s| s.reason == "NoWorker" && s.message.contains(words))
         };
-        cluster.says("the status to name the field", context.bound(NAMED), named).await?;
+        cluster.says("the status to name the field", context.bound(REPORT_TIMEOUT), is_reported).await?;
     }
     let corrected = Instant::now();
     cluster.change(spec(FROM)).await?;
@@ -120,21 +120,21 @@ async fn drain_without_spare(context: &TestContext, cluster: &Cluster, worker: &
     let result = async {
         context.kubectl(&["drain", worker, &members, "--timeout=120s"]).await?;
         let took = began.elapsed();
-        ensure!(took >= HELD, "copies that cannot be replaced were gone after {took:?}");
-        short_of_copies(cluster, worker).await?;
+        ensure!(took >= MIN_TERMINATION_WAIT, "copies that cannot be replaced were gone after {took:?}");
+        ensure_under_replicated(cluster, worker).await?;
         Ok(took)
     };
     let result: Result<Duration> = result.await;
-    let opened = Instant::now();
+    let uncordoned_at = Instant::now();
     context.kubectl(&["uncordon", worker]).await?;
     let took = result?;
-    cluster.ready(opened, LIMIT).await?;
+    cluster.ready(uncordoned_at, LIMIT).await?;
     cluster.whole(3, 2, LIMIT).await?;
     check_spread(cluster).await?;
     context.say(format_args!(
         "no spare worker: kubectl drain ended after {:.1} s, whole again {:.1} s after the worker was opened",
         took.as_secs_f64(),
-        opened.elapsed().as_secs_f64()
+        uncordoned_at.elapsed().as_secs_f64()
     ));
     load.follow(cluster).await?;
     load.judged(context, "drained without a spare worker", 2, GAP).await
@@ -142,22 +142,24 @@ async fn drain_without_spare(context: &TestContext, cluster: &Cluster, worker: &
 
 /// Checks that the worker is empty, every shard is missing a copy, and the status reports that the
 /// replacements cannot be scheduled.
-async fn short_of_copies(cluster: &Cluster, worker: &str) -> Result<()> {
+async fn ensure_under_replicated(cluster: &Cluster, worker: &str) -> Result<()> {
     let left = cluster.workers().await?.into_values().filter(|w| w == worker).count();
     ensure!(left == 0, "{left} Pods are still on {worker}");
-    let placeless = |reason: &str| reason == "NoWorker" || reason.contains("Unschedulable");
-    let named =
-        |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|s| s.ready_shards == 0 && placeless(&s.reason));
-    cluster.says("the status to say that successors have no place", LIMIT, named).await.map(drop)
+    let is_unschedulable = |reason: &str| reason == "NoWorker" || reason.contains("Unschedulable");
+    let is_reported = |cr: &ValkeyCluster| {
+        cr.status.as_ref().is_some_and(|s| s.ready_shards == 0 && is_unschedulable(&s.reason))
+    };
+    cluster.says("the status to say that successors have no place", LIMIT, is_reported).await.map(drop)
 }
 
 /// Checks that primaries move off the cordoned worker, its Pods stay, and the status asks for another
 /// worker.
-async fn no_spare(context: &TestContext, cluster: &Cluster, worker: &str) -> Result<()> {
-    let named = |cr: &ValkeyCluster| {
+async fn check_cordon_without_spare(context: &TestContext, cluster: &Cluster, worker: &str) -> Result<()> {
+    let is_reported = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.reason == "NoWorker" && s.message.contains("node.spread.shard"))
     };
-    let said = cluster.says("the status to say that a worker is missing", LIMIT, named).await?;
+    let reported_after =
+        cluster.says("the status to say that a worker is missing", LIMIT, is_reported).await?;
     let moved = eventually("the primaries to leave the worker", LIMIT, async || {
         let on = cluster.workers().await?;
         for shard in 0..3 {
@@ -172,7 +174,8 @@ async fn no_spare(context: &TestContext, cluster: &Cluster, worker: &str) -> Res
         here == 3,
         "{here} copies are on {worker} instead of 3: none may leave before another is in sync"
     );
-    context.say(format_args!("no spare worker: named after {:.1} s, roles moved", said.as_secs_f64()));
+    context
+        .say(format_args!("no spare worker: named after {:.1} s, roles moved", reported_after.as_secs_f64()));
     Ok(())
 }
 

@@ -34,11 +34,11 @@ const REMOVED: &str = "ToBeDeletedByClusterAutoscaler=1:NoSchedule";
 /// Karpenter's taint for a worker that it is removing.
 const DISRUPTED: &str = "karpenter.sh/disrupted=:NoSchedule";
 /// The taint that a user sets to declare that a worker is powered off.
-const OFF: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
 /// The maximum time to restore all copies after the out-of-service taint. The operator need not wait
 /// for the worker to count as unreachable, or for Kubernetes to give up on it (47 to 58 s after its
 /// last heartbeat, as measured by `worker_failure`).
-const WHOLE: Duration = Duration::from_secs(20);
+const MAX_RECOVERY_TIME: Duration = Duration::from_secs(20);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox =
@@ -47,7 +47,7 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     check_removal_candidate(context, &cluster).await.context("a worker that may go")?;
     check_removal(context, &cluster).await.context("a worker that goes")?;
-    taken_back(context, &cluster).await.context("a worker that stays after all")?;
+    check_cancelled_removal(context, &cluster).await.context("a worker that stays after all")?;
     check_out_of_service(context, sandbox, &cluster).await.context("a worker that is off")
 }
 
@@ -94,7 +94,7 @@ async fn check_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
 
 /// Removes the taint as soon as the first replacement exists. Members that have no replacement yet must
 /// stay.
-async fn taken_back(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn check_cancelled_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = pods(cluster).await?;
     let on = by_worker(context, cluster).await?;
     let (worker, here) = on.iter().max_by_key(|(_, pods)| pods.len()).context("there is no worker")?;
@@ -129,15 +129,15 @@ async fn taken_back(context: &TestContext, cluster: &Cluster) -> Result<()> {
 async fn check_out_of_service(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
     let leader = worker_of_leader(context).await?;
     let (shard, primary, worker) = primary_on(cluster, |w| w != leader).await?;
-    let mut mends = Vec::new();
-    let after = outage_report::measure_fault(context, cluster, (3, 1), OFF, async |_| {
-        mends.push(power_off(sandbox, &worker)?);
-        mends.push(taint_worker(context, &worker, OFF).await?);
+    let mut faults = Vec::new();
+    let after = outage_report::measure_fault(context, cluster, (3, 1), OUT_OF_SERVICE, async |_| {
+        faults.push(power_off(sandbox, &worker)?);
+        faults.push(taint_worker(context, &worker, OUT_OF_SERVICE).await?);
         wait_for_new_primary(cluster, shard, &primary).await.map(drop)
     })
     .await?;
-    ensure!(after.whole <= context.bound(WHOLE), "it took {:?} until all was whole", after.whole);
-    mends.into_iter().try_for_each(FaultGuard::repair)?;
+    ensure!(after.whole <= context.bound(MAX_RECOVERY_TIME), "it took {:?} until all was whole", after.whole);
+    faults.into_iter().try_for_each(FaultGuard::repair)?;
     wait_for_worker(context, &worker).await?;
     cluster.whole(3, 1, LIMIT).await.context("after its return")?;
     cluster.ready(Instant::now(), LIMIT).await.map(drop)

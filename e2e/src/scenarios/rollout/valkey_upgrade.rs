@@ -30,76 +30,89 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(5);
 /// How long failing replacements are counted.
-const WATCHED: Duration = Duration::from_secs(15);
+const WATCH_DURATION: Duration = Duration::from_secs(15);
 
 /// The images before and after an upgrade.
 #[derive(Clone, Copy)]
-struct Path {
+struct UpgradePath {
     from: &'static str,
     to: &'static str,
 }
 
 /// Two tags for the same version, so that every Pod is replaced and nothing else changes.
-const SAME: Path = Path { from: "docker.io/valkey/valkey:9.1.2", to: "docker.io/valkey/valkey:9.1" };
-const FIRST: Path = Path { from: "docker.io/valkey/valkey:8.0.1", to: "docker.io/valkey/valkey:8.1.1" };
-const SECOND: Path = Path { from: "docker.io/valkey/valkey:8.1.1", to: "docker.io/valkey/valkey:9.1.2" };
+const SAME_VERSION: UpgradePath =
+    UpgradePath { from: "docker.io/valkey/valkey:9.1.2", to: "docker.io/valkey/valkey:9.1" };
+const TO_8_1: UpgradePath =
+    UpgradePath { from: "docker.io/valkey/valkey:8.0.1", to: "docker.io/valkey/valkey:8.1.1" };
+const TO_9_1: UpgradePath =
+    UpgradePath { from: "docker.io/valkey/valkey:8.1.1", to: "docker.io/valkey/valkey:9.1.2" };
 
 async fn run(context: &TestContext) -> Result<()> {
-    upgrades(context, (3, 0), 1, &[SAME]).await?;
-    upgrades(context, (3, 1), 3, &[FIRST, SECOND]).await?;
+    upgrades(context, (3, 0), 1, &[SAME_VERSION]).await?;
+    upgrades(context, (3, 1), 3, &[TO_8_1, TO_9_1]).await?;
     if context.suite == Suite::Ci {
         return Ok(());
     }
-    upgrades(context, (3, 1), 1, &[SAME]).await?;
-    upgrades(context, (3, 2), 1, &[SAME]).await?;
-    upgrades(context, (6, 1), 1, &[SAME]).await?;
-    upgrades(context, (6, 1), 3, &[SAME]).await?;
+    upgrades(context, (3, 1), 1, &[SAME_VERSION]).await?;
+    upgrades(context, (3, 2), 1, &[SAME_VERSION]).await?;
+    upgrades(context, (6, 1), 1, &[SAME_VERSION]).await?;
+    upgrades(context, (6, 1), 3, &[SAME_VERSION]).await?;
     bad_image(context).await?;
-    no_way_back(context).await
+    check_downgrade(context).await
 }
 
-fn spec((shards, replicas): (u16, u16), at_once: u16, image: &str) -> Value {
-    json!({ "shards": shards, "replicas": replicas, "image": image, "maxDisruptedShards": at_once })
+fn spec((shards, replicas): (u16, u16), max_disrupted: u16, image: &str) -> Value {
+    json!({ "shards": shards, "replicas": replicas, "image": image, "maxDisruptedShards": max_disrupted })
 }
 
 /// Repeats an upgrade and checks the median write gap, because a single measurement is noisy.
-async fn upgrades(context: &TestContext, size: (u16, u16), at_once: u16, paths: &[Path]) -> Result<()> {
+async fn upgrades(
+    context: &TestContext,
+    size: (u16, u16),
+    max_disrupted: u16,
+    paths: &[UpgradePath],
+) -> Result<()> {
     let mut gaps = Vec::new();
     for _ in 0..context.times(1, 3) {
-        gaps.push(upgrade(context, size, at_once, paths).await?);
+        gaps.push(upgrade(context, size, max_disrupted, paths).await?);
         context.clean().await?;
     }
     let median = outage_report::median(gaps);
     context.say(format_args!(
-        "upgrade {}x{}, {at_once} at a time: the longest gap, median: {} ms",
+        "upgrade {}x{}, {max_disrupted} at a time: the longest gap, median: {} ms",
         size.0,
         size.1,
         median.as_millis()
     ));
     // Allow a longer gap when three servers start at once, since all shards share the same cores.
-    let gap = if at_once > 1 { 2 * GAP } else { GAP };
+    let gap = if max_disrupted > 1 { 2 * GAP } else { GAP };
     ensure!(median < context.bound(gap), "the longest gap is {median:?} in the median");
     Ok(())
 }
 
 /// Takes a new cluster through `paths`, and returns the longest write gap.
-async fn upgrade(context: &TestContext, size: (u16, u16), at_once: u16, paths: &[Path]) -> Result<Duration> {
+async fn upgrade(
+    context: &TestContext,
+    size: (u16, u16),
+    max_disrupted: u16,
+    paths: &[UpgradePath],
+) -> Result<Duration> {
     let (shards, replicas) = (usize::from(size.0), usize::from(size.1));
     let first = paths.first().context("there is no path")?;
-    let cluster = context.cluster(spec(size, at_once, first.from)).await?;
+    let cluster = context.cluster(spec(size, max_disrupted, first.from)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     fill_one_shard(&cluster, 0).await?;
     let load = Load::start(context, &cluster).await?;
     for path in paths {
-        let what = format!("{shards}x{replicas} {} to {}, {at_once} at a time", path.from, path.to);
+        let what = format!("{shards}x{replicas} {} to {}, {max_disrupted} at a time", path.from, path.to);
         let failovers = Failovers::so_far(&cluster).await?;
         load.mark(&what);
         let began = Instant::now();
-        cluster.change(spec(size, at_once, path.to)).await?;
+        cluster.change(spec(size, max_disrupted, path.to)).await?;
         let took = cluster.ready(began, LIMIT).await?;
         cluster.whole(shards, replicas, LIMIT).await?;
         failovers.ensure_planned(context).await?;
-        one_at_a_time(context, &cluster, size).await?;
+        check_disruption_budgets(context, &cluster, size).await?;
         for (name, pod) in
             cluster.pods().await?.iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none())
         {
@@ -108,13 +121,13 @@ async fn upgrade(context: &TestContext, size: (u16, u16), at_once: u16, paths: &
         }
         context.say(format_args!("{what}: {:.1} s", took.as_secs_f64()));
     }
-    let what = format!("upgrade {shards}x{replicas}, {at_once} at a time");
+    let what = format!("upgrade {shards}x{replicas}, {max_disrupted} at a time");
     Ok(load.kept(context, &what, replicas + 1).await?.longest_gap())
 }
 
 /// Checks that after the upgrade, each shard's disruption budget allows one eviction, or none if it has
 /// no replicas.
-async fn one_at_a_time(
+async fn check_disruption_budgets(
     context: &TestContext,
     cluster: &Cluster,
     (shards, replicas): (u16, u16),
@@ -134,14 +147,14 @@ async fn one_at_a_time(
 /// Upgrades to a nonexistent image. The upgrade stalls at the first new Pod, the existing members keep
 /// running, and the status reports why.
 async fn bad_image(context: &TestContext) -> Result<()> {
-    let cluster = context.cluster(spec((3, 1), 1, SAME.from)).await?;
+    let cluster = context.cluster(spec((3, 1), 1, SAME_VERSION.from)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let load = Load::start(context, &cluster).await?;
     cluster.change(spec((3, 1), 1, "docker.io/valkey/valkey:none")).await?;
-    let named = |s: &valkey_cluster_operator::api::ValkeyCluster| {
+    let is_reported = |s: &valkey_cluster_operator::api::ValkeyCluster| {
         s.status.as_ref().is_some_and(|s| s.reason.contains("Image") && s.message.contains("cannot start"))
     };
-    let said = cluster.says("the image to be named", LIMIT, named).await?;
+    let reported_after = cluster.says("the image to be named", LIMIT, is_reported).await?;
     let pods = cluster.pods().await?.len();
     ensure!(pods == 7, "{pods} Pods: one successor may wait for its image, and all others stay");
     match context.sandbox("it needs an image without a shell") {
@@ -149,12 +162,12 @@ async fn bad_image(context: &TestContext) -> Result<()> {
         Err(why) => context.leave_out("an image whose containers cannot be started", &why),
     }
     let began = Instant::now();
-    cluster.change(spec((3, 1), 1, SAME.from)).await?;
+    cluster.change(spec((3, 1), 1, SAME_VERSION.from)).await?;
     cluster.ready(began, LIMIT).await?;
     cluster.whole(3, 1, LIMIT).await?;
     context.say(format_args!(
         "wrong image: named after {:.1} s, taken back in {:.1} s",
-        said.as_secs_f64(),
+        reported_after.as_secs_f64(),
         began.elapsed().as_secs_f64()
     ));
     load.judged(context, "wrong image", 2, GAP).await
@@ -166,13 +179,13 @@ async fn no_shell(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let (before, began) = (cluster.uids().await?, Instant::now());
     cluster.change(spec((3, 1), 1, images::OPERATOR)).await?;
     // The wording and quoting depend on the container runtime.
-    let names_shell = |text: &str| text.split(|c: char| !c.is_alphanumeric()).any(|word| word == "sh");
-    let named = |s: &valkey_cluster_operator::api::ValkeyCluster| {
-        s.status.as_ref().is_some_and(|s| s.reason == "CrashLoop" && names_shell(&s.message))
+    let mentions_shell = |text: &str| text.split(|c: char| !c.is_alphanumeric()).any(|word| word == "sh");
+    let is_reported = |s: &valkey_cluster_operator::api::ValkeyCluster| {
+        s.status.as_ref().is_some_and(|s| s.reason == "CrashLoop" && mentions_shell(&s.message))
     };
-    let said = cluster.says("that the container does not start", LIMIT, named).await?;
+    let reported_after = cluster.says("that the container does not start", LIMIT, is_reported).await?;
     let mut seen = cluster.uids().await?;
-    while began.elapsed() < WATCHED || seen.difference(&before).count() < 2 {
+    while began.elapsed() < WATCH_DURATION || seen.difference(&before).count() < 2 {
         ensure!(began.elapsed() < LIMIT, "the Pod that failed is not followed by another");
         tokio::time::sleep(TICK).await;
         let now = cluster.uids().await?;
@@ -185,7 +198,7 @@ async fn no_shell(context: &TestContext, cluster: &Cluster) -> Result<()> {
     ensure!(tried <= 4, "{tried} Pods in {watched:.0?}: at once, and then after 10 s");
     context.say(format_args!(
         "no shell: named after {:.1} s, {tried} Pods in {watched:.0?}",
-        said.as_secs_f64()
+        reported_after.as_secs_f64()
     ));
     Ok(())
 }
@@ -195,8 +208,8 @@ async fn no_shell(context: &TestContext, cluster: &Cluster) -> Result<()> {
 ///
 /// Once such data exists, the downgrade stops at the first replacement and reports why. Setting the
 /// newer image again recovers the cluster.
-async fn no_way_back(context: &TestContext) -> Result<()> {
-    let (size, Path { from: old, to: new }) = ((1, 1), SECOND);
+async fn check_downgrade(context: &TestContext) -> Result<()> {
+    let (size, UpgradePath { from: old, to: new }) = ((1, 1), TO_9_1);
     let cluster = context.cluster(spec(size, 1, old)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let load = Load::start(context, &cluster).await?;
@@ -217,17 +230,17 @@ async fn no_way_back(context: &TestContext) -> Result<()> {
     primary.call(&["HSET", "new", "field", "1"]).await?;
     primary.call(&["HEXPIRE", "new", "3600", "FIELDS", "1", "field"]).await?;
     cluster.change(spec(size, 1, old)).await?;
-    let named = |s: &valkey_cluster_operator::api::ValkeyCluster| {
+    let is_reported = |s: &valkey_cluster_operator::api::ValkeyCluster| {
         s.status.as_ref().is_some_and(|s| s.reason == "NoWayBack" && s.message.contains("HEXPIRE"))
     };
-    let said = cluster.says("that there is no way back", LIMIT, named).await?;
+    let reported_after = cluster.says("that there is no way back", LIMIT, is_reported).await?;
     let began = Instant::now();
     cluster.change(spec(size, 1, new)).await?;
     cluster.ready(began, LIMIT).await?;
     cluster.whole(1, 1, LIMIT).await?;
     context.say(format_args!(
         "no way back: said after {:.1} s, ahead again in {:.1} s",
-        said.as_secs_f64(),
+        reported_after.as_secs_f64(),
         began.elapsed().as_secs_f64()
     ));
     load.judged(context, "there and back", 2, GAP).await

@@ -32,7 +32,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let (old, new) = ((old.as_str(), machine(old)?), (new.as_str(), machine(new)?));
     let result = async {
         remove(context, sandbox, new).await.context("what is added later is not there yet")?;
-        upgraded(context, sandbox, old, new).await
+        replace_worker(context, sandbox, old, new).await
     };
     let result = result.await;
     // Restore and uncordon all workers for the next scenario, whatever the result.
@@ -52,7 +52,7 @@ async fn remove(context: &TestContext, sandbox: &Sandbox, (name, machine): (&str
     Ok(())
 }
 
-async fn upgraded(
+async fn replace_worker(
     context: &TestContext,
     sandbox: &Sandbox,
     old: (&str, Worker),

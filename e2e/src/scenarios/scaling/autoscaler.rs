@@ -13,7 +13,7 @@ use kube::Api;
 use kube::api::PostParams;
 use serde_json::{Value, json};
 
-use super::scale_shards::{LIMIT, check_even_slots, one_pod_a_shard};
+use super::scale_shards::{LIMIT, check_even_slots, check_scale_selector};
 use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
 use crate::harness::kubectl_watch::KubectlWatch;
@@ -30,10 +30,10 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The shard count before and after the load.
-const LEAST: u16 = 3;
+const MIN_SHARDS: u16 = 3;
 /// The shard count under load: three shards at 1.6 times their target, rounded up. If replicas were
 /// counted, the autoscaler would ask for ten.
-const LOADED: u16 = 5;
+const SHARDS_UNDER_LOAD: u16 = 5;
 /// The CPU request, in millicores.
 const REQUEST: u32 = 200;
 /// The target CPU utilisation, as a percentage of the request.
@@ -41,13 +41,13 @@ const TARGET: u32 = 60;
 /// The total load in millicores, including the servers' other work: 1.6 times the target. If the
 /// autoscaler first stops at four shards, they are still 20% over target, well beyond its 10%
 /// tolerance.
-const WORK: u32 = LEAST as u32 * REQUEST * TARGET * 160 / 10_000;
+const LOAD_MILLICORES: u32 = MIN_SHARDS as u32 * REQUEST * TARGET * 160 / 10_000;
 /// Timeout for the metrics server's first results, which take two kubelet scrapes.
-const FIGURES: Duration = Duration::from_mins(3);
+const METRICS_TIMEOUT: Duration = Duration::from_mins(3);
 /// Timeout for an autoscaler decision. In the sandbox, it runs every 5 s on the last 10 s of metrics.
-const DECIDES: Duration = Duration::from_mins(4);
+const DECISION_TIMEOUT: Duration = Duration::from_mins(4);
 /// How long the load continues after the scale-out: twelve autoscaler cycles.
-const STEADY: Duration = Duration::from_mins(1);
+const STEADY_PERIOD: Duration = Duration::from_mins(1);
 /// The longest time without an acknowledged write to a key.
 const GAP: Duration = Duration::from_millis(500);
 
@@ -57,18 +57,18 @@ async fn run(context: &TestContext) -> Result<()> {
     tokio::task::spawn_blocking(move || sandbox.install_metrics(&progress)).await??;
     let cluster = context.cluster(spec()).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    one_pod_a_shard(&cluster, LEAST).await?;
+    check_scale_selector(&cluster, MIN_SHARDS).await?;
     let watching = KubectlWatch::start(context, &cluster)?;
     let load = Load::light(context, &cluster).await?;
-    let idle = figures(context, &cluster).await?;
+    let idle = mean_primary_cpu(context, &cluster).await?;
     context.say(format_args!("{idle:.0} millicores for each primary before the load"));
     autoscale(context, &cluster).await?;
     let burn = CpuLoad::start(&cluster).await?;
     check_scale_out(context, &cluster, &load, &burn).await?;
     let began = Instant::now();
     burn.set(0);
-    wait_for_shards(&cluster, LEAST, DECIDES).await.context("after the load")?;
-    settled(context, &cluster, &load, LEAST, began).await?;
+    wait_for_shards(&cluster, MIN_SHARDS, DECISION_TIMEOUT).await.context("after the load")?;
+    settled(context, &cluster, &load, MIN_SHARDS, began).await?;
     let (report, _) = load.end(context, "scaled by an autoscaler").await?;
     for line in watching.end()? {
         context.say(line);
@@ -79,7 +79,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 fn spec() -> Value {
-    json!({ "replicas": 1, "shards": LEAST, "resources": { "requests": { "cpu": format!("{REQUEST}m") } } })
+    json!({ "replicas": 1, "shards": MIN_SHARDS, "resources": { "requests": { "cpu": format!("{REQUEST}m") } } })
 }
 
 /// Checks that the cluster grows under load, and keeps its size while the load lasts.
@@ -90,25 +90,27 @@ async fn check_scale_out(
     burn: &CpuLoad,
 ) -> Result<()> {
     let began = Instant::now();
-    burn.set(WORK);
+    burn.set(LOAD_MILLICORES);
     if context.suite == Suite::Ci {
         // On a busy machine the load gets less CPU than it asks for, so accept any scale-out.
         let more = async || {
             let shards = cluster.get().await?.spec.shards;
-            ensure!(shards > i32::from(LEAST), "it asks for {shards}");
+            ensure!(shards > i32::from(MIN_SHARDS), "it asks for {shards}");
             Ok(u16::try_from(shards)?)
         };
-        let asked = eventually("the autoscaler to ask for more shards", DECIDES, more).await?;
+        let asked = eventually("the autoscaler to ask for more shards", DECISION_TIMEOUT, more).await?;
         context.say(format_args!("{asked} shards asked for after {:.0} s", began.elapsed().as_secs_f64()));
         return Ok(());
     }
-    wait_for_shards(cluster, LOADED, DECIDES).await.context("under load")?;
-    settled(context, cluster, load, LOADED, began).await?;
+    wait_for_shards(cluster, SHARDS_UNDER_LOAD, DECISION_TIMEOUT).await.context("under load")?;
+    settled(context, cluster, load, SHARDS_UNDER_LOAD, began).await?;
     let generation = cluster.get().await?.metadata.generation;
-    tokio::time::sleep(STEADY).await;
+    tokio::time::sleep(STEADY_PERIOD).await;
     let after = cluster.get().await?;
-    context
-        .say(format_args!("{:.0} millicores for each primary under load", figures(context, cluster).await?));
+    context.say(format_args!(
+        "{:.0} millicores for each primary under load",
+        mean_primary_cpu(context, cluster).await?
+    ));
     ensure!(
         after.metadata.generation == generation,
         "the load stayed as it was, and the autoscaler has changed its mind: {} shards",
@@ -118,10 +120,10 @@ async fn check_scale_out(
 }
 
 /// Waits until the autoscaler has asked for this many shards.
-async fn wait_for_shards(cluster: &Cluster, wanted: u16, limit: Duration) -> Result<()> {
-    eventually(&format!("the autoscaler to ask for {wanted} shards"), limit, async || {
+async fn wait_for_shards(cluster: &Cluster, expected: u16, limit: Duration) -> Result<()> {
+    eventually(&format!("the autoscaler to ask for {expected} shards"), limit, async || {
         let shards = cluster.get().await?.spec.shards;
-        ensure!(shards == i32::from(wanted), "it asks for {shards}");
+        ensure!(shards == i32::from(expected), "it asks for {shards}");
         Ok(())
     })
     .await
@@ -139,7 +141,7 @@ async fn settled(
     load.flowing().await?;
     cluster.ready(began, LIMIT).await?;
     check_even_slots(cluster, shards).await?;
-    one_pod_a_shard(cluster, shards).await?;
+    check_scale_selector(cluster, shards).await?;
     context.say(format_args!(
         "{shards} shards, even and Ready, {:.0} s after the load changed",
         began.elapsed().as_secs_f64()
@@ -154,8 +156,8 @@ async fn autoscale(context: &TestContext, cluster: &Cluster) -> Result<()> {
         "metadata": { "name": cluster.name },
         "spec": {
             "scaleTargetRef": { "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster", "name": cluster.name },
-            "minReplicas": LEAST,
-            "maxReplicas": LOADED + 1,
+            "minReplicas": MIN_SHARDS,
+            "maxReplicas": SHARDS_UNDER_LOAD + 1,
             "metrics": [{ "type": "Resource", "resource": {
                 "name": "cpu", "target": { "type": "Utilization", "averageUtilization": TARGET } } }],
             "behavior": {
@@ -171,10 +173,10 @@ async fn autoscale(context: &TestContext, cluster: &Cluster) -> Result<()> {
 
 /// Returns the primaries' mean CPU usage in millicores, once the metrics server has data for all of
 /// them.
-async fn figures(context: &TestContext, cluster: &Cluster) -> Result<f64> {
+async fn mean_primary_cpu(context: &TestContext, cluster: &Cluster) -> Result<f64> {
     let path = format!("/apis/metrics.k8s.io/v1beta1/namespaces/{}/pods", cluster.namespace);
     let primaries = cluster.primaries().await?;
-    eventually("the metrics server to know every primary", FIGURES, async || {
+    eventually("the metrics server to know every primary", METRICS_TIMEOUT, async || {
         let text = context.kubectl(&["get", "--raw", &path]).await?;
         let list: Value = serde_json::from_str(&text)?;
         let mut sum = 0.0;

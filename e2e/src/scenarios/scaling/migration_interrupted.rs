@@ -19,9 +19,9 @@ use crate::harness::wait::eventually;
 /// Busy-loops for `ARGV[1]` seconds of CPU time.
 const SCRIPT: &str = "local t = os.clock() while os.clock() - t < tonumber(ARGV[1]) do end return 1";
 /// How long the target is blocked. This is below the node timeout, so it is not marked as failed.
-const HELD: Duration = Duration::from_secs(1);
+const BLOCK_DURATION: Duration = Duration::from_secs(1);
 /// Timeout for a reply, including the script's, on a busy machine.
-const ANSWER: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One side of a slot migration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +45,8 @@ pub(crate) async fn kill_during_migration(
     let sandbox = context.sandbox("kills processes on workers")?;
     let source = cluster.primary_of(from).await?;
     let target =
-        eventually("the new shard to have a server", LIMIT, async || first_of(cluster, to).await).await?;
+        eventually("the new shard to have a server", LIMIT, async || new_shard_primary(cluster, to).await)
+            .await?;
     let victim = if end == End::Source { &source } else { &target };
     let victim =
         eventually("its container", LIMIT, async || running_server(context, cluster, victim).await).await?;
@@ -55,30 +56,31 @@ pub(crate) async fn kill_during_migration(
     while !is_migrating(&mut on_source).await? {
         ensure!(Instant::now() < until, "no slot has left {source} within {} s", LIMIT.as_secs());
     }
-    let held = Instant::now();
-    let holds = tokio::spawn(async move {
-        let seconds = HELD.as_secs_f64().to_string();
+    let blocked_at = Instant::now();
+    let blocker = tokio::spawn(async move {
+        let seconds = BLOCK_DURATION.as_secs_f64().to_string();
         // Ignore the result, since the target may be killed during the call.
-        let _ = on_target.call(&["EVAL", SCRIPT, "0", &seconds], ANSWER).await;
+        let _ = on_target.call(&["EVAL", SCRIPT, "0", &seconds], REPLY_TIMEOUT).await;
     });
     sandbox.signal_running(&victim, nix::sys::signal::Signal::SIGKILL)?;
-    let took = held.elapsed();
-    holds.await?;
-    ensure!(took < HELD, "the kill arrived {took:?} after slots were seen on their way");
+    let took = blocked_at.elapsed();
+    blocker.await?;
+    ensure!(took < BLOCK_DURATION, "the kill arrived {took:?} after slots were seen on their way");
     context
         .say(format_args!("{end:?} killed {} ms after its slots were seen on their way", took.as_millis()));
     Ok(())
 }
 
 /// Returns a new shard's primary. Fails until the other member has become its replica.
-async fn first_of(cluster: &Cluster, shard: u16) -> Result<String> {
+async fn new_shard_primary(cluster: &Cluster, shard: u16) -> Result<String> {
     let check = cluster.check().await?;
-    let leads: Vec<SocketAddr> =
+    let primaries: Vec<SocketAddr> =
         check.answered().filter(|(_, _, me)| me.primary).map(|(at, ..)| at).collect();
     let (pods, all, shard) = (cluster.pods().await?, cluster.addresses().await?, shard.to_string());
-    let mine = |pod: &str| pods.get(pod).is_some_and(|p| p.labels().get(labels::SHARD_INDEX) == Some(&shard));
+    let is_in_shard =
+        |pod: &str| pods.get(pod).is_some_and(|p| p.labels().get(labels::SHARD_INDEX) == Some(&shard));
     let (first, others): (Vec<_>, Vec<_>) =
-        all.iter().filter(|(pod, _)| mine(pod)).partition(|(_, at)| leads.contains(at));
+        all.iter().filter(|(pod, _)| is_in_shard(pod)).partition(|(_, at)| primaries.contains(at));
     ensure!(
         first.len() == 1 && !others.is_empty(),
         "shard {shard} is led by {first:?}, and copied by {others:?}"
@@ -89,16 +91,19 @@ async fn first_of(cluster: &Cluster, shard: u16) -> Result<String> {
 
 async fn open(cluster: &Cluster, pod: &str) -> Result<Connection> {
     let addr = cluster.addresses().await?.get(pod).copied().with_context(|| format!("{pod} is gone"))?;
-    Connection::open(&application_access(cluster).await?, addr, ANSWER).await.map_err(anyhow::Error::msg)
+    Connection::open(&application_access(cluster).await?, addr, REPLY_TIMEOUT)
+        .await
+        .map_err(anyhow::Error::msg)
 }
 
 /// Whether the node has a slot migration in progress, either atomic or key by key.
 async fn is_migrating(node: &mut Connection) -> Result<bool> {
-    let nodes = node.call(&["CLUSTER", "NODES"], ANSWER).await.map_err(anyhow::Error::msg)?;
+    let nodes = node.call(&["CLUSTER", "NODES"], REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     if nodes.text().is_some_and(|text| text.contains("->-")) {
         return Ok(true);
     }
-    let jobs = node.call(&["CLUSTER", "GETSLOTMIGRATIONS"], ANSWER).await.map_err(anyhow::Error::msg)?;
+    let jobs =
+        node.call(&["CLUSTER", "GETSLOTMIGRATIONS"], REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     // Older servers do not know this command.
     Ok(jobs.items().unwrap_or_default().iter().any(is_running))
 }

@@ -10,7 +10,7 @@ use kube::Api;
 use kube::api::ListParams;
 use serde_json::{Value, json};
 
-use super::scale_shards::{LIMIT, check_even_slots, one_pod_a_shard};
+use super::scale_shards::{LIMIT, check_even_slots, check_scale_selector};
 use crate::harness::context::TestContext;
 use crate::harness::load::test_data::{count_keys, write_keys};
 use crate::harness::valkey_cluster::Cluster;
@@ -37,20 +37,22 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec(3, true, None)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     write_keys(context, &cluster, KEYS, SIZE).await?;
-    kept_by_accidents(context, &cluster).await?;
+    check_pod_loss_keeps_keys(context, &cluster).await?;
     for shards in [4, 3] {
         let began = Instant::now();
         kubectl_scale(context, &cluster, shards).await?;
-        changed(context, &cluster, shards, began).await.with_context(|| format!("to {shards} shards"))?;
+        ensure_purged(context, &cluster, shards, began)
+            .await
+            .with_context(|| format!("to {shards} shards"))?;
         write_keys(context, &cluster, KEYS, SIZE).await?;
     }
     let began = Instant::now();
     cluster.change(spec(3, true, Some(OTHER_IMAGE))).await?;
-    changed(context, &cluster, 3, began).await.context("another image")?;
+    ensure_purged(context, &cluster, 3, began).await.context("another image")?;
     write_keys(context, &cluster, KEYS, SIZE).await?;
     let reported = purge_events(context, &cluster).await?;
     ensure!(reported == CHANGES, "the keys were dropped for three changes, and {reported} were reported");
-    without_the_flag(context, &cluster).await
+    check_without_purge(context, &cluster).await
 }
 
 fn spec(shards: u16, purge: bool, image: Option<&str>) -> Value {
@@ -62,11 +64,11 @@ fn spec(shards: u16, purge: bool, image: Option<&str>) -> Value {
 }
 
 /// Checks that the keys are gone and the cluster has the desired size.
-async fn changed(context: &TestContext, cluster: &Cluster, shards: u16, began: Instant) -> Result<()> {
+async fn ensure_purged(context: &TestContext, cluster: &Cluster, shards: u16, began: Instant) -> Result<()> {
     let ready = cluster.ready(began, LIMIT).await?.as_secs_f64();
     cluster.whole(usize::from(shards), 1, LIMIT).await?;
     check_even_slots(cluster, shards).await?;
-    one_pod_a_shard(cluster, shards).await?;
+    check_scale_selector(cluster, shards).await?;
     let left = count_keys(cluster).await?;
     ensure!(left == 0, "{left} keys are left of those that were to be dropped");
     context.say(format_args!("{shards} shards: Ready after {ready:.1} s, no key is left"));
@@ -74,7 +76,7 @@ async fn changed(context: &TestContext, cluster: &Cluster, shards: u16, began: I
 }
 
 /// Checks that the loss of a primary drops no keys.
-async fn kept_by_accidents(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn check_pod_loss_keeps_keys(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = count_keys(cluster).await?;
     let primary = cluster.primary_of(1).await?;
     cluster.delete_pod(&primary).await?;
@@ -92,7 +94,7 @@ async fn kept_by_accidents(context: &TestContext, cluster: &Cluster) -> Result<(
 }
 
 /// Checks that scaling keeps the keys when the flag is off.
-async fn without_the_flag(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn check_without_purge(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = count_keys(cluster).await?;
     cluster.change(spec(2, false, Some(OTHER_IMAGE))).await?;
     cluster.whole(2, 1, LIMIT).await?;

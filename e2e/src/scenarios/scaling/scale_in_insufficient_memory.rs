@@ -28,20 +28,20 @@ const LARGE: &str = "128mb";
 /// The key count and the value size in bytes, for 20 MB in each of three shards.
 const KEYS: (usize, usize) = (3750, 16_000);
 /// How long to check that nothing changes after the rejection.
-const WATCHED: Duration = Duration::from_secs(5);
+const WATCH_DURATION: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec(3, SMALL)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     write_keys(context, &cluster, KEYS.0, KEYS.1).await?;
     let before = state(&cluster).await?;
-    below_the_data(&cluster).await?;
+    check_low_memory_limit(&cluster).await?;
     cluster.change(spec(2, SMALL)).await?;
     let generation = cluster.get().await?.metadata.generation;
-    cluster.says("the status to say that it would not fit", LIMIT, refused).await?;
-    tokio::time::sleep(WATCHED).await;
+    cluster.says("the status to say that it would not fit", LIMIT, is_rejected).await?;
+    tokio::time::sleep(WATCH_DURATION).await;
     let cr = cluster.get().await?;
-    ensure!(refused(&cr), "the refusal is taken back: {:?}", cr.status);
+    ensure!(is_rejected(&cr), "the refusal is taken back: {:?}", cr.status);
     ensure!(cr.metadata.generation == generation, "the operator has changed the spec: {:?}", cr.spec);
     let after = state(&cluster).await?;
     ensure!(after == before, "the cluster was touched: {before:?} became {after:?}");
@@ -62,17 +62,17 @@ async fn run(context: &TestContext) -> Result<()> {
 
 /// Sets a memory limit at which new members would be `OOMKilled` while syncing 20 MB. No Pod is
 /// created, and the status suggests a sufficient limit.
-async fn below_the_data(cluster: &Cluster) -> Result<()> {
+async fn check_low_memory_limit(cluster: &Cluster) -> Result<()> {
     let resources = json!({ "limits": { "memory": "32Mi" } });
     let low = json!({ "shards": 3, "replicas": 0, "config": { "maxmemory": SMALL }, "resources": resources });
     let before = cluster.uids().await?;
     cluster.change(low).await?;
-    let refused = |cr: &ValkeyCluster| {
+    let is_rejected = |cr: &ValkeyCluster| {
         cr.status
             .as_ref()
             .is_some_and(|s| s.reason == "WouldNotFit" && s.message.contains("limits.memory is 32 MiB"))
     };
-    cluster.says("the status to say that the data does not fit", LIMIT, refused).await?;
+    cluster.says("the status to say that the data does not fit", LIMIT, is_rejected).await?;
     ensure!(cluster.uids().await? == before, "Pods were made or replaced");
     Ok(())
 }
@@ -82,11 +82,11 @@ fn spec(shards: u16, memory: &str) -> Value {
 }
 
 /// Whether the status reports how many bytes a remaining shard needs and has available.
-fn refused(cr: &ValkeyCluster) -> bool {
-    let named = |message: &str| {
+fn is_rejected(cr: &ValkeyCluster) -> bool {
+    let reports_sizes = |message: &str| {
         ["shard 0 needs", "bytes of free memory", "bytes under maxmemory"].iter().all(|w| message.contains(w))
     };
-    cr.status.as_ref().is_some_and(|s| s.reason == "WouldNotFit" && named(&s.message))
+    cr.status.as_ref().is_some_and(|s| s.reason == "WouldNotFit" && reports_sizes(&s.message))
 }
 
 /// The state that must not change: the Pods, each server's slots, and the key count.

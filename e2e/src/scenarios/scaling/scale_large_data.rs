@@ -24,11 +24,11 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The maximum time that the operator may add to scaling an empty cluster.
-const OVERHEAD: Duration = Duration::from_secs(2);
+const MAX_OVERHEAD: Duration = Duration::from_secs(2);
 /// A new primary does not accept writes until 2 s after it starts.
-const WRITABLE: Duration = Duration::from_secs(2);
+const WRITABLE_DELAY: Duration = Duration::from_secs(2);
 /// Number of keys in the full suite.
-const FULL: usize = 125_000;
+const FULL_SUITE_KEYS: usize = 125_000;
 /// The size of each value, in bytes.
 const SIZE: usize = 4096;
 /// The longest time without an acknowledged write to a key.
@@ -41,9 +41,9 @@ async fn run(context: &TestContext) -> Result<()> {
         measure_overhead(context, &cluster, shards).await?;
     }
     // 120 MB, or 500 MB in the full suite.
-    write_keys(context, &cluster, context.times(30_000, FULL), SIZE).await?;
+    write_keys(context, &cluster, context.times(30_000, FULL_SUITE_KEYS), SIZE).await?;
     let watching = KubectlWatch::start(context, &cluster)?;
-    out_and_in(context, &cluster).await?;
+    scale_out_and_in(context, &cluster).await?;
     for line in watching.end()? {
         context.say(line);
     }
@@ -58,18 +58,18 @@ async fn key_by_key(context: &TestContext) -> Result<()> {
     context.clean().await?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1, "image": OLD_IMAGE })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    write_keys(context, &cluster, FULL, SIZE).await?;
-    out_and_in(context, &cluster).await
+    write_keys(context, &cluster, FULL_SUITE_KEYS, SIZE).await?;
+    scale_out_and_in(context, &cluster).await
 }
 
 /// Adds a shard and removes it again, and checks that the number of keys stays the same.
-async fn out_and_in(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    let there = count_keys(cluster).await?;
+async fn scale_out_and_in(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    let before = count_keys(cluster).await?;
     for shards in [4, 3] {
         scale_under_load(context, cluster, shards).await.with_context(|| format!("to {shards} shards"))?;
     }
     let after = count_keys(cluster).await?;
-    ensure!(after == there, "{there} keys became {after}");
+    ensure!(after == before, "{before} keys became {after}");
     Ok(())
 }
 
@@ -89,7 +89,7 @@ async fn measure_overhead(context: &TestContext, cluster: &Cluster, shards: u16)
                 cluster.addresses().await?.into_values().filter(|a| !known.contains(a)).collect();
             let answered = cluster.look(&new).await?.answered().count();
             ensure!(answered == 2, "{answered} answer");
-            Ok(Instant::now() + WRITABLE)
+            Ok(Instant::now() + WRITABLE_DELAY)
         })
         .await
     };
@@ -98,13 +98,13 @@ async fn measure_overhead(context: &TestContext, cluster: &Cluster, shards: u16)
         Ok::<_, anyhow::Error>(Instant::now())
     };
     let (started, whole) = tokio::try_join!(started, whole)?;
-    let own = whole.saturating_duration_since(started);
+    let overhead = whole.saturating_duration_since(started);
     let all = whole.saturating_duration_since(began).as_secs_f64();
     context.say(format_args!(
         "empty, to {shards} shards: {all:.2} s in all, {:.2} s of them the operator's own",
-        own.as_secs_f64()
+        overhead.as_secs_f64()
     ));
-    ensure!(own < context.bound(OVERHEAD), "the operator's own time is {own:?}");
+    ensure!(overhead < context.bound(MAX_OVERHEAD), "the operator's own time is {overhead:?}");
     cluster.ready(began, LIMIT).await?;
     Ok(())
 }

@@ -58,45 +58,45 @@ fn spec(shards: u16, more: &Value) -> Value {
 /// in which case the image changes too and slots move between two versions.
 async fn change_shards(
     context: &TestContext,
-    way: &str,
+    method: &str,
     more: Value,
     (first, next): (u16, &[u16]),
     new_image: Option<&str>,
 ) -> Result<()> {
     let cluster = context.cluster(spec(first, &more)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    one_pod_a_shard(&cluster, first).await?;
+    check_scale_selector(&cluster, first).await?;
     functions_and_databases::load_function(&cluster).await?;
-    let mut aside = 0;
+    let mut other_db_keys = 0;
     for shards in next.iter().copied() {
         // The scale-out uses atomic migration. Keys in a second database make the scale-in go key by
         // key.
         if new_image.is_none() && shards == 3 {
-            aside = functions_and_databases::write_aside(&cluster).await?;
-            ensure!(aside > 0, "no key is in another database");
+            other_db_keys = functions_and_databases::write_aside(&cluster).await?;
+            ensure!(other_db_keys > 0, "no key is in another database");
         }
         let load = Load::start(context, &cluster).await?;
         load.mark("scale");
         let began = Instant::now();
         let changed = async {
             match new_image {
-                Some(image) => upgraded(&cluster, shards, image).await?,
+                Some(image) => scale_and_upgrade(&cluster, shards, image).await?,
                 None => kubectl_scale(context, &cluster, shards).await?,
             }
             let whole = cluster.whole(usize::from(shards), 1, LIMIT).await;
-            whole.with_context(|| format!("{way}: to {shards} shards"))
+            whole.with_context(|| format!("{method}: to {shards} shards"))
         };
         tokio::select! {
             changed = changed => drop(changed?),
-            counted = count_on(&cluster) => counted?,
+            counted = increment_forever(&cluster) => counted?,
         }
         let whole = began.elapsed();
         load.follow(&cluster).await?;
         load.flowing().await?;
         let ready = cluster.ready(began, LIMIT).await?;
-        let (report, history) = load.end(context, &format!("{way}, to {shards} shards")).await?;
+        let (report, history) = load.end(context, &format!("{method}, to {shards} shards")).await?;
         context.say(format_args!(
-            "{way}, to {shards} shards: whole after {:.1} s, Ready after {:.1} s, longest gap {} ms",
+            "{method}, to {shards} shards: whole after {:.1} s, Ready after {:.1} s, longest gap {} ms",
             whole.as_secs_f64(),
             ready.as_secs_f64(),
             report.longest_gap().as_millis()
@@ -106,21 +106,21 @@ async fn change_shards(
         let gap = report.longest_gap();
         ensure!(gap < context.bound(GAP), "no write for {gap:?}: {}", report.summary());
         check_even_slots(&cluster, shards).await?;
-        one_pod_a_shard(&cluster, shards).await?;
+        check_scale_selector(&cluster, shards).await?;
         functions_and_databases::function_is_everywhere(&cluster).await?;
-        if aside > 0 {
+        if other_db_keys > 0 {
             let kept = functions_and_databases::keys_in_other_database(&cluster).await?;
-            ensure!(kept == aside, "{kept} of {aside} keys are in the other database");
+            ensure!(kept == other_db_keys, "{kept} of {other_db_keys} keys are in the other database");
         }
         if let Some(image) = new_image {
-            all_run(&cluster, image).await?;
+            ensure_image(&cluster, image).await?;
         }
     }
     Ok(())
 }
 
 /// Keeps clients incrementing counters until the future is dropped. They restart if a Pod disappears.
-async fn count_on(cluster: &Cluster) -> Result<()> {
+async fn increment_forever(cluster: &Cluster) -> Result<()> {
     loop {
         if functions_and_databases::keep_counting(cluster).await.is_err() {
             tokio::time::sleep(TICK).await;
@@ -129,7 +129,7 @@ async fn count_on(cluster: &Cluster) -> Result<()> {
 }
 
 /// Changes the shard count and the image in a single update.
-async fn upgraded(cluster: &Cluster, shards: u16, image: &str) -> Result<()> {
+async fn scale_and_upgrade(cluster: &Cluster, shards: u16, image: &str) -> Result<()> {
     let began = Instant::now();
     cluster.change(spec(shards, &json!({ "image": image, "maxDisruptedShards": 3 }))).await?;
     cluster.ready(began, LIMIT).await?;
@@ -137,7 +137,7 @@ async fn upgraded(cluster: &Cluster, shards: u16, image: &str) -> Result<()> {
 }
 
 /// Checks that every Pod that is not terminating runs `image`.
-async fn all_run(cluster: &Cluster, image: &str) -> Result<()> {
+async fn ensure_image(cluster: &Cluster, image: &str) -> Result<()> {
     for (name, pod) in cluster.pods().await?.iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none()) {
         let runs = pod.spec.as_ref().and_then(|s| s.containers.first()).and_then(|c| c.image.as_deref());
         ensure!(runs == Some(image), "{name} runs {runs:?}");
@@ -165,7 +165,7 @@ pub(crate) async fn check_even_slots(cluster: &Cluster, shards: u16) -> Result<(
 }
 
 /// Waits until the scale subresource's selector matches exactly one Pod per shard.
-pub(crate) async fn one_pod_a_shard(cluster: &Cluster, shards: u16) -> Result<()> {
+pub(crate) async fn check_scale_selector(cluster: &Cluster, shards: u16) -> Result<()> {
     eventually("the scale's selector to find one Pod a shard", LIMIT, async || {
         let scale = cluster.api().get_scale(&cluster.name).await?;
         let status = scale.status.unwrap_or_default();

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 use serde_json::{Value, json};
 
-use super::scale_shards::{LIMIT, check_even_slots, one_pod_a_shard};
+use super::scale_shards::{LIMIT, check_even_slots, check_scale_selector};
 use crate::harness::context::TestContext;
 use crate::harness::kubectl_watch::KubectlWatch;
 use crate::harness::load::write_load::Load;
@@ -31,14 +31,14 @@ async fn run(context: &TestContext) -> Result<()> {
     let watching = KubectlWatch::start(context, &cluster)?;
     let load = Load::start(context, &cluster).await?;
     for shards in [3, 1] {
-        by_kubectl(context, &cluster, &load, shards).await?;
+        scale_and_wait(context, &cluster, &load, shards).await?;
     }
     for (shards, replicas) in [(3, 2), (2, 0), (3, 1)] {
         let began = Instant::now();
         cluster.change(spec(shards, replicas)).await?;
         settled(context, &cluster, &load, (shards, replicas), began).await?;
     }
-    change_of_mind(context, &cluster, &load).await?;
+    retarget_during_migration(context, &cluster, &load).await?;
     while_cordoned(context, &cluster, &load).await?;
     let (report, _) = load.end(context, "changes of shape").await?;
     for line in watching.end()? {
@@ -54,7 +54,7 @@ fn spec(shards: u16, replicas: u16) -> Value {
 }
 
 /// Scales the cluster as a user does, and waits for the result.
-async fn by_kubectl(context: &TestContext, cluster: &Cluster, load: &Load, shards: u16) -> Result<()> {
+async fn scale_and_wait(context: &TestContext, cluster: &Cluster, load: &Load, shards: u16) -> Result<()> {
     let began = Instant::now();
     kubectl_scale(context, cluster, shards).await?;
     settled(context, cluster, load, (shards, 1), began).await
@@ -78,14 +78,14 @@ async fn settled(
     load.flowing().await?;
     let ready = cluster.ready(began, LIMIT).await?;
     check_even_slots(cluster, shards).await?;
-    one_pod_a_shard(cluster, shards).await?;
+    check_scale_selector(cluster, shards).await?;
     let (whole, ready) = (whole.as_secs_f64(), ready.as_secs_f64());
     context.say(format_args!("to {shards}x{replicas}: whole after {whole:.1} s, Ready after {ready:.1} s"));
     Ok(())
 }
 
 /// Scales from 3 to 6 shards, and to 4 as soon as slots move.
-async fn change_of_mind(context: &TestContext, cluster: &Cluster, load: &Load) -> Result<()> {
+async fn retarget_during_migration(context: &TestContext, cluster: &Cluster, load: &Load) -> Result<()> {
     kubectl_scale(context, cluster, 6).await?;
     cluster
         .says("slots to be on their way", LIMIT, |cr| {
@@ -102,16 +102,18 @@ async fn change_of_mind(context: &TestContext, cluster: &Cluster, load: &Load) -
 async fn while_cordoned(context: &TestContext, cluster: &Cluster, load: &Load) -> Result<()> {
     let worker = context.workers().await?.into_iter().next().context("there is no worker")?;
     context.kubectl(&["cordon", &worker]).await?;
-    let result = cordoned(context, cluster, load, &worker).await;
+    let result = scale_out_and_in(context, cluster, load, &worker).await;
     context.kubectl(&["uncordon", &worker]).await?;
     result?;
     cluster.ready(Instant::now(), LIMIT).await?;
     Ok(())
 }
 
-async fn cordoned(context: &TestContext, cluster: &Cluster, load: &Load, worker: &str) -> Result<()> {
+async fn scale_out_and_in(context: &TestContext, cluster: &Cluster, load: &Load, worker: &str) -> Result<()> {
     for shards in [5, 3] {
-        by_kubectl(context, cluster, load, shards).await.with_context(|| format!("{worker} is cordoned"))?;
+        scale_and_wait(context, cluster, load, shards)
+            .await
+            .with_context(|| format!("{worker} is cordoned"))?;
         // The cluster can be Ready before the last members have left, since they wait for their
         // replacements.
         eventually("everybody to leave the cordoned worker", LIMIT, async || {

@@ -29,16 +29,16 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const GAP: Duration = Duration::from_millis(500);
 /// The shard whose only server hangs. No other node can take over, and nothing proves that its data
 /// is gone.
-const HUNG: u16 = 1;
+const HUNG_SHARD: u16 = 1;
 /// The number of slots per shard with four shards.
-const SHARE: usize = 4096;
+const SLOTS_PER_SHARD: usize = 4096;
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("stops a server where it stands")?;
     let config = json!({ "cluster-node-timeout": "2000" });
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 0, "config": config })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let hung = cluster.primary_of(HUNG).await?;
+    let hung = cluster.primary_of(HUNG_SHARD).await?;
     let uid = uid(&cluster, &hung).await?;
     let load = Load::start(context, &cluster).await?;
     load.mark("a server hangs");
@@ -48,7 +48,7 @@ async fn run(context: &TestContext) -> Result<()> {
     load.mark("a shard more");
     let began = Instant::now();
     kubectl_scale(context, &cluster, 4).await?;
-    moved(&cluster).await?;
+    wait_for_partial_migration(&cluster).await?;
     let others = began.elapsed();
     load.mark("it goes on");
     let back = Instant::now();
@@ -66,7 +66,7 @@ async fn run(context: &TestContext) -> Result<()> {
     ));
     let (report, _) = load.end(context, "a shard more while another hangs").await?;
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
-    let gap = gap_outside(&report, &Slots::share(HUNG, 3));
+    let gap = gap_outside(&report, &Slots::share(HUNG_SHARD, 3));
     context.say(format_args!("longest gap of the other shards: {} ms", gap.as_millis()));
     ensure!(gap < context.bound(GAP), "no write for {gap:?} to a shard that serves: {}", report.summary());
     Ok(())
@@ -74,14 +74,14 @@ async fn run(context: &TestContext) -> Result<()> {
 
 /// Waits until the two healthy shards report that they have migrated their surplus slots to the new
 /// shard.
-async fn moved(cluster: &Cluster) -> Result<()> {
+async fn wait_for_partial_migration(cluster: &Cluster) -> Result<()> {
     eventually("the slots of the others to be where they belong", LIMIT, async || {
         let check = cluster.check().await?;
         let mut owned: Vec<usize> =
             check.shards().iter().filter(|s| s.primary_addr.is_some()).map(|s| s.slots).collect();
         owned.sort_unstable();
         ensure!(
-            matches!(owned[..], [new, SHARE, SHARE] if new > 0 && new < SHARE),
+            matches!(owned[..], [new, SLOTS_PER_SHARD, SLOTS_PER_SHARD] if new > 0 && new < SLOTS_PER_SHARD),
             "those that answer own {owned:?} slots"
         );
         Ok(())

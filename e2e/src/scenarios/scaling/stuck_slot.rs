@@ -45,7 +45,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let is_stuck =
         |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.reason == "SlotsStuck");
     cluster.says("the slot to be stuck", LIMIT, is_stuck).await?;
-    ensure_closed(&cluster).await?;
+    ensure_no_open_slots(&cluster).await?;
 
     open_with_keys_on_target(&cluster, &small, &heavy).await?;
     back_up(&cluster).await?;
@@ -56,7 +56,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let mut target = Server::primary(&cluster, 1).await?;
     target.call(&["ASKING"]).await?;
     target.call(&["DEL", &heavy]).await?;
-    eventually("the rollback", LIMIT, async || ensure_closed(&cluster).await).await?;
+    eventually("the rollback", LIMIT, async || ensure_no_open_slots(&cluster).await).await?;
     let value = Server::primary(&cluster, 0).await?.number(&["STRLEN", &small]).await?;
     ensure!(value == 4, "the key that had moved has {value} bytes");
     back_up(&cluster).await?;
@@ -88,7 +88,7 @@ async fn open_with_keys_on_target(cluster: &Cluster, small: &str, heavy: &str) -
     patch(cluster, json!({ "spec": { "paused": false } })).await
 }
 
-async fn ensure_closed(cluster: &Cluster) -> Result<()> {
+async fn ensure_no_open_slots(cluster: &Cluster) -> Result<()> {
     for pod in cluster.addresses().await?.keys() {
         let line = own_line(&mut Server::of_pod(cluster, pod).await?).await?;
         ensure!(!line.contains('['), "{pod} has an open slot: {line}");

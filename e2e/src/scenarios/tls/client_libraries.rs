@@ -25,7 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(4);
 /// Timeout for an application to resume writing after a change.
-const RECOVERY: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Enough writes to reach every shard, since the keys are spread evenly over the slots.
 const WRITES: u64 = 200;
 
@@ -42,7 +42,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
     cluster.pki = Some(Arc::clone(&pki));
     context.note(&cluster);
-    changed(&cluster, &pki, 3, "no").await?;
+    apply_and_wait(&cluster, &pki, 3, "no").await?;
 
     let host = format!("valkey-demo.{namespace}.svc.cluster.local");
     let mut applications = Vec::new();
@@ -53,15 +53,15 @@ async fn run(context: &TestContext) -> Result<()> {
     report.after("connection", &mut applications).await?;
     handed_over(context, &cluster).await?;
     report.after("hand-over", &mut applications).await?;
-    changed(&cluster, &pki, 4, "no").await?;
+    apply_and_wait(&cluster, &pki, 4, "no").await?;
     report.after("scale-out", &mut applications).await?;
-    changed(&cluster, &pki, 4, "yes").await?;
+    apply_and_wait(&cluster, &pki, 4, "yes").await?;
     report.after("rolling upgrade", &mut applications).await?;
-    report.judge(applications).await
+    report.verify(applications).await
 }
 
 /// Applies this number of shards, and replaces all Pods if `restarted` has changed.
-async fn changed(cluster: &Cluster, pki: &Pki, shards: usize, restarted: &str) -> Result<()> {
+async fn apply_and_wait(cluster: &Cluster, pki: &Pki, shards: usize, restarted: &str) -> Result<()> {
     let began = Instant::now();
     let networking = networking_spec(pki, "Hostname");
     let spec = json!({ "shards": shards, "replicas": 1, "restartedAt": restarted, "networking": networking });
@@ -83,7 +83,7 @@ impl<'s> Report<'s> {
     }
 
     /// Stops the applications, and checks that none saw an error or lost a write.
-    pub(crate) async fn judge(mut self, applications: Vec<Application>) -> Result<()> {
+    pub(crate) async fn verify(mut self, applications: Vec<Application>) -> Result<()> {
         for application in applications {
             let name = application.name;
             self.add("last read", name, application.end().await?);
@@ -95,7 +95,7 @@ impl<'s> Report<'s> {
     /// Waits until all applications resume writing after a change, and records their statistics.
     pub(crate) async fn after(&mut self, what: &str, applications: &mut [Application]) -> Result<()> {
         for application in applications {
-            let noticed = application.noticed(WRITES, RECOVERY).await?;
+            let noticed = application.noticed(WRITES, RECOVERY_TIMEOUT).await?;
             self.add(what, application.name, noticed);
         }
         Ok(())

@@ -29,10 +29,10 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Timeout for the rotation to start after the Secret changes.
-const NOTICED: Duration = Duration::from_secs(2);
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(2);
 const LIMIT: Duration = Duration::from_mins(5);
 const IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
-const OTHER: &str = "docker.io/valkey/valkey:9.1";
+const IMAGE_ALIAS: &str = "docker.io/valkey/valkey:9.1";
 
 fn spec(shards: u16, image: &str, pki: &Pki) -> Value {
     json!({ "shards": shards, "replicas": 1, "image": image, "networking": pki.networking() })
@@ -45,16 +45,16 @@ async fn run(context: &TestContext) -> Result<()> {
     let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
     cluster.pki = Some(Arc::clone(&pki));
     check_wrong_secret(context, &cluster, &pki).await?;
-    nothing_in_plain_text(context, &cluster).await?;
+    ensure_no_plaintext(context, &cluster).await?;
     rotation(context, &cluster, &pki).await?;
     let load = Load::start(context, &cluster).await?;
     check_unusable_certificate(context, &cluster, &pki).await?;
     load.mark("mutual TLS");
-    clients_need_a_certificate(context, &cluster, &pki, &load).await?;
+    check_mutual_tls(context, &cluster, &pki, &load).await?;
     // In CI, `external_gateway` covers upgrades with TLS.
     let changes: &[(&str, u16, &str)] = match context.suite {
         Suite::Ci => &[("scale out", 4, IMAGE), ("scale in", 3, IMAGE)],
-        Suite::Full => &[("scale out", 4, IMAGE), ("upgrade", 4, OTHER), ("scale in", 3, OTHER)],
+        Suite::Full => &[("scale out", 4, IMAGE), ("upgrade", 4, IMAGE_ALIAS), ("scale in", 3, IMAGE_ALIAS)],
     };
     for &(what, shards, image) in changes {
         load.mark(what);
@@ -66,16 +66,16 @@ async fn run(context: &TestContext) -> Result<()> {
         context.say(format_args!("{what}: {:.1} s", began.elapsed().as_secs_f64()));
     }
     load.judged(context, "changes by TLS", 2, GAP).await?;
-    crashed(context, &cluster).await?;
+    check_primary_crash(context, &cluster).await?;
     secrets::check_no_secret_leaks(context, &cluster, &pki.keys()?).await
 }
 
 /// Checks that a missing or invalid Secret is reported and blocks Pod creation until it is fixed.
 async fn check_wrong_secret(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result<()> {
     cluster.change(spec(3, IMAGE, pki)).await?;
-    said(cluster, "there is no Secret demo-tls").await?;
+    wait_for_certificate_error(cluster, "there is no Secret demo-tls").await?;
     pki.write(&context.client, json!({ "tls.crt": "x", "tls.key": "x" })).await?;
-    said(cluster, "it has no ca.crt").await?;
+    wait_for_certificate_error(cluster, "it has no ca.crt").await?;
     ensure!(cluster.pods().await?.is_empty(), "no Pod is made before there is a certificate for it");
     let began = Instant::now();
     pki.issue(&context.client, pki.first()).await?;
@@ -85,16 +85,16 @@ async fn check_wrong_secret(context: &TestContext, cluster: &Cluster, pki: &Pki)
     Ok(())
 }
 
-async fn said(cluster: &Cluster, words: &str) -> Result<()> {
-    let named = |cr: &ValkeyCluster| {
+async fn wait_for_certificate_error(cluster: &Cluster, words: &str) -> Result<()> {
+    let is_reported = |cr: &ValkeyCluster| {
         let degraded = cr.status.iter().flat_map(|s| &s.conditions).find(|c| c.type_ == "Degraded");
         degraded.is_some_and(|c| c.reason == "CertificateRefused" && c.message.contains(words))
     };
-    cluster.says(&format!("the status to say {words:?}"), LIMIT, named).await.map(drop)
+    cluster.says(&format!("the status to say {words:?}"), LIMIT, is_reported).await.map(drop)
 }
 
 /// Checks that no node replies in plain text, on either port.
-pub(crate) async fn nothing_in_plain_text(context: &TestContext, cluster: &Cluster) -> Result<()> {
+pub(crate) async fn ensure_no_plaintext(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let plain = context.kubernetes().access(&cluster.namespace);
     for (name, addr) in cluster.addresses().await? {
         for port in [6379, 16379] {
@@ -117,9 +117,9 @@ async fn rotation(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result
     let failures = Failures::so_far(context).await?;
     for (what, ca) in [("another certificate", pki.first()), ("another CA", pki.second())] {
         load.mark(what);
-        let before = secret_of_nodes(context, cluster).await?.resource_version();
+        let before = node_secret(context, cluster).await?.resource_version();
         pki.issue(&context.client, ca).await?;
-        check_secret_is_followed(context, cluster, what, before).await?;
+        check_secret_propagates(context, cluster, what, before).await?;
         check_new_certificate(context, cluster, pki, what).await?;
     }
     let what = "another certificate and another CA";
@@ -130,27 +130,31 @@ async fn rotation(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result
 }
 
 /// Returns the Secret that the operator gives to the nodes.
-async fn secret_of_nodes(context: &TestContext, cluster: &Cluster) -> Result<Secret> {
+async fn node_secret(context: &TestContext, cluster: &Cluster) -> Result<Secret> {
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
     Ok(secrets.get(&labels::certificates_name(&cluster.name)).await?)
 }
 
 /// Checks that the operator updates the nodes' Secret as soon as the user's Secret changes. Delivery to
 /// the Pods is up to the kubelet.
-async fn check_secret_is_followed(
+async fn check_secret_propagates(
     context: &TestContext,
     cluster: &Cluster,
     what: &str,
     before: Option<String>,
 ) -> Result<()> {
     let began = Instant::now();
-    eventually("the operator to give the nodes the new certificate", context.bound(NOTICED), async || {
-        ensure!(
-            secret_of_nodes(context, cluster).await?.resource_version() != before,
-            "the nodes' Secret is the same"
-        );
-        Ok(())
-    })
+    eventually(
+        "the operator to give the nodes the new certificate",
+        context.bound(DETECTION_TIMEOUT),
+        async || {
+            ensure!(
+                node_secret(context, cluster).await?.resource_version() != before,
+                "the nodes' Secret is the same"
+            );
+            Ok(())
+        },
+    )
     .await?;
     context.say(format_args!("{what}: on its way to the nodes after {:.2} s", began.elapsed().as_secs_f64()));
     Ok(())
@@ -164,10 +168,10 @@ async fn check_new_certificate(
     what: &str,
 ) -> Result<()> {
     let (before, began) = (cluster.uids().await?, Instant::now());
-    let way = context.kubernetes().access(&cluster.namespace).connector;
+    let connector = context.kubernetes().access(&cluster.namespace).connector;
     eventually("every node to show the new certificate", LIMIT, async || {
         for addr in cluster.addresses().await?.into_values() {
-            pki.is_shown(&way, addr).await?;
+            pki.is_shown(&connector, addr).await?;
         }
         Ok(())
     })
@@ -175,7 +179,7 @@ async fn check_new_certificate(
     let shown = began.elapsed();
     eventually("the former certificates to be gone", LIMIT, async || {
         let files: Vec<String> =
-            secret_of_nodes(context, cluster).await?.data.unwrap_or_default().into_keys().collect();
+            node_secret(context, cluster).await?.data.unwrap_or_default().into_keys().collect();
         // The four files are the settings, the CA, the certificate and its key.
         ensure!(files.len() == 4, "the nodes still have {}", files.join(" "));
         Ok(())
@@ -196,12 +200,12 @@ async fn check_new_certificate(
 async fn check_unusable_certificate(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result<()> {
     let before = cluster.uids().await?;
     pki.write(&context.client, json!({ "tls.key": "-----BEGIN PRIVATE KEY-----\n" })).await?;
-    said(cluster, "the nodes keep their current certificate").await?;
+    wait_for_certificate_error(cluster, "the nodes keep their current certificate").await?;
     pki.delete(&context.client).await?;
-    said(cluster, "there is no Secret demo-tls").await?;
-    let way = context.kubernetes().access(&cluster.namespace).connector;
+    wait_for_certificate_error(cluster, "there is no Secret demo-tls").await?;
+    let connector = context.kubernetes().access(&cluster.namespace).connector;
     for addr in cluster.addresses().await?.into_values() {
-        pki.is_shown(&way, addr).await?;
+        pki.is_shown(&connector, addr).await?;
     }
     let began = Instant::now();
     pki.issue(&context.client, pki.second()).await?;
@@ -213,18 +217,13 @@ async fn check_unusable_certificate(context: &TestContext, cluster: &Cluster, pk
 
 /// Turns mutual TLS on and off on running nodes. Existing connections stay open. While it is on, new
 /// connections succeed only with a client certificate.
-async fn clients_need_a_certificate(
-    context: &TestContext,
-    cluster: &Cluster,
-    pki: &Pki,
-    load: &Load,
-) -> Result<()> {
+async fn check_mutual_tls(context: &TestContext, cluster: &Cluster, pki: &Pki, load: &Load) -> Result<()> {
     let access = cluster.access().await?;
     // Use the last Pod: the primary of the first shard is replaced below.
     let last = *cluster.addresses().await?.values().last().context("there is no Pod")?;
-    let served = async |wanted: bool| {
-        eventually(&format!("such clients to be served: {wanted}"), LIMIT, async || {
-            ensure!(answers(&access, last).await == wanted, "a client is served: {}", !wanted);
+    let served = async |expected: bool| {
+        eventually(&format!("such clients to be served: {expected}"), LIMIT, async || {
+            ensure!(answers(&access, last).await == expected, "a client is served: {}", !expected);
             Ok(())
         })
         .await
@@ -267,7 +266,7 @@ pub(super) async fn replace_primary(context: &TestContext, cluster: &Cluster, lo
     Ok(())
 }
 
-async fn crashed(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn check_primary_crash(context: &TestContext, cluster: &Cluster) -> Result<()> {
     // Replication is asynchronous, so a kill can lose an acknowledged write. Count only the writes that
     // a replica has confirmed.
     let load = Load::confirmed(context, cluster).await?;

@@ -38,7 +38,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for connecting and for each reply.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between the client's writes.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -51,11 +51,15 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.pki = Some(Arc::clone(&pki));
     let routes = cluster.routes().await?;
     cluster.address_map =
-        Some(Arc::new(move |place| Some(SocketAddr::new(routes.resolve(&place.host)?, place.port))));
-    there_and_back(context, &cluster, &pki).await
+        Some(Arc::new(move |endpoint| Some(SocketAddr::new(routes.resolve(&endpoint.host)?, endpoint.port))));
+    switch_to_hostnames_and_back(context, &cluster, &pki).await
 }
 
-async fn there_and_back(context: &TestContext, cluster: &Cluster, pki: &Arc<Pki>) -> Result<()> {
+async fn switch_to_hostnames_and_back(
+    context: &TestContext,
+    cluster: &Cluster,
+    pki: &Arc<Pki>,
+) -> Result<()> {
     cluster.change(spec(pki, "IP")).await?;
     let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &cluster.namespace).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
@@ -66,7 +70,7 @@ async fn there_and_back(context: &TestContext, cluster: &Cluster, pki: &Arc<Pki>
     switch_endpoint_type(context, cluster, pki, "Hostname").await?;
     let dns = Dns::new(&context.client, cluster.plain_access().connector).await?;
     let (stop, stopped) = watch::channel(());
-    let client = NameClient::new(dns, Arc::clone(pki), cluster, stopped);
+    let client = HostnameClient::new(dns, Arc::clone(pki), cluster, stopped);
     let client = tokio::spawn(client.run());
     load.mark("hand-over");
     handed_over(context, cluster).await?;
@@ -75,15 +79,15 @@ async fn there_and_back(context: &TestContext, cluster: &Cluster, pki: &Arc<Pki>
     drop(stop);
     let mut client = client.await?;
     eventually("the client to reach every node by the name that it had before", LIMIT, async || {
-        let found = client.visit().await?;
+        let found = client.ping_all_nodes().await?;
         ensure!(found == names, "it was referred to {found:?} instead of {names:?}");
         Ok(())
     })
     .await?;
-    let NameClient { written, refused, others, .. } = client;
+    let HostnameClient { written, refused, non_hostnames, .. } = client;
     context.say(format_args!("{written} writes by host names, {} failed verifications", refused.len()));
     ensure!(refused.is_empty(), "certificates did not match: {refused:?}");
-    ensure!(others.is_empty(), "nodes referred a client to {others:?}");
+    ensure!(non_hostnames.is_empty(), "nodes referred a client to {non_hostnames:?}");
     load.mark("probe");
     // The plugin runs outside the cluster, where no DNS server knows the names.
     let probed = plugin.run(&["probe", &cluster.name, "--for", "1s"])?;
@@ -120,11 +124,14 @@ async fn switch_endpoint_type(
     eventually("all nodes to refer clients as the spec says", LIMIT, async || {
         let access = cluster.open_access();
         for (name, at) in cluster.addresses().await? {
-            let mut node = Connection::open(&access, at, PATIENCE).await?;
-            let hosts = hosts(&node.call(&["CLUSTER", "SLOTS"], PATIENCE).await?);
+            let mut node = Connection::open(&access, at, TIMEOUT).await?;
+            let hosts = hosts(&node.call(&["CLUSTER", "SLOTS"], TIMEOUT).await?);
             unknown += hosts.iter().filter(|host| *host == "?").count();
-            let as_wanted = |host: &String| host.parse::<IpAddr>().is_err() == by_name;
-            ensure!(!hosts.is_empty() && hosts.iter().all(as_wanted), "{name} refers clients to {hosts:?}");
+            let has_expected_type = |host: &String| host.parse::<IpAddr>().is_err() == by_name;
+            ensure!(
+                !hosts.is_empty() && hosts.iter().all(has_expected_type),
+                "{name} refers clients to {hosts:?}"
+            );
         }
         Ok(())
     })
@@ -148,17 +155,17 @@ fn hosts(reply: &Reply) -> Vec<String> {
 
 /// A minimal client for the sandbox's DNS server.
 struct Dns {
-    over: Connector,
+    transport: Connector,
     server: SocketAddr,
 }
 
 impl Dns {
-    async fn new(client: &Client, over: Connector) -> Result<Self> {
+    async fn new(client: &Client, transport: Connector) -> Result<Self> {
         let pods: Api<Pod> = Api::namespaced(client.clone(), "kube-system");
         let servers = pods.list(&ListParams::default().labels("k8s-app=kube-dns")).await?;
         let address = servers.items.iter().find_map(|pod| pod.status.as_ref()?.pod_ip.clone());
         let ip: IpAddr = address.context("no DNS server has an address")?.parse()?;
-        Ok(Self { over, server: SocketAddr::new(ip, 53) })
+        Ok(Self { transport, server: SocketAddr::new(ip, 53) })
     }
 
     /// Resolves `name` over TCP to an address in the DNS server's IP family (RFC 1035, RFC 3596).
@@ -173,7 +180,7 @@ impl Dns {
         let (kind, length) = if self.server.is_ipv6() { (28, 16) } else { (1, 4) };
         // The end of the name, the type, class IN.
         query.extend([0, 0, kind, 0, 1]);
-        let mut socket = (self.over)(self.server).await?;
+        let mut socket = (self.transport)(self.server).await?;
         socket.write_all(&u16::try_from(query.len())?.to_be_bytes()).await?;
         socket.write_all(&query).await?;
         let mut answer = vec![0; usize::from(socket.read_u16().await?)];
@@ -192,7 +199,7 @@ impl Dns {
 }
 
 /// A client that verifies the host name of every node that it connects to.
-struct NameClient {
+struct HostnameClient {
     dns: Dns,
     pki: Arc<Pki>,
     access: Access,
@@ -207,10 +214,10 @@ struct NameClient {
     /// Certificate verification errors.
     refused: Vec<String>,
     /// Announced endpoints that were not hostnames, such as IP addresses and `?`.
-    others: BTreeSet<String>,
+    non_hostnames: BTreeSet<String>,
 }
 
-impl NameClient {
+impl HostnameClient {
     fn new(dns: Dns, pki: Arc<Pki>, cluster: &Cluster, stopped: watch::Receiver<()>) -> Self {
         Self {
             dns,
@@ -222,7 +229,7 @@ impl NameClient {
             stopped,
             written: 0,
             refused: Vec::new(),
-            others: BTreeSet::new(),
+            non_hostnames: BTreeSet::new(),
         }
     }
 
@@ -253,22 +260,22 @@ impl NameClient {
         let host = self.owners.get(&slot).unwrap_or(&self.service).clone();
         let reply = self.call(&host, &["SET", key, value]).await?;
         let Some(error) = reply.error() else { return Ok(true) };
-        let Some(Redirect::Moved(place)) = Redirect::read(error, "") else { bail!("{host}: {error}") };
-        self.owners.insert(slot, place.host);
+        let Some(Redirect::Moved(endpoint)) = Redirect::read(error, "") else { bail!("{host}: {error}") };
+        self.owners.insert(slot, endpoint.host);
         // Refresh the topology, as client libraries do after a redirect. Ignore errors, since a node
         // may have just left.
-        drop(self.visit().await);
+        drop(self.ping_all_nodes().await);
         Ok(false)
     }
 
     /// Connects to every listed node, like a client that reads from replicas. Returns the first DNS
     /// label of each hostname.
-    async fn visit(&mut self) -> Result<BTreeSet<String>> {
+    async fn ping_all_nodes(&mut self) -> Result<BTreeSet<String>> {
         let service = self.service.clone();
         let listed = hosts(&self.call(&service, &["CLUSTER", "SLOTS"]).await?);
-        let (names, others): (Vec<_>, Vec<_>) =
+        let (names, non_hostnames): (Vec<_>, Vec<_>) =
             listed.into_iter().partition(|host| host.contains('.') && host.parse::<IpAddr>().is_err());
-        self.others.extend(others);
+        self.non_hostnames.extend(non_hostnames);
         for name in &names {
             self.call(name, &["PING"]).await?;
         }
@@ -280,7 +287,7 @@ impl NameClient {
             Some(node) => node,
             None => self.connect(host).await?,
         };
-        let reply = node.call(command, PATIENCE).await?;
+        let reply = node.call(command, TIMEOUT).await?;
         self.open.insert(host.to_owned(), node);
         Ok(reply)
     }
@@ -289,7 +296,7 @@ impl NameClient {
         let at = SocketAddr::new(self.dns.address(host).await?, CLIENT_PORT);
         let connector = self.pki.connector_to(self.access.connector.clone(), host)?;
         let access = Access { connector, ..self.access.clone() };
-        let node = Connection::open(&access, at, PATIENCE).await;
+        let node = Connection::open(&access, at, TIMEOUT).await;
         if let Err(why) = &node
             && why.to_string().contains("certificate")
         {

@@ -19,7 +19,7 @@ use serde_json::json;
 use tokio::sync::watch;
 use valkey_cluster_operator::resources::pod::CERTIFICATES;
 
-use super::encryption::nothing_in_plain_text;
+use super::encryption::ensure_no_plaintext;
 use crate::harness::certificates::Pki;
 use crate::harness::context::TestContext;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
@@ -36,15 +36,15 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(5);
 /// The maximum write gap at the switch, for a client that immediately tries the other transport. Nodes
 /// learn each other's new ports within about 1.5 s.
-const SWITCH: Duration = Duration::from_secs(3);
+const MAX_SWITCH_GAP: Duration = Duration::from_secs(3);
 /// The maximum time that a replica may be out of sync while it reconnects at the switch. It keeps its
 /// data and needs only a partial sync.
-const RELINK: Duration = Duration::from_millis(1500);
+const MAX_RECONNECT_TIME: Duration = Duration::from_millis(1500);
 const SHARDS: u16 = 3;
 /// The number of counter keys, which are spread over the slots.
 const KEYS: u16 = 60;
 /// Timeout for the handshake and for each reply.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 async fn run(context: &TestContext) -> Result<()> {
     context.sandbox("speaks TLS to nodes from outside of their Kubernetes")?;
@@ -61,7 +61,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let sampler = sampler(&plain, &secured).await?;
     let (stop, stopped) = watch::channel(seeds);
     let writer = Writer::new([plain.open_access(), secured.open_access()], stopped);
-    let written_by = writer.written_by.subscribe();
+    let last_transport = writer.last_transport.subscribe();
     let client = tokio::spawn(writer.run());
 
     secured.change(spec()).await?;
@@ -78,27 +78,31 @@ async fn run(context: &TestContext) -> Result<()> {
         context.say(format_args!("TLS {what}: {:.1} s", began.elapsed().as_secs_f64()));
         // Otherwise TLS could be disabled again while the client is still waiting on a handshake.
         eventually("the client to write over the new transport", LIMIT, async || {
-            ensure!(*written_by.borrow() == usize::from(tls), "its last write used the other one");
+            ensure!(*last_transport.borrow() == usize::from(tls), "its last write used the other one");
             Ok(())
         })
         .await?;
         if tls {
-            nothing_in_plain_text(context, cluster).await?;
+            ensure_no_plaintext(context, cluster).await?;
         }
     }
     drop(stop);
-    let (done, history) = (client.await??, sampler.stop().await?);
+    let (stats, history) = (client.await??, sampler.stop().await?);
     context.say(format_args!(
         "{} writes acknowledged, {} lost; at the two switches the client waited {:?}, otherwise {:?} at most",
-        done.acked, done.lost, done.switches, done.longest
+        stats.acked, stats.lost, stats.switches, stats.longest
     ));
-    ensure!(done.lost == 0, "{} acknowledged writes are lost", done.lost);
-    ensure!(done.switches.len() == 2, "the client changed its way {} times", done.switches.len());
-    let longest = done.switches.iter().max().copied().unwrap_or_default();
-    ensure!(longest < context.bound(SWITCH), "a client had to wait for {longest:?}");
-    let short = history.longest_below(2).into_values().max().unwrap_or_default();
-    context.say(format_args!("a shard had fewer than 2 copies in sync for {} ms at most", short.as_millis()));
-    ensure!(short < context.bound(RELINK), "a shard had fewer than 2 copies in sync for {short:?}");
+    ensure!(stats.lost == 0, "{} acknowledged writes are lost", stats.lost);
+    ensure!(stats.switches.len() == 2, "the client changed its way {} times", stats.switches.len());
+    let longest = stats.switches.iter().max().copied().unwrap_or_default();
+    ensure!(longest < context.bound(MAX_SWITCH_GAP), "a client had to wait for {longest:?}");
+    let degraded = history.longest_below(2).into_values().max().unwrap_or_default();
+    context
+        .say(format_args!("a shard had fewer than 2 copies in sync for {} ms at most", degraded.as_millis()));
+    ensure!(
+        degraded < context.bound(MAX_RECONNECT_TIME),
+        "a shard had fewer than 2 copies in sync for {degraded:?}"
+    );
     secrets::check_no_secret_leaks(context, &plain, &pki.keys()?).await
 }
 
@@ -110,19 +114,19 @@ async fn sampler(plain: &Cluster, secured: &Cluster) -> Result<SamplerHandle> {
     let routes = plain.routes().await?;
     // Ignore the announced port, which briefly belongs to the other transport.
     let follow: AddressMap =
-        Arc::new(move |place| Some(SocketAddr::new(routes.pod_behind(&place.host)?, CLIENT_PORT)));
+        Arc::new(move |endpoint| Some(SocketAddr::new(routes.pod_behind(&endpoint.host)?, CLIENT_PORT)));
     Ok(Sampler::start(Access { connector, ..access }, nodes, Some(follow), Sampler::INTERVAL))
 }
 
 /// Checks that a missing certificate leaves the cluster as it is, and that the status asks for it.
 async fn check_missing_certificate(cluster: &Cluster) -> Result<()> {
-    let named = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
+    let is_reported = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         let conditions = cr.status.iter().flat_map(|s| &s.conditions);
         conditions.into_iter().any(|c| {
             c.reason == "CertificateRefused" && c.message.contains("the cluster keeps running without TLS")
         })
     };
-    cluster.says("the status to ask for the certificate", LIMIT, named).await.map(drop)
+    cluster.says("the status to ask for the certificate", LIMIT, is_reported).await.map(drop)
 }
 
 /// Returns the number of Pods with certificates.
@@ -163,7 +167,7 @@ async fn wait_for_transport(
 }
 
 /// The writer's statistics.
-struct Done {
+struct WriteStats {
     acked: u64,
     lost: u64,
     /// The write gap at each transport switch.
@@ -175,27 +179,36 @@ struct Done {
 /// A client that writes counters one after another, and tries the other transport when the current
 /// one is refused.
 struct Writer {
-    ways: [Access; 2],
-    way: usize,
-    /// The index in `ways` that the last acknowledged write used.
-    written_by: watch::Sender<usize>,
+    transports: [Access; 2],
+    transport: usize,
+    /// The index in `transports` that the last acknowledged write used.
+    last_transport: watch::Sender<usize>,
     seeds: watch::Receiver<Vec<IpAddr>>,
     map: Option<SlotMap>,
     open: BTreeMap<SocketAddr, Connection>,
     acked: BTreeMap<String, u64>,
-    done: Done,
+    stats: WriteStats,
 }
 
 impl Writer {
-    fn new(ways: [Access; 2], seeds: watch::Receiver<Vec<IpAddr>>) -> Self {
-        let done = Done { acked: 0, lost: 0, switches: Vec::new(), longest: Duration::ZERO };
+    fn new(transports: [Access; 2], seeds: watch::Receiver<Vec<IpAddr>>) -> Self {
+        let stats = WriteStats { acked: 0, lost: 0, switches: Vec::new(), longest: Duration::ZERO };
         let keys = (0..KEYS).map(|i| (format!("counter:{i}"), 0)).collect();
-        let written_by = watch::Sender::new(0);
-        Self { ways, way: 0, written_by, seeds, map: None, open: BTreeMap::new(), acked: keys, done }
+        let last_transport = watch::Sender::new(0);
+        Self {
+            transports,
+            transport: 0,
+            last_transport,
+            seeds,
+            map: None,
+            open: BTreeMap::new(),
+            acked: keys,
+            stats,
+        }
     }
 
     /// Writes until the `seeds` channel closes, then reads everything back.
-    async fn run(mut self) -> Result<Done> {
+    async fn run(mut self) -> Result<WriteStats> {
         let keys: Vec<String> = self.acked.keys().cloned().collect();
         let mut last = Instant::now();
         for key in keys.iter().cycle() {
@@ -203,61 +216,66 @@ impl Writer {
                 break;
             }
             let value = self.acked.get(key).copied().unwrap_or_default() + 1;
-            while self.ask(&["SET", key, &value.to_string()]).await.is_none_or(|r| r.error().is_some()) {
-                self.look_again().await;
+            while self
+                .send_to_owner(&["SET", key, &value.to_string()])
+                .await
+                .is_none_or(|r| r.error().is_some())
+            {
+                self.refresh_slot_map().await;
                 if self.seeds.has_changed().is_err() && last.elapsed() > LIMIT {
                     break;
                 }
             }
-            if self.written_by.send_replace(self.way) == self.way {
-                self.done.longest = self.done.longest.max(last.elapsed());
+            if self.last_transport.send_replace(self.transport) == self.transport {
+                self.stats.longest = self.stats.longest.max(last.elapsed());
             } else {
-                self.done.switches.push(last.elapsed());
+                self.stats.switches.push(last.elapsed());
             }
             last = Instant::now();
             self.acked.insert(key.clone(), value);
-            self.done.acked += 1;
+            self.stats.acked += 1;
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         for (key, value) in self.acked.clone() {
-            let found = self.ask(&["GET", &key]).await.and_then(|r| r.text()?.parse::<u64>().ok());
-            self.done.lost += value - found.unwrap_or_default().min(value);
+            let found = self.send_to_owner(&["GET", &key]).await.and_then(|r| r.text()?.parse::<u64>().ok());
+            self.stats.lost += value - found.unwrap_or_default().min(value);
         }
-        Ok(self.done)
+        Ok(self.stats)
     }
 
     /// Sends a command to the owner of its key. Returns `None` without a usable reply.
-    async fn ask(&mut self, command: &[&str]) -> Option<Reply> {
+    async fn send_to_owner(&mut self, command: &[&str]) -> Option<Reply> {
         let slot = key_slot(command.get(1)?);
         let owner = self.map.as_ref()?.of(slot)?.primary.clone();
         let at = SocketAddr::new(owner.host.parse().ok()?, owner.port);
         if !self.open.contains_key(&at) {
-            let opened = Connection::open(self.ways.get(self.way)?, at, PATIENCE).await.ok()?;
+            let opened = Connection::open(self.transports.get(self.transport)?, at, TIMEOUT).await.ok()?;
             self.open.insert(at, opened);
         }
-        self.open.get_mut(&at)?.call(command, PATIENCE).await.ok()
+        self.open.get_mut(&at)?.call(command, TIMEOUT).await.ok()
     }
 
     /// Asks all nodes for the slot owners, over both transports, and takes the first reply.
     ///
     /// A plaintext server treats a TLS handshake as an incomplete command and waits for more, so the
     /// wrong transport only shows up as a timeout.
-    async fn look_again(&mut self) {
+    async fn refresh_slot_map(&mut self) {
         self.open.clear();
         let seeds = self.seeds.borrow().clone();
-        let ways = self.ways.iter().enumerate();
-        let asked =
-            ways.flat_map(|(way, access)| seeds.iter().map(move |ip| owners(way, access, *ip).boxed()));
+        let transports = self.transports.iter().enumerate();
+        let asked = transports.flat_map(|(transport, access)| {
+            seeds.iter().map(move |ip| owners(transport, access, *ip).boxed())
+        });
         match select_ok(asked).await {
-            Ok(((map, way), _)) => (self.map, self.way) = (Some(map), way),
+            Ok(((map, transport), _)) => (self.map, self.transport) = (Some(map), transport),
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
         }
     }
 }
 
 /// Returns the slot owners that this node reports over this transport.
-async fn owners(way: usize, access: &Access, ip: IpAddr) -> Result<(SlotMap, usize)> {
-    let mut node = Connection::open(access, SocketAddr::new(ip, CLIENT_PORT), PATIENCE).await?;
-    let reply = node.call(&["CLUSTER", "SLOTS"], PATIENCE).await?;
-    Ok((SlotMap::read(&reply, &ip.to_string()).map_err(anyhow::Error::msg)?, way))
+async fn owners(transport: usize, access: &Access, ip: IpAddr) -> Result<(SlotMap, usize)> {
+    let mut node = Connection::open(access, SocketAddr::new(ip, CLIENT_PORT), TIMEOUT).await?;
+    let reply = node.call(&["CLUSTER", "SLOTS"], TIMEOUT).await?;
+    Ok((SlotMap::read(&reply, &ip.to_string()).map_err(anyhow::Error::msg)?, transport))
 }

@@ -33,7 +33,7 @@ async fn run(context: &TestContext) -> Result<()> {
     expect(&plugin, &["status", "demo"], "s3://backups/demo has no backup")?;
     let before = Contents::of(&cluster).await?;
     back_up(&cluster).await?;
-    let good = lose_the_shard(context, &cluster).await?;
+    let good = lose_shard(context, &cluster).await?;
     back_up(&cluster).await?;
     back_up(&cluster).await?;
     let damaged = bucket.backups()?.pop().context("there is no backup")?;
@@ -44,10 +44,10 @@ async fn run(context: &TestContext) -> Result<()> {
 
     delete_cluster(context, &cluster).await?;
     let cluster = context.apply(&namespace, "demo", spec).await?;
-    let names_both = |cr: &ValkeyCluster| {
+    let mentions_both = |cr: &ValkeyCluster| {
         condition(cr, "Degraded").is_some_and(|c| c.message.contains(&good) && c.message.contains(&damaged))
     };
-    cluster.says("latest to stop", LIMIT, names_both).await?;
+    cluster.says("latest to stop", LIMIT, mentions_both).await?;
     context.say(plugin.run(&["status", "demo"])?);
     patch(&cluster, json!({ "spec": { "restore": { "backup": { "name": good } } } })).await?;
     before.equal(&contents_when_ready(&cluster).await?)?;
@@ -60,19 +60,19 @@ async fn run(context: &TestContext) -> Result<()> {
     std::fs::write(bucket.last_part(&newest)?, "other bytes")?;
     expect_failure(&plugin, &["backup", "verify", "demo"], &format!("Backup {newest} is damaged"))?;
     context.kubectl(&["delete", "secret", "backup-key", "-n", &namespace]).await?;
-    let is_named =
+    let is_reported =
         |cr: &ValkeyCluster| condition(cr, "BackupReady").is_some_and(|c| c.message.contains("backup-key"));
-    cluster.says("the deleted key to be named", LIMIT, is_named).await?;
+    cluster.says("the deleted key to be named", LIMIT, is_reported).await?;
     expect_failure(&plugin, &["check", "demo"], "no encrypted backup can be made or read")
 }
 
 /// Kills the shard's only node, and returns the backup named in `status.lastLoss`.
-async fn lose_the_shard(context: &TestContext, cluster: &Cluster) -> Result<String> {
+async fn lose_shard(context: &TestContext, cluster: &Cluster) -> Result<String> {
     kill_server(context, cluster, &cluster.primary_of(0).await?).await?;
-    let named = |cr: &ValkeyCluster| cr.status.as_ref()?.last_loss.as_ref()?.backup.clone();
-    cluster.says("the loss to name a backup", LIMIT, |cr| named(cr).is_some()).await?;
+    let backup_before_loss = |cr: &ValkeyCluster| cr.status.as_ref()?.last_loss.as_ref()?.backup.clone();
+    cluster.says("the loss to name a backup", LIMIT, |cr| backup_before_loss(cr).is_some()).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
-    named(&cluster.get().await?).context("the loss is gone from the status")
+    backup_before_loss(&cluster.get().await?).context("the loss is gone from the status")
 }
 
 fn expect(plugin: &Plugin, words: &[&str], text: &str) -> Result<()> {
@@ -83,10 +83,10 @@ fn expect(plugin: &Plugin, words: &[&str], text: &str) -> Result<()> {
 
 fn expect_failure(plugin: &Plugin, words: &[&str], text: &str) -> Result<()> {
     let output = plugin.output(words)?;
-    let said = String::from_utf8([output.stdout, output.stderr].concat())?;
+    let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
     ensure!(
-        output.status.code() == Some(1) && said.contains(text),
-        "{words:?} does not fail with {text:?}:\n{said}"
+        output.status.code() == Some(1) && printed.contains(text),
+        "{words:?} does not fail with {text:?}:\n{printed}"
     );
     Ok(())
 }

@@ -28,13 +28,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Timeout for the status to report misconfigured storage.
-const NAMED: Duration = Duration::from_secs(15);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 
 async fn run(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
     let cluster = filled_cluster(context, &namespace, json!({ "shards": 3, "replicas": 1 })).await?;
-    wrong_storages(context, &cluster, &bucket).await?;
+    check_misconfigured_storage(context, &cluster, &bucket).await?;
     // Enough data for a backup to take several seconds.
     BulkData::of(Values::Strings(20_000)).fill(&cluster, Level::Bytes(300_000_000)).await?;
     let before = Contents::of(&cluster).await?;
@@ -48,7 +48,11 @@ async fn run(context: &TestContext) -> Result<()> {
     ensure_no_secret_is_shown(context, &namespace).await
 }
 
-async fn wrong_storages(context: &TestContext, cluster: &Cluster, bucket: &BackupStorage) -> Result<()> {
+async fn check_misconfigured_storage(
+    context: &TestContext,
+    cluster: &Cluster,
+    bucket: &BackupStorage,
+) -> Result<()> {
     let namespace = &cluster.namespace;
     let login = json!({ "AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": "wrong" });
     write_secret(context, namespace, "wrong", login).await?;
@@ -73,13 +77,18 @@ async fn wrong_storages(context: &TestContext, cluster: &Cluster, bucket: &Backu
     ] {
         cluster.change(json!({ "shards": 3, "replicas": 1, "backup": { "storage": storage } })).await?;
         let began = Instant::now();
-        let message = eventually(&format!("BackupReady to say {words}"), context.bound(NAMED), async || {
-            let cr = cluster.get().await?;
-            let ready = condition(&cr, "BackupReady").context("there is no such condition")?;
-            ensure!(ready.status == "False" && ready.message.contains(words), "it says {}", ready.message);
-            Ok(ready.message.clone())
-        })
-        .await?;
+        let message =
+            eventually(&format!("BackupReady to say {words}"), context.bound(REPORT_TIMEOUT), async || {
+                let cr = cluster.get().await?;
+                let ready = condition(&cr, "BackupReady").context("there is no such condition")?;
+                ensure!(
+                    ready.status == "False" && ready.message.contains(words),
+                    "it says {}",
+                    ready.message
+                );
+                Ok(ready.message.clone())
+            })
+            .await?;
         context.say(format_args!("after {:.1} s: {message}", began.elapsed().as_secs_f64()));
         cluster.ready(began, LIMIT).await?;
     }

@@ -30,7 +30,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The forked child's delay per key, in microseconds. It makes the snapshot outlast the fork guard's
 /// dead man's switch.
-const SLOW_COPY: &str = "100";
+const KEY_SAVE_DELAY_US: &str = "100";
 
 async fn run(context: &TestContext) -> Result<()> {
     context.own_operator("freezes the operator").await?;
@@ -51,18 +51,18 @@ async fn freeze_both(context: &TestContext, namespace: &str) -> Result<()> {
     let keys = count_keys(&cluster).await?;
     let writer = Overwrites::start(&cluster, &data).await?;
 
-    set_delay(&cluster, SLOW_COPY).await?;
+    set_delay(&cluster, KEY_SAVE_DELAY_US).await?;
     request_backup(&cluster).await?;
     let pod = running_pod(&cluster, "backup").await?;
     let containers = cluster.pod_api().get(&pod).await?.spec.unwrap_or_default().containers;
     let name = &containers.first().context("it has no container")?.name;
-    freeze_in_fork(context, &cluster, &Container { namespace, pod: &pod, name }).await?;
+    freeze_during_fork(context, &cluster, &Container { namespace, pod: &pod, name }).await?;
     back_up(&cluster).await?;
 
-    set_delay(&cluster, SLOW_COPY).await?;
+    set_delay(&cluster, KEY_SAVE_DELAY_US).await?;
     let leader = leader_pod(&context.client).await?;
     patch(&cluster, json!({ "spec": { "replicas": 1 } })).await?;
-    freeze_in_fork(context, &cluster, &Container { namespace: NAMESPACE, pod: &leader, name: CONTAINER })
+    freeze_during_fork(context, &cluster, &Container { namespace: NAMESPACE, pod: &leader, name: CONTAINER })
         .await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     writer.stop().await?;
@@ -73,7 +73,7 @@ async fn freeze_both(context: &TestContext, namespace: &str) -> Result<()> {
 
 /// Freezes a process once the primary has forked, and keeps it frozen until the fork ends and writes
 /// resume.
-async fn freeze_in_fork(context: &TestContext, cluster: &Cluster, guard: &Container<'_>) -> Result<()> {
+async fn freeze_during_fork(context: &TestContext, cluster: &Cluster, guard: &Container<'_>) -> Result<()> {
     let sandbox = context.sandbox("freezes processes")?;
     let state = async || {
         Server::primary(cluster, 0)

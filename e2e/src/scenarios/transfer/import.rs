@@ -137,10 +137,10 @@ async fn import(context: &TestContext, mut source: Source) -> Result<()> {
         Ok(())
     };
     let disturb = async {
-        cut_link_twice(&cluster, &source.access, &source.nodes).await?;
+        disconnect_twice(&cluster, &source.access, &source.nodes).await?;
         ensure_closed(&cluster).await?;
         let plugin = Arc::clone(&plugin);
-        let refusal = tokio::task::spawn_blocking(move || ensure_cut_is_refused(&plugin)).await?;
+        let refusal = tokio::task::spawn_blocking(move || ensure_cutover_rejected(&plugin)).await?;
         ensure_closed(&cluster).await?;
         is_done.set(true);
         refusal?;
@@ -181,23 +181,23 @@ async fn load_files(
         call(&source.access, server.address, &["SAVE"]).await?;
         storage.put(&format!("export-{at}.rdb"), &std::fs::read(server.folder.join("dump.rdb"))?)?;
     }
-    let mut place = storage.spec.clone();
-    place.as_object_mut().context("a storage is an object")?.remove("encryption");
-    let restore = json!({ "rdb": { "files": ["export-*.rdb"], "storage": place } });
+    let mut location = storage.spec.clone();
+    location.as_object_mut().context("a storage is an object")?.remove("encryption");
+    let restore = json!({ "rdb": { "files": ["export-*.rdb"], "storage": location } });
     let cluster =
         context.apply(namespace, "files", json!({ "shards": 1, "replicas": 0, "restore": restore })).await?;
     expected.equal(&contents_when_ready(&cluster).await?).context("after loading the RDB files")
 }
 
 /// Runs `check` and `import cut` while the source is being written to.
-fn ensure_cut_is_refused(plugin: &Plugin) -> Result<()> {
+fn ensure_cutover_rejected(plugin: &Plugin) -> Result<()> {
     let checked = plugin.run(&["check", "demo", "--verbose"])?;
     ensure!(checked.contains("closed to clients while the import follows"), "{checked}");
     let cut = plugin.output(&["import", "cut", "demo"])?;
-    let said = String::from_utf8_lossy(&cut.stderr);
+    let message = String::from_utf8_lossy(&cut.stderr);
     ensure!(
-        cut.status.code() == Some(1) && said.contains("still being written to"),
-        "import cut has said: {said}"
+        cut.status.code() == Some(1) && message.contains("still being written to"),
+        "import cut has said: {message}"
     );
     Ok(())
 }
@@ -213,7 +213,7 @@ async fn write_counters(writer: &mut Pipelines) -> Result<usize> {
 }
 
 /// Kills the import's replication connections twice while it follows the source.
-async fn cut_link_twice(cluster: &Cluster, access: &Access, nodes: &[SocketAddr]) -> Result<()> {
+async fn disconnect_twice(cluster: &Cluster, access: &Access, nodes: &[SocketAddr]) -> Result<()> {
     let follows = |cr: &ValkeyCluster| {
         cr.status.as_ref().and_then(|status| status.restore.as_ref()?.lag_bytes).is_some()
     };

@@ -74,7 +74,7 @@ async fn run(context: &TestContext) -> Result<()> {
         let periods = result.and(periods)?;
         let status = continuous_status(&cluster.get().await?).context("it has no journal")?;
         ensure!(status.gaps.is_empty() && bucket.backups()?.len() == 1, "there was a gap: {status:?}");
-        undo_a_flush(context, &cluster, &bucket, last_image).await?;
+        undo_flush(context, &cluster, &bucket, last_image).await?;
         compare_random_times(context, (&namespace, &bucket, last_image), &periods).await?;
         context.say(format_args!("{last_image}: 10 random times of {} steps equal the model", periods.len()));
         context.clean().await?;
@@ -131,17 +131,17 @@ async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result
 }
 
 /// Returns a step's command, and a key in the same slot for routing.
-fn step(number: usize, soon: Moment) -> (Vec<String>, String) {
+fn step(number: usize, expiry: Moment) -> (Vec<String>, String) {
     let keys = KEYS.map(|name| format!("{{{}}}{name}", number % TAGS));
     let start = ["FCALL".to_owned(), "step".to_owned(), keys.len().to_string()];
-    let words = start.into_iter().chain(keys.clone()).chain([(number + 1).to_string(), soon.0.to_string()]);
+    let words = start.into_iter().chain(keys.clone()).chain([(number + 1).to_string(), expiry.0.to_string()]);
     (words.collect(), format!("{{{}}}", number % TAGS))
 }
 
 /// Writes one step after another, each in a transaction, until the changes are over.
-async fn write_history(cluster: &Cluster, goes_on: &Cell<bool>) -> Result<Vec<Period>> {
+async fn write_history(cluster: &Cluster, keep_writing: &Cell<bool>) -> Result<Vec<Period>> {
     let mut periods = Vec::new();
-    while goes_on.get() {
+    while keep_writing.get() {
         eventually("a step to be confirmed", LIMIT, async || {
             let (words, key) = step(periods.len(), now().plus_ms(20_000));
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -158,11 +158,11 @@ async fn write_history(cluster: &Cluster, goes_on: &Cell<bool>) -> Result<Vec<Pe
 
 async fn restore(
     context: &TestContext,
-    place: (&str, &BackupStorage, &str),
+    source: (&str, &BackupStorage, &str),
     shards: u16,
     time: &str,
 ) -> Result<Cluster> {
-    let (namespace, bucket, image) = place;
+    let (namespace, bucket, image) = source;
     let backup = json!({ "storage": bucket.spec, "pointInTime": time });
     let spec = json!({ "shards": shards, "image": image, "restore": { "backup": backup } });
     context.apply(namespace, "past", spec).await
@@ -170,13 +170,13 @@ async fn restore(
 
 /// Flushes the cluster and checks that the plugin lists the time before the flush. Then deletes the
 /// cluster and restores to that time.
-async fn undo_a_flush(
+async fn undo_flush(
     context: &TestContext,
     cluster: &Cluster,
     bucket: &BackupStorage,
     image: &str,
 ) -> Result<()> {
-    let (before, place) = (Contents::of(cluster).await?, (cluster.namespace.as_str(), bucket, image));
+    let (before, source) = (Contents::of(cluster).await?, (cluster.namespace.as_str(), bucket, image));
     for primary in cluster.primaries().await? {
         Server::of_pod(cluster, &primary).await?.call(&["FLUSHALL"]).await?;
     }
@@ -190,11 +190,11 @@ async fn undo_a_flush(
     context.say(format_args!("\n{list}\n{verified}\n{}", plugin.run(&["status", "demo"])?));
     delete_cluster(context, cluster).await?;
 
-    let past = restore(context, place, 1, "2020-01-01T00:00:00Z").await?;
-    let names_windows = |cr: &ValkeyCluster| {
+    let past = restore(context, source, 1, "2020-01-01T00:00:00Z").await?;
+    let lists_windows = |cr: &ValkeyCluster| {
         condition(cr, "Degraded").is_some_and(|c| c.message.contains("to a time from 20"))
     };
-    past.says("the windows to be named", LIMIT, names_windows).await?;
+    past.says("the windows to be named", LIMIT, lists_windows).await?;
     patch(&past, json!({ "spec": { "restore": { "backup": { "pointInTime": time } } } })).await?;
     before.equal(&contents_when_ready(&past).await?)?;
     delete_cluster(context, &past).await
@@ -202,10 +202,10 @@ async fn undo_a_flush(
 
 async fn compare_random_times(
     context: &TestContext,
-    place: (&str, &BackupStorage, &str),
+    source: (&str, &BackupStorage, &str),
     periods: &[Period],
 ) -> Result<()> {
-    let model = context.apply(place.0, "model", json!({ "shards": 1, "image": place.2 })).await?;
+    let model = context.apply(source.0, "model", json!({ "shards": 1, "image": source.2 })).await?;
     load_library(&model).await?;
     let (mut random, mut pipelines) =
         (StdRng::seed_from_u64(context.seed()?), Pipelines::new(&model, LIMIT).await?);
@@ -218,7 +218,7 @@ async fn compare_random_times(
             .await?;
         if chosen.contains(&period) {
             let time = Moment(random.random_range(period.0.0..=period.1.0)).rfc_3339();
-            let past = restore(context, place, random.random_range(1..=3), &time).await?;
+            let past = restore(context, source, random.random_range(1..=3), &time).await?;
             Contents::of(&model)
                 .await?
                 .equal(&contents_when_ready(&past).await?)

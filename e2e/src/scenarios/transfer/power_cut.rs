@@ -30,9 +30,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// Hash tags, one for each of three shards.
 const TAGS: [&str; 3] = ["b", "c", "a"];
 /// The maximum window of acknowledged writes that may be lost without `WAITAOF`.
-const LOST: Duration = Duration::from_secs(2);
+const MAX_LOSS_WINDOW: Duration = Duration::from_secs(2);
 /// Timeout for a reply. A writer stops once its node has been unresponsive for this long.
-const SILENT: Duration = Duration::from_secs(12);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// A counter's acknowledged values, with timestamps.
 type Acknowledged = RefCell<Vec<(i64, Instant)>>;
@@ -43,18 +43,22 @@ async fn run(context: &TestContext) -> Result<()> {
     let spec =
         json!({ "shards": 3, "replicas": 1, "backup": { "storage": bucket.spec, "continuous": true } });
     let cluster = filled_cluster(context, &namespace, spec).await?;
-    let typed = Contents::of(&cluster).await?;
+    let initial = Contents::of(&cluster).await?;
     for round in 0..context.times(1, 10) {
         wait_for_journal(&cluster).await?;
         // `WAITAOF` also flushes other clients' writes to the journal, so the durable writers stop
         // early in every second round.
-        cut_the_power(context, &cluster, round % 2 == 0).await?;
-        typed.are_in(&contents_when_ready(&cluster).await?)?;
+        run_power_outage(context, &cluster, round % 2 == 0).await?;
+        initial.are_in(&contents_when_ready(&cluster).await?)?;
     }
     wait_for_journal(&cluster).await.map(drop)
 }
 
-async fn cut_the_power(context: &TestContext, cluster: &Cluster, waits_to_the_end: bool) -> Result<()> {
+async fn run_power_outage(
+    context: &TestContext,
+    cluster: &Cluster,
+    is_durable_until_outage: bool,
+) -> Result<()> {
     let (sandbox, workers) = (context.sandbox("takes the power from all workers")?, context.workers().await?);
     let last_restore = |cr: &ValkeyCluster| cr.status.as_ref()?.last_restore.clone();
     let before = last_restore(&cluster.get().await?);
@@ -63,11 +67,11 @@ async fn cut_the_power(context: &TestContext, cluster: &Cluster, waits_to_the_en
         .flat_map(|tag| [(tag, true), (tag, false)]))
     .map(|(tag, is_durable)| (format!("{{{tag}}}durable:{is_durable}"), is_durable, Acknowledged::default()))
     .collect();
-    let most = if waits_to_the_end { usize::MAX } else { 10 };
+    let max_writes = if is_durable_until_outage { usize::MAX } else { 10 };
     let writers = counters
         .iter()
-        .map(|(key, is_durable, seen)| count_up(cluster, key, is_durable.then_some(most), seen));
-    let cut = async {
+        .map(|(key, is_durable, seen)| count_up(cluster, key, is_durable.then_some(max_writes), seen));
+    let outage = async {
         eventually("all writers to write", LIMIT, async || {
             let has_written = |(_, is_durable, seen): &(_, bool, Acknowledged)| {
                 seen.borrow().len() >= if *is_durable { 10 } else { 300 }
@@ -77,11 +81,12 @@ async fn cut_the_power(context: &TestContext, cluster: &Cluster, waits_to_the_en
         })
         .await?;
         // Killing a worker's processes takes a while, so disconnect all workers first.
-        let cables = workers.iter().map(|worker| cut_worker(sandbox, worker)).collect::<Result<Vec<_>>>()?;
+        let partitions =
+            workers.iter().map(|worker| cut_worker(sandbox, worker)).collect::<Result<Vec<_>>>()?;
         let off = workers.iter().map(|worker| power_off(sandbox, worker)).collect::<Result<Vec<_>>>()?;
-        cables.into_iter().try_for_each(FaultGuard::repair).map(|()| off)
+        partitions.into_iter().try_for_each(FaultGuard::repair).map(|()| off)
     };
-    let (_, off) = join(join_all(writers), cut).await;
+    let (_, off) = join(join_all(writers), outage).await;
     let began = Instant::now();
     off?.into_iter().try_for_each(FaultGuard::repair)?;
     let is_back = |cr: &ValkeyCluster| {
@@ -97,15 +102,15 @@ async fn cut_the_power(context: &TestContext, cluster: &Cluster, waits_to_the_en
         "Ready {took:.1} s after the power returned; all {confirmed} confirmed writes are there, and {:.2} s of other writes were lost",
         lost.as_secs_f64()
     ));
-    ensure!(lost <= context.bound(LOST), "{lost:?} of writes were lost");
+    ensure!(lost <= context.bound(MAX_LOSS_WINDOW), "{lost:?} of writes were lost");
     Ok(())
 }
 
 /// Increments a counter until its node is gone. If `durable` is `Some(n)`, uses `WAITAOF` and stops
 /// after `n` writes.
 async fn count_up(cluster: &Cluster, key: &str, durable: Option<usize>, seen: &Acknowledged) -> Result<()> {
-    let mut pipelines = Pipelines::new(cluster, SILENT).await?;
-    while durable.is_none_or(|most| seen.borrow().len() < most) {
+    let mut pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
+    while durable.is_none_or(|max_writes| seen.borrow().len() < max_writes) {
         let replies = if durable.is_some() {
             write_durably(&mut pipelines, key, &[&["INCR", key]]).await?
         } else {

@@ -39,18 +39,18 @@ async fn run(context: &TestContext) -> Result<()> {
 
     let spec = restoring_spec(2, 1, &volume);
     let part = volume.last_part(&volume.backups()?.pop().context("there is no backup")?)?;
-    let whole = std::fs::read(&part)?;
+    let intact = std::fs::read(&part)?;
     std::fs::remove_file(&part)?;
-    refused(context, &namespace, spec.clone(), "is missing").await?;
-    std::fs::write(&part, whole.iter().rev().copied().collect::<Vec<u8>>())?;
-    refused(context, &namespace, spec.clone(), "is damaged").await?;
-    std::fs::write(&part, whole)?;
+    expect_restore_failure(context, &namespace, spec.clone(), "is missing").await?;
+    std::fs::write(&part, intact.iter().rev().copied().collect::<Vec<u8>>())?;
+    expect_restore_failure(context, &namespace, spec.clone(), "is damaged").await?;
+    std::fs::write(&part, intact)?;
     let mut small = spec.clone();
     small
         .as_object_mut()
         .context("a spec")?
         .insert("resources".into(), json!({ "limits": { "memory": "128Mi" } }));
-    refused(context, &namespace, small, "raise spec.resources.limits.memory").await?;
+    expect_restore_failure(context, &namespace, small, "raise spec.resources.limits.memory").await?;
 
     for victim in ["its Pod", "a primary", "the operator"] {
         let restored = context.apply(&namespace, "restored", spec.clone()).await?;
@@ -71,7 +71,12 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Checks that a restore fails before loading any key, with a message that contains `words`.
-async fn refused(context: &TestContext, namespace: &str, spec: Value, words: &str) -> Result<()> {
+async fn expect_restore_failure(
+    context: &TestContext,
+    namespace: &str,
+    spec: Value,
+    words: &str,
+) -> Result<()> {
     let cluster = context.apply(namespace, "refused", spec).await?;
     let says_why = |cr: &ValkeyCluster| {
         cr.status
