@@ -162,21 +162,16 @@ pub fn all_scenarios() -> Vec<Scenario> {
 ///
 /// * Too slow: `autoscaler` takes minutes to do what `scale_shards` does immediately,
 ///   `reproducible_image` builds twice, and `module_keys` takes four minutes.
-///
 /// * Too demanding: `client_libraries` needs three more language toolchains, `secure_start` compiles
 ///   cert-manager, and `many_at_once` needs the whole machine. `many_clusters` compares timings, which
 ///   are unreliable on a busy machine.
-///
 /// * Covered by the simulation: `required_spread`, `purge_keys` and `canary`. Together with scripted
 ///   tests on real processes, it also covers `chaos`, `scale_under_load` and `killed_during_scaling`.
-///
 /// * Covered by planner tests and tests on real processes: backup lineages, failed backups, restores,
 ///   refills, point-in-time recovery, a frozen fork guard, a stuck slot, removing `spec.balance`, and
 ///   switching addresses.
-///
 /// * Covered by other tests: `alerts` by `promtool`, `tls_on_and_off` by `tls_switch` on real servers,
 ///   `taints` by planner tests, and `pod_template` by planner tests and golden files.
-///
 /// * Covered by other scenarios: CPU and memory balancing by `balance_traffic`, `host_names` and the
 ///   other external access modes by `external_gateway`, `worker_replacement` by `drain`, and
 ///   `scale_large_data` by `changes_when_full`. `manual` repeats changes that other scenarios make.

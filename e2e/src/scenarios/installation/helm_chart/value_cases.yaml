@@ -1,6 +1,9 @@
-# Unit tests of the charts. With the values of `set` and `json`, an object of `kind` has the value `has` at
-# the JSON pointer `at`: as that value, or as an item of a list. `ends` is the end of a text there instead.
-# `count` is the number of such objects (1). Numbers in `json` have the type that they have in a values file.
+# Chart unit tests. Each case renders a chart and counts the matching objects:
+#   set, json: the values for --set and --set-json. Numbers in `json` are typed as in a values file.
+#   kind, at:  the object kind, and a JSON pointer to the field to check.
+#   has:       the field's expected value, or an item that it must contain if it is a list.
+#   ends:      the expected suffix of a string field, instead of `has`.
+#   count:     the expected number of matching objects (default 1).
 # VERSION stands for the version in Cargo.toml.
 - {set: "image.registry=r.example,image.repository=op,image.tag=v2", kind: Deployment, at: /spec/template/spec/containers/0/image, has: "r.example/op:v2"}
 - {set: "image.tag=,image.digest=sha256:0000000000000000000000000000000000000000000000000000000000000000", kind: Deployment, at: /spec/template/spec/containers/0/image, has: "localhost/valkey-cluster-operator@sha256:0000000000000000000000000000000000000000000000000000000000000000"}

@@ -1,4 +1,5 @@
-# Specs that the defaults of `sharedCluster` refuse in a namespace without Pod Security, each after a word of the refusal.
+# Specs that the `sharedCluster` defaults reject in a namespace without Pod Security.
+# Each entry is a substring of the expected error, followed by the spec.
 - [sharedCluster.images, {image: "registry.example/valkey:9"}]
 - [sharedCluster.sidecarImages, {containers: [{name: extra, image: "docker.io/valkey/valkey:9.1.4"}]}]
 - [sharedCluster.sidecarImages, {exporter: {enabled: true, image: "docker.io/valkey/valkey:9.1.4"}}]

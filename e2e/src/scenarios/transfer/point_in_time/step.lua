@@ -1,5 +1,5 @@
 #!lua name=history
--- Changes one key of each type. A step that is sent again changes nothing.
+-- Changes one key of each type. Retrying a step has no effect.
 redis.register_function('step', function(keys, arguments)
   local last, text, list, set, sorted, hash, stream, estimate, session, former = unpack(keys)
   local n, soon, late = tonumber(arguments[1]), arguments[2], 4102444800000
@@ -16,12 +16,12 @@ redis.register_function('step', function(keys, arguments)
   redis.call('XADD', stream, n .. '-2', 'field', n)
   redis.call('XREADGROUP', 'GROUP', 'group', 'consumer' .. n % 2, 'STREAMS', stream, '>')
   redis.call('XACK', stream, 'group', n .. '-1')
-  -- No key may be deleted, as by RENAME: on a migrating slot, Valkey aborts a script that creates it again.
+  -- Avoid RENAME: on a migrating slot, Valkey aborts a script that deletes and recreates a key.
   redis.call('COPY', session, former, 'REPLACE')
-  -- A sliding expiry, whose first time has passed long before the restore.
+  -- A sliding expiry, whose original deadline passes long before the restore.
   redis.call('SET', session, n, 'PXAT', soon)
   redis.call('PEXPIREAT', session, late)
-  -- MIGRATE can shift a time by a millisecond, which the model would not have.
+  -- MIGRATE can shift an expiry by a millisecond, which would differ from the model cluster.
   redis.call('PERSIST', session)
   return 1
 end)
