@@ -68,7 +68,7 @@ fn address_step(
     let is_due = match desired {
         Some(address) => {
             let awaits_name =
-                names.are_names() && host_names::name_verdict(v, address.target()) == Verdict::Pending;
+                names.uses_host_names() && host_names::name_verdict(v, address.target()) == Verdict::Pending;
             address.leads_to(member)
                 && addresses::route_verdict(v, address.ip, node) == Verdict::Works
                 && !awaits_name
@@ -87,7 +87,7 @@ fn address_step(
 /// Switches redirects between hostnames and IP addresses, and reports how many nodes have yet to
 /// switch.
 fn switch_endpoint_type(v: &ClusterView<'_>, names: &WantedEndpoints<'_>, plan: &mut Plan) {
-    let by_name = names.are_names();
+    let by_name = names.uses_host_names();
     let (to, noun) = if by_name { (BY_NAME, "hostnames") } else { (BY_ADDRESS, "addresses") };
     let left = host_names::count_members_to_switch(v);
     if left == 0 {

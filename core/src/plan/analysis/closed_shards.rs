@@ -13,7 +13,7 @@
 
 use std::collections::BTreeSet;
 
-use super::purge::wanted_layout;
+use super::purge::desired_layout;
 use super::shards::has_slots;
 use crate::model::acl::is_on;
 use crate::model::in_sync::Recovery;
@@ -121,7 +121,7 @@ pub fn wanted_load<'a>(v: &ClusterView<'a>) -> Option<DesiredLoad<'a>> {
     let (work, pod, target) = match record.reason {
         RestoreReason::Create => {
             let restore = desired.restore.as_ref()?;
-            (restore.work.clone(), &restore.pod, wanted_layout(v).to_string())
+            (restore.work.clone(), &restore.pod, desired_layout(v).to_string())
         }
         RestoreReason::ShardLost => {
             let backup =

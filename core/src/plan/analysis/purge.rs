@@ -30,20 +30,20 @@ pub fn is_purge_pending(v: &ClusterView<'_>) -> bool {
 pub(crate) fn was_purged(v: &ClusterView<'_>) -> bool {
     let has_earlier_revision = |m: &Member<'_>| needs_purge(v, m) && m.pod.revision != v.snapshot.revision;
     v.snapshot.desired.purge
-        && v.snapshot.recorded.shape.as_ref() == Some(&wanted_layout(v))
+        && v.snapshot.recorded.shape.as_ref() == Some(&desired_layout(v))
         && v.all_members().any(has_earlier_revision)
 }
 
 /// Returns the layout to record after this pass, which is the layout that the data currently follows.
 pub fn layout_to_record(v: &ClusterView<'_>) -> Option<DataLayout> {
     if v.snapshot.recorded.formation_complete && has_desired_layout(v) {
-        Some(wanted_layout(v))
+        Some(desired_layout(v))
     } else {
         v.snapshot.recorded.shape.clone()
     }
 }
 
-pub(crate) fn wanted_layout(v: &ClusterView<'_>) -> DataLayout {
+pub(crate) fn desired_layout(v: &ClusterView<'_>) -> DataLayout {
     DataLayout { shards: v.snapshot.desired.shards, revision: v.snapshot.revision.clone() }
 }
 

@@ -9,7 +9,7 @@
 //! only once, even if a process crashes partway through.
 
 use crate::model::{ApiStep, Plan, Proposal, Reason, Stage, Waiting};
-use crate::plan::analysis::purge::{is_purge_pending, wanted_layout};
+use crate::plan::analysis::purge::{desired_layout, is_purge_pending};
 use crate::view::ClusterView;
 
 pub(crate) fn purge_keys(v: &ClusterView<'_>) -> Plan {
@@ -34,6 +34,6 @@ pub(crate) fn purge_keys(v: &ClusterView<'_>) -> Plan {
         _ => "the spec requires new Pods".to_owned(),
     };
     plan.waiting.push(wait(message.to_owned()));
-    plan.steps.push(Proposal::new(ApiStep::PurgeKeys { on, shape: wanted_layout(v) }, Reason::Purge, note));
+    plan.steps.push(Proposal::new(ApiStep::PurgeKeys { on, shape: desired_layout(v) }, Reason::Purge, note));
     plan
 }

@@ -43,14 +43,14 @@ impl<'a> WantedEndpoints<'a> {
             Some(_) | None => InternalNames::Unchanged,
         };
         let desired = Self { internal, external: None };
-        if !desired.are_names() {
+        if !desired.uses_host_names() {
             return desired;
         }
         Self { external: ExternalNames::wanted(v), ..desired }
     }
 
     /// Whether clients should be redirected to hostnames.
-    pub(crate) fn are_names(&self) -> bool {
+    pub(crate) fn uses_host_names(&self) -> bool {
         matches!(self.internal, InternalNames::InDomain(_) | InternalNames::Kept(_))
     }
 
@@ -91,7 +91,7 @@ impl<'a> WantedEndpoints<'a> {
     /// Counts the members that are switching to or from an external name or port: they still announce a
     /// different endpoint, or another node still lists one.
     pub(crate) fn count_members_on_the_way(&self, v: &ClusterView<'_>) -> usize {
-        if !self.are_names() {
+        if !self.uses_host_names() {
             return 0;
         }
         let is_external = |endpoint: &Endpoint| is_external_name(&v.snapshot.desired.key, &endpoint.host);
