@@ -42,8 +42,8 @@ async fn run(context: &TestContext) -> Result<()> {
     update(&plugin, &cluster, OLD, Some(0), [OLD, OLD, OLD]).await?;
     update(&plugin, &cluster, NEW, Some(1), [NEW, OLD, OLD]).await?;
     for command in ["status", "check"] {
-        let said = String::from_utf8(plugin.output(&[command, "demo"])?.stdout)?;
-        ensure!(said.contains("spec.canaryShards"), "{command} does not mention the canary:\n{said}");
+        let printed = String::from_utf8(plugin.output(&[command, "demo"])?.stdout)?;
+        ensure!(printed.contains("spec.canaryShards"), "{command} does not mention the canary:\n{printed}");
     }
     let _cordon = Change::Drain.make(context, &cluster).await?;
     ensure_images(&cluster, [NEW, OLD, OLD]).await.context("after a drain")?;
