@@ -1,4 +1,4 @@
-//! Passes the orders of a plan on to the tasks that renew the fences.
+//! Forwards a plan's fence orders to the tasks that renew the fences.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::valkey::fence::{Permit, Renewal};
 
-/// Makes the fences of the cluster follow the plan.
+/// Arms, disarms or stops renewing each of the cluster's fences, according to the plan.
 pub(super) fn keep_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &mut ClusterMemory) {
     let Some(access) = memory.access() else { return };
     let permit = permit(ctx, snapshot);
@@ -23,9 +23,9 @@ pub(super) fn keep_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &
                 let addr = SocketAddr::new(ip, ctx.ports.client);
                 Some(Renewal { addr, access: access.clone(), fence: *fence, permit: Arc::clone(&permit) })
             }
-            // Without a renewal, an armed fence closes.
+            // An armed fence trips when it is no longer renewed.
             (Some(FenceOrder::LetClose), _) | (Some(FenceOrder::Arm(_)), None) => None,
-            // Without an entry, it is disarmed.
+            // A fence without an entry is disarmed.
             (None, _) => continue,
         };
         orders.insert(pod.uid.clone(), renewal);
@@ -34,10 +34,12 @@ pub(super) fn keep_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &
     memory.connections.fences.keep(orders);
 }
 
-/// Returns the permit for renewals. It ends when the Lease is not renewed, and when a worker is lost
-/// that the plan does not know of: this process may be cut off, and its next pass may hang.
+/// Returns the permit to renew fences. It expires if the Lease is not renewed, or if another worker
+/// becomes unreachable after planning: the operator itself may be partitioned, and its next pass may
+/// hang.
 ///
-/// A plan without the Lease only arms fences whose replicas it saw following, and ends when that is no longer recent.
+/// Without the Lease, a plan only arms the fences of primaries whose replicas were seen replicating.
+/// The permit then expires as soon as that observation is stale.
 fn permit(ctx: &Ctx, snapshot: &Snapshot) -> Permit {
     let leadership = ctx.leadership.clone();
     let has_lost_host =

@@ -1,5 +1,5 @@
-//! Runs the steps of a plan in order: first the urgent ones, then those that others depend on,
-//! then one lane per shard in parallel.
+//! Runs a plan's steps in lanes, each of which is sequential: urgent steps first, then prerequisites,
+//! then one lane per shard concurrently.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,16 +10,16 @@ use futures::future::BoxFuture;
 use crate::model::{ExecutionLane, Outcome, Proposal, Step, StepResult};
 use crate::util::parallel;
 
-/// Lanes that run at the same time.
+/// Maximum number of concurrent lanes.
 const PARALLEL: usize = 16;
 
-/// Steps on the API server that one pass may start. Most take one or two requests, so that a pass
-/// over a large cluster ends within about two seconds of the default rate limit.
+/// Maximum number of API server steps per pass. Most take one or two requests, so at the default rate
+/// limit a pass over a large cluster finishes in about two seconds.
 pub const API_STEPS: usize = 200;
 
-/// Runs the steps. If a step of the first lane is not done, those that need it are skipped. If a step of another
-/// lane is not done, that lane ends, unless no other step depends on it. A lane also ends at a
-/// step beyond [`API_STEPS`], and the next pass plans the rest again.
+/// Runs the steps. If a step in the first lane does not succeed, the steps that depend on it are
+/// skipped. An unsuccessful step also ends its own lane, unless nothing depends on it. Lanes stop once
+/// [`API_STEPS`] is reached, and the next pass plans the remaining steps again.
 pub async fn run_in_lanes<'a, F, O>(steps: &'a [Proposal], effect: F) -> Vec<StepResult>
 where
     F: Fn(&'a Step) -> O + Sync,

@@ -1,8 +1,9 @@
 //! Prepares a planned failover for clients that cannot handle `MOVED`.
 //!
-//! The primary refuses its clients before it is demoted, so that none gets a redirect, however late its route is.
-//! The primary Service is withdrawn before that, because libraries cope better with a refused connection than with
-//! an authentication error. The planner undoes both, wherever this was interrupted.
+//! The primary rejects its clients before it is demoted, so that no client gets a redirect, even if
+//! routing updates are slow. Before that, the primary Service's route is withdrawn, because client
+//! libraries handle a refused connection better than an authentication error. The planner undoes both
+//! changes, even if this step is interrupted.
 
 use std::time::Duration;
 
@@ -32,7 +33,8 @@ impl Executor<'_> {
         nodes.refuse_clients(from).await
     }
 
-    /// The failover goes ahead even if this fails.
+    /// Removes the primary Service's route and waits until it refuses connections. The failover goes
+    /// ahead even if this fails.
     async fn withdraw_primary_service(&self) {
         let target = ServiceTarget::Primary;
         let Some(ip) = self.snapshot.kubernetes.service(target).and_then(|service| service.ip) else {

@@ -1,5 +1,4 @@
-//! Writes the Services of single nodes and of the primary, and the `EndpointSlices` of stable
-//! addresses.
+//! Writes the per-node Services, the primary Service and the `EndpointSlices` for stable addresses.
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -16,8 +15,9 @@ use crate::resources::addresses::services;
 use crate::resources::labels;
 
 impl Executor<'_> {
-    /// Applies a Service. A known address that is taken, or outside the range of the API server, is
-    /// left for Kubernetes to choose once it is no longer awaited.
+    /// Applies a Service, reusing its previous address if possible. If that address is taken or outside
+    /// the API server's range, the step is stale while `known.is_awaited` is set. After that,
+    /// Kubernetes assigns a new address.
     pub(super) async fn apply_node_service(
         &self,
         target: ServiceTarget,
@@ -46,8 +46,8 @@ impl Executor<'_> {
         unless_changed(self.apply(&service, &["loadBalancerSourceRanges"]).await)
     }
 
-    /// Changes only the selector of a Service and the record of its route. Its type and its source
-    /// ranges may have to stay as they are, whatever the spec says by now.
+    /// Patches only a Service's selector and its recorded route. Its type and source ranges may have to
+    /// stay unchanged, even if the spec has changed.
     pub(super) async fn route_service(
         &self,
         target: ServiceTarget,
@@ -68,8 +68,9 @@ impl Executor<'_> {
         self.patch_service(target, patch).await
     }
 
-    /// Keeps a Pod in its Services before it turns unready. A later pass would leave a gap, which a slow kube-proxy
-    /// stretches to seconds. That pass also retries and reports a failure.
+    /// Keeps a Pod in its Services' endpoints before it is marked unready. Leaving this to the next
+    /// pass would cause an outage, which lasts seconds with a slow kube-proxy. Errors are ignored
+    /// because the next pass retries and reports them.
     pub(super) async fn keep_published(&self, name: &PodName) {
         let kubernetes = &self.snapshot.kubernetes;
         let Some(pod) = kubernetes.pods.get(name) else { return };
@@ -92,8 +93,7 @@ impl Executor<'_> {
         self.delete::<Service>(name).await
     }
 
-    /// Deletes the `EndpointSlices` that are not wanted, and applies those that differ. The first
-    /// error ends the step.
+    /// Deletes surplus `EndpointSlices` and applies outdated ones. Stops at the first error.
     pub(super) async fn apply_endpoint_slices(&self) -> kube::Result<Outcome> {
         let (outdated, surplus) = endpoint_slice_changes(self.ctx, self.snapshot);
         for name in surplus.iter().take(MOST_IN_A_PASS) {

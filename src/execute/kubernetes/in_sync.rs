@@ -1,4 +1,5 @@
-//! Changes in-sync sets: tightens the nodes, writes `status.inSync` conditionally, and then relaxes the nodes.
+//! Changes in-sync sets: tightens the nodes' settings, writes `status.inSync` conditionally, and then
+//! relaxes the settings.
 
 use futures::FutureExt as _;
 use kube::ResourceExt as _;
@@ -16,26 +17,27 @@ use crate::report::{in_sync_status, recorded_in_sync};
 use crate::util::mutex::lock;
 use crate::util::parallel::join_limited;
 
-/// Attempts to write the record while other fields of the object keep changing.
+/// Maximum number of attempts to write `status.inSync` when updates to other fields cause conflicts.
 const TRIES: usize = 3;
 
 const OUTDATED_CRD: &str = "the installed CRD has no status.inSync; apply this release's CRD";
 
-/// The record as the API server has it.
+/// `status.inSync` as read from the API server.
 struct Live {
     sets: InSyncSets,
     version: Option<String>,
 }
 
 impl Executor<'_> {
-    /// A shard whose nodes cannot be prepared does not hold up the others.
+    /// Records the changes in `status.inSync`. A shard whose nodes cannot be prepared does not block
+    /// other shards.
     pub(super) async fn record_in_sync(&self, changes: &SetChanges) -> kube::Result<Outcome> {
         let Some(nodes) = &self.nodes else {
             return Ok(Outcome::Stale("the system user passwords are not known yet".to_owned()));
         };
         let all: Vec<_> = changes.iter().collect();
         let Some(live) = self.read_if_unchanged(&all).await? else { return Ok(outdated()) };
-        // A fence that cannot be recorded could never be lowered.
+        // Check with a dry run that the CRD has the field: an unrecorded fence could never be relaxed.
         if live.sets.is_empty() && !self.patch_in_sync(&live, &all, &patch_params().dry_run()).await? {
             return Ok(Outcome::Failed(OUTDATED_CRD.to_owned()));
         }
@@ -57,7 +59,8 @@ impl Executor<'_> {
         Ok(outcomes.into_iter().find(|outcome| *outcome != Outcome::Done).unwrap_or(Outcome::Done))
     }
 
-    /// Reads the record without a cache. Returns `None` if it is not the one that these changes were planned from.
+    /// Reads `status.inSync`, bypassing the cache. Returns `None` if an affected set has changed since
+    /// planning.
     async fn read_if_unchanged(&self, changes: &[(&Shard, &SetChange)]) -> kube::Result<Option<Live>> {
         let key = &self.snapshot.desired.key;
         let cluster = self.api::<ValkeyCluster>().get_opt(&key.name).await?;
@@ -87,7 +90,8 @@ impl Executor<'_> {
         Ok(false)
     }
 
-    /// Returns whether the API server has kept the new record.
+    /// Patches `status.inSync`. Returns whether the API server stored the field, which an outdated CRD
+    /// would prune.
     async fn patch_in_sync(
         &self,
         live: &Live,

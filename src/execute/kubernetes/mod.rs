@@ -1,4 +1,4 @@
-//! Dispatches the steps that write to the API server, and executes those that concern the whole cluster.
+//! Dispatches the steps that write to the API server, and implements the cluster-wide steps.
 
 mod addresses;
 mod generated_secrets;
@@ -38,7 +38,8 @@ impl Executor<'_> {
             }
         }
         if matches!(step, ApiStep::MarkFormed | ApiStep::PurgeKeys { .. }) {
-            // These steps write to the status. An earlier status must not arrive after them.
+            // These steps write the status, so an older queued status update must not overwrite it
+            // afterwards.
             let queue = lock(&self.memory).published.withdraw_queued_status();
             drop(queue.take_turn().await);
         }
@@ -108,8 +109,8 @@ impl Executor<'_> {
         result.unwrap_or_else(|error| Outcome::Failed(error_message(&error)))
     }
 
-    /// Whether the `ValkeyCluster` still exists. Asks the API server, because a watch that lags or
-    /// has stopped still shows a deleted object.
+    /// Whether the `ValkeyCluster` still exists. Queries the API server, because a lagging or stalled
+    /// watch still shows deleted objects.
     async fn owner_exists(&self) -> kube::Result<bool> {
         let key = &self.snapshot.desired.key;
         let Some(live) = self.api::<ValkeyCluster>().get_metadata_opt(&key.name).await? else {
@@ -127,8 +128,8 @@ impl Executor<'_> {
         Api::namespaced(self.ctx.clients.api.clone(), &self.snapshot.desired.key.namespace)
     }
 
-    /// Runs an effect that can end the trust between nodes. Lists the Pods first: a node that the
-    /// snapshot lacks may still use the earlier certificates or password.
+    /// Runs an effect that can break authentication between nodes, but only if the snapshot contains
+    /// every Pod. A node missing from the snapshot may still use the old certificates or password.
     async fn if_all_pods_are_seen(
         &self,
         effect: impl Future<Output = kube::Result<Outcome>>,
@@ -149,7 +150,7 @@ impl Executor<'_> {
         effect.await
     }
 
-    /// Writes the Secret with the certificates, bound to the version from which the plan was made.
+    /// Writes the certificate Secret, conditional on the `resourceVersion` that the plan was based on.
     async fn publish_certificates(&self, given: &PublishedCertificates) -> kube::Result<Outcome> {
         let (stock, version) = {
             let memory = lock(&self.memory);
@@ -163,8 +164,8 @@ impl Executor<'_> {
         else {
             return Ok(Outcome::Stale("the certificates have since changed".to_owned()));
         };
-        // Server-side apply from the first write on: it removes what the last apply had and this
-        // one lacks, above all earlier files.
+        // Use server-side apply even to create the Secret, so that later applies prune the fields they
+        // omit, in particular old certificate files.
         wanted.metadata.resource_version = version;
         let params = PatchParams::apply(labels::OPERATOR).force();
         let written = self.api::<Secret>().patch(&wanted.name_any(), &params, &Patch::Apply(&wanted)).await;
@@ -196,8 +197,8 @@ impl Executor<'_> {
         self.api::<Secret>()
             .patch_metadata(&labels::secret_name(&key.name), &patch_params(), &Patch::Merge(&mark))
             .await?;
-        // Bound to the version just read: a new `ValkeyCluster` of the same name must not get the
-        // mark.
+        // Conditional on the version just read, so that a recreated `ValkeyCluster` is not marked as
+        // formed.
         let body = json!({ "metadata": { "resourceVersion": live.resource_version() }, "status": { "formed": true } });
         match cluster.patch_status(&key.name, &patch_params(), &Patch::Merge(&body)).await {
             Ok(written) => {
@@ -228,7 +229,7 @@ fn creates_object(step: &ApiStep) -> bool {
     )
 }
 
-/// Returns the message of the API server, without the text that the client adds.
+/// Returns the API server's error message, without the context that the client adds.
 fn error_message(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => status.message.clone(),

@@ -1,5 +1,5 @@
-//! Writes the headless Services, the `ConfigMap`, the `NetworkPolicies` and the
-//! `PodDisruptionBudgets`. Their owner was checked when they were read.
+//! Writes the headless Services, the `ConfigMap`, the `NetworkPolicies` and the `PodDisruptionBudgets`.
+//! Ownership was already checked during observation.
 
 use std::fmt::Debug;
 
@@ -18,11 +18,11 @@ use crate::observe::surplus_budgets;
 use crate::resources::{self, disruption_budgets, labels};
 
 impl Executor<'_> {
-    /// Writes an object by server-side apply.
+    /// Writes an object with server-side apply.
     ///
-    /// That keeps the fields of other tools, which may contradict the operator's: a port of the
-    /// same name, for example. A merge patch then replaces them, and removes those of the
-    /// `excluded` fields of the spec that the operator does not set.
+    /// Server-side apply keeps other managers' fields, which can make the result invalid, for example
+    /// through a duplicate port name. In that case a merge patch overwrites them, and removes any
+    /// `excluded` spec field that the operator does not set.
     pub(super) async fn apply<K>(&self, wanted: &K, excluded: &[&str]) -> kube::Result<Outcome>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
@@ -62,7 +62,8 @@ impl Executor<'_> {
         Ok(Outcome::Done)
     }
 
-    /// Applies the policy of the members, and applies or deletes that of transfers.
+    /// Applies the `NetworkPolicy` for member Pods, and applies or deletes the policy for transfer
+    /// Pods.
     pub(super) async fn apply_policies(&self) -> kube::Result<Outcome> {
         let desired = &self.snapshot.desired;
         self.apply(&resources::build_network_policy(desired), &[]).await?;
@@ -77,15 +78,15 @@ impl Executor<'_> {
         }
     }
 
-    /// Applies the `PodDisruptionBudgets` that differ from the spec, and deletes those that are not
-    /// wanted. The first error ends the step.
+    /// Applies the `PodDisruptionBudgets` that have drifted from the spec, and deletes surplus budgets.
+    /// Stops at the first error.
     pub(super) async fn apply_disruption_budgets(&self) -> kube::Result<Outcome> {
         let desired = &self.snapshot.desired;
         for shard in disruption_budgets::protected_shards(self.snapshot) {
             let wanted = disruption_budgets::build(desired, shard);
             let cached = self.ctx.budget(&desired.key.namespace, &wanted.name_any());
             if cached.is_none_or(|live| resources::has_drifted(&wanted, live.as_ref())) {
-                // A budget can have only one of the two fields.
+                // The two fields are mutually exclusive.
                 self.apply(&wanted, &["minAvailable", "maxUnavailable"]).await?;
             }
         }

@@ -15,7 +15,8 @@ use crate::observe::pod_identity::altered_labels;
 use crate::resources::{labels, metadata};
 
 impl Executor<'_> {
-    /// Sets the readiness gate. Conditions are merged by type, so that those of the kubelet stay.
+    /// Sets the readiness gate. Conditions are merged by type, which preserves the kubelet's
+    /// conditions.
     pub(super) async fn set_gate(&self, name: &PodName, uid: &PodUid, ready: bool) -> kube::Result<Outcome> {
         if !ready {
             self.keep_published(name).await;
@@ -39,8 +40,8 @@ impl Executor<'_> {
         }
     }
 
-    /// Sets or removes a label. Bound to the UID, so that a new Pod of the same name keeps its
-    /// labels.
+    /// Sets or removes a label. Conditional on the UID, so that a new Pod with the same name is
+    /// unaffected.
     pub(super) async fn set_label(
         &self,
         name: &PodName,
@@ -51,7 +52,7 @@ impl Executor<'_> {
         self.merge_pod_metadata(name, json!({ "uid": uid, "labels": { key: value } })).await
     }
 
-    /// Sets an annotation, bound to the UID.
+    /// Sets an annotation, conditional on the UID.
     pub(super) async fn set_annotation(
         &self,
         name: &PodName,
@@ -73,8 +74,8 @@ impl Executor<'_> {
         }
     }
 
-    /// Applies the labels and annotations of the spec, and restores the operator's own labels if
-    /// they were altered. Reads the Pod again: an annotation lists what was applied before.
+    /// Applies the spec's labels and annotations, and restores the operator's own labels if they were
+    /// altered. Re-reads the Pod to get the annotation that lists the previously applied metadata.
     pub(super) async fn apply_spec_metadata(&self, name: &PodName, uid: &PodUid) -> kube::Result<Outcome> {
         let api = self.api::<Pod>();
         let Some(live) =
@@ -108,8 +109,8 @@ impl Executor<'_> {
         }
     }
 
-    /// Saves the original values of settings on the Pod, or removes them. Reads the Pod again: the
-    /// first saved value is the correct one, even if a lagging watch does not show it.
+    /// Saves the original values of settings in Pod annotations, or removes them. Re-reads the Pod,
+    /// because a saved value must never be overwritten, and a lagging watch may not show it yet.
     pub(super) async fn save_original_settings(
         &self,
         name: &PodName,

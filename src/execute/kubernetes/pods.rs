@@ -43,12 +43,12 @@ impl Executor<'_> {
         }
     }
 
-    /// Handles a Pod name that exists already.
+    /// Handles an `AlreadyExists` error from creating a Pod.
     ///
-    /// - Pod of this cluster: the watch has not shown it yet. Under another name it would be
-    ///   created twice. Labels that the watch selects by are restored if they are missing, so that
-    ///   it shows the Pod again.
-    /// - Any other Pod: the name is not used again.
+    /// - If the Pod belongs to this cluster, the watch has not delivered it yet, and choosing another
+    ///   name would create a duplicate. Missing selector labels are restored, so that the watch sees
+    ///   the Pod again.
+    /// - Otherwise the name is marked as taken and not used again.
     async fn handle_existing_pod(&self, name: &PodName) -> kube::Result<Outcome> {
         let live = self.api::<Pod>().get_opt(name.as_str()).await?;
         if let Some(live) = &live
@@ -64,7 +64,8 @@ impl Executor<'_> {
         Ok(Outcome::Stale(format!("the name {name} is taken")))
     }
 
-    /// Reads the Pod and its node again, and deletes exactly what was read.
+    /// Re-reads the Pod and its node to check the precondition, and deletes exactly the Pod version
+    /// that was read.
     pub(super) async fn delete_pod(
         &self,
         name: &PodName,
@@ -117,27 +118,27 @@ impl Executor<'_> {
     }
 }
 
-/// Longest grace period in seconds of a Pod whose node does not reply. A node that hangs does not
-/// react to SIGTERM either (seen with Valkey 9.1.2 in an endless loop in `clusterProcessPacket`),
-/// and its id stays listed until the Pod is gone. The `preStop` hook needs 6 s to detect it.
+/// Maximum grace period, in seconds, for a Pod whose node is unresponsive. A hung node ignores SIGTERM
+/// too (seen with Valkey 9.1.2 in an infinite loop in `clusterProcessPacket`), and its ID stays listed
+/// until the Pod is gone. The `preStop` hook needs 6 s to detect the hang.
 const UNRESPONSIVE_GRACE: i64 = 15;
 
-/// Returns the grace period of a deletion in seconds; `None` is that of the Pod.
+/// Returns the deletion grace period in seconds, or `None` to use the Pod's own.
 fn grace_period(only_if: DeletionPrecondition, own: Option<i64>) -> Option<u32> {
     match only_if {
-        // No kubelet is left to confirm an orderly end.
+        // There is no kubelet to confirm a graceful shutdown.
         DeletionPrecondition::Unreachable => Some(0),
         DeletionPrecondition::Unresponsive => short_grace_period(own),
         _ => None,
     }
 }
 
-/// Returns the grace period in seconds of a Pod whose node may hang, given the Pod's own.
+/// Caps the Pod's own grace period, in seconds, for a node that may be hung.
 pub(crate) fn short_grace_period(own: Option<i64>) -> Option<u32> {
     u32::try_from(own.unwrap_or(UNRESPONSIVE_GRACE).min(UNRESPONSIVE_GRACE)).ok()
 }
 
-/// Whether the API server refused because the namespace is being deleted (cause
+/// Whether the API server rejected the request because the namespace is being deleted (cause
 /// `NamespaceTerminating`).
 fn is_namespace_terminating(status: &kube::core::Status) -> bool {
     let causes = status.details.iter().flat_map(|d| &d.causes);

@@ -1,9 +1,10 @@
-//! Drops all keys of a cluster because its spec requests it: the only step that destroys data on
+//! Deletes all keys in a cluster when its spec requests it. This is the only step that destroys data on
 //! purpose.
 //!
-//! Right before, the spec is read from the API server, not from a cache: it must still request the
-//! purge, for this change, and the purge must not be done yet. Right after, the status records it.
-//! If the operator stops in between, the keys that were written since are dropped as well.
+//! The step first reads the `ValkeyCluster` from the API server, bypassing the cache, to check that the
+//! purge is still requested for this change and has not run yet. Afterwards it records the purge in the
+//! status. If the operator stops before that, the purge runs again and also deletes keys written in the
+//! meantime.
 
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
@@ -14,15 +15,15 @@ use crate::execute::Executor;
 use crate::model::{DataLayout, Desired, Outcome, Target};
 use crate::resources::{self, labels};
 
-/// Attempts to record the purge. Another client may edit the object at the same moment, so each
-/// attempt uses the current version.
+/// Maximum number of attempts to record the purge. Another client may edit the object concurrently, so
+/// each attempt uses the latest version.
 const TRIES: usize = 5;
 
-/// Returns `Some` if the current spec requests this purge, `None` if it is done already. `seen` is
-/// the spec as it was planned: without TLS while the certificate that it names cannot be used.
+/// Returns `Some` if the current spec requests this purge, or `None` if it has already run. `seen` is
+/// the effective spec used for planning, which omits TLS while the referenced certificate is unusable.
 ///
 /// # Errors
-/// A sentence that says what has changed.
+/// Returns a message that describes what has changed since planning.
 pub(crate) fn is_purge_requested(
     live: &ValkeyCluster,
     seen: &Desired,

@@ -15,8 +15,8 @@ use crate::resources::labels;
 use crate::resources::pod::plan::SERVER;
 use crate::resources::rollout::resize::progress;
 
-/// The HTTP codes of a resize that will not succeed on a retry: a webhook, quota or permission denies it, the
-/// subresource does not exist, or the change is invalid.
+/// HTTP status codes that mean a resize has failed permanently: a webhook, a quota or RBAC denies it,
+/// the subresource does not exist, or the change is invalid.
 const REJECTIONS: [u16; 5] = [400, 403, 404, 405, 422];
 
 impl Executor<'_> {

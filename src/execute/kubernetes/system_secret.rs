@@ -1,8 +1,8 @@
-//! Writes the Secret of the system users: creates it, renews passwords on request, and drops the
-//! previous password when every node has the new one.
+//! Manages the system user Secret: creates it, rotates passwords on request, and drops the previous
+//! password once every node has the new one.
 //!
-//! Each write is bound to the version that was read, so that two writes cannot set different
-//! passwords.
+//! Each write is conditional on the version that was read, so that concurrent writes cannot set
+//! different passwords.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Patch, PatchParams, PostParams};
@@ -14,7 +14,7 @@ use crate::resources::{self, Credentials, labels};
 use crate::util::mutex::lock;
 
 impl Executor<'_> {
-    /// Creates the Secret, or takes over the one that an earlier cluster of this name has left.
+    /// Creates the Secret, or adopts a Secret left behind by a previous cluster with the same name.
     pub(crate) async fn create_system_secret(&self) -> kube::Result<Outcome> {
         let known = lock(&self.memory).credentials.system_users.clone();
         let mut credentials = known
@@ -35,8 +35,8 @@ impl Executor<'_> {
                 ) {
                     return Ok(Outcome::Stale(why));
                 }
-                // Pods of the earlier cluster may still wait for the operator to let them
-                // terminate.
+                // Keep the operator's passwords: the previous cluster's Pods may still be waiting for
+                // the operator to let them terminate.
                 if let Ok(former) = Credentials::from_secret(&live) {
                     credentials.operator = former.operator;
                     credentials.former = former.former;
@@ -52,8 +52,8 @@ impl Executor<'_> {
         Ok(Outcome::Done)
     }
 
-    /// Creates the missing passwords, or all of them on request, and writes what the nodes read at
-    /// their start.
+    /// Generates missing passwords, or rotates all passwords on request, and updates the files that
+    /// nodes read at startup.
     pub(crate) async fn rotate_passwords(&self) -> kube::Result<Outcome> {
         let (live, known) = match self.read_system_secret().await? {
             Ok(found) => found,
@@ -89,7 +89,8 @@ impl Executor<'_> {
         Api::namespaced(self.ctx.clients.api.clone(), &self.snapshot.desired.key.namespace)
     }
 
-    /// Returns the current Secret if it belongs to this cluster, else the reason.
+    /// Returns the current Secret if it belongs to this cluster, and otherwise the reason why it cannot
+    /// be used.
     async fn read_system_secret(&self) -> kube::Result<Result<(Secret, Credentials), String>> {
         let key = &self.snapshot.desired.key;
         let live = self.secrets().get_opt(&labels::secret_name(&key.name)).await?;
@@ -99,8 +100,7 @@ impl Executor<'_> {
         Ok(Credentials::from_secret(&live).map(|known| (live, known)))
     }
 
-    /// Returns the Secret to write with the annotations to keep, bound to the version that was
-    /// read.
+    /// Returns a replacement for `live` that keeps its state annotations and `resourceVersion`.
     fn secret_to_replace(&self, live: &Secret) -> Secret {
         let mut wanted = self.secret_with(&Credentials::default());
         for key in [labels::ROTATED, labels::EXPORTER_SINCE, labels::FORMED] {
@@ -140,8 +140,7 @@ impl Executor<'_> {
     }
 }
 
-/// Returns 32 letters and digits (190 bits) from a random generator that the operating system
-/// seeds.
+/// Returns 32 alphanumeric characters (190 bits) from an OS-seeded random number generator.
 pub(super) fn random_password() -> String {
     use rand::distr::{Alphanumeric, SampleString};
     Alphanumeric.sample_string(&mut rand::rng(), 32)

@@ -1,4 +1,4 @@
-//! Creates and deletes the Pods of backups and restores.
+//! Creates and deletes backup and restore Pods.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
@@ -47,7 +47,8 @@ impl Executor<'_> {
         }
     }
 
-    /// Asks the API server, because a restore deletes all keys of its shards first.
+    /// Whether the status still records a restore, meaning that its shards are closed to clients.
+    /// Bypasses the cache, because a restore starts by deleting all keys in those shards.
     async fn has_closed_shards(&self) -> kube::Result<bool> {
         let live = self.live_records().await?;
         Ok(live.restore.is_some() && (live.rewind.is_none() || live.rewind == self.snapshot.recorded.rewind))
@@ -63,8 +64,9 @@ impl Executor<'_> {
         Ok(live.and_then(|live| live.status).as_ref().map(recorded_state).unwrap_or_default())
     }
 
-    /// Handles a Pod of this name that the watch does not show as one of this cluster. It will in a
-    /// moment, or the Pod is on its way out, unless it belongs to someone else.
+    /// Handles an `AlreadyExists` error from creating a transfer Pod. If the operator manages the
+    /// existing Pod, either the watch is lagging or the Pod is being deleted. Any other Pod is a name
+    /// conflict.
     async fn handle_existing_transfer(&self, name: &str) -> kube::Result<Outcome> {
         let live = self.api::<Pod>().get_metadata_opt(name).await?;
         let is_ours = |pod: &_| {

@@ -1,4 +1,4 @@
-//! Disconnects, refuses and readmits the applications that must move to another node.
+//! Disconnects, locks out and readmits application clients that must move to another node.
 
 use std::time::Duration;
 
@@ -11,27 +11,27 @@ use crate::model::step::Clients;
 use crate::valkey::protocol::client_list::client_field;
 use crate::valkey::{Connection, ValkeyError, commands, pause};
 
-/// How long a primary holds writes before it closes connections, in milliseconds. The pause ends by
-/// itself, and does not shorten a longer one (`pauseActions` of Valkey 8.0 to 9.1).
+/// How long a primary pauses writes while its connections are closed, in milliseconds. The pause
+/// expires automatically and does not shorten a longer pause (see `pauseActions` in Valkey 8.0 to 9.1).
 const HOLD_MS: u64 = 100;
 
 /// Blocking commands that remove a job from its queue without recording it elsewhere.
 const POPS: [&str; 3] = ["blpop", "brpop", "blmpop"];
 
-/// How long a worker's other connections stay open after it has popped its last job.
+/// How long a queue consumer's other connections stay open after it has popped its last job.
 const CONSUMER_GRACE: Duration = Duration::from_millis(400);
 
 impl ValkeyExecutor {
     pub(super) async fn close_clients(&self, on: &Target, which: Clients) -> Done {
         let (node, facts) = self.facts(on).await?;
         if !facts.own.slots.is_empty() {
-            // The replies to executed writes are sent first, so that no client repeats one.
+            // Let the node reply to the writes it has executed, so that no client retries them.
             pause::pause_writes(node.as_ref(), HOLD_MS).await.map_err(|e| refusal_error(on, &e))?;
         }
         disconnect(node.as_ref(), which).await.map_err(|e| refusal_error(on, &e))
     }
 
-    /// Disables the users of applications, and closes their connections.
+    /// Disables the application users and closes their connections.
     pub(in crate::execute) async fn refuse_clients(&self, on: &Target) -> Done {
         let node = self.identified(on).await?;
         disable_users(node.as_ref()).await.map_err(|e| refusal_error(on, &e))?;
@@ -42,7 +42,7 @@ impl ValkeyExecutor {
     pub(super) async fn admit_clients(&self, on: &Target) -> Done {
         let node = self.identified(on).await?;
         enable_users(node.as_ref()).await.map_err(|e| refusal_error(on, &e))?;
-        // A client whose login has failed may not try again on the same connection.
+        // A client that failed to authenticate might never retry on the same connection.
         self.close_clients(on, Clients::All).await?;
         delete_markers(node.as_ref()).await.map_err(|e| refusal_error(on, &e))
     }
@@ -51,7 +51,8 @@ impl ValkeyExecutor {
 async fn disable_users(node: &dyn Connection) -> Result<(), ValkeyError> {
     for (user, rules) in commands::acl_list(node).await? {
         if is_on(&rules) && !user.starts_with('_') {
-            // One burst, so that an operator which freezes here cannot disable a user whose marker is gone.
+            // Pipeline both commands. Otherwise an operator that stalls between them could disable a
+            // user whose marker has since been deleted.
             let marker = marker_of(&user);
             let burst = [&marker, &user].map(|name| vec!["ACL", "SETUSER", name, "off"]);
             node.call_many(&burst).await.into_iter().try_for_each(|reply| reply?.ok())?;
@@ -60,7 +61,7 @@ async fn disable_users(node: &dyn Connection) -> Result<(), ValkeyError> {
     Ok(())
 }
 
-/// Disconnects the consumers of lists ahead of the other clients. A Celery worker records a popped job on a second
+/// Disconnects list consumers before other clients. A Celery worker records a popped job on a second
 /// connection, and drops the job if that fails.
 async fn stop_consumers(node: &dyn Connection) -> Result<(), ValkeyError> {
     let list = node.call(&["CLIENT", "LIST", "TYPE", "normal"]).await?;

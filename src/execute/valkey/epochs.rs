@@ -9,10 +9,11 @@ use super::{ValkeyExecutor, guard};
 use crate::model::Target;
 use crate::valkey::commands;
 
-/// Pause between two rounds. A node raises its epoch only when it has heard of a higher one.
+/// Delay between rounds. A node only bumps its epoch after it has learned of a higher epoch through
+/// gossip.
 const BETWEEN_ROUNDS: Duration = Duration::from_millis(50);
 
-/// The most rounds in one pass.
+/// Maximum number of rounds per pass.
 const ROUNDS: usize = 40;
 
 impl ValkeyExecutor {
@@ -22,8 +23,8 @@ impl ValkeyExecutor {
         commands::bump_epoch(node.as_ref()).await.map_err(|e| refusal_error(on, &e))
     }
 
-    /// Lets the primaries outbid each other. It does not leave that to further passes, which may wait
-    /// for the API server until the cut has ended.
+    /// Bumps the primaries' epochs in turn until all exceed `above`. Loops here, because later passes
+    /// may block on the API server until the network partition heals.
     pub(super) async fn raise_epochs(&self, on: &[Target], above: u64) -> Done {
         for _ in 0..ROUNDS {
             let mut is_done = true;

@@ -1,7 +1,7 @@
 //! Executes the steps after a primary has died: forces a failover, and reassigns orphaned slots.
 //!
-//! The checks are in `failover_guard`. Their facts are read immediately before the failover. A failed
-//! check is retried here rather than in the next reconcile pass, because clients are waiting.
+//! The checks are in `failover_guard`, and use state that is read immediately before the failover. A
+//! failed check is retried here rather than in the next reconcile pass, because clients are waiting.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -26,30 +26,29 @@ use crate::valkey::connection::{CommandTimeouts, ConnectOptions};
 use crate::valkey::protocol::Replication;
 use crate::valkey::protocol::error::ValkeyError;
 
-/// Attempts to confirm a forced failover before it is left to the next pass.
+/// Maximum number of attempts to confirm a forced failover before deferring to the next pass.
 const ATTEMPTS: u32 = 8;
 
-/// Pause between two attempts.
+/// Delay between attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Attempts in a row that must agree before a replica takes over without votes because connections
-/// are refused. A node that waits for an unreachable address shows an open link in some of them; a
-/// node whose connections are refused never does.
+/// Number of consecutive successful checks required for a takeover without votes that is based on
+/// refused connections. A peer that is connecting to an unreachable address shows an open link in some
+/// of the checks, whereas a peer whose connections are refused never does.
 const CONFIRMATIONS: u32 = 3;
 
-/// Time limit in the first attempt: for one node to report its facts, and for one address to
-/// refuse.
+/// Timeout for querying a node on the first attempt, and for probing the dead primary's address.
 const FIRST_LIMIT: Duration = Duration::from_millis(300);
 
-/// Time limit for a host to accept a connection after it has stopped acknowledging. Its clients
-/// wait for all of it.
+/// Connect timeout for a host that has stopped sending TCP acknowledgements. It adds directly to the
+/// clients' downtime.
 const LOST_HOST_LIMIT: Duration = Duration::from_millis(50);
 
-/// Time limit from the third attempt on.
+/// Query timeout from the third attempt on.
 const LONGEST_LIMIT: Duration = Duration::from_millis(1200);
 
-/// Returns how long a node may take to report its facts. On a busy worker each of the four round
-/// trips takes time, and an attempt without replies is wasted: the next one waits longer.
+/// Returns the timeout for querying a node. It grows with each attempt, because the four round trips
+/// can be slow on a busy worker, and an attempt that times out is wasted.
 fn reply_limit(attempt: u32) -> Duration {
     doubled_delay(FIRST_LIMIT, attempt, LONGEST_LIMIT)
 }
@@ -86,8 +85,8 @@ impl ValkeyExecutor {
             if confirmations >= needed {
                 let node = self.node(on.ip).await.map_err(|e| refusal_error(on, &e))?;
                 commands::cluster_failover(node.as_ref(), kind).await.map_err(|e| refusal_error(on, &e))?;
-                // A replica takes libraries only from its primary, and this one never had any. It
-                // is a primary by now.
+                // A replica only receives function libraries from its primary, and this node never
+                // synced. It can load them now that it is a primary.
                 if matches!(request.by, FailoverBasis::WithoutData(_)) {
                     self.load_all_functions(on, node.as_ref(), &evidence.candidate).await;
                 }
@@ -97,7 +96,7 @@ impl ValkeyExecutor {
         Err(stale_error(on, &last_objection))
     }
 
-    /// Reads in parallel everything that a forced failover depends on.
+    /// Concurrently reads all the state that a forced failover depends on.
     async fn read_evidence(
         &self,
         on: &Target,
@@ -122,7 +121,7 @@ impl ValkeyExecutor {
 
     async fn read_witness(&self, target: &Target) -> Result<Witness, StepError> {
         let node = self.node(target.ip).await.map_err(|e| unreachable_error(target, &e))?;
-        // In parallel: clients of a dead primary wait for every round trip.
+        // Query concurrently, because every round trip adds to the downtime.
         let (facts, info) =
             tokio::join!(self.read_facts(node.as_ref()), commands::info(node.as_ref(), &["replication"]));
         let facts = facts.map_err(|e| unreachable_error(target, &e))?;
@@ -135,13 +134,14 @@ impl ValkeyExecutor {
         Ok((facts, link))
     }
 
-    /// Opens a new connection to the address: an existing one does not show whether the address
-    /// accepts connections now.
+    /// Finds out who listens at the dead primary's address. Uses a new connection, because an existing
+    /// one does not show whether the address still accepts connections.
     async fn probe_address(&self, at: Option<IpAddr>, request: FailoverRequest<'_>) -> AddressOwner {
         let Some(ip) = at else { return AddressOwner::Free };
         let addr = SocketAddr::new(ip, self.ports.client);
         if matches!(request.by, FailoverBasis::HostUnreachable | FailoverBasis::WithoutMajority(_)) {
-            // The kernel of a busy process accepts the connection, and no greeting follows.
+            // Only test the TCP handshake: the kernel completes it even if the process is too busy to
+            // reply.
             let is_accepted = matches!(timeout(LOST_HOST_LIMIT, TcpStream::connect(addr)).await, Ok(Ok(_)));
             return if is_accepted { AddressOwner::Unclear } else { AddressOwner::Free };
         }
