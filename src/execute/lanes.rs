@@ -61,9 +61,9 @@ where
             break;
         }
         let outcome = effect(&p.step).await;
-        let go_on = outcome == Outcome::Done || p.step.may_fail_alone();
+        let should_continue = outcome == Outcome::Done || p.step.may_fail_alone();
         done.push(StepResult { proposal: p.clone(), outcome });
-        if !go_on {
+        if !should_continue {
             break;
         }
     }
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
     use crate::model::{ApiStep, Object, PodName, PodRef, PodUid, Reason, Shard, step::DeletionPrecondition};
 
-    fn of(steps: Vec<Step>) -> Vec<Proposal> {
+    fn proposals(steps: Vec<Step>) -> Vec<Proposal> {
         steps.into_iter().map(|s| Proposal::new(s, Reason::Form, "")).collect()
     }
 
@@ -88,9 +88,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failure_in_the_first_lane_skips_only_dependent_steps() {
+    async fn first_lane_failure_skips_only_dependents() {
         let (service, mark) = (Step::Api(ApiStep::Apply(Object::Service)), Step::Api(ApiStep::MarkFormed));
-        let steps = of(vec![delete(0), service.clone(), mark.clone()]);
+        let steps = proposals(vec![delete(0), service.clone(), mark.clone()]);
         for (failing, reached) in [(&service, 3), (&mark, 2)] {
             let done = run_in_lanes(&steps, |step| async move {
                 if step == failing { Outcome::Failed("no".into()) } else { Outcome::Done }
@@ -101,8 +101,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failure_in_one_shard_does_not_hold_back_another() {
-        let steps = of(vec![delete(0), delete(1), Step::Api(ApiStep::MarkFormed)]);
+    async fn shard_failure_does_not_block_others() {
+        let steps = proposals(vec![delete(0), delete(1), Step::Api(ApiStep::MarkFormed)]);
         let done = run_in_lanes(&steps, |s| {
             let fails = *s == delete(0);
             async move { if fails { Outcome::Failed("no".into()) } else { Outcome::Done } }

@@ -18,7 +18,7 @@ use crate::model::{ApiStep, Outcome, Target};
 use crate::resources::addresses::services::service_name;
 
 /// How long to wait for the withdrawal to take effect. By default, kube-proxy syncs once per second.
-const WITHDRAWAL_LIMIT: Duration = Duration::from_millis(1200);
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(1200);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -51,6 +51,6 @@ impl Executor<'_> {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        let _ = timeout(WITHDRAWAL_LIMIT, until_refused).await;
+        let _ = timeout(WITHDRAWAL_TIMEOUT, until_refused).await;
     }
 }

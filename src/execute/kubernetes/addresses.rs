@@ -27,9 +27,9 @@ impl Executor<'_> {
         let s = self.snapshot;
         let publish = services::publishes_unready(&s.desired.key.name, &s.kubernetes, target, shape.1);
         let mut service = services::build_node_service(&s.desired, target, shape, publish);
-        if let Some(present) = s.kubernetes.service(target) {
-            service.metadata.resource_version.clone_from(&present.version);
-            service.metadata.uid.clone_from(&present.uid);
+        if let Some(existing) = s.kubernetes.service(target) {
+            service.metadata.resource_version.clone_from(&existing.version);
+            service.metadata.uid.clone_from(&existing.uid);
         }
         if !known.is_empty() {
             match self.apply(&services::with_known_address(service.clone(), known), &[]).await {
@@ -43,7 +43,7 @@ impl Executor<'_> {
                 applied => return applied,
             }
         }
-        unless_changed(self.apply(&service, &["loadBalancerSourceRanges"]).await)
+        conflict_as_stale(self.apply(&service, &["loadBalancerSourceRanges"]).await)
     }
 
     /// Patches only a Service's selector and its recorded route. Its type and source ranges may have to
@@ -86,7 +86,7 @@ impl Executor<'_> {
         let params =
             PatchParams { field_manager: Some(labels::OPERATOR.to_owned()), ..PatchParams::default() };
         let written = self.api::<Service>().patch_metadata(&name, &params, &Patch::Merge(patch)).await;
-        unless_changed(written.map(|_| Outcome::Done))
+        conflict_as_stale(written.map(|_| Outcome::Done))
     }
 
     pub(super) async fn delete_node_service(&self, name: &str) -> kube::Result<Outcome> {
@@ -107,7 +107,7 @@ impl Executor<'_> {
 }
 
 /// Treats the write as stale if the cache was behind.
-fn unless_changed(written: kube::Result<Outcome>) -> kube::Result<Outcome> {
+fn conflict_as_stale(written: kube::Result<Outcome>) -> kube::Result<Outcome> {
     match written {
         Err(kube::Error::Api(refusal)) if refusal.is_conflict() || refusal.is_not_found() => {
             Ok(Outcome::Stale("the Service has just changed".to_owned()))

@@ -23,12 +23,12 @@ impl Executor<'_> {
         let ca = lock(&self.memory).credentials.certificates.server_ca_bundle();
         let binding = Binding { desired, user, ca: ca.as_deref() };
         let request = &self.snapshot.requests.password_rotation;
-        let Some(wanted) = binding.changed(live.as_ref(), change, request, &random_password()) else {
+        let Some(updated) = binding.changed(live.as_ref(), change, request, &random_password()) else {
             return stale();
         };
         let written = match &live {
-            None => api.create(&PostParams::default(), &wanted).await,
-            Some(live) => api.patch(name, &patch_params(), &Patch::Merge(merge_patch(live, &wanted))).await,
+            None => api.create(&PostParams::default(), &updated).await,
+            Some(live) => api.patch(name, &patch_params(), &Patch::Merge(merge_patch(live, &updated))).await,
         };
         match written {
             Ok(secret) => {
@@ -41,15 +41,15 @@ impl Executor<'_> {
     }
 }
 
-fn merge_patch(live: &Secret, wanted: &Secret) -> Value {
+fn merge_patch(live: &Secret, updated: &Secret) -> Value {
     let mut data: Map<String, Value> =
         live.data.iter().flatten().map(|(key, _)| (key.clone(), Value::Null)).collect();
-    data.extend(wanted.data.iter().flatten().map(|(key, value)| (key.clone(), json!(value))));
+    data.extend(updated.data.iter().flatten().map(|(key, value)| (key.clone(), json!(value))));
     json!({
         "metadata": {
             "resourceVersion": live.metadata.resource_version,
-            "annotations": wanted.metadata.annotations,
-            "ownerReferences": wanted.metadata.owner_references,
+            "annotations": updated.metadata.annotations,
+            "ownerReferences": updated.metadata.owner_references,
         },
         "data": data,
     })

@@ -18,7 +18,7 @@ use crate::util::mutex::lock;
 use crate::util::parallel::join_limited;
 
 /// Maximum number of attempts to write `status.inSync` when updates to other fields cause conflicts.
-const TRIES: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 const OUTDATED_CRD: &str = "the installed CRD has no status.inSync; apply this release's CRD";
 
@@ -79,7 +79,7 @@ impl Executor<'_> {
         mut live: Live,
         changes: &[(&Shard, &SetChange)],
     ) -> kube::Result<bool> {
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             match self.patch_in_sync(&live, changes, &patch_params()).await {
                 Err(kube::Error::Api(status)) if status.is_conflict() => {}
                 written => return written,

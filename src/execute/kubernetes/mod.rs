@@ -60,8 +60,8 @@ impl Executor<'_> {
             ApiStep::RouteService { target, route, .. } => self.route_service(*target, route.as_ref()).await,
             ApiStep::PublishUnready { target, publish, .. } => self.publish_unready(*target, *publish).await,
             ApiStep::DeleteService { name } => self.delete_node_service(name).await,
-            ApiStep::PublishCertificates(given) => {
-                self.if_all_pods_are_seen(self.publish_certificates(given)).await
+            ApiStep::PublishCertificates(certificates) => {
+                self.if_all_pods_are_seen(self.publish_certificates(certificates)).await
             }
             ApiStep::WriteUserSecret { user, change } => Box::pin(self.write_user_secret(user, change)).await,
             ApiStep::DropPreviousPassword => self.if_all_pods_are_seen(self.drop_previous_password()).await,
@@ -134,8 +134,8 @@ impl Executor<'_> {
         &self,
         effect: impl Future<Output = kube::Result<Outcome>>,
     ) -> kube::Result<Outcome> {
-        let ours = ListParams::default().labels(&labels::pod_selector(&self.snapshot.desired.key));
-        let live = self.api::<Pod>().list_metadata(&ours).await?.items;
+        let selector = ListParams::default().labels(&labels::pod_selector(&self.snapshot.desired.key));
+        let live = self.api::<Pod>().list_metadata(&selector).await?.items;
         let owned = live
             .iter()
             .filter(|pod| owning_cluster(*pod).is_some_and(|o| o.uid == self.snapshot.desired.key.uid));
@@ -151,24 +151,26 @@ impl Executor<'_> {
     }
 
     /// Writes the certificate Secret, conditional on the `resourceVersion` that the plan was based on.
-    async fn publish_certificates(&self, given: &PublishedCertificates) -> kube::Result<Outcome> {
-        let (stock, version) = {
+    async fn publish_certificates(&self, certificates: &PublishedCertificates) -> kube::Result<Outcome> {
+        let (known_certificates, version) = {
             let memory = lock(&self.memory);
             (
                 memory.credentials.certificates.known_certificates(),
                 memory.credentials.certificates.version().map(str::to_owned),
             )
         };
-        let Some(mut wanted) =
-            resources::tls::secret::build_certificate_secret(&self.snapshot.desired, &stock, given)
-        else {
+        let Some(mut updated) = resources::tls::secret::build_certificate_secret(
+            &self.snapshot.desired,
+            &known_certificates,
+            certificates,
+        ) else {
             return Ok(Outcome::Stale("the certificates have since changed".to_owned()));
         };
         // Use server-side apply even to create the Secret, so that later applies prune the fields they
         // omit, in particular old certificate files.
-        wanted.metadata.resource_version = version;
+        updated.metadata.resource_version = version;
         let params = PatchParams::apply(labels::OPERATOR).force();
-        let written = self.api::<Secret>().patch(&wanted.name_any(), &params, &Patch::Apply(&wanted)).await;
+        let written = self.api::<Secret>().patch(&updated.name_any(), &params, &Patch::Apply(&updated)).await;
         match written {
             Ok(secret) => {
                 lock(&self.memory)

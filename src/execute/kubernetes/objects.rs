@@ -23,7 +23,7 @@ impl Executor<'_> {
     /// Server-side apply keeps other managers' fields, which can make the result invalid, for example
     /// through a duplicate port name. In that case a merge patch overwrites them, and removes any
     /// `excluded` spec field that the operator does not set.
-    pub(super) async fn apply<K>(&self, wanted: &K, excluded: &[&str]) -> kube::Result<Outcome>
+    pub(super) async fn apply<K>(&self, object: &K, excluded: &[&str]) -> kube::Result<Outcome>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
             + Clone
@@ -31,11 +31,11 @@ impl Executor<'_> {
             + Serialize
             + DeserializeOwned,
     {
-        let (api, name) = (self.api::<K>(), wanted.name_any());
+        let (api, name) = (self.api::<K>(), object.name_any());
         let params = PatchParams::apply(labels::OPERATOR).force();
-        match api.patch_metadata(&name, &params, &Patch::Apply(wanted)).await {
+        match api.patch_metadata(&name, &params, &Patch::Apply(object)).await {
             Err(kube::Error::Api(refusal)) if refusal.is_invalid() => {
-                let mut spec = json!(wanted).get("spec").cloned().unwrap_or_default();
+                let mut spec = json!(object).get("spec").cloned().unwrap_or_default();
                 if let Some(fields) = spec.as_object_mut() {
                     for field in excluded {
                         fields.entry(*field).or_insert(Value::Null);
@@ -48,7 +48,7 @@ impl Executor<'_> {
                 if api.patch_metadata(&name, &merge, &Patch::Merge(json!({ "spec": spec }))).await.is_err() {
                     return Err(kube::Error::Api(refusal));
                 }
-                api.patch_metadata(&name, &params, &Patch::Apply(wanted)).await
+                api.patch_metadata(&name, &params, &Patch::Apply(object)).await
             }
             applied => applied,
         }
@@ -69,7 +69,7 @@ impl Executor<'_> {
         self.apply(&resources::build_network_policy(desired), &[]).await?;
         let name = labels::transfer_policy_name(&desired.key.name);
         match resources::build_transfer_policy(desired) {
-            Some(wanted) => self.apply(&wanted, &[]).await,
+            Some(object) => self.apply(&object, &[]).await,
             // The cache has only the operator's own objects.
             None if self.ctx.policy(&desired.key.namespace, &name).is_some() => {
                 self.delete::<NetworkPolicy>(&name).await
@@ -83,11 +83,11 @@ impl Executor<'_> {
     pub(super) async fn apply_disruption_budgets(&self) -> kube::Result<Outcome> {
         let desired = &self.snapshot.desired;
         for shard in disruption_budgets::protected_shards(self.snapshot) {
-            let wanted = disruption_budgets::build(desired, shard);
-            let cached = self.ctx.budget(&desired.key.namespace, &wanted.name_any());
-            if cached.is_none_or(|live| resources::has_drifted(&wanted, live.as_ref())) {
+            let object = disruption_budgets::build(desired, shard);
+            let cached = self.ctx.budget(&desired.key.namespace, &object.name_any());
+            if cached.is_none_or(|live| resources::has_drifted(&object, live.as_ref())) {
                 // The two fields are mutually exclusive.
-                self.apply(&wanted, &["minAvailable", "maxUnavailable"]).await?;
+                self.apply(&object, &["minAvailable", "maxUnavailable"]).await?;
             }
         }
         for name in surplus_budgets(self.ctx, self.snapshot) {

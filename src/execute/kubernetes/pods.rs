@@ -80,11 +80,11 @@ impl Executor<'_> {
         if let Err(why) = self.check_removable(&live, only_if).await {
             return Ok(Outcome::Stale(format!("{name} was not deleted: {why}")));
         }
-        let exactly = Preconditions { uid: live.uid(), resource_version: live.resource_version() };
-        let mut how = DeleteParams::default().preconditions(exactly);
-        how.grace_period_seconds =
+        let preconditions = Preconditions { uid: live.uid(), resource_version: live.resource_version() };
+        let mut params = DeleteParams::default().preconditions(preconditions);
+        params.grace_period_seconds =
             grace_period(only_if, live.spec.and_then(|s| s.termination_grace_period_seconds));
-        match api.delete(name.as_str(), &how).await {
+        match api.delete(name.as_str(), &params).await {
             Ok(_) => Ok(Outcome::Done),
             Err(kube::Error::Api(s)) if s.is_not_found() => Ok(Outcome::Done),
             Err(kube::Error::Api(s)) if s.is_conflict() => {
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_unresponsive_nodes_get_a_shorter_grace_period() {
+    fn shortens_grace_period_for_unresponsive_nodes() {
         assert_eq!(grace_period(DeletionPrecondition::Unreachable, Some(300)), Some(0));
         assert_eq!(grace_period(DeletionPrecondition::Unresponsive, Some(300)), Some(15));
         assert_eq!(grace_period(DeletionPrecondition::Unresponsive, Some(5)), Some(5));

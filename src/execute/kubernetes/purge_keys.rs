@@ -17,7 +17,7 @@ use crate::resources::{self, labels};
 
 /// Maximum number of attempts to record the purge. Another client may edit the object concurrently, so
 /// each attempt uses the latest version.
-const TRIES: usize = 5;
+const MAX_ATTEMPTS: usize = 5;
 
 /// Returns `Some` if the current spec requests this purge, or `None` if it has already run. `seen` is
 /// the effective spec used for planning, which omits TLS while the referenced certificate is unusable.
@@ -80,7 +80,7 @@ impl Executor<'_> {
         let key = &self.snapshot.desired.key;
         let merge =
             PatchParams { field_manager: Some(labels::OPERATOR.to_owned()), ..PatchParams::default() };
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let body = json!({ "metadata": { "resourceVersion": version }, "status": { "shape": shape.to_string() } });
             match api.patch_status(&key.name, &merge, &Patch::Merge(&body)).await {
                 Ok(_) => return Ok(Outcome::Done),
@@ -115,26 +115,26 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_dropped_once_and_only_while_the_spec_says_so() {
+    fn purges_once_and_only_while_requested() {
         let seen = api::desired(&live(|_| ())).unwrap();
         let shape = DataLayout { shards: 4, revision: resources::pod_revision(&seen) };
-        let wish = |cr: &ValkeyCluster| is_purge_requested(cr, &seen, &shape);
-        assert_eq!(wish(&live(|_| ())), Ok(Some(())));
+        let check = |cr: &ValkeyCluster| is_purge_requested(cr, &seen, &shape);
+        assert_eq!(check(&live(|_| ())), Ok(Some(())));
         let done = live(|cr| {
             cr.status = Some(ValkeyClusterStatus { shape: Some(shape.to_string()), ..Default::default() });
         });
-        assert_eq!(wish(&done), Ok(None));
-        assert!(wish(&live(|cr| cr.spec.purge_keys_on_rebalance = false)).is_err());
-        assert!(wish(&live(|cr| cr.spec.paused = true)).is_err());
-        assert!(wish(&live(|cr| cr.spec.shards = 5)).is_err());
-        assert!(wish(&live(|cr| cr.spec.image = "other:1".into())).is_err());
-        assert!(wish(&live(|cr| cr.metadata.uid = Some("another".into()))).is_err());
+        assert_eq!(check(&done), Ok(None));
+        assert!(check(&live(|cr| cr.spec.purge_keys_on_rebalance = false)).is_err());
+        assert!(check(&live(|cr| cr.spec.paused = true)).is_err());
+        assert!(check(&live(|cr| cr.spec.shards = 5)).is_err());
+        assert!(check(&live(|cr| cr.spec.image = "other:1".into())).is_err());
+        assert!(check(&live(|cr| cr.metadata.uid = Some("another".into()))).is_err());
         let other = DataLayout { shards: 4, revision: Revision::new("x") };
         assert!(super::is_purge_requested(&live(|_| ()), &seen, &other).is_err());
     }
 
     #[test]
-    fn unusable_certificates_do_not_prevent_the_purge() {
+    fn purges_despite_unusable_certificates() {
         let secured = live(|cr| {
             cr.spec = serde_json::from_value(json!({
                 "shards": 4, "purgeKeysOnRebalance": true,
@@ -142,13 +142,13 @@ mod tests {
             }))
             .unwrap();
         });
-        let asked = api::desired(&secured).unwrap();
-        assert!(asked.template.tls.is_some());
-        let mut seen = asked.clone();
+        let requested = api::desired(&secured).unwrap();
+        assert!(requested.template.tls.is_some());
+        let mut seen = requested.clone();
         seen.template.tls = None;
         let shape = |desired: &Desired| DataLayout { shards: 4, revision: resources::pod_revision(desired) };
         assert_eq!(is_purge_requested(&secured, &seen, &shape(&seen)), Ok(Some(())));
-        assert_eq!(is_purge_requested(&secured, &asked, &shape(&asked)), Ok(Some(())));
-        assert!(is_purge_requested(&secured, &asked, &shape(&seen)).is_err());
+        assert_eq!(is_purge_requested(&secured, &requested, &shape(&requested)), Ok(Some(())));
+        assert!(is_purge_requested(&secured, &requested, &shape(&seen)).is_err());
     }
 }

@@ -26,7 +26,7 @@ impl Executor<'_> {
             return Ok(changed(pod));
         };
         let mut attempt =
-            ResizeAttempt { to: self.wanted_resources(), since: self.ctx.clock.now(), rejection: None };
+            ResizeAttempt { to: self.desired_resources(), since: self.ctx.clock.now(), rejection: None };
         let record =
             json!({ labels::RESOURCES: json!(from).to_string(), labels::RESIZE: json!(attempt).to_string() });
         let Some(live) = self.annotate_version(&live, record).await? else { return Ok(changed(pod)) };
@@ -57,19 +57,19 @@ impl Executor<'_> {
     }
 
     pub(super) async fn complete_resize(&self, pod: &PodRef) -> kube::Result<Outcome> {
-        let wanted = self.wanted_resources();
-        let Some((live, Resize::Applied)) = self.read_resize(pod, &wanted).await? else {
+        let desired = self.desired_resources();
+        let Some((live, Resize::Applied)) = self.read_resize(pod, &desired).await? else {
             return Ok(changed(pod));
         };
         let record = json!({
             labels::REVISION: self.snapshot.revision_of(pod.shard).as_str(),
-            labels::RESOURCES: json!(wanted).to_string(),
+            labels::RESOURCES: json!(desired).to_string(),
             labels::RESIZE: null,
         });
         Ok(self.annotate_version(&live, record).await?.map_or_else(|| changed(pod), |_| Outcome::Done))
     }
 
-    fn wanted_resources(&self) -> Resources {
+    fn desired_resources(&self) -> Resources {
         Resources::from(&self.snapshot.desired.template.resources)
     }
 
@@ -81,7 +81,7 @@ impl Executor<'_> {
         if live.uid().as_deref() != Some(pod.uid.as_str()) || revision != observed {
             return Ok(None);
         }
-        let resize = progress(&pod_resources(&live), from, &self.wanted_resources(), self.snapshot.now);
+        let resize = progress(&pod_resources(&live), from, &self.desired_resources(), self.snapshot.now);
         Ok(Some((live, resize)))
     }
 

@@ -19,12 +19,12 @@ impl Executor<'_> {
         let known = lock(&self.memory).credentials.system_users.clone();
         let mut credentials = known
             .unwrap_or_else(|| Credentials::new(random_password(), random_password(), random_password()));
-        let mut wanted = self.secret_with(&credentials);
+        let mut secret = self.secret_with(&credentials);
         let api = self.secrets();
-        let written = match api.create(&PostParams::default(), &wanted).await {
+        let written = match api.create(&PostParams::default(), &secret).await {
             Ok(written) => written,
             Err(kube::Error::Api(s)) if s.is_already_exists() => {
-                let live = api.get(&wanted.name_any()).await?;
+                let live = api.get(&secret.name_any()).await?;
                 if live.annotations().get(labels::CLUSTER_UID) == Some(&self.snapshot.desired.key.uid) {
                     return Ok(Outcome::Stale("the Secret exists".to_owned()));
                 }
@@ -40,11 +40,11 @@ impl Executor<'_> {
                 if let Ok(former) = Credentials::from_secret(&live) {
                     credentials.operator = former.operator;
                     credentials.former = former.former;
-                    wanted = self.secret_with(&credentials);
+                    secret = self.secret_with(&credentials);
                 }
-                wanted.metadata.resource_version = live.resource_version();
+                secret.metadata.resource_version = live.resource_version();
                 let params = PatchParams::apply(labels::OPERATOR).force();
-                api.patch(&wanted.name_any(), &params, &Patch::Apply(&wanted)).await?
+                api.patch(&secret.name_any(), &params, &Patch::Apply(&secret)).await?
             }
             Err(error) => return Err(error),
         };
@@ -59,19 +59,19 @@ impl Executor<'_> {
             Ok(found) => found,
             Err(why) => return Ok(Outcome::Stale(why)),
         };
-        let asked = self.snapshot.desired.rotation.as_ref();
+        let requested = self.snapshot.desired.rotation.as_ref();
         let rotated = live.annotations().get(labels::ROTATED);
-        let all_users = asked.is_some() && asked != rotated && known.former.is_none();
+        let all_users = requested.is_some() && requested != rotated && known.former.is_none();
         let exporters = all_users || known.missing.contains(resources::system_users::EXPORTER_USER);
-        let mut wanted = self.secret_to_replace(&live);
-        if all_users && let Some(asked) = asked {
-            wanted.annotations_mut().insert(labels::ROTATED.to_owned(), asked.clone());
+        let mut secret = self.secret_to_replace(&live);
+        if all_users && let Some(requested) = requested {
+            secret.annotations_mut().insert(labels::ROTATED.to_owned(), requested.clone());
         }
         if exporters {
             let now = self.snapshot.now.0.to_string();
-            wanted.annotations_mut().insert(labels::EXPORTER_SINCE.to_owned(), now);
+            secret.annotations_mut().insert(labels::EXPORTER_SINCE.to_owned(), now);
         }
-        self.write_system_secret(wanted, known.renewed(all_users, random_password)).await
+        self.write_system_secret(secret, known.renewed(all_users, random_password)).await
     }
 
     /// Drops the operator's previous password.
@@ -102,24 +102,24 @@ impl Executor<'_> {
 
     /// Returns a replacement for `live` that keeps its state annotations and `resourceVersion`.
     fn secret_to_replace(&self, live: &Secret) -> Secret {
-        let mut wanted = self.secret_with(&Credentials::default());
+        let mut secret = self.secret_with(&Credentials::default());
         for key in [labels::ROTATED, labels::EXPORTER_SINCE, labels::FORMED] {
             if let Some(value) = live.annotations().get(key) {
-                wanted.annotations_mut().insert(key.to_owned(), value.clone());
+                secret.annotations_mut().insert(key.to_owned(), value.clone());
             }
         }
-        wanted.metadata.resource_version = live.resource_version();
-        wanted
+        secret.metadata.resource_version = live.resource_version();
+        secret
     }
 
     async fn write_system_secret(
         &self,
-        mut wanted: Secret,
+        mut secret: Secret,
         credentials: Credentials,
     ) -> kube::Result<Outcome> {
-        wanted.data = self.secret_with(&credentials).data;
+        secret.data = self.secret_with(&credentials).data;
         let params = PatchParams::apply(labels::OPERATOR).force();
-        match self.secrets().patch(&wanted.name_any(), &params, &Patch::Apply(&wanted)).await {
+        match self.secrets().patch(&secret.name_any(), &params, &Patch::Apply(&secret)).await {
             Ok(written) => {
                 lock(&self.memory).store_system_secret(written, credentials);
                 Ok(Outcome::Done)
@@ -132,11 +132,11 @@ impl Executor<'_> {
     }
 
     fn secret_with(&self, credentials: &Credentials) -> Secret {
-        let mut wanted = resources::build_password_secret(&self.snapshot.desired, credentials);
+        let mut secret = resources::build_password_secret(&self.snapshot.desired, credentials);
         if self.snapshot.recorded.formation_started {
-            wanted.annotations_mut().insert(labels::FORMED.to_owned(), "true".to_owned());
+            secret.annotations_mut().insert(labels::FORMED.to_owned(), "true".to_owned());
         }
-        wanted
+        secret
     }
 }
 

@@ -69,10 +69,10 @@ impl Executor<'_> {
     /// conflict.
     async fn handle_existing_transfer(&self, name: &str) -> kube::Result<Outcome> {
         let live = self.api::<Pod>().get_metadata_opt(name).await?;
-        let is_ours = |pod: &_| {
+        let is_transfer_pod = |pod: &_| {
             labels::is_managed(pod) && kube::ResourceExt::labels(pod).contains_key(labels::TRANSFER_OF)
         };
-        Ok(if live.as_ref().is_none_or(is_ours) {
+        Ok(if live.as_ref().is_none_or(is_transfer_pod) {
             Outcome::Stale(format!("{name} already exists"))
         } else {
             Outcome::Failed(format!("another Pod is already named {name}; delete it"))
@@ -85,10 +85,10 @@ impl Executor<'_> {
         uid: &PodUid,
         at_once: bool,
     ) -> kube::Result<Outcome> {
-        let exactly = Preconditions { uid: Some(uid.to_string()), resource_version: None };
-        let how = DeleteParams { grace_period_seconds: at_once.then_some(0), ..DeleteParams::default() };
+        let preconditions = Preconditions { uid: Some(uid.to_string()), resource_version: None };
+        let params = DeleteParams { grace_period_seconds: at_once.then_some(0), ..DeleteParams::default() };
         let name = transfer_pod_name(&self.snapshot.desired.key.name, kind);
-        match self.api::<Pod>().delete(&name, &how.preconditions(exactly)).await {
+        match self.api::<Pod>().delete(&name, &params.preconditions(preconditions)).await {
             Ok(_) => Ok(Outcome::Done),
             Err(kube::Error::Api(s)) if s.is_not_found() || s.is_conflict() => Ok(Outcome::Done),
             Err(error) => Err(error),

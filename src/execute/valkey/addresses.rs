@@ -13,7 +13,7 @@ use crate::valkey::{Connection, ValkeyError, commands, pause};
 
 /// How long a primary pauses writes while its connections are closed, in milliseconds. The pause
 /// expires automatically and does not shorten a longer pause (see `pauseActions` in Valkey 8.0 to 9.1).
-const HOLD_MS: u64 = 100;
+const WRITE_PAUSE_MS: u64 = 100;
 
 /// Blocking commands that remove a job from its queue without recording it elsewhere.
 const POPS: [&str; 3] = ["blpop", "brpop", "blmpop"];
@@ -26,7 +26,7 @@ impl ValkeyExecutor {
         let (node, facts) = self.facts(on).await?;
         if !facts.own.slots.is_empty() {
             // Let the node reply to the writes it has executed, so that no client retries them.
-            pause::pause_writes(node.as_ref(), HOLD_MS).await.map_err(|e| refusal_error(on, &e))?;
+            pause::pause_writes(node.as_ref(), WRITE_PAUSE_MS).await.map_err(|e| refusal_error(on, &e))?;
         }
         disconnect(node.as_ref(), which).await.map_err(|e| refusal_error(on, &e))
     }
@@ -54,8 +54,8 @@ async fn disable_users(node: &dyn Connection) -> Result<(), ValkeyError> {
             // Pipeline both commands. Otherwise an operator that stalls between them could disable a
             // user whose marker has since been deleted.
             let marker = marker_of(&user);
-            let burst = [&marker, &user].map(|name| vec!["ACL", "SETUSER", name, "off"]);
-            node.call_many(&burst).await.into_iter().try_for_each(|reply| reply?.ok())?;
+            let pipeline = [&marker, &user].map(|name| vec!["ACL", "SETUSER", name, "off"]);
+            node.call_many(&pipeline).await.into_iter().try_for_each(|reply| reply?.ok())?;
         }
     }
     Ok(())
@@ -72,7 +72,7 @@ async fn stop_consumers(node: &dyn Connection) -> Result<(), ValkeyError> {
         }
     }
     if !ids.is_empty() {
-        pause::pause_writes(node, HOLD_MS).await?;
+        pause::pause_writes(node, WRITE_PAUSE_MS).await?;
         commands::disconnect_ids(node, &ids).await?;
         tokio::time::sleep(CONSUMER_GRACE).await;
     }
@@ -97,8 +97,8 @@ async fn delete_markers(node: &dyn Connection) -> Result<(), ValkeyError> {
 async fn disconnect(node: &dyn Connection, which: Clients) -> Result<(), ValkeyError> {
     if which == Clients::All {
         let users = commands::acl_list(node).await?;
-        let of_applications = users.keys().map(String::as_str).filter(|user| !user.starts_with('_'));
-        return commands::disconnect_users(node, of_applications).await;
+        let application_users = users.keys().map(String::as_str).filter(|user| !user.starts_with('_'));
+        return commands::disconnect_users(node, application_users).await;
     }
     let mut ids = Vec::new();
     for client in commands::applications(node).await? {
@@ -140,7 +140,7 @@ mod tests {
 
     #[tokio::test]
     #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-    async fn refusal_is_undone_exactly_on_real_servers() {
+    async fn readmission_restores_acls_on_real_servers() {
         for program in real_programs() {
             let mut subnet = Subnet::claim(PORT);
             let (server, node) = start(&program, &mut subnet).await;
@@ -157,7 +157,7 @@ mod tests {
 
     #[tokio::test]
     #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-    async fn stopped_consumer_can_record_its_job_on_real_servers() {
+    async fn stopped_consumer_records_job_on_real_servers() {
         for program in real_programs() {
             let mut subnet = Subnet::claim(PORT);
             let (server, node) = start(&program, &mut subnet).await;

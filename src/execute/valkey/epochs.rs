@@ -11,7 +11,7 @@ use crate::valkey::commands;
 
 /// Delay between rounds. A node only bumps its epoch after it has learned of a higher epoch through
 /// gossip.
-const BETWEEN_ROUNDS: Duration = Duration::from_millis(50);
+const ROUND_DELAY: Duration = Duration::from_millis(50);
 
 /// Maximum number of rounds per pass.
 const ROUNDS: usize = 40;
@@ -28,8 +28,8 @@ impl ValkeyExecutor {
     pub(super) async fn raise_epochs(&self, on: &[Target], above: u64) -> Done {
         for _ in 0..ROUNDS {
             let mut is_done = true;
-            for (target, asked) in self.facts_of(on).await {
-                let (node, facts) = asked?;
+            for (target, result) in self.facts_of(on).await {
+                let (node, facts) = result?;
                 if facts.own.slots.is_empty() {
                     return Err(stale_error(target, "it owns no slots"));
                 }
@@ -41,7 +41,7 @@ impl ValkeyExecutor {
             if is_done {
                 return Ok(());
             }
-            sleep(BETWEEN_ROUNDS).await;
+            sleep(ROUND_DELAY).await;
         }
         Err(StepError::Stale(format!("some epochs are not above {above} yet")))
     }

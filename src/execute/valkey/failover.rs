@@ -38,19 +38,19 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 const CONFIRMATIONS: u32 = 3;
 
 /// Timeout for querying a node on the first attempt, and for probing the dead primary's address.
-const FIRST_LIMIT: Duration = Duration::from_millis(300);
+const INITIAL_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Connect timeout for a host that has stopped sending TCP acknowledgements. It adds directly to the
 /// clients' downtime.
-const LOST_HOST_LIMIT: Duration = Duration::from_millis(50);
+const LOST_HOST_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Query timeout from the third attempt on.
-const LONGEST_LIMIT: Duration = Duration::from_millis(1200);
+const MAX_TIMEOUT: Duration = Duration::from_millis(1200);
 
 /// Returns the timeout for querying a node. It grows with each attempt, because the four round trips
 /// can be slow on a busy worker, and an attempt that times out is wasted.
-fn reply_limit(attempt: u32) -> Duration {
-    doubled_delay(FIRST_LIMIT, attempt, LONGEST_LIMIT)
+fn reply_timeout(attempt: u32) -> Duration {
+    doubled_delay(INITIAL_TIMEOUT, attempt, MAX_TIMEOUT)
 }
 
 impl ValkeyExecutor {
@@ -73,7 +73,7 @@ impl ValkeyExecutor {
             if attempt > 0 {
                 sleep(RETRY_DELAY).await;
             }
-            let evidence = self.read_evidence(on, witnesses, at, request, reply_limit(attempt)).await?;
+            let evidence = self.read_evidence(on, witnesses, at, request, reply_timeout(attempt)).await?;
             match check_forced_failover(&evidence, request) {
                 Ok(None) => return Ok(()),
                 Ok(Some(())) => confirmations += 1,
@@ -103,11 +103,11 @@ impl ValkeyExecutor {
         witnesses: &[Target],
         at: Option<IpAddr>,
         request: FailoverRequest<'_>,
-        reply_limit: Duration,
+        reply_timeout: Duration,
     ) -> Result<FailoverFacts, StepError> {
         let mut reads: Vec<BoxFuture<'_, Option<Witness>>> = Vec::with_capacity(witnesses.len());
         for target in witnesses {
-            reads.push(async { timeout(reply_limit, self.read_witness(target)).await.ok()?.ok() }.boxed());
+            reads.push(async { timeout(reply_timeout, self.read_witness(target)).await.ok()?.ok() }.boxed());
         }
         let (candidate, others, there) = tokio::join!(
             self.read_witness(on),
@@ -142,10 +142,11 @@ impl ValkeyExecutor {
         if matches!(request.by, FailoverBasis::HostUnreachable | FailoverBasis::WithoutMajority(_)) {
             // Only test the TCP handshake: the kernel completes it even if the process is too busy to
             // reply.
-            let is_accepted = matches!(timeout(LOST_HOST_LIMIT, TcpStream::connect(addr)).await, Ok(Ok(_)));
+            let is_accepted = matches!(timeout(LOST_HOST_TIMEOUT, TcpStream::connect(addr)).await, Ok(Ok(_)));
             return if is_accepted { AddressOwner::Unclear } else { AddressOwner::Free };
         }
-        let limits = CommandTimeouts { connect: FIRST_LIMIT, reply: FIRST_LIMIT, ..self.access.limits };
+        let limits =
+            CommandTimeouts { connect: INITIAL_TIMEOUT, reply: INITIAL_TIMEOUT, ..self.access.limits };
         let access = ConnectOptions { limits, ..self.access.clone() };
         let answer = match self.connector.connect(addr, &access).await {
             Ok(node) => commands::my_id(node.as_ref()).await,
@@ -180,6 +181,6 @@ mod tests {
 
     #[test]
     fn later_attempts_wait_longer_for_replies() {
-        assert_eq!([0, 1, 2, 7].map(reply_limit), [300, 600, 1200, 1200].map(Duration::from_millis));
+        assert_eq!([0, 1, 2, 7].map(reply_timeout), [300, 600, 1200, 1200].map(Duration::from_millis));
     }
 }
