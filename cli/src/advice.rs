@@ -1,5 +1,5 @@
-//! What needs attention although the cluster is Ready: a held update, and mistakes in the spec that keep clients or
-//! backups from working. Pure.
+//! Finds problems that a Ready cluster can still have: an unfinished canary update, and spec mistakes
+//! that break clients or backups. Does no I/O.
 
 use std::net::IpAddr;
 
@@ -19,7 +19,8 @@ use crate::network_policies::contains;
 const ADMIT_WORKERS: &str = "add an ipBlock with the worker node addresses to spec.networking.allowedClients \
                              or another NetworkPolicy";
 
-/// Describes an update that a canary holds, which is easy to forget while the cluster is Ready.
+/// Warns about an update held back by `spec.canaryShards`, which is easy to forget while the cluster is
+/// Ready.
 pub(crate) fn held_update(cluster: &ValkeyCluster) -> Option<Advice> {
     let (new, shards) = (&cluster.spec.image, cluster.spec.shards);
     let limit = cluster.spec.canary_shards.filter(|limit| *limit < shards)?;
@@ -30,7 +31,7 @@ pub(crate) fn held_update(cluster: &ValkeyCluster) -> Option<Advice> {
     ))
 }
 
-/// Describes a point-in-time restore whose field is still in the spec.
+/// Warns if `pointInTime` is still in the spec after the restore has finished.
 pub(crate) fn leftover_point_in_time(cluster: &ValkeyCluster) -> Option<Advice> {
     let time = cluster.spec.restore.as_ref()?.backup.as_ref()?.point_in_time.as_ref()?;
     cluster.status.as_ref()?.last_restore.as_ref()?;
@@ -42,7 +43,8 @@ pub(crate) fn leftover_point_in_time(cluster: &ValkeyCluster) -> Option<Advice> 
     ))
 }
 
-/// `maxmemory` follows the limit, so a node grows beyond a lower request.
+/// Warns if the memory request is below the limit. `maxmemory` is derived from the limit, so the node
+/// would outgrow its request.
 pub(crate) fn unreserved_memory(desired: &Desired) -> Option<Advice> {
     let resources = &desired.template.resources;
     let request = &resources.requests.as_ref()?.get("memory")?.0;
@@ -67,7 +69,8 @@ pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> 
     all.into_iter().chain(of_users).flatten().collect()
 }
 
-/// Returns what a list of `clients` leaves open: the spec does not say which Pods the gateway has.
+/// Returns a note that the gateway could not be checked against `clients`, because the spec does not
+/// identify the gateway's Pods.
 pub fn unchecked_gateway(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Option<String> {
     let has_gateway = matches!(desired.access.external.as_ref()?.mode, ExternalMode::Sni(_));
     (has_gateway && clients.is_some()).then(|| {
@@ -89,7 +92,8 @@ fn nobody_can_log_in(desired: &Desired) -> Option<Advice> {
     ))
 }
 
-/// A listed user has no permission by default, not even `default`. One for monitoring needs no keys.
+/// Warns about a user that cannot run commands or access keys. Users in the spec start without
+/// permissions, even `default`. Monitoring users need no key access.
 fn user_is_useless(name: &str, user: &User) -> Option<Advice> {
     if user.passwords == Passwords::None {
         return None;
@@ -111,7 +115,8 @@ fn user_is_useless(name: &str, user: &User) -> Option<Advice> {
     None
 }
 
-/// Whether a rule of the user, or of one of its selectors, begins in one of these ways.
+/// Whether any of the user's ACL rules, including rules in selectors, starts with one of these
+/// prefixes.
 fn has_rule(user: &User, beginnings: &[&str]) -> bool {
     let mut rules = user.rules.iter().map(|rule| rule.trim_start_matches('(').to_ascii_lowercase());
     rules.any(|rule| beginnings.iter().any(|beginning| rule.starts_with(beginning)))
@@ -128,8 +133,8 @@ fn outside_is_not_admitted(desired: &Desired, clients: &[NetworkPolicyPeer]) -> 
     ))
 }
 
-/// Compares the IP blocks among the `clients` with the workers. kube-proxy replaces the address of a client
-/// at a node port with that of the worker.
+/// Warns if the IP blocks in `clients` do not cover every worker. For node port traffic, kube-proxy
+/// replaces the client's source IP with the worker's.
 pub fn workers_are_not_admitted(
     desired: &Desired,
     clients: &[NetworkPolicyPeer],
@@ -156,7 +161,7 @@ pub fn workers_are_not_admitted(
     None
 }
 
-/// Nearly every `redis.conf` has this setting.
+/// Warns that `databases`, which nearly every `redis.conf` sets, has no effect in cluster mode.
 fn databases_are_ignored(desired: &Desired) -> Option<Advice> {
     if desired.config.get("databases")? == "1" || desired.config.contains_key("cluster-databases") {
         return None;

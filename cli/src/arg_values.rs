@@ -7,7 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use jiff::SignedDuration;
 use valkey_cluster_core::api::{Severity, StatusReason};
 
-/// The states of a cluster, and the types of its conditions besides the notices.
+/// Cluster states and condition types, excluding notices.
 const CONDITIONS: [&str; 14] = [
     "Ready",
     "Initializing",
@@ -25,7 +25,7 @@ const CONDITIONS: [&str; 14] = [
     "Stalled",
 ];
 
-/// Parses the name of a cluster, which may follow its kind as in kubectl: `vkc/demo`.
+/// Parses a cluster name with an optional kubectl-style kind prefix, such as `vkc/demo`.
 pub(crate) fn parse_cluster_name(text: &str) -> Result<String, String> {
     let Some((kind, name)) = text.split_once('/') else { return Ok(text.to_owned()) };
     let kind = kind.to_ascii_lowercase();
@@ -35,7 +35,7 @@ pub(crate) fn parse_cluster_name(text: &str) -> Result<String, String> {
         .ok_or_else(|| "expected NAME or vkc/NAME; use -n for the namespace".to_owned())
 }
 
-/// Parses a state or the type of a condition.
+/// Parses a cluster state or condition type.
 pub(crate) fn parse_condition(text: &str) -> Result<String, String> {
     let notices = StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice);
     let known: Vec<&str> = CONDITIONS.into_iter().chain(notices.map(StatusReason::as_str)).collect();
@@ -43,7 +43,7 @@ pub(crate) fn parse_condition(text: &str) -> Result<String, String> {
     found.map(|name| (*name).to_owned()).ok_or_else(|| format!("expected one of {}", known.join(", ")))
 }
 
-/// Parses the id of a node, in lowercase as nodes write it.
+/// Parses a node ID and lowercases it to match Valkey's format.
 pub(crate) fn parse_node_id(text: &str) -> Result<String, String> {
     let is_id = text.len() == 40 && text.chars().all(|c| c.is_ascii_hexdigit());
     is_id
@@ -60,7 +60,8 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| "expected a duration such as 60s, 5m or 1h".to_owned())
 }
 
-/// Parses an RFC 3339 time. Guessing its time zone could discard hours of writes.
+/// Parses an RFC 3339 time. The time zone is required, because a wrong guess could discard hours of
+/// writes.
 pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
     text.parse().map_err(|_| "expected a date, time and time zone, such as 2027-01-31T13:04:59Z".to_owned())
 }

@@ -14,7 +14,7 @@ use crate::forecast::change::{Assignment, Assignments};
 use crate::kube_selection::KubeSelection;
 use crate::permissions::COMMANDS;
 
-/// The end of `--help`.
+/// The `--help` footer.
 const EXIT_CODES: &str = "\
 Exit codes:
 - 0: Success.
@@ -330,7 +330,7 @@ pub struct PlanArguments {
 }
 
 impl PlanArguments {
-    /// Returns all assignments of `--set`, in their order.
+    /// Returns all `--set` assignments in order.
     pub fn assignments(&self) -> Vec<Assignment> {
         self.set.iter().flat_map(|list| list.0.clone()).collect()
     }

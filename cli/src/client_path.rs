@@ -1,5 +1,5 @@
-//! Follows the path of a client with `valkey-cli` in the Pod of a member: it logs in, reads the
-//! topology, follows a redirect, and connects to every name that a client is given. It writes nothing.
+//! Tests client connectivity by running `valkey-cli` in a member's Pod. It logs in, reads the topology,
+//! follows a redirect and connects to every announced hostname. It never writes.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,13 +19,13 @@ use valkey_cluster_core::resources::valkey_conf::{CLIENT_PORT, SOCKET};
 use crate::in_pod::{NoReply, Nodes, Printed};
 use crate::logins::{AppUser, Login};
 
-/// The most users that log in, and the most primaries that are connected to.
+/// Maximum number of users to log in as, and of primaries to connect to.
 const MOST: usize = 8;
-/// Seconds within which a connection is established, or never.
+/// Connection timeout in seconds.
 const CONNECT_S: &str = "3";
-/// Limit for one command. The resolver of glibc asks a silent server twice for 5 s.
+/// Timeout per command. The glibc resolver tries an unresponsive DNS server twice, for 5 s each.
 const LIMIT: Duration = Duration::from_secs(15);
-/// What glibc and musl say about a name without an address (`gai_strerror`).
+/// The glibc and musl error messages for a name that does not resolve (`gai_strerror`).
 const UNRESOLVED: [&str; 5] = [
     "Name or service not known",
     "name resolution",
@@ -34,51 +34,51 @@ const UNRESOLVED: [&str; 5] = [
     "Try again",
 ];
 
-/// What a client has met.
+/// The results of the client connection tests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientPath {
-    /// The Pod in which it ran.
+    /// The Pod that ran the tests.
     pub pod: String,
     /// The result for each user.
     pub logins: Vec<(String, LoginTrial)>,
     /// The result for each `HOST:PORT`.
     pub connections: BTreeMap<String, Reach>,
-    /// Where a redirect has sent it.
+    /// The endpoint that the client was redirected to.
     pub redirected_to: Option<String>,
 }
 
 /// The result of a login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LoginTrial {
-    /// It has succeeded. Each primary is listed with `HOST:PORT` and one of its slots.
+    /// The login succeeded. Maps each primary's `HOST:PORT` to one of its slots.
     Accepted(BTreeMap<String, u16>),
-    /// It has succeeded, but a user with keys may not run `CLUSTER SLOTS`.
+    /// The login succeeded, but the user has key access without permission to run `CLUSTER SLOTS`.
     WithoutTopology,
-    /// The node has refused the password.
+    /// The node rejected the password.
     Refused,
-    /// Nothing is known, for this reason.
+    /// The login could not be tested, for the given reason.
     NotTried(String),
 }
 
-/// The result of a connection.
+/// The result of a connection attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// A node has replied.
+    /// A node replied.
     Replied,
-    /// The node that has replied does not own the slot for which it was named.
+    /// A node replied, but it does not own the slot that the endpoint was announced for.
     OtherNode,
-    /// A server with this node ID has replied instead of the holder of the address.
+    /// A server with this node ID replied instead of the node that holds the address.
     WrongId(String),
-    /// The host name has no address.
+    /// The hostname does not resolve.
     Unresolved,
-    /// No node has replied, in these words.
+    /// The connection failed with this error.
     Failed(String),
-    /// Nothing is known, for this reason.
+    /// The connection could not be tested, for the given reason.
     NotTried(String),
 }
 
-/// Returns what a client meets; `None` if no member runs that the status names. `pods` and `services`
-/// are those of the cluster.
+/// Runs the connection tests, given the cluster's `pods` and `services`. Returns `None` if it finds no
+/// running member to test from.
 pub async fn follow_client_path(
     nodes: &Nodes,
     (desired, status): (&Desired, &ValkeyClusterStatus),
@@ -89,7 +89,8 @@ pub async fn follow_client_path(
     let client = Client { nodes: nodes.with_limit(LIMIT), desired, pod, own_ip };
     let mut path = ClientPath { pod: pod.to_owned(), ..ClientPath::default() };
 
-    // While TLS is being switched, every connection would fail, and not because of the network.
+    // While TLS is being enabled or disabled, every connection fails. Do not blame the network for
+    // that.
     let own_endpoint = format!("{own_ip}:{CLIENT_PORT}");
     if let Reach::Failed(why) = client.connect(&own_endpoint, None).await {
         let how = if desired.template.tls.is_some() { "with" } else { "without" };
@@ -141,13 +142,14 @@ fn slot_of_last_shard(status: &ValkeyClusterStatus) -> Option<u16> {
     status.topology.iter().rev().find_map(|shard| shard.slots.parse::<Slots>().ok()?.iter().next())
 }
 
-/// Returns `IP:PORT` of a Service that a node holds.
+/// Returns the Service's `IP:PORT` if it is assigned to a node.
 fn stable_address(service: &Service) -> Option<String> {
     recorded_route(service)?.holder?;
     Some(format!("{}:{CLIENT_PORT}", service.spec.as_ref()?.cluster_ip.as_ref()?))
 }
 
-/// Returns the cluster IP of a Service that selects its holder, and the ID of that node.
+/// Returns a Service's cluster IP and the ID of its assigned node, provided that it routes to that
+/// node.
 fn expected_node<'a>(service: &'a Service, pods: &[Pod]) -> Option<(&'a str, NodeId)> {
     let holder = recorded_route(service)?.holder?;
     let selected =
@@ -168,13 +170,13 @@ fn first_topology<'a>(
     })
 }
 
-/// Returns where clients begin. The domain of the host names is one too, so that it is tried even
-/// without a login.
+/// Returns the endpoints that clients connect to first. Includes the parent domain of the node
+/// hostnames, so that it is tested even if no login succeeds.
 fn entry_points(desired: &Desired, status: &ValkeyClusterStatus, services: &[Service]) -> Vec<String> {
     let (name, namespace) = (&desired.key.name, &desired.key.namespace);
     let mut hosts = vec![format!("{}.{namespace}.svc", labels::common_name(name))];
     let of_primary = service_name(name, ServiceTarget::Primary);
-    // Other findings say why it is missing.
+    // If the Service is missing, other findings explain why.
     if services.iter().any(|service| service.name_any() == of_primary) {
         hosts.push(format!("{of_primary}.{namespace}.svc"));
     }
@@ -194,7 +196,7 @@ impl Client<'_> {
         self.desired.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
     }
 
-    /// Returns the arguments of `valkey-cli` for a connection to this host.
+    /// Returns the `valkey-cli` arguments for connecting to `host`.
     fn to_host<'h>(&self, host: &'h str) -> Vec<&'h str> {
         let mut arguments = vec!["-t", CONNECT_S, "-h", host];
         if self.desired.template.tls.is_some() {
@@ -203,8 +205,9 @@ impl Client<'_> {
         arguments
     }
 
-    /// Runs a command on the node of the same Pod. Over the socket, a node names Pod addresses and the
-    /// port without TLS instead of what clients get (measured on Valkey 9.1.2), so that is the last resort.
+    /// Runs a command on the node in the same Pod. The Unix socket is a last resort, because there the
+    /// node reports Pod IPs and the plaintext port instead of the endpoints that clients see (measured
+    /// on Valkey 9.1.2).
     async fn ask_own_node(&self, login: &Login, command: &[&str]) -> Result<Printed, NoReply> {
         let connection =
             if self.needs_certificate() { vec!["-s", SOCKET] } else { self.to_host(self.own_ip) };
@@ -229,14 +232,14 @@ impl Client<'_> {
         Some(endpoint.to_owned())
     }
 
-    /// Returns the endpoint and its fault, unless the expected node replies there.
+    /// Checks that the expected node replies at `ip`. If not, returns the endpoint and the failure.
     async fn compare_id(&self, login: &Login, ip: &str, expected: &NodeId) -> Option<(String, Reach)> {
         let arguments = [self.to_host(ip), vec!["cluster", "myid"]].concat();
         let reach = classify_id(&self.nodes.run(self.pod, login, &arguments).await.ok()?, expected);
         (reach != Reach::Replied).then(|| (format!("{ip}:{CLIENT_PORT}"), reach))
     }
 
-    /// Asks for a key of the slot as this user, or else sends `PING`.
+    /// Sends `EXISTS` for a key in the given slot as the given user, falling back to `PING`.
     async fn connect(&self, endpoint: &str, asking: Option<(&AppUser, u16)>) -> Reach {
         let Some((host, port)) = endpoint.rsplit_once(':') else {
             return Reach::Failed("it has no port".to_owned());
@@ -261,8 +264,9 @@ impl Client<'_> {
     }
 }
 
-/// A domain from the spec may lead to any server, and `valkey-cli` does not verify the name in a
-/// certificate. Only IP addresses and the usual names of the cluster's own Service are trusted.
+/// Whether it is safe to send a password to `host`. A domain from the spec could point to any server,
+/// and `valkey-cli` does not verify certificate hostnames. Only IP addresses and the default DNS names
+/// under the cluster's own Service are trusted.
 pub fn may_get_password(desired: &Desired, host: &str) -> bool {
     let (name, namespace) = (labels::nodes_name(&desired.key.name), &desired.key.namespace);
     host.parse::<IpAddr>().is_ok() || host.ends_with(&format!(".{name}.{namespace}.svc.cluster.local"))
@@ -274,7 +278,7 @@ pub fn is_external_name(desired: &Desired, endpoint: &str) -> bool {
     desired.access.external.as_ref().is_some_and(|external| host.ends_with(&format!(".{}", external.domain)))
 }
 
-/// Classifies the output of `CLUSTER SLOTS` as JSON. Only a user with keys needs that command.
+/// Classifies the JSON output of `CLUSTER SLOTS`. Only users with key access need that command.
 pub fn classify_login(printed: &Printed, has_keys: bool) -> LoginTrial {
     if printed.errors.contains("WRONGPASS") {
         return LoginTrial::Refused;
@@ -292,8 +296,8 @@ pub fn classify_login(printed: &Printed, has_keys: bool) -> LoginTrial {
     LoginTrial::Accepted(ranges.iter().filter_map(primary).collect())
 }
 
-/// Classifies the output of a command over the network. A node that `needs_certificate` ends the TLS
-/// handshake with an alert, which proves that it was reached.
+/// Classifies the output of a command sent over the network. A node that requires a client certificate
+/// aborts the TLS handshake with an alert, which proves that it is reachable.
 pub fn classify_connection(printed: &Printed, needs_certificate: bool) -> Reach {
     let words = first_line(printed);
     if printed.replies.starts_with("MOVED ") {

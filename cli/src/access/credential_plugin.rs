@@ -1,9 +1,9 @@
-//! Runs the credential plugin of a kubeconfig, such as those of EKS, GKE and AKS: once, and again
-//! when its token has expired. kube runs it three times for each client, and each run may ask the
+//! Runs a kubeconfig's credential plugin (used by EKS, GKE and AKS) and caches its token until it
+//! expires. The `kube` crate would run the plugin three times per client, and each run may prompt the
 //! user.
 //!
-//! The protocol is `client.authentication.k8s.io`, as in the chapter "Authenticating" of the
-//! documentation of Kubernetes.
+//! The protocol is `client.authentication.k8s.io`; see "Authenticating" in the Kubernetes
+//! documentation.
 
 use std::io::IsTerminal as _;
 use std::process::Stdio;
@@ -24,13 +24,13 @@ use tokio::sync::Mutex;
 
 use super::layers::around;
 
-/// What a plugin prints.
+/// A credential plugin's output.
 #[derive(Deserialize)]
 struct ExecCredential {
     status: Credential,
 }
 
-/// A token, or a certificate with its key in PEM, or both.
+/// A token, a PEM-encoded certificate and key, or both.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Credential {
@@ -40,15 +40,15 @@ struct Credential {
     expiration_timestamp: Option<Time>,
 }
 
-/// A plugin that gives tokens, with its newest one.
+/// A plugin that issues tokens, and its latest token.
 pub(super) struct CredentialPlugin {
     exec: ExecConfig,
     newest: Mutex<Credential>,
 }
 
 impl CredentialPlugin {
-    /// Takes the plugin out of a user, and runs it unless the user has other credentials. A
-    /// certificate becomes that of the user. Returns the plugin if it gives tokens.
+    /// Removes the exec plugin from `user` and runs it, unless the user has other credentials. Stores
+    /// any client certificate in `user`. Returns the plugin if it issues tokens.
     ///
     /// # Errors
     /// If the plugin fails.
@@ -89,8 +89,8 @@ impl CredentialPlugin {
     }
 }
 
-/// Runs a plugin. It may read standard input only if that is a terminal: a pipe holds a manifest or
-/// commands for Valkey.
+/// Runs a plugin. It inherits stdin only if stdin is a terminal, because a pipe carries a manifest or
+/// Valkey commands.
 async fn run_plugin(exec: &ExecConfig) -> Result<Credential> {
     let program = exec.command.as_deref().context("the kubeconfig's credential plugin has no command")?;
     let is_interactive =
@@ -111,14 +111,14 @@ async fn run_plugin(exec: &ExecConfig) -> Result<Credential> {
         started.with_context(|| format!("the credential plugin {program} cannot be started{hint}"))?;
     let output = plugin.wait_with_output().await?;
     ensure!(output.status.success(), "the credential plugin {program} failed ({})", output.status);
-    // The error of the parser would show a part of the credential.
+    // Discard the parse error, which would leak part of the credential.
     let printed = serde_saphyr::from_slice::<ExecCredential>(&output.stdout).ok();
     Ok(printed
         .with_context(|| format!("the credential plugin {program} did not return an ExecCredential"))?
         .status)
 }
 
-/// Returns PEM as a kubeconfig holds it; `None` if it is empty.
+/// Base64-encodes PEM data for a kubeconfig. Returns `None` if it is empty.
 fn in_base64(pem: String) -> Option<String> {
     json!(ByteString(pem.into_bytes())).as_str().filter(|text| !text.is_empty()).map(str::to_owned)
 }

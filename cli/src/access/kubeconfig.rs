@@ -1,8 +1,8 @@
-//! Reads the kubeconfig and applies the options of the command line, by the rules of kubectl
-//! (client-go, `tools/clientcmd`).
+//! Reads the kubeconfig and applies command-line overrides, following kubectl's rules (client-go,
+//! `tools/clientcmd`).
 //!
-//! kube's own loader fails at a missing file in `KUBECONFIG`, and then takes the cluster of the Pod
-//! whatever the error was.
+//! The `kube` crate's loader fails if a file in `KUBECONFIG` is missing, and falls back to the
+//! in-cluster config on any error.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -17,11 +17,11 @@ use valkey_cluster_core::proxy::proxy_for;
 
 use crate::kube_selection::{KubeSelection, non_empty};
 
-/// Returns the configuration of a client for the selected cluster. That is the cluster of this Pod
-/// only if neither a context nor a server is selected.
+/// Returns the client config for the selected cluster. Falls back to the in-cluster config only if
+/// neither a context nor a server is selected.
 ///
 /// # Errors
-/// If a file is unreadable, or lacks what is selected.
+/// If a file is unreadable, or the selected context, cluster or user does not exist.
 pub(super) fn read_config(selection: &KubeSelection) -> Result<Config> {
     let file = read_files(selection)?;
     let context = selected_context(&file, selection)?;
@@ -59,8 +59,8 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Reads the file of `--kubeconfig`, or merges those of `KUBECONFIG` that exist. The first file
-/// with a value decides.
+/// Reads the `--kubeconfig` file, or merges the existing files in `KUBECONFIG`. The first file to set a
+/// value wins.
 fn read_files(selection: &KubeSelection) -> Result<Kubeconfig> {
     let paths: Vec<PathBuf> = match (&selection.kubeconfig, variable("KUBECONFIG")) {
         (Some(path), _) => vec![path.clone()],
@@ -146,7 +146,7 @@ fn parse_server(text: &str) -> Result<Uri> {
     url.with_context(|| format!("the server {text} is not a valid URL: use https://HOST:PORT"))
 }
 
-/// Returns the configuration that the service account of this Pod gives.
+/// Returns the in-cluster config, which uses this Pod's service account.
 fn config_of_pod() -> Result<Config> {
     let mut config = Config::incluster().ok().context(
         "no Kubernetes cluster is selected: set KUBECONFIG or --kubeconfig, \
@@ -156,7 +156,7 @@ fn config_of_pod() -> Result<Config> {
     Ok(config)
 }
 
-/// Keeps only whom a user impersonates. Credentials are never sent without TLS.
+/// Drops everything except the impersonation settings. Credentials are never sent without TLS.
 fn without_credentials(user: AuthInfo) -> AuthInfo {
     let AuthInfo { impersonate, impersonate_uid, impersonate_groups, impersonate_user_extra, .. } = user;
     AuthInfo {

@@ -1,4 +1,4 @@
-//! Clients that add something to the requests of another client, and share its connections and
+//! Middleware for Kubernetes clients. Each wrapper shares the inner client's connections and
 //! credentials.
 
 use std::time::Duration;
@@ -19,7 +19,7 @@ where
     Client::new(service_fn(move |request| send(client.clone(), request)), namespace)
 }
 
-/// Returns a client that repeats a request while the API server is too busy for it.
+/// Returns a client that retries requests while the API server is overloaded.
 pub fn with_retries(client: Client) -> Client {
     let namespace = client.default_namespace().to_owned();
     let once = service_fn(move |request| {
@@ -29,8 +29,8 @@ pub fn with_retries(client: Client) -> Client {
     Client::new(Retry::new(RetryPolicy::server_retry(), once), namespace)
 }
 
-/// Returns a client that waits at most this long for the beginning of a reply. A watch, a log or a
-/// shell may then last longer.
+/// Returns a client with a timeout for the response headers. Watches, log streams and exec sessions may
+/// run longer.
 pub fn with_time_limit(client: Client, limit: Option<Duration>) -> Client {
     let Some(limit) = limit else { return client };
     around(client, move |client, request| async move {

@@ -1,5 +1,4 @@
-//! The way to the API server, which is the one that kubectl takes: the same kubeconfig, options,
-//! proxy and credentials.
+//! Connects to the API server with the same kubeconfig, options, proxy and credentials as kubectl.
 
 mod credential_plugin;
 mod kubeconfig;
@@ -13,10 +12,10 @@ use kube::Client;
 use self::credential_plugin::CredentialPlugin;
 use crate::kube_selection::KubeSelection;
 
-/// Limit for a connection to the API server.
+/// Timeout for connecting to the API server.
 const CONNECT: Duration = Duration::from_secs(10);
 
-/// Returns the selected namespace: that of the command line, or of the context.
+/// Returns the namespace from the command line, falling back to the context's namespace.
 ///
 /// # Errors
 /// If the kubeconfig is needed and cannot be used.
@@ -27,7 +26,7 @@ pub fn selected_namespace(selection: &KubeSelection) -> Result<String> {
     }
 }
 
-/// Returns a client with the selected namespace, which sends each request once.
+/// Returns a client for the selected namespace, with retries disabled.
 ///
 /// # Errors
 /// If the kubeconfig cannot be used, or its credential plugin fails.
@@ -49,8 +48,8 @@ pub async fn open_client(selection: &KubeSelection) -> Result<Client> {
 
 /// Sends a request with kubectl, which renews an expired OIDC token and stores it in the kubeconfig.
 ///
-/// kube renews a token too, but stores nothing. If the provider accepts each refresh token only
-/// once, that would log kubectl out. So it is left for the case that this call fails.
+/// The `kube` crate can also renew the token, but does not save it. With single-use refresh tokens,
+/// that would log kubectl out, so it is only the fallback if this call fails.
 async fn let_kubectl_renew(selection: &KubeSelection) {
     let mut kubectl = tokio::process::Command::new("kubectl");
     let limit = selection.request_limit().unwrap_or(CONNECT);

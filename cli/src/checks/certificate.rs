@@ -1,4 +1,4 @@
-//! Judges the certificate of a cluster as a client would. Pure.
+//! Checks a cluster's certificate as a client would. Does no I/O.
 
 use k8s_openapi::jiff::Timestamp;
 use valkey_cluster_core::model::Desired;
@@ -8,7 +8,7 @@ use super::facts::{Certificate, CertificateError};
 use super::{Finding, Level};
 use crate::render::text::format_duration;
 
-/// Time before the end of a certificate from which there is a warning, in seconds.
+/// How long before a certificate expires to start warning, in seconds.
 const EXPIRY_WARNING_S: i64 = 14 * 86_400;
 
 pub(super) fn check_certificate(
@@ -46,7 +46,8 @@ fn check_expiry(name: &str, left_s: i64) -> Finding {
     Finding::new(name, Level::Ok, format!("the certificate is valid for {left}"))
 }
 
-/// Neither the nodes nor `valkey-cli` verify names, so only applications would notice a wrong one.
+/// Warns if the certificate does not cover the Service name. Neither the nodes nor `valkey-cli` verify
+/// hostnames, so only applications would notice.
 fn check_service_name(desired: &Desired, names: &[String]) -> Option<Finding> {
     let short = format!("{}.{}.svc", labels::common_name(&desired.key.name), desired.key.namespace);
     let full = format!("{short}.{}", desired.access.cluster_domain);
@@ -59,7 +60,7 @@ fn check_service_name(desired: &Desired, names: &[String]) -> Option<Finding> {
     Some(Finding::new(&desired.key.name, Level::Warning, text).with_next_step(next))
 }
 
-/// A wildcard stands for exactly one label (RFC 9525).
+/// Whether a certificate name matches `host`. A wildcard matches exactly one label (RFC 9525).
 fn covers(name: &str, host: &str) -> bool {
     match name.strip_prefix("*.") {
         Some(domain) => host.split_once('.').is_some_and(|(_, parent)| parent.eq_ignore_ascii_case(domain)),

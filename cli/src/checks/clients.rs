@@ -1,5 +1,5 @@
-//! Judges whether clients can use a cluster: its users, its network policies, and the path that
-//! [`crate::client_path`] has followed. Pure.
+//! Checks whether clients can use a cluster, based on its users, its network policies and the
+//! connection tests in [`crate::client_path`]. Does no I/O.
 
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
@@ -13,7 +13,7 @@ use crate::client_path::{ClientPath, LoginTrial, Reach, is_external_name};
 use crate::network_policies::{Admitted, PolicyFacts, describe_peer};
 use crate::render::text::format_count;
 
-/// Returns the findings about the spec and the policies.
+/// Checks whether the spec and the network policies allow clients to connect.
 pub(super) fn check_admission(
     desired: &Desired,
     policies: &PolicyFacts,
@@ -46,7 +46,8 @@ pub(super) fn check_admission(
     all
 }
 
-/// Returns a finding for each peer of the spec without a Pod, or one if no policy admits any.
+/// Warns about each `allowedClients` peer that matches no Pod, or if the policies allow no existing Pod
+/// at all.
 pub fn check_peers(desired: &Desired, clients: &[Admitted]) -> Vec<Finding> {
     let name = &desired.key.name;
     let mut all = Vec::new();
@@ -89,7 +90,7 @@ pub fn check_peers(desired: &Desired, clients: &[Admitted]) -> Vec<Finding> {
     all
 }
 
-/// Returns the findings about the logins and the connections of a client.
+/// Returns the findings from the login and connection tests.
 pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
     let mut all = check_logins(desired, path);
     let mut failed: Vec<(&Reach, bool, Vec<&str>)> = Vec::new();
@@ -150,7 +151,7 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
     all
 }
 
-/// Judges endpoints that have the same result.
+/// Returns a single finding for a group of endpoints with the same result.
 fn check_connections(
     desired: &Desired,
     pod: &str,
@@ -173,7 +174,7 @@ fn check_connections(
             )
             .with_next_step(next)
         }
-        // A firewall or a rule for egress may stop this Pod and no real client.
+        // Only a warning: a firewall or egress rule may block this Pod without affecting real clients.
         Reach::Failed(why) if is_external => Finding::new(
             name,
             Level::Warning,
@@ -227,7 +228,8 @@ fn external_records(desired: &Desired) -> String {
     )
 }
 
-/// The name of the Service is resolved with the search path of the Pod, whatever the spec says.
+/// Suggests a fix for in-cluster names that do not resolve. The Service name is resolved through the
+/// Pod's DNS search path, so it does not depend on `clusterDomain`.
 fn inside_records(desired: &Desired, unresolved: &[&str]) -> String {
     if unresolved.iter().any(|endpoint| endpoint.contains(".svc:")) {
         return "check that the Service exists, and that cluster DNS is running and reachable from the Pods"

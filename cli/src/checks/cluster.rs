@@ -1,4 +1,4 @@
-//! Judges the facts about a cluster. Pure.
+//! Turns the facts about a cluster into findings. Does no I/O.
 
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
@@ -27,11 +27,11 @@ use crate::render::status::{cluster_arguments, describe_loss, pause_condition};
 use crate::render::text::format_count;
 use crate::trials::{EvictionTrial, WriteTrial};
 
-/// Use of `maxmemory` from which there is a warning, in percent.
+/// Warning threshold for memory usage, as a percentage of `maxmemory`.
 const FULL_PERCENT: u64 = 90;
-/// Time for which a loss of data is a warning, in seconds. It is still shown afterwards.
+/// How long data loss is reported at warning level, in seconds. After that, it is only informational.
 const RECENT_LOSS_S: i64 = 7 * 86_400;
-/// Reasons that a blocked network can cause.
+/// Status reasons that blocked network traffic can cause.
 const NETWORK_REASONS: [StatusReason; 5] = [
     StatusReason::NodeSilent,
     StatusReason::NodeRefuses,
@@ -76,7 +76,7 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         Ok(workers) => all.extend(check_cordoned_workers(&name, status, workers)),
         Err(why) => all.push(Finding::new(&name, Level::Unchecked, format!("workers: {why}"))),
     }
-    // The status names what is wrong with an invalid spec.
+    // If the spec is invalid, the status already explains why.
     if let Ok(desired) = desired(&in_effect(&found.cluster)) {
         if desired.replicas == 0 {
             all.push(single_copy_warning(&name));
@@ -97,7 +97,7 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
     all
 }
 
-/// Returns the problems of the status with their remedies, or that there are none.
+/// Reports the problems in the status with their remedies, or confirms that there are none.
 fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Finding> {
     let (cluster, name) = (&found.cluster, found.cluster.name_any());
     let state = status.state.map(|state| state.to_string()).unwrap_or_default();
@@ -167,8 +167,8 @@ fn check_last_loss(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, now: T
     Some(Finding::new(&cluster.name_any(), level, text).with_next_step(next.unwrap_or_default()))
 }
 
-/// Returns a failure for slots without an owner while the cluster is paused. Otherwise the status
-/// has their cause.
+/// Reports unassigned slots while the cluster is paused. When it is not paused, the status already
+/// explains them.
 fn check_unserved_slots(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Option<Finding> {
     let slots = status.conditions.iter().find(|c| c.reason == "SlotsUnassigned")?;
     (status.formed && status.reason == StatusReason::Paused.as_str()).then(|| {
@@ -181,7 +181,8 @@ fn check_unserved_slots(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -
     })
 }
 
-/// Returns a failure for shards that lack a copy while the cluster is paused, because none will come.
+/// Reports shards that are missing a replica while the cluster is paused, because they will not be
+/// repaired.
 fn check_copies_while_paused(
     cluster: &ValkeyCluster,
     desired: &Desired,
@@ -201,7 +202,7 @@ fn check_copies_while_paused(
     Some(Finding::new(&desired.key.name, Level::Failure, text).with_next_step(next))
 }
 
-/// Returns a finding for each primary of an open shard that does not accept a write, or one for all.
+/// Reports each primary of an open shard that failed the test write, or confirms that all accepted it.
 fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Finding> {
     let (name, place) = (found.cluster.name_any(), cluster_arguments(&found.cluster));
     let failure = |text: String| Finding::new(&name, Level::Failure, text);
@@ -238,7 +239,7 @@ fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
     });
     let mut all: Vec<Finding> = judged.collect();
     all.dedup();
-    // A full node still accepts the deletion that was tried.
+    // The test write is a deletion, which succeeds even on a node that is out of memory.
     let is_full =
         found.primaries.iter().any(|primary| primary.memory.is_some_and(|memory| memory.is_full(true)));
     if all.is_empty() && !found.primaries.is_empty() && !are_all_closed(status) && !is_full {
@@ -249,7 +250,7 @@ fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
     all
 }
 
-/// Returns the members of the status that have no Pod, and the Pods that finalizers hold.
+/// Warns about members in the status whose Pod no longer exists, and about Pods stuck on finalizers.
 fn check_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, pods: &[Pod]) -> Vec<Finding> {
     let name = cluster.name_any();
     let has_ended = |pod: &&Pod| {
@@ -283,7 +284,7 @@ fn check_eviction(cluster: &ValkeyCluster, trial: &EvictionTrial) -> Finding {
             "the only copy of a shard cannot be evicted: a drain waits for its replacement",
         ),
         EvictionTrial::Allowed => Finding::new(name, Level::Ok, "a Pod can be evicted during a drain"),
-        // Kubernetes counts a member as Ready some seconds after the operator.
+        // Kubernetes marks a member Ready a few seconds later than the operator does.
         EvictionTrial::WaitsForOwnBudget(why) => Finding::new(
             name,
             Level::Warning,
@@ -346,7 +347,7 @@ fn check_open_access(name: &str, desired: &Desired) -> Option<Finding> {
     })
 }
 
-/// Judges whether the copies of each shard are on different workers.
+/// Checks that each shard's copies are on different workers.
 fn check_spread(name: &str, status: &ValkeyClusterStatus) -> Option<Finding> {
     let together = status.topology.iter().filter(|shard| {
         let primary = shard.primary.iter().map(|p| &p.worker);
@@ -392,8 +393,8 @@ fn check_cordoned_workers(name: &str, status: &ValkeyClusterStatus, workers: &[N
     })
 }
 
-/// Judges a cluster with `spec.deletionProtection`. Without the policy, nothing else would say that
-/// the field has no effect.
+/// Checks that the admission policy for `spec.deletionProtection` is installed. Without it, the field
+/// is silently ignored.
 fn check_protection(name: &str, is_protected: &Known<bool>) -> Finding {
     match is_protected {
         Ok(true) => Finding::new(name, Level::Ok, "the deletion protection policy is installed"),

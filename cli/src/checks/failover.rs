@@ -1,4 +1,4 @@
-//! Judges what the loss of a worker would cost a cluster. Pure.
+//! Checks how a cluster would cope with losing a worker. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,8 @@ pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClust
     all
 }
 
-/// Returns such a worker if one of these primaries has a replica on another one.
+/// Returns a worker that hosts at least half of the primaries, provided that one of them has a replica
+/// on another worker.
 fn worker_with_half_of_the_primaries(status: &ValkeyClusterStatus) -> Option<&str> {
     let mut primaries: BTreeMap<&str, (usize, bool)> = BTreeMap::new();
     for shard in &status.topology {

@@ -1,5 +1,5 @@
-//! Finds the Services, `PodDisruptionBudgets` and `NetworkPolicies` of others that select a cluster's Pods, such as those
-//! of a Helm release with the same name.
+//! Finds third-party Services, `PodDisruptionBudgets` and `NetworkPolicies` that select a cluster's
+//! Pods, for example from a Helm release with the same name.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,8 @@ use super::{Finding, Level};
 use crate::connection::Known;
 use crate::namespace_cache::NamespaceCache;
 
-/// Returns a finding for each such object, and for each kind that cannot be listed.
+/// Returns a finding for each third-party object that selects the Pods, and for each kind that cannot
+/// be listed.
 pub(crate) async fn find_foreign_selectors(
     cache: &NamespaceCache,
     desired: &Desired,

@@ -1,4 +1,4 @@
-//! Judges the facts about the installation of the operator. Pure.
+//! Checks the operator installation. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +17,15 @@ use super::facts::Installation;
 use super::{Finding, Level};
 use crate::operator::{self, Presence};
 
-/// What the findings about the installation are about.
+/// The subject of all installation findings.
 pub const OPERATOR: &str = "operator";
-/// The manifests of an operator for one namespace, which begin with the command that applies them.
+/// Where to find the install command for a single-namespace operator.
 const NAMESPACED_MANIFESTS: &str = "the top of manifests/namespaced.yaml";
-/// The chart of the operator.
+/// Path to the operator's Helm chart.
 const CHART: &str = "manifests/charts/valkey-cluster-operator";
-/// Annotations of an object that Helm has installed.
+/// Annotations that identify an object's Helm release.
 const RELEASE: [&str; 2] = ["meta.helm.sh/release-name", "meta.helm.sh/release-namespace"];
-/// Missing permissions that are listed.
+/// Maximum number of missing permissions to list.
 const LISTED: usize = 5;
 
 fn operator_finding(level: Level, text: impl Into<String>) -> Finding {
@@ -36,7 +36,7 @@ fn unchecked_finding(what: &str, why: &str) -> Finding {
     operator_finding(Level::Unchecked, format!("{what}: {why}"))
 }
 
-/// Returns the findings about the installation. What only follows from another finding is left out.
+/// Returns the installation findings, omitting any that are just a consequence of another.
 pub fn check_installation(found: &Installation, now: Timestamp) -> Vec<Finding> {
     let Presence { namespace, deployments, .. } = &found.operator;
     let install = install_advice(found);
@@ -100,8 +100,8 @@ fn check_leader(found: &Installation, now: Timestamp) -> Finding {
     ))
 }
 
-/// Returns how to install or update the operator of the namespace, in the way in which it was
-/// installed. Another way would add a second operator, or conflict with the first.
+/// Explains how to install or update the namespace's operator using its original installation method. A
+/// different method would add a second operator or conflict with the first.
 fn install_advice(found: &Installation) -> String {
     let Presence { namespace, deployments: Ok(deployments), .. } = &found.operator else {
         return "update the operator the way you installed it, with helm upgrade or kubectl apply".to_owned();
@@ -158,7 +158,7 @@ fn check_crd(found: Option<&CustomResourceDefinition>, install: &str) -> Finding
     }
 }
 
-/// Returns the fields that the first schema lacks, without those below a field that is missing.
+/// Returns the paths of the fields missing from the first schema, omitting their children.
 fn missing_fields(found: &JSONSchemaProps, wanted: &JSONSchemaProps) -> Vec<String> {
     let none = BTreeMap::new();
     let there = found.properties.as_ref().unwrap_or(&none);
@@ -171,7 +171,7 @@ fn missing_fields(found: &JSONSchemaProps, wanted: &JSONSchemaProps) -> Vec<Stri
     wanted.properties.iter().flatten().flat_map(below).collect()
 }
 
-/// Judges the operators that manage the namespace.
+/// Checks the operator Deployments that manage the namespace.
 fn check_deployments(found: &Installation, deployments: &[Deployment], install: &str) -> Finding {
     let managers = operator::managing_deployments(deployments, &found.operator.namespace);
     match (managers.as_slice(), operator::absence_reason(deployments, &found.operator.namespace)) {
@@ -201,7 +201,7 @@ fn check_deployments(found: &Installation, deployments: &[Deployment], install: 
     }
 }
 
-/// Returns why Pods of the Deployment do not run, and the next step.
+/// Returns why the Deployment's Pods are not running, and the next step.
 fn deployment_obstacle(deployment: &Deployment, found: &Installation) -> Option<(String, String)> {
     let (name, home) = (deployment.name_any(), found.operator.operator_namespace());
     if deployment.spec.as_ref().and_then(|spec| spec.replicas) == Some(0) {

@@ -1,4 +1,4 @@
-//! Judges a cluster whose shards are closed until their data is loaded. Pure.
+//! Checks a cluster whose shards are closed while their data loads. Does no I/O.
 
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::import_status::ImportStatus;
@@ -8,7 +8,7 @@ use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterStatus};
 use super::{Finding, Level};
 use crate::render::import::{READINESS_REMEDY, describe_readiness};
 
-/// Whether a shard refuses clients on purpose.
+/// Whether a shard deliberately rejects clients during a restore.
 pub(super) fn is_closed(status: &ValkeyClusterStatus, shard: i32) -> bool {
     status
         .restore
@@ -16,12 +16,12 @@ pub(super) fn is_closed(status: &ValkeyClusterStatus, shard: i32) -> bool {
         .is_some_and(|restore| restore.reason == RestoreCause::Create || restore.shards.contains(&shard))
 }
 
-/// Whether all shards do, so that the Service has no endpoint.
+/// Whether all shards are closed, which leaves the Service without endpoints.
 pub(super) fn are_all_closed(status: &ValkeyClusterStatus) -> bool {
     status.restore.is_some() && status.topology.iter().all(|shard| is_closed(status, shard.shard))
 }
 
-/// Returns one finding that says why shards are closed, and those about an import.
+/// Returns a finding that explains why shards are closed, plus any import findings.
 pub(super) fn check_loading(cluster: &ValkeyCluster, restore: &RestoreStatus) -> Vec<Finding> {
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let server = cluster.spec.restore.as_ref().and_then(|restore| restore.server.as_ref());

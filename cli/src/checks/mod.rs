@@ -1,4 +1,5 @@
-//! Checks of an installation and of its clusters: `facts` reads them, the others judge.
+//! Checks for an installation and its clusters. `facts` gathers the input, and the other modules
+//! evaluate it.
 
 mod backups;
 mod certificate;
@@ -19,9 +20,9 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
-    /// As it should be.
+    /// The check passed.
     Ok,
-    /// Not checked, mostly because a permission is missing.
+    /// Not checked, usually because a permission is missing.
     Unchecked,
     /// Works, but needs attention.
     Warning,
@@ -29,7 +30,7 @@ pub enum Level {
     Failure,
 }
 
-/// One line of the result.
+/// One entry in the check report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
     /// What was checked: `operator`, or a cluster.
@@ -38,7 +39,7 @@ pub struct Finding {
     pub level: Level,
     /// What was found.
     pub text: String,
-    /// Next steps, one on each line; empty if there is none.
+    /// Next steps, one per line; empty if there are none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub next: String,
 }
@@ -49,7 +50,7 @@ impl Finding {
         Self { about: about.to_owned(), level, text: text.into(), next: String::new() }
     }
 
-    /// Creates the warning for a deleted object that does not go away.
+    /// Creates the warning for a deleted object that is stuck on finalizers.
     fn held_by_finalizers<K: Resource<DynamicType = ()>>(about: &str, object: &K) -> Self {
         let (kind, name, finalizers) = (K::kind(&()), object.name_any(), object.finalizers().join(", "));
         let text = format!("the deleted {kind} {name} is held by the finalizer {finalizers}");

@@ -1,4 +1,4 @@
-//! Judges whether the namespace has what the members and a restore need. Pure.
+//! Checks that the namespace meets the prerequisites for member Pods and restores. Does no I/O.
 
 use valkey_cluster_core::model::advice::Advice;
 
@@ -42,7 +42,7 @@ fn check_new_pod(name: &str, trial: &Trial) -> Finding {
     }
 }
 
-/// Returns the finding for something that `subject` requires; `None` if all is well.
+/// Returns the finding for one prerequisite of `subject`; `None` if it is met.
 pub(super) fn check_reference(name: &str, subject: &str, trial: &Trial<Advice>) -> Option<Finding> {
     let (level, Advice { problem, next }) = match trial {
         Trial::Allowed => return None,

@@ -1,4 +1,4 @@
-//! Judges the Services through which clients reach a cluster. Pure.
+//! Checks the Services that clients use to reach a cluster. Does no I/O.
 
 use k8s_openapi::api::core::v1::{Service, ServiceSpec};
 use k8s_openapi::jiff::Timestamp;
@@ -15,7 +15,8 @@ use crate::render::status::pause_condition;
 use crate::render::text::format_count;
 use crate::trials::Trial;
 
-/// Seconds after which a load balancer without an address is a failure. Clouds take up to a few minutes.
+/// Seconds after which a load balancer without an address counts as a failure. Cloud providers can take
+/// a few minutes.
 const BALANCER_S: i64 = 300;
 
 pub(super) fn check_services(
@@ -96,7 +97,7 @@ fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Fin
     }
 }
 
-/// Names a missing Service that the operator will not create, unless the status does.
+/// Reports a missing Service that the operator will not create, unless the status already mentions it.
 fn check_missing(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Option<Finding> {
     let (service, trial) = found.missing_service.as_ref()?;
     let (cause, reason) = match trial {
@@ -112,7 +113,8 @@ fn check_missing(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Option<F
     Some(Finding::new(&found.cluster.name_any(), Level::Failure, text).with_next_step(next))
 }
 
-/// The operator leaves these fields alone, so that it does not fight a webhook that sets them.
+/// Warns about `Local` traffic policies. The operator leaves these fields alone to avoid fighting a
+/// webhook that sets them.
 fn check_traffic_policies(name: &str, services: &[Service]) -> Option<Finding> {
     let mut local =
         services.iter().filter_map(|service| Some((service, local_policy(service.spec.as_ref()?)?)));

@@ -1,4 +1,4 @@
-//! `bundle`: a support bundle of everything that can be read, without the data of Secrets.
+//! `bundle`: collects everything the user can read into a support bundle, excluding Secret data.
 
 use std::fmt::Write as _;
 use std::fs::File;
@@ -22,17 +22,17 @@ use crate::render::checks::render_findings;
 use crate::render::status::render_status;
 use crate::terminal::print_line;
 
-/// Most bytes of one log.
+/// Maximum size of each log, in bytes.
 const LOG_BYTES: i64 = 1 << 20;
-/// Most bytes of the whole archive.
+/// Maximum archive size in bytes.
 const ARCHIVE_BYTES: usize = 50 << 20;
-/// Annotation with a copy of the manifest, which would repeat what is removed.
+/// Annotation that holds a copy of the manifest, and would leak the redacted values.
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// What replaces a value that could be secret.
+/// Placeholder for a redacted value.
 const REMOVED: &str = "(removed)";
 
-/// The archive. What cannot be read is listed in it.
+/// The tar archive, with a list of the files that could not be collected.
 struct Archive {
     files: tar::Builder<File>,
     missing: String,
@@ -82,7 +82,7 @@ pub async fn run(connection: &Connection, name: &str, output: Option<PathBuf>) -
     Ok(true)
 }
 
-/// Adds manifest, log and replies of each member.
+/// Adds each member's manifest, log, and `INFO` and `CLUSTER NODES` output.
 async fn add_members(archive: &mut Archive, pods: &Api<Pod>, nodes: &Nodes, members: Vec<Pod>) -> Result<()> {
     for pod in members {
         let name = pod.name_any();
@@ -95,7 +95,7 @@ async fn add_members(archive: &mut Archive, pods: &Api<Pod>, nodes: &Nodes, memb
     Ok(())
 }
 
-/// Adds the log of each Pod of the operator.
+/// Adds each operator Pod's log.
 async fn add_operator_logs(archive: &mut Archive, connection: &Connection) -> Result<()> {
     match operator::list_pods(connection).await {
         Ok((pods, names)) => {
@@ -116,16 +116,16 @@ async fn read_log(pods: &Api<Pod>, name: &str) -> Result<String> {
 /// Returns an object as YAML, without values that could be secret.
 ///
 /// # Errors
-/// If it cannot be written, which does not happen with objects of the API server.
+/// If serialization fails, which does not happen for Kubernetes objects.
 pub fn redacted_yaml(object: impl serde::Serialize) -> Result<String> {
     let mut value = serde_json::to_value(object)?;
     redact_secrets(&mut value, false);
     Ok(serde_saphyr::to_string(&value)?)
 }
 
-/// Removes the values of environment variables and HTTP headers, copies of manifests, and the
-/// managers of fields. Commands and arguments stay in the container of the server only, where the
-/// operator writes them.
+/// Redacts environment variable and HTTP header values, and removes manifest copies and
+/// `managedFields`. Also redacts commands and arguments, except in the server container, where the
+/// operator generates them.
 fn redact_secrets(value: &mut Value, in_server: bool) {
     match value {
         Value::Object(fields) => {
@@ -151,7 +151,7 @@ fn redact_secrets(value: &mut Value, in_server: bool) {
 }
 
 impl Archive {
-    /// Adds a file, or a line about what is missing.
+    /// Adds a file, or records why it is missing.
     fn add(&mut self, path: &str, text: Result<String>) -> Result<()> {
         let text = match text {
             Ok(text) if self.size + text.len() <= ARCHIVE_BYTES => text,

@@ -1,4 +1,4 @@
-//! `check`: the installation, and each cluster of one namespace or of all.
+//! `check`: checks the installation and each cluster in one or all namespaces.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::terminal::{Screen, print_line};
 /// Runs the command. Returns `false` if there is a failure.
 ///
 /// # Errors
-/// As [`check_namespace`].
+/// See [`check_namespace`].
 pub async fn run(
     connection: &Connection,
     name: Option<&str>,
@@ -38,7 +38,7 @@ pub async fn run(
     Ok(findings.iter().all(|finding| finding.level != Level::Failure))
 }
 
-/// Returns the findings of each namespace with clusters; each about the operator only once.
+/// Checks every namespace that has clusters, deduplicating the operator findings.
 async fn check_all_namespaces(connection: &Connection) -> Result<Vec<Finding>> {
     let mut namespaces: BTreeSet<String> =
         connection.clusters(true).await?.iter().filter_map(ResourceExt::namespace).collect();
@@ -60,10 +60,10 @@ async fn check_all_namespaces(connection: &Connection) -> Result<Vec<Finding>> {
     Ok(all)
 }
 
-/// Returns the findings about the installation, and about one cluster or all of the namespace.
+/// Checks the installation and either the named cluster or all clusters in the namespace.
 ///
 /// # Errors
-/// If the clusters cannot be read, unless a failure of the installation can explain it.
+/// If the clusters cannot be read, unless a failed installation check may explain why.
 pub async fn check_namespace(connection: &Connection, name: Option<&str>) -> Result<Vec<Finding>> {
     let now = Timestamp::now();
     let installed = Box::pin(facts::read_installation(connection)).await;

@@ -1,4 +1,4 @@
-//! Follows a cluster until something is reached.
+//! Shows a cluster's live status until a condition is met.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use crate::operator::Presence;
 use crate::render::status::render_status;
 use crate::terminal::{Screen, print_note};
 
-/// Interval at which ages are drawn again, and the operator is looked for.
+/// Interval for redrawing ages. The operator's liveness is checked every second tick.
 const TICK: Duration = Duration::from_secs(1);
-/// How long an operator may be inactive before a result that it has left counts as a failure. A
-/// standby takes over within that time.
+/// How long to wait for an active operator before a result in a stale status counts as a failure. A
+/// standby takes over within this time.
 const TAKEOVER: Duration = Duration::from_secs(20);
 
-/// Draws the status again with each change, until `reached` returns a result. Returns `false` after
-/// the limit, and says what was waited for. A status counts only while an operator is active.
+/// Redraws the status on every change until `reached` returns a result. On timeout, prints what it was
+/// waiting for and returns `false`. The status is only trusted while an operator is active.
 ///
 /// # Errors
 /// If the cluster was deleted, or cannot be read any more.
@@ -47,7 +47,7 @@ pub async fn follow_until(
             active_at = Instant::now();
             result
         };
-        // A file or a pipe gets a line for each stage, and the whole status at the end.
+        // When output is redirected, print one line per stage and the full status at the end.
         if screen.is_terminal() || result.is_some() {
             let style = screen.style();
             screen.draw(&render_status(&cluster, inactive.as_deref(), &style));
@@ -78,7 +78,7 @@ pub async fn follow_until(
     }
 }
 
-/// Says what was waited for in vain, and how to find the cause.
+/// Prints what timed out and how to find the cause.
 pub fn note_timeout(connection: &Connection, name: &str, what: &str) {
     let namespace = &connection.namespace;
     print_note(format_args!(
@@ -86,7 +86,7 @@ pub fn note_timeout(connection: &Connection, name: &str, what: &str) {
     ));
 }
 
-/// Returns state, reason and stage of a cluster in one line, without counters.
+/// Formats a cluster's state, reason and stage as one line, without counters.
 fn stage_line(cluster: &ValkeyCluster) -> String {
     let Some(status) = &cluster.status else { return "Unknown".to_owned() };
     let state = status.state.map(|state| state.to_string()).unwrap_or_default();
@@ -94,8 +94,7 @@ fn stage_line(cluster: &ValkeyCluster) -> String {
     format!("{state} {}{}", status.reason, operation.unwrap_or_default())
 }
 
-/// Whether the operator has read the newest spec, and the state or a condition of this name is
-/// true.
+/// Whether the status reflects the latest spec and has this state, or this condition set to true.
 pub fn has_condition(cluster: &ValkeyCluster, condition: &str) -> bool {
     let Some(status) = &cluster.status else { return false };
     let state = || status.state.is_some_and(|state| state.to_string().eq_ignore_ascii_case(condition));
@@ -103,7 +102,7 @@ pub fn has_condition(cluster: &ValkeyCluster, condition: &str) -> bool {
     is_current(cluster) && found.map_or_else(state, |c| c.status == "True")
 }
 
-/// Whether the status is that of the newest spec.
+/// Whether the status reflects the latest spec.
 pub fn is_current(cluster: &ValkeyCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| status.observed_generation == cluster.metadata.generation)
 }

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::render::backups::listed_backups;
 use crate::terminal::{print_line, print_note};
 
-/// How often a list is written. Each write of the status is a conflict.
+/// Maximum number of patch attempts. Any concurrent status update causes a conflict.
 const ATTEMPTS: usize = 10;
 
 fn keep_of(cluster: &ValkeyCluster) -> KeepSpec {
@@ -26,8 +26,8 @@ fn is_held(cluster: &ValkeyCluster, backup: &str) -> bool {
     backup_status(cluster).is_some_and(|status| status.held.iter().any(|held| held.name == backup))
 }
 
-/// Replaces a list of `spec.backup.keep` with what `change` makes of the present cluster, and returns that
-/// cluster. It begins again if the object has changed meanwhile, so that no other name gets lost.
+/// Replaces a list in `spec.backup.keep` with the result of `change`, and returns the cluster as it was
+/// before the patch. Retries on conflict, so that concurrent edits are not lost.
 async fn change_list(
     connection: &Connection,
     name: &str,
@@ -101,7 +101,8 @@ pub(super) async fn release(
             );
             return Err(Failure::Refused(why).into());
         }
-        // The storage has recorded the earlier releases that are not held any more.
+        // Drop released backups that are no longer held: the storage has already recorded their
+        // release.
         let pending =
             keep_of(cluster).released.into_iter().filter(|other| other != backup && is_held(cluster, other));
         Ok(pending.chain([backup.clone()]).collect())

@@ -1,4 +1,4 @@
-//! `backup`: requests a backup, and lists those that the status has.
+//! `backup`: requests a backup, or lists the backups in the status.
 
 mod cluster;
 mod keep;
@@ -41,7 +41,7 @@ pub async fn run(connection: &Connection, command: &BackupCommand) -> Result<boo
 async fn request_backup(connection: &Connection, to: &RequestArguments) -> Result<bool> {
     let before = cluster_with_backups(connection, &to.name).await?;
     refuse_if_paused(&before)?;
-    // With whole seconds, two requests in one second would be the same.
+    // Use microseconds to distinguish two requests in the same second.
     let request = format!("{:.6}", Timestamp::now());
     patch_cluster(connection, &to.name, annotation_patch(BACKUP, Some(&request))).await?;
     if to.wait.no_wait {
@@ -64,8 +64,8 @@ async fn request_backup(connection: &Connection, to: &RequestArguments) -> Resul
     Ok(true)
 }
 
-/// Returns the status once a backup has ended that was started after the request. That may be the
-/// backup of a later request, which has replaced this one in the annotation.
+/// Returns the status once a backup started after the request has finished. If a later request has
+/// overwritten the annotation, its backup counts too.
 pub fn answer_to<'a>(
     request: &str,
     before: &ValkeyCluster,

@@ -1,4 +1,4 @@
-//! `backup verify`: has a Pod read a whole backup, and prints the result.
+//! `backup verify`: requests a Pod that reads an entire backup, and prints the result.
 
 use anyhow::Result;
 use k8s_openapi::jiff::Timestamp;
@@ -13,7 +13,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::terminal::print_sentence;
 
-/// The characters of the longest name that `spec.restore.backup.name` takes.
+/// Maximum length of `spec.restore.backup.name`, in characters.
 const LONGEST_NAME: usize = 64;
 
 pub(super) async fn verify_backup(
