@@ -1,4 +1,4 @@
-//! Checks a forced failover right before it, with the facts that the running nodes report.
+//! Validates a forced failover immediately before it runs, using fresh state from the running nodes.
 
 use crate::execute::valkey::guard::NodeFacts;
 use crate::model::step::{DeathEvidence, FailoverBasis};
@@ -16,10 +16,10 @@ pub struct FailoverRequest<'a> {
     pub offset: u64,
 }
 
-/// What replies at the address of the primary.
+/// Who responds at the dead primary's address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AddressOwner {
-    /// No process, or none in time.
+    /// Nothing is listening, or the probe timed out.
     Free,
     /// Another process.
     Another,
@@ -29,21 +29,21 @@ pub enum AddressOwner {
     Unclear,
 }
 
-/// The facts of another node, with its replication link if it is a replica.
+/// Another node's state, with its replication link if it is a replica.
 pub type Witness = (NodeFacts, Option<ReplicationLink>);
 
-/// The facts that are read right before a forced failover.
+/// The state that is read immediately before a forced failover.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FailoverFacts {
-    /// The facts of the replica that is to take over.
+    /// The state of the replica to promote.
     pub candidate: NodeFacts,
-    /// The replication link of that replica.
+    /// The candidate's replication link.
     pub link: Option<ReplicationLink>,
     /// The number of other nodes that were queried.
     pub asked: usize,
-    /// The facts of those that replied, with their replication links if they are replicas.
+    /// The state of each queried node that replied.
     pub others: Vec<Witness>,
-    /// What replies at the address of the primary.
+    /// Who responds at the dead primary's address.
     pub there: AddressOwner,
 }
 
@@ -59,7 +59,7 @@ impl FailoverFacts {
     }
 }
 
-/// Checks that the replica may take over from its primary; `Ok(None)` if it has done so already.
+/// Checks that the replica may take over from its primary. Returns `Ok(None)` if it already has.
 pub fn check_forced_failover(
     facts: &FailoverFacts,
     request: FailoverRequest<'_>,
@@ -103,8 +103,8 @@ pub fn check_forced_failover(
     Ok(Some(()))
 }
 
-/// Checks that no replica is connected to the primary any more, and that at least one other node
-/// has lost it.
+/// Checks that no replica is still connected to the primary, and that at least one other node has lost
+/// contact with it.
 fn check_connections_lost(facts: &FailoverFacts, link: ReplicationLink, dead: &NodeId) -> Result<(), String> {
     let is_other_replica_connected =
         facts.others.iter().any(|(node, link)| node.is_replica_of(dead) && link.is_some_and(|link| link.up));
@@ -124,8 +124,8 @@ fn check_connections_lost(facts: &FailoverFacts, link: ReplicationLink, dead: &N
     Err(format!("no other node has lost contact with {dead}"))
 }
 
-/// Checks that no node gets answers from the primary. Neither the Lease nor the declaration of a user
-/// outweighs that.
+/// Checks that no node can reach the primary. Neither holding the Lease nor a user declaring the
+/// primary dead overrides this check.
 fn check_unreachable_for_all(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
     for node in facts.all_nodes() {
         if let Some(primary) = listed_node(node, dead)
@@ -145,8 +145,9 @@ fn check_suspected(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
     })
 }
 
-/// Checks that all replicas of the primary and the majority of the slot owners wait for its reply,
-/// and that it has opened no slots meanwhile: migrated keys may be on the primary alone.
+/// Checks that the primary is unresponsive to all its replicas and to a majority of slot owners. Also
+/// checks that it has not started a slot migration, because migrated keys may exist only on the
+/// primary.
 fn check_unanswered(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
     for node in facts.all_nodes() {
         if node.own.open_slots.iter().any(|open| node.is_replica_of(dead) || open.other == *dead) {
@@ -166,7 +167,8 @@ fn is_waiting_for(node: &NodeFacts, dead: &NodeId) -> bool {
     listed_node(node, dead).is_some_and(|primary| !node.reaches(primary))
 }
 
-/// Checks that a condition holds for the majority of the slot owners. `what` says what they do.
+/// Checks that a condition holds for a majority of slot owners. `what` describes the condition in the
+/// error message.
 fn check_majority(
     facts: &FailoverFacts,
     what: &str,
@@ -210,8 +212,9 @@ pub fn check_forget_lost_primary(facts: &NodeFacts, id: &NodeId) -> Result<Optio
     if listed_node(facts, id).is_some() { Ok(Some(())) } else { Ok(None) }
 }
 
-/// Checks that orphaned slots may be assigned to this node. Any primary will do: the keys that it
-/// holds of them are all that is left. Returns the slots that it does not own yet.
+/// Checks that orphaned slots may be assigned to this node. Any primary qualifies, even if it holds
+/// keys in these slots, because those keys are the only remaining data. Returns the slots that it does
+/// not own yet.
 pub fn check_reassign_lost_slots(facts: &NodeFacts, slots: &Slots) -> Result<Slots, String> {
     if let Some(primary) = &facts.own.primary {
         return Err(format!("it has become a replica of {primary}"));

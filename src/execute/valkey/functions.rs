@@ -1,5 +1,5 @@
-//! Loads function libraries on primaries: the whole set before a primary gets its first slots,
-//! single libraries where a primary lacks a change.
+//! Loads function libraries on primaries: all libraries before a primary gets its first slots, and
+//! individual libraries when a primary has missed a change.
 
 use std::net::IpAddr;
 
@@ -11,13 +11,13 @@ use crate::valkey::functions::{self, Sources};
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::{Flag, NodeLine};
 
-/// Nodes that are queried in turn for their libraries.
+/// Maximum number of nodes to try as a source of libraries.
 const ASKED: usize = 8;
 
 impl ValkeyExecutor {
-    /// Gives a primary without slots exactly the libraries of this slot owner, so that a function
-    /// exists before the first key for which it is called. A primary with slots has its libraries
-    /// already.
+    /// Copies a slot owner's libraries to a primary without slots and deletes any others, so that
+    /// functions exist before the first key arrives. Skips a primary with slots, which already has its
+    /// libraries.
     pub(super) async fn copy_all_libraries(
         &self,
         to: &Target,
@@ -33,9 +33,9 @@ impl ValkeyExecutor {
         sync_libraries(to, there, &wanted).await
     }
 
-    /// Does the same for a shard that restarts without data, with the libraries of any slot owner
-    /// that this node lists. Slots do not wait for them: if no owner replies, or the node refuses
-    /// them, they follow later.
+    /// Loads libraries into a shard that restarts empty, from any slot owner that the node knows. This
+    /// is best effort and does not block slot assignment: if no owner replies or the node rejects the
+    /// libraries, a later pass loads them.
     pub(in crate::execute) async fn load_all_functions(
         &self,
         to: &Target,
@@ -91,8 +91,8 @@ impl ValkeyExecutor {
     }
 }
 
-/// Returns the addresses of the nodes that may own slots, the likeliest first. A node that has just
-/// joined knows the addresses of the others before their slots.
+/// Returns the addresses of nodes that may own slots, most likely owners first. A node that has just
+/// joined learns its peers' addresses before it learns their slots.
 fn possible_owners(facts: &guard::NodeFacts) -> Vec<IpAddr> {
     let is_alive = |n: &&NodeLine| !n.has_flag(Flag::Failed) && !n.has_flag(Flag::Suspected);
     let mut nodes: Vec<&NodeLine> = facts.others.iter().filter(is_alive).collect();
@@ -100,8 +100,8 @@ fn possible_owners(facts: &guard::NodeFacts) -> Vec<IpAddr> {
     nodes.into_iter().filter_map(|n| n.ip).take(ASKED).collect()
 }
 
-/// Returns the error for libraries that could not be read. A node that an earlier operator has
-/// configured denies it until the rule `users` has run, so the step is only stale.
+/// Converts an error from listing libraries. A permission error only makes the step stale, because a
+/// node configured by an older operator denies the command until the `users` rule has run.
 fn read_error(on: &Target, why: &ValkeyError) -> StepError {
     if matches!(why, ValkeyError::Denied(_)) {
         stale_error(on, &why.to_string())
@@ -110,7 +110,7 @@ fn read_error(on: &Target, why: &ValkeyError) -> StepError {
     }
 }
 
-/// Makes the libraries of this node equal to `wanted`.
+/// Loads and deletes libraries until the node has exactly the `desired` set.
 async fn sync_libraries(to: &Target, there: &dyn Connection, wanted: &Sources) -> Done {
     let own = functions::list_libraries(there).await.map_err(|e| read_error(to, &e))?;
     for name in own.keys().filter(|name| !wanted.contains_key(*name)) {

@@ -1,13 +1,11 @@
-//! Guards: before an effect that cannot be undone, the few facts on which it depends are read
-//! again, and these functions check whether they still hold. Only [`NodeFacts::read`] uses the
-//! network.
+//! Guards for irreversible steps. The executor re-reads the state that a step depends on, and these
+//! functions check that its preconditions still hold. Only [`NodeFacts::read`] uses the network.
 //!
 //! Each check returns
 //!
 //! - `Ok(Some(_))` to continue,
-//! - `Ok(None)` if the step is done already (every step is safe to repeat),
-//! - `Err(sentence)` if the facts have changed: nothing is done, and the next pass makes a new
-//!   plan.
+//! - `Ok(None)` if the step is already done (every step is idempotent),
+//! - `Err(message)` if the state has changed. The step is skipped, and the next pass plans again.
 
 mod migration;
 mod removal;
@@ -27,21 +25,21 @@ use crate::valkey::connection::Connection;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::{Flag, Info, NodeLine, Replication, parse_cluster_nodes};
 
-/// What a node has just reported about itself and the others.
+/// A node's freshly read view of itself and its peers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeFacts {
-    /// Its own line.
+    /// The node's own line in `CLUSTER NODES`.
     pub own: NodeLine,
-    /// The other nodes that it lists, handshakes included.
+    /// The node's peers, including pending handshakes.
     pub others: Vec<NodeLine>,
     /// The number of keys that it holds, in all databases.
     pub keys: u64,
-    /// The time of its clock in milliseconds; 0 if it was not read.
+    /// The node's clock in Unix milliseconds, or 0 if it was not read.
     pub now_ms: i64,
 }
 
 impl NodeFacts {
-    /// Reads the facts in one burst.
+    /// Reads the facts in one pipelined round trip.
     pub async fn read(node: &dyn Connection) -> Result<Self, ValkeyError> {
         let burst = [vec!["CLUSTER", "NODES"], vec!["INFO", "server", "keyspace"]];
         let answers = node.call_many(&burst).await;
@@ -54,7 +52,7 @@ impl NodeFacts {
         Ok(Self { now_ms, ..Self::new(parse_cluster_nodes(nodes.text()?)?, info.keys()?)? })
     }
 
-    /// Takes the facts from a complete reply to `CLUSTER NODES`.
+    /// Builds the facts from a complete `CLUSTER NODES` reply.
     pub fn new(view: Vec<NodeLine>, keys: u64) -> Result<Self, ValkeyError> {
         let (own, others): (Vec<NodeLine>, Vec<NodeLine>) =
             view.into_iter().partition(|node| node.has_flag(Flag::Myself));
@@ -63,7 +61,7 @@ impl NodeFacts {
         Ok(Self { own, others, keys, now_ms: 0 })
     }
 
-    /// The other nodes that it lists by their own ids, so without handshakes.
+    /// The peers that have completed their handshake, and are therefore listed under their real IDs.
     fn known(&self) -> impl Iterator<Item = &NodeLine> {
         self.others.iter().filter(|node| !node.has_flag(Flag::Handshake))
     }
@@ -91,7 +89,8 @@ impl NodeFacts {
         self.own.slots.or(&self.slots_of_others(&[&self.own.id]))
     }
 
-    /// Whether messages to this other node arrive without delay.
+    /// Whether this node is connected to `other`, does not suspect it, and gets timely replies to its
+    /// pings.
     pub(super) fn reaches(&self, other: &NodeLine) -> bool {
         let suspects = other.has_flag(Flag::Failed) || other.has_flag(Flag::Suspected);
         other.connected && !suspects && other.answers_pings(self.now_ms)
@@ -102,7 +101,7 @@ impl NodeFacts {
         self.others.iter().filter_map(|node| node.ip)
     }
 
-    /// The slots that it lists for nodes other than these.
+    /// The slots owned by peers other than `except`, in this node's view.
     fn slots_of_others(&self, except: &[&NodeId]) -> Slots {
         let others = self.known().filter(|node| !except.contains(&&node.id));
         Slots::from_ranges(others.flat_map(|node| node.slots.ranges().iter().copied()))
@@ -141,7 +140,7 @@ pub fn check_assign_slots(facts: &NodeFacts, slots: &Slots) -> Result<Option<Slo
     }
 }
 
-/// Checks that the node accepts a first epoch: it must not list any other node.
+/// Checks that the node can be given an initial epoch, which requires that it has no peers.
 pub fn check_set_epoch(facts: &NodeFacts, epoch: u64) -> Result<Option<u64>, String> {
     let own = facts.own.epoch;
     if own == epoch {
@@ -157,8 +156,8 @@ pub fn check_set_epoch(facts: &NodeFacts, epoch: u64) -> Result<Option<u64>, Str
     Ok(Some(epoch))
 }
 
-/// Checks that a primary may raise its epoch: it owns slots, and would have heard of a successor
-/// from each of its replicas.
+/// Checks that a primary may bump its epoch: it owns slots and can reach all its replicas, so it would
+/// know if a replica had been promoted.
 pub fn check_bump_epoch(facts: &NodeFacts) -> Result<(), String> {
     if facts.own.slots.is_empty() {
         return Err("it owns no slots".to_owned());
@@ -175,13 +174,14 @@ pub fn check_bump_epoch(facts: &NodeFacts) -> Result<(), String> {
 ///
 /// - One of them is new: it lists no other nodes and holds no keys.
 /// - Both list the same third node.
-/// - Both hold no keys and list owners of different slots: the parts of an interrupted formation.
+/// - Neither holds keys, and the slots that they see as assigned are disjoint, as after an interrupted
+///   formation.
 ///
-/// Otherwise `CLUSTER MEET` could merge two clusters with data, which destroys the data of one
+/// Otherwise `CLUSTER MEET` could merge two non-empty clusters, which destroys one cluster's data
 /// (measured with Valkey 8.0.1 and 9.1.2).
 ///
-/// `ours` are the addresses whose nodes this step has just identified: a handshake with one of them
-/// is not one with an unknown node.
+/// `member_ips` are the addresses that this step has just verified as members. A pending handshake with
+/// such an address does not count as an unknown node.
 pub fn check_meet(a: &NodeFacts, b: &NodeFacts, ours: &BTreeSet<IpAddr>) -> Result<Option<()>, String> {
     let (a_knows, b_knows) = (a.knows(&b.own.id).is_some(), b.knows(&a.own.id).is_some());
     if a_knows && b_knows {
@@ -204,13 +204,14 @@ pub fn check_meet(a: &NodeFacts, b: &NodeFacts, ours: &BTreeSet<IpAddr>) -> Resu
     if contested.is_empty() { Ok(Some(())) } else { Err(format!("slots {contested} would have two owners")) }
 }
 
-/// Whether both hold no keys, and no slot has an owner on both sides.
+/// Whether neither node holds keys, and no slot is assigned in both views.
 fn are_formation_parts(a: &NodeFacts, b: &NodeFacts) -> bool {
     a.keys == 0 && b.keys == 0 && !a.assigned_slots().overlaps(&b.assigned_slots())
 }
 
-/// Whether the node is new: it holds no keys, and has handshakes only with `ours` or with nodes
-/// that `other` lists. It may list nodes of this step already if neither they nor itself own slots.
+/// Whether the node is new: it holds no keys, and only has handshakes with `member_ips` or with nodes
+/// that `other` lists. It may already know other nodes in this step, provided that neither side owns
+/// slots.
 fn is_new_node(node: &NodeFacts, other: &NodeFacts, ours: &BTreeSet<IpAddr>) -> bool {
     if node.keys > 0 {
         return false;
@@ -247,7 +248,8 @@ pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>
     }
 }
 
-/// Checks that keys may be dropped on this node: it must be a primary; its replicas follow.
+/// Checks that this node's keys may be purged. It must be a primary, because replicas are purged
+/// through replication.
 pub fn check_purge_keys(facts: &NodeFacts) -> Result<(), String> {
     match &facts.own.primary {
         Some(primary) => Err(format!("it has become a replica of {primary}")),
@@ -255,13 +257,13 @@ pub fn check_purge_keys(facts: &NodeFacts) -> Result<(), String> {
     }
 }
 
-/// Checks that a node may be retired: it must be a replica; a primary hands over first.
+/// Checks that a node may be retired. It must be a replica; a primary needs a planned failover first.
 pub fn check_retire(facts: &NodeFacts) -> Result<(), String> {
     if facts.own.primary.is_some() { Ok(()) } else { Err("it has become a primary".to_owned()) }
 }
 
-/// Checks that a node may be marked as stale: it is a replica of this primary, and it was deposed,
-/// or has keys and `waits` for a full sync.
+/// Checks that a node may be marked as stale. It must be a replica of `primary` that either was demoted
+/// (`deposed`), or holds keys while waiting for a full sync (`waits`).
 pub fn check_mark_stale(
     facts: &NodeFacts,
     primary: &NodeId,
@@ -278,8 +280,8 @@ pub fn check_mark_stale(
     }
 }
 
-/// Checks that a podless node may be shut down: it has this id, and has not just taken over slots.
-/// A former primary may still claim its slots, but no replica follows it.
+/// Checks that a node whose Pod is gone may be shut down: it has this ID and has not just been
+/// promoted. A former primary may still claim its slots, but has no replicas.
 pub fn check_shutdown(facts: &NodeFacts, id: &NodeId) -> Result<(), String> {
     if facts.own.id != *id {
         return Err(format!("a different node responds at the address of {id}"));
@@ -290,9 +292,9 @@ pub fn check_shutdown(facts: &NodeFacts, id: &NodeId) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that a node may forget this id: it must not be the id of its own primary. An id that is
-/// still listed with slots may go only if no node of the step holds a key (`all_empty`): then no
-/// data is lost.
+/// Checks that a node may forget this ID, which must not be its own primary. An ID that is still listed
+/// with slots may only be forgotten if no node in the step holds keys (`all_empty`), so that no data is
+/// lost.
 pub fn check_forget(facts: &NodeFacts, id: &NodeId, all_empty: bool) -> Result<Option<()>, String> {
     if facts.own.id == *id {
         return Err("it is that node".to_owned());
@@ -309,9 +311,8 @@ pub fn check_forget(facts: &NodeFacts, id: &NodeId, all_empty: bool) -> Result<O
     }
 }
 
-/// Checks that every existing Pod is in the snapshot. Certificates and passwords are withdrawn only
-/// after all Pods were observed: a Pod that a lagging watch does not show yet starts with the
-/// earlier files.
+/// Checks that every existing Pod is in the snapshot. Old certificates and passwords may only be
+/// revoked then, because a Pod that a lagging watch has not delivered yet starts with the old files.
 pub fn check_all_pods_seen<'a>(
     seen: &BTreeMap<PodName, Pod>,
     live: impl IntoIterator<Item = (&'a PodName, &'a PodUid)>,
@@ -325,8 +326,8 @@ pub fn check_all_pods_seen<'a>(
     Ok(())
 }
 
-/// Checks that settings for an empty cluster (a low `cluster-node-timeout`) do not reach a node
-/// that holds keys.
+/// Checks that settings meant for an empty cluster (a low `cluster-node-timeout`) are not applied to a
+/// node that holds keys.
 pub fn check_configure(facts: &NodeFacts, only_empty: bool) -> Result<(), String> {
     if only_empty && facts.keys > 0 {
         return Err(format!("it now holds {} keys", facts.keys));
@@ -334,8 +335,8 @@ pub fn check_configure(facts: &NodeFacts, only_empty: bool) -> Result<(), String
     Ok(())
 }
 
-/// Checks that a node may refer clients to host names: it must know its own and those of all
-/// others. It would answer `?` for a node without one.
+/// Checks that a node may redirect clients to hostnames. It must know the hostname of every node,
+/// including itself, because it replies with `?` for an unknown hostname.
 pub fn check_refer_to_names(facts: &NodeFacts) -> Result<(), String> {
     let listed = facts.known().filter(|node| !node.has_flag(Flag::Failed)).chain([&facts.own]);
     match listed.into_iter().find(|node| node.hostname.is_none()) {
@@ -344,9 +345,8 @@ pub fn check_refer_to_names(facts: &NodeFacts) -> Result<(), String> {
     }
 }
 
-/// Checks that a hand-over may start: replica and primary list each other in these roles, both have
-/// the same open slots, and the cluster bus delivers without delay, both between them and from the replica to
-/// the voters.
+/// Checks that a planned failover may start: the replica and the primary agree on their roles and their
+/// open slots, and the cluster bus is responsive, both between them and from the replica to the voters.
 pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), String> {
     if !replica.is_replica_of(&primary.own.id) {
         return Err(format!("it no longer replicates from {}", primary.own.id));
@@ -377,8 +377,8 @@ pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), S
     Err("its primary has open slots that differ from its own".to_owned())
 }
 
-/// Returns how many bytes the replica lacks of what its primary had written a moment before. During
-/// a hand-over, writes are held until it has them.
+/// Returns how many bytes the replica lags behind a previously read primary offset. A planned failover
+/// pauses writes until the replica has caught up.
 pub fn replication_lag(primary: &Replication, replica: &Replication) -> Result<u64, String> {
     match (primary, replica) {
         (Replication::Primary { offset, .. }, Replication::Replica { link, .. }) if link.in_sync() => {

@@ -1,5 +1,5 @@
-//! Executes planned failovers. The primary blocks all writes until the failover completes, so one is
-//! only started if nothing can delay it.
+//! Executes planned failovers. The primary blocks all writes during a failover, so the failover only
+//! starts if nothing can delay it.
 
 use std::time::Duration;
 
@@ -15,18 +15,17 @@ use crate::valkey::connection::Connection;
 use crate::valkey::pause;
 use crate::valkey::protocol::Replication;
 
-/// How long a replica may take to receive what its primary has written. In a healthy network it
-/// takes less than 1 ms.
+/// Timeout for a replica to catch up with its primary. On a healthy network, this takes less than 1 ms.
 const CATCH_UP_LIMIT: Duration = Duration::from_millis(200);
 
-/// How long clients wait at the former primary at most, in milliseconds.
+/// Maximum time for which the old primary pauses writes, in milliseconds.
 const HOLD_MS: u64 = 700;
 
-/// Pause between two reads of the replication offset.
+/// Interval for polling the replication offset.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl ValkeyExecutor {
-    /// Checks that a hand-over could start now.
+    /// Checks that a planned failover could start now.
     pub(in crate::execute) async fn check_hand_over(&self, on: &Target, from: &Target) -> Done {
         let (replica, facts) = self.facts(on).await?;
         let (_, owner) = self.facts(from).await?;
@@ -37,7 +36,8 @@ impl ValkeyExecutor {
         }
     }
 
-    /// Starts the hand-over if both nodes report now that the replica can take over.
+    /// Starts a planned failover if fresh state from both nodes confirms that the replica can take
+    /// over.
     pub(super) async fn hand_over(&self, on: &Target, from: &Target) -> Done {
         let (replica, facts) = self.facts(on).await?;
         let (primary, owner) = self.facts(from).await?;
@@ -66,7 +66,8 @@ impl ValkeyExecutor {
         if pauses_writes {
             let links = info.replication().map_or(1, |before| before.online_replicas().len());
             let has_taken_over = started.is_ok() && wait_for_links(replica.as_ref(), links).await;
-            // A guarded node that is still the primary may be forked, so its pause is left to the guard.
+            // If the node is still the primary, its fork may still be running, so let the fork guard
+            // lift the pause.
             if has_taken_over || suspended_fork_guard.is_none() {
                 pause::lift_pause(primary.as_ref()).await.map_err(|e| refusal_error(from, &e))?;
             }
@@ -75,12 +76,12 @@ impl ValkeyExecutor {
     }
 }
 
-/// Waits until the new primary has this many replicas, at most for [`HOLD_MS`]. Returns whether it
-/// has taken over.
+/// Waits up to [`HOLD_MS`] for the new primary to have `links` replicas. Returns whether it was
+/// promoted.
 ///
-/// The other copies of the shard reconnect within 100 ms. A fast client writes more in that time
-/// than a small backlog holds, and all of them would need a full sync. So clients wait at the
-/// former primary until then.
+/// The shard's other members reconnect within 100 ms. A fast client can overflow a small backlog in
+/// that time, which would force them all into a full sync. Clients therefore stay paused on the old
+/// primary until then.
 async fn wait_for_links(new_primary: &dyn Connection, links: usize) -> bool {
     let until = Instant::now() + Duration::from_millis(HOLD_MS);
     loop {
@@ -97,9 +98,9 @@ async fn wait_for_links(new_primary: &dyn Connection, links: usize) -> bool {
     }
 }
 
-/// Checks that writes of the primary arrive at the replica. After a network failure a link may be
-/// up and yet stalled for seconds, until TCP retransmits. The primary would hold its writes for the
-/// whole time limit (`cluster-manual-failover-timeout`), and the roles would not change.
+/// Waits for the replica to receive the primary's writes so far. After a network failure, a link can be
+/// up but stalled for seconds until TCP retransmits. The primary would then pause writes for the whole
+/// `cluster-manual-failover-timeout`, and the failover would fail.
 pub(super) async fn wait_for_writes(
     replica: &dyn Connection,
     on: &Target,
@@ -145,8 +146,8 @@ mod tests {
         NodeId::new(name.to_string().repeat(40))
     }
 
-    /// Starts a server that lists one other. `replication` is called for each `INFO replication`,
-    /// and `asked` is set by `CLUSTER FAILOVER`.
+    /// Starts a fake server with one peer. `replication` supplies each `INFO replication` reply, and
+    /// `CLUSTER FAILOVER` sets `asked`.
     async fn server(
         at: SocketAddr,
         nodes: [&str; 2],
@@ -168,7 +169,8 @@ mod tests {
         TinyServer::start_at(at, script).await
     }
 
-    /// Hands over to a replica that has all writes of its primary from this read of its offset on.
+    /// Runs a planned failover to a replica that catches up once its offset has been polled `reads`
+    /// times. Returns the outcome and whether `CLUSTER FAILOVER` was sent.
     async fn after(reads: usize) -> (Outcome, bool) {
         let (a, b) = (id('a'), id('b'));
         let primary = format!("{a} 127.0.0.1:1@2 master - 0 0 1 connected 0-16383");

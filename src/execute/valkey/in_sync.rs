@@ -1,4 +1,4 @@
-//! The nodes' part in a change of an in-sync set, and the write pause during an election.
+//! Reconfigures nodes when an in-sync set changes, and pauses writes during an election.
 
 use super::ValkeyExecutor;
 use super::hand_over::wait_for_writes;
@@ -9,12 +9,13 @@ use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{commands, pause};
 
 impl ValkeyExecutor {
-    /// Does everything that must precede the new record.
+    /// Tightens the nodes' settings and waits for joining replicas. Must run before the new set is
+    /// recorded.
     pub(crate) async fn prepare_for(&self, change: &SetChange) -> Outcome {
         self.tighten_and_check(change).await.map_or_else(Outcome::from, |()| Outcome::Done)
     }
 
-    /// Applies the settings that the new record allows.
+    /// Relaxes the nodes' settings after the new set has been recorded.
     pub(crate) async fn relax_for(&self, change: &SetChange) -> Outcome {
         self.set_on_each(&change.relax).await.map_or_else(Outcome::from, |()| Outcome::Done)
     }
@@ -26,7 +27,8 @@ impl ValkeyExecutor {
         if facts.own.slots.is_empty() {
             return Err(stale_error(on, "it is no longer a primary"));
         }
-        // The journal waits for them from now on, so they only need the writes up to here.
+        // From now on the journal waits for the joining replicas, so they only need to reach the
+        // current offset.
         for joining in &change.joining {
             let replica = self.identified(joining).await?;
             wait_for_writes(replica.as_ref(), joining, primary.as_ref(), on).await?;

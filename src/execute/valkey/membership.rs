@@ -15,12 +15,12 @@ use crate::valkey::commands;
 use crate::valkey::connection::Connection;
 
 impl ValkeyExecutor {
-    /// Introduces the nodes for which the guard allows it; the others follow in another pass. Fails
-    /// only if none could be introduced.
+    /// Introduces the nodes that pass the guard, and leaves the rest to a later pass. Fails only if no
+    /// node could be introduced.
     pub(super) async fn meet(&self, on: &Target, with: &[Target]) -> Done {
         let (node, own) = self.facts(on).await?;
         let replies = self.facts_of(with).await;
-        // Only addresses whose nodes were identified just now count as ours.
+        // Only trust addresses whose node identity was just verified.
         let identified = replies.iter().filter(|(_, reply)| reply.is_ok()).map(|(peer, _)| peer.ip);
         let ours: BTreeSet<IpAddr> = identified.chain([on.ip]).collect();
         let mut addresses = Vec::new();
@@ -111,7 +111,7 @@ async fn forget_at_all(nodes: Vec<(&Target, Arc<dyn Connection>)>, id: &NodeId) 
     parallel::join_limited(requests, PARALLEL).await.into_iter().filter_map(Result::err).collect()
 }
 
-/// Forgets an id on one node; succeeds if the node does not list it.
+/// Makes one node forget an ID. Succeeds if the ID is already unknown.
 async fn forget_at(target: &Target, node: Arc<dyn Connection>, id: &NodeId) -> Result<(), String> {
     match commands::cluster_forget(node.as_ref(), id).await {
         Err(e) if e.is_unknown_node() => Ok(()),

@@ -1,5 +1,5 @@
-//! Migrates whole slots with the slot migrations of Valkey, where both nodes have them (9.0 and
-//! newer). Slots of older nodes are migrated key by key (`carry`).
+//! Runs atomic slot migrations, which require Valkey 9.0 or later on both nodes. Older nodes migrate
+//! slots key by key (see `migrate_keys`).
 
 use std::net::IpAddr;
 
@@ -11,8 +11,8 @@ use crate::valkey::commands::{self, SlotState};
 use crate::valkey::protocol::error::ValkeyError;
 
 impl ValkeyExecutor {
-    /// Starts one slot migration for all slots. If either end has keys in several databases, migrates
-    /// them key by key.
+    /// Starts one atomic migration for all the slots. Falls back to key-by-key migration if either node
+    /// has keys outside database 0.
     pub(super) async fn migrate_slots(&self, on: &Target, to: &Target, slots: &Slots) -> Done {
         let (node, source) = self.facts(on).await?;
         let (there, target) = self.facts(to).await?;
@@ -28,8 +28,9 @@ impl ValkeyExecutor {
             if info.version().map_err(|e| refusal_error(end, &e))? < SLOT_MIGRATION_SINCE {
                 return Err(stale_error(end, "its version does not support atomic slot migration"));
             }
-            // Writes during a slot migration arrive in the database with which its snapshot ended. The later
-            // writes of the target do so on its replicas and in the journal (measured with Valkey 9.1.2).
+            // Writes made during an atomic migration wrongly land in the last database of its snapshot.
+            // So do the target's later writes, on its replicas and in the journal (measured with Valkey
+            // 9.1.2).
             if info.used_databases().into_iter().any(|number| number > 0) {
                 return self.migrate_by_key(on, to, &left).await;
             }

@@ -1,4 +1,4 @@
-//! Tests the checks of a forced failover.
+//! Tests the forced failover guards.
 
 use super::*;
 use crate::execute::valkey::guard::testing::{facts, id, slots};
@@ -10,7 +10,8 @@ const DOWN: ReplicationLink = ReplicationLink { up: false, syncing: false, offse
 
 const CANDIDATE: &[&str] = &["b2 slave:a", "a1 master 0-9 !", "d4 master 10-19", "e5 master 20-29"];
 
-/// Primary a is dead. b (the candidate) and c replicate from it, d and e own the other slots.
+/// Builds a cluster in which primary `a` is dead, `b` (the candidate) and `c` are its replicas, and `d`
+/// and `e` own the other slots.
 fn scene(others: &[(&[&str], Option<ReplicationLink>)]) -> FailoverFacts {
     FailoverFacts {
         candidate: facts(9, CANDIDATE),
@@ -124,7 +125,7 @@ fn unreachable_primary_needs_suspicion_by_a_majority() {
     let e: &[&str] = &["e5 master 20-29", "a1 master,fail? 0-9"];
     assert!(go(&scene(&[(SUSPECTS, None), (ALIVE, None)])).unwrap_err().starts_with("1 slot owners"));
     assert_eq!(go(&scene(&[(SUSPECTS, None), (e, None)])), Ok(Some(())));
-    // The suspicion of a replica does not count, and a broken link alone is no suspicion.
+    // A replica's suspicion does not count, and neither does a broken link without a failure flag.
     let replica: &[&str] = &["c3 slave:a", "a1 master,fail? 0-9"];
     assert!(go(&scene(&[(SUSPECTS, None), (replica, Some(DOWN)), (LOST, None)])).is_err());
 }

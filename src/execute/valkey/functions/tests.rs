@@ -1,4 +1,4 @@
-//! Tests function libraries with real servers: they exist before the first slots and are equal on
+//! Tests on real servers that function libraries are loaded before a node's first slots and match on
 //! all primaries.
 //!
 //! Ignored by default. To run them:
@@ -14,7 +14,7 @@ use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{NodeId, NodeStep, Outcome, Slots};
 use crate::valkey::{ConnectOptions, Connector, FredConnector};
 
-/// A key of slot 3300, and one of a slot that does not move.
+/// A key in slot 3300, and a key in a slot that does not move.
 const KEYS: [&str; 2] = ["{b}", "{a}"];
 
 /// Returns a library with a function that returns this text.
@@ -26,8 +26,8 @@ async fn client(w: &World, i: usize) -> Box<dyn Connection> {
     FredConnector.connect(w.servers[i].addr(), &ConnectOptions::default()).await.unwrap()
 }
 
-/// Returns the result of the function for this key on this server. Waits until the server serves: a
-/// new primary does so after 2 s.
+/// Calls the function with `key` on server `i`. Retries on `CLUSTERDOWN`, which a new primary returns
+/// for 2 s.
 async fn called(w: &World, i: usize, key: &str) -> String {
     let begun = Instant::now();
     loop {
@@ -100,7 +100,7 @@ async fn check_changed_library(w: &World, new: usize) {
     client(w, new).await.call(&["FUNCTION", "LOAD", "REPLACE", &library("two")]).await.unwrap();
     w.done(step(was.clone(), Some(w.on(new)))).await;
     assert_eq!(called(w, 0, KEYS[1]).await, "two");
-    // Planned before the change: the newer library stays.
+    // A step planned before the change must not overwrite the newer library.
     assert!(matches!(w.executor.run(&step(was, Some(w.on(new)))).await, Outcome::Stale(_)));
     let now = Some(library_digest(library("two").as_bytes()));
     w.done(step(now, None)).await;

@@ -1,12 +1,12 @@
-//! The guards of the steps that migrate slots, or that end a migration.
+//! Guards for the steps that start or finish a slot migration.
 
 use super::NodeFacts;
 use crate::model::{NodeId, Slots};
 use crate::valkey::protocol::{Direction, Flag};
 
-/// Checks that slots may move: the source must own them and list the target as a running primary.
-/// The target must list an owner of them. Otherwise it replies `CLUSTERDOWN` to the source and to
-/// redirected clients (seen with Valkey 8.1.1, right after the two nodes had met).
+/// Checks that slots may be migrated: the source must own them and see the target as a running primary.
+/// The target must know who owns them, or it replies `CLUSTERDOWN` to the source and to redirected
+/// clients (seen with Valkey 8.1.1, right after `CLUSTER MEET`).
 ///
 /// Returns the slots that the source still owns.
 pub fn check_migrate_by_key(
@@ -40,8 +40,8 @@ pub fn check_migrate_by_key(
     Ok(Some(left))
 }
 
-/// Checks that slots may be closed: the primary must not be importing them, or be migrating them while it
-/// still owns them.
+/// Checks that the slots' migration state may be cleared: the primary must not be importing them, or
+/// migrating them while it still owns them.
 pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result<(), String> {
     if let Some(other) = &primary.own.primary {
         return Err(format!("it has become a replica of {other}"));
@@ -53,8 +53,8 @@ pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result
     }
 }
 
-/// Checks that slots of a dead source belong to this node, because it was importing them. Returns
-/// the slots that it does not own yet.
+/// Checks that this node may claim a dead source's slots, which requires that it was importing them.
+/// Returns the slots that it does not own yet.
 pub fn check_claim_imported_slots(facts: &NodeFacts, from: &NodeId, slots: &Slots) -> Result<Slots, String> {
     if let Some(other) = &facts.own.primary {
         return Err(format!("it has become a replica of {other}"));
@@ -75,8 +75,7 @@ fn is_importing(facts: &NodeFacts, slot: u16, from: &NodeId) -> bool {
         .any(|open| open.slot == slot && open.direction == Direction::Importing && open.other == *from)
 }
 
-/// Checks that whole slots may migrate: Valkey refuses a slot migration while either node has open
-/// slots.
+/// Checks that an atomic slot migration may start. Valkey rejects it while either node has open slots.
 pub fn check_migrate_slots(
     source: &NodeFacts,
     target: &NodeFacts,

@@ -6,7 +6,7 @@ use super::NodeFacts;
 use crate::model::NodeId;
 use crate::valkey::protocol::Flag;
 
-/// Checks that a node is unused, so that nothing is lost without it.
+/// Checks that a node has no peers, slots or keys.
 pub fn check_unused(facts: &NodeFacts) -> Result<(), String> {
     if facts.is_unused() {
         return Ok(());
@@ -28,7 +28,7 @@ pub fn check_isolated(facts: &NodeFacts) -> Result<(), String> {
     Err(format!("its node knows {} other nodes and holds {} keys", facts.others.len(), facts.keys))
 }
 
-/// Checks that no slot and no key is lost without this member.
+/// Checks that a node owns no slots and holds no keys.
 pub fn check_empty(facts: &NodeFacts) -> Result<(), String> {
     if facts.own.slots.is_empty() && facts.keys == 0 {
         return Ok(());
@@ -36,8 +36,7 @@ pub fn check_empty(facts: &NodeFacts) -> Result<(), String> {
     Err(format!("its node owns {} slots and holds {} keys", facts.own.slots.len(), facts.keys))
 }
 
-/// Checks that the keys of a member belong to other nodes: neither the member nor its primary owns
-/// slots.
+/// Checks that a member's keys are obsolete: neither the member nor its primary owns slots.
 pub fn check_obsolete(facts: &NodeFacts) -> Result<(), String> {
     let owner = facts.others.iter().find(|line| facts.is_replica_of(&line.id) && !line.slots.is_empty());
     if let Some(owner) = owner {
@@ -49,8 +48,8 @@ pub fn check_obsolete(facts: &NodeFacts) -> Result<(), String> {
     Err(format!("its node owns {} slots", facts.own.slots.len()))
 }
 
-/// Checks that a node is a retired replica and has not taken over. Returns id and address of its
-/// primary, to check that the data exists there.
+/// Checks that a node is a retired replica and has not been promoted. Returns its primary's ID and
+/// address, so that the caller can verify that the primary has the data.
 pub fn check_retired(facts: &NodeFacts) -> Result<(NodeId, IpAddr), String> {
     if facts.own.primary.is_some() && !facts.own.has_flag(Flag::NoFailover) {
         return Err("its node is not retired".to_owned());
@@ -58,7 +57,7 @@ pub fn check_retired(facts: &NodeFacts) -> Result<(NodeId, IpAddr), String> {
     check_replica(facts)
 }
 
-/// Checks that a node is a replica and has not taken over. Returns id and address of its primary.
+/// Checks that a node is still a replica. Returns its primary's ID and address.
 pub fn check_replica(facts: &NodeFacts) -> Result<(NodeId, IpAddr), String> {
     let Some(primary) = &facts.own.primary else { return Err("its node has become a primary".to_owned()) };
     let listed =

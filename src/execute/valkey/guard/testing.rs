@@ -1,4 +1,4 @@
-//! Builds node facts from short texts, for the tests of the guards.
+//! Builds `NodeFacts` from a compact notation, for the guard tests.
 
 use std::net::IpAddr;
 
@@ -15,9 +15,9 @@ pub(crate) fn ip(last: u8) -> IpAddr {
     IpAddr::from([10, 0, 0, last])
 }
 
-/// Returns the facts of a node from one text per listed node. `a1 master 0-9` is
-/// `<id digit><last part of the address> flags slots`, `b2 slave:a` is a replica, and `!` at the
-/// end marks a broken bus link. The first text is the node's own line.
+/// Builds a node's facts from one string per known node, starting with the node itself. `a1 master 0-9`
+/// means `<ID digit><last IP octet> flags slots`, `b2 slave:a` is a replica of `a`, and a trailing `!`
+/// marks a broken bus link.
 pub(crate) fn facts(keys: u64, view: &[&str]) -> NodeFacts {
     let lines = view.iter().enumerate().map(|(i, text)| {
         let mut words = text.split(' ');

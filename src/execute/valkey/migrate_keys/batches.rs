@@ -1,55 +1,57 @@
-//! Decides how many slots are open together, and which of their keys go in one burst of `MIGRATE`.
+//! Splits a migration into groups (slots that are open at the same time) and bursts (pipelines of
+//! `MIGRATE` commands).
 
 use crate::valkey::commands::Key;
 
-/// Most keys in the slots that are opened together. Clients may have to repeat commands on several
-/// keys of an open slot, so slots with many keys are opened one by one.
+/// Maximum number of keys in a group. Clients may have to retry multi-key commands on an open slot, so
+/// slots with many keys are opened one at a time.
 const GROUP_KEYS: u64 = 4000;
 
-/// Most bytes in the slots that are opened together. Closing a slot waits for the replicas of the
-/// target, so they fall no further behind.
+/// Maximum size of a group in bytes. Closing a slot waits for the target's replicas, so this also
+/// limits their lag.
 const GROUP_BYTES: u64 = 8 << 20;
 
-/// Most keys of one slot that are listed at once.
+/// Maximum number of keys to list from one slot at a time.
 const LISTED_KEYS: usize = 1000;
 
-/// Most keys in one burst: both nodes are blocked meanwhile (measured: 1.3 ms for 100 keys of
-/// 100 bytes, 7 ms for 1000).
+/// Maximum number of keys per burst. A burst blocks both nodes (measured: 1.3 ms for 100 keys of 100
+/// bytes, 7 ms for 1000).
 const BURST_KEYS: usize = 200;
 
-/// Most bytes in one burst, by `MEMORY USAGE`. A larger key is sent alone.
+/// Maximum size of a burst in bytes, according to `MEMORY USAGE`. A larger key is sent on its own.
 pub(super) const BURST_BYTES: u64 = 2 << 20;
 
-/// Most slots in one burst. Each takes its own `MIGRATE` and gets its share of the time.
+/// Maximum number of slots per burst. Each slot needs its own `MIGRATE`, and the timeout is split
+/// between them.
 const BURST_SLOTS: usize = 8;
 
-/// Keys that are sent without a pause, by slot.
+/// The keys sent in one pipeline, grouped by slot.
 pub(super) type Burst = Vec<Vec<Key>>;
 
-/// Returns how many of the next slots, which have these numbers of keys, are opened together; at
-/// least one. `key_bytes` is the mean size of a key.
+/// Returns how many of the next slots to open together (at least one). `counts` holds each slot's key
+/// count, and `key_bytes` is the mean key size.
 pub(super) fn group_size(counts: &[u64], key_bytes: u64) -> usize {
     let mut free = GROUP_KEYS.min(GROUP_BYTES / key_bytes.max(1));
     let fitting = counts.iter().map_while(|count| free.checked_sub(*count).map(|rest| free = rest));
     fitting.count().max(1)
 }
 
-/// Returns how many keys of each of so many open slots are listed at once: all that a usual slot
-/// of a group has.
+/// Returns how many keys to list per slot when `slots` slots are open. This is enough to list a typical
+/// slot in one call.
 pub(super) fn keys_to_list(slots: usize) -> usize {
     let in_all = usize::try_from(2 * GROUP_KEYS).unwrap_or(usize::MAX);
     (in_all / slots.max(1)).clamp(1, LISTED_KEYS)
 }
 
-/// Divides the keys of some slots into the portions that are measured together. A portion of small
-/// keys is one burst.
+/// Splits the slots' keys into chunks whose sizes are queried together. A chunk of small keys fits into
+/// one burst.
 pub(super) fn into_portions(slots: Vec<Vec<Key>>) -> Vec<Burst> {
     let unmeasured = vec![0; slots.iter().map(Vec::len).sum()];
     into_bursts(slots, &unmeasured)
 }
 
-/// Divides the keys of some slots into bursts, and leaves out those that are larger than a burst.
-/// `sizes` has the bytes of each key, in the same order.
+/// Splits the slots' keys into bursts, skipping keys that are larger than a burst. `sizes` holds each
+/// key's size in bytes, in the same order.
 pub(super) fn into_bursts(slots: Vec<Vec<Key>>, sizes: &[u64]) -> Vec<Burst> {
     let keys =
         slots.into_iter().enumerate().flat_map(|(slot, keys)| keys.into_iter().map(move |key| (slot, key)));
@@ -79,7 +81,8 @@ mod tests {
         name.as_bytes().to_vec()
     }
 
-    /// Returns the number of keys of each `MIGRATE`, by burst, for slots with so many small keys.
+    /// Returns the number of keys in each `MIGRATE`, grouped by burst. `counts` holds the number of
+    /// small keys in each slot.
     fn shape_of_bursts(counts: &[usize]) -> Vec<Vec<usize>> {
         let slots = counts.iter().map(|count| vec![key("k"); *count]).collect();
         let bursts = into_portions(slots);

@@ -1,9 +1,9 @@
-//! Runs `CLUSTER SETSLOT` for many slots at once.
+//! Runs `CLUSTER SETSLOT` for many slots concurrently.
 //!
-//! The command blocks its connection until the replicas have acknowledged it, and commands on
-//! several connections wait for one acknowledgement. So each slot takes a connection of its own, a
-//! lane. All migrations of a pass share the lanes to a node, because each costs it memory. They are
-//! kept for the next pass, because with TLS each new one takes a handshake.
+//! The command blocks its connection until the replicas acknowledge it, but commands on different
+//! connections can share an acknowledgement. Each slot therefore uses its own connection, called a
+//! lane. Lanes cost the node memory, so all migrations in a pass share them. They are reused in the
+//! next pass to avoid TLS handshakes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,25 +19,26 @@ use crate::valkey::commands::{self, SlotState};
 use crate::valkey::connection::{Connection, Connector};
 use crate::valkey::protocol::error::ValkeyError;
 
-/// Lanes to a node of a small cluster. More make nothing faster (measured with Valkey 8.1.1).
+/// Maximum number of lanes per node, used in small clusters. More lanes give no speedup (measured with
+/// Valkey 8.1.1).
 const MOST_LANES: usize = 64;
 
-/// Lanes to a node of a large cluster, where many sources work in parallel.
+/// Minimum number of lanes per node, used in large clusters, where many sources migrate in parallel.
 const FEWEST_LANES: usize = 16;
 
-/// Lanes that the operator may hold to all nodes of a cluster before each gets fewer.
+/// The lane budget that is divided among a cluster's nodes.
 const LANES_IN_ALL: usize = 512;
 
-/// Lanes that are opened at the same time; the clients of the node wait for their handshakes.
+/// Maximum number of lanes to open concurrently, because the handshakes delay the node's clients.
 const OPENING: usize = 16;
 
-/// Returns the number of lanes to each node of a cluster with so many nodes.
+/// Returns the number of lanes per node for a cluster of the given size.
 pub(super) fn lanes_to_each(nodes: usize) -> usize {
     (LANES_IN_ALL / nodes.max(1)).clamp(FEWEST_LANES, MOST_LANES)
 }
 
 impl ValkeyExecutor {
-    /// Runs `CLUSTER SETSLOT` for each slot, and returns the first refusal after all replies. The
+    /// Runs `CLUSTER SETSLOT` for each slot, waits for all replies, and returns the first error. The
     /// outer error means that no command was sent.
     pub(super) async fn set_slots_at_once(
         &self,
@@ -57,7 +58,7 @@ impl ValkeyExecutor {
         Ok(join_all(calls).await.into_iter().collect())
     }
 
-    /// Takes or opens connections to a node, and checks its identity on each.
+    /// Takes connections from the pool or opens new ones, and verifies the node's identity on each.
     async fn open_lanes(&self, at: &Target, count: usize) -> Result<Vec<Box<dyn Connection>>, StepError> {
         let connector = self.migration_pool.connector(self.connector.as_ref());
         let addr = SocketAddr::new(at.ip, self.ports.client);

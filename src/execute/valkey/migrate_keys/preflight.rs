@@ -1,6 +1,6 @@
-//! Measures the keys of slots before they are opened. The clients of an open slot get
-//! redirects until it is finished or rolled back, whereas one that was never opened only stays where
-//! it is.
+//! Measures a slot's keys before opening it, to avoid starting a migration that cannot finish. An open
+//! slot causes redirects until it is migrated or rolled back, whereas an unopened slot does not affect
+//! clients.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use super::{MigrationPath, batches, too_large, transfer_time};
 use crate::execute::valkey::outcome::{StepError, refusal_error};
 use crate::valkey::commands::{self, Key};
 
-/// Most keys of a group that are measured, in each database. Listing them blocks the source.
+/// Maximum number of keys to measure per group and database. Listing keys blocks the source.
 const MEASURED_KEYS: usize = 100_000;
 
-/// Keys that are measured in one burst.
+/// Number of keys to measure per pipeline.
 const BURST_KEYS: usize = 1000;
 
-/// What was measured of one slot.
+/// A slot's total size and its largest key.
 #[derive(Clone, Default)]
 struct SlotContent {
     bytes: u64,
@@ -22,16 +22,16 @@ struct SlotContent {
     largest_bytes: u64,
 }
 
-/// The slots of a group that can be finished.
+/// The slots in a group that can be migrated completely.
 pub(super) struct Movable {
     pub slots: Vec<u16>,
-    /// Why another slot of the group has to stay, and what a user can do.
+    /// Why another slot in the group cannot be migrated, and how to fix it.
     pub obstacle: Option<String>,
 }
 
 impl MigrationPath<'_> {
-    /// Returns those of these slots whose keys fit into the target, and of which each moves within
-    /// `allowed`.
+    /// Returns the slots in `group` that fit on the target and have no key that takes longer than
+    /// `allowed` to migrate.
     pub(super) async fn movable_slots(&self, group: &[u16], allowed: Duration) -> Result<Movable, StepError> {
         let contents = self.measure(group).await?;
         let info = commands::info(self.to.node.as_ref(), &["memory", "keyspace"]).await;

@@ -1,7 +1,8 @@
-//! Returns partly migrated slots to their source. See docs/contribute/design/slot-migration.md.
+//! Rolls partially migrated slots back to their source. See docs/contribute/design/slot-migration.md.
 //!
-//! A source refuses every write to a key that has left it, until the slot is closed. From then on it
-//! would answer nil for these keys. So it closes the slot and restores all of them in one go.
+//! While a slot is open, the source rejects writes to migrated keys. Once it is closed, the source
+//! would return nil for them. The source therefore closes the slot and restores all the keys in one
+//! uninterrupted pipeline.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -23,20 +24,20 @@ use crate::valkey::protocol::error::ValkeyError;
 /// Permissions that the operator's user has only during a rollback.
 const PERMISSIONS: [&str; 6] = ["asking", "watch", "dump", "pexpiretime", "unlink", "client|no-evict"];
 
-/// Most keys of one slot that are returned. The source is blocked while it restores them.
+/// Maximum number of keys to roll back per slot. The source is blocked while it restores them.
 const MOST_KEYS: usize = 100_000;
 
-/// Keys that one connection reads. The time for `WATCH` grows with the square of their number.
+/// Number of keys read per connection. The cost of `WATCH` is quadratic in the number of watched keys.
 const KEYS_A_READER: usize = 2000;
 
 /// How long writes to the target stay paused unless the pause is renewed, in milliseconds.
 const PAUSE_MS: u64 = 3000;
 
-/// Time limit for the replies to a burst with all keys of a slot.
+/// Reply timeout for a pipeline that contains all of a slot's keys.
 const BURST_REPLY: Duration = Duration::from_secs(10);
 
-/// How long the closed slot of the target is relied on. If the operator freezes for longer, its
-/// successor may have reopened it.
+/// How long the slot can be assumed to stay closed on the target. If the operator stalls for longer, a
+/// new leader may have reopened it.
 const CLOSED_FOR: Duration = Duration::from_secs(3);
 
 /// A key that has moved to the target.
@@ -50,8 +51,8 @@ struct MovedKey {
 }
 
 impl ValkeyExecutor {
-    /// Returns those of these slots to the source that are still open, until the time is over.
-    /// `most_bytes` limits the keys of one slot.
+    /// Rolls back the given slots that are still open, until the step's time budget runs out.
+    /// `most_bytes` limits the total size of each slot's keys.
     pub(in crate::execute::valkey) async fn roll_back_slots(
         &self,
         on: &Target,
@@ -91,7 +92,8 @@ impl ValkeyExecutor {
         let (readers, carrier) = (try_join_all(readers).await?, self.patient_connection(on.at).await?);
         let returned = return_keys(path, slot, readers, carrier).await;
         if returned.is_err() {
-            // The target may be closed, and may have the only copies of its keys.
+            // Reopen the slot: it may be closed on the target, which may have the only copy of the
+            // migrated keys.
             let lifted = pause::lift_pause(to.node.as_ref()).await.map_err(|e| refusal_error(to.at, &e));
             self.open_slots(path, &[slot]).await.and(lifted)?;
         }
@@ -100,7 +102,8 @@ impl ValkeyExecutor {
         delete_copies(path, slot, &keys, carrier).await.map_err(|e| refusal_error(to.at, &e))
     }
 
-    /// Opens a connection for large bursts, which `maxmemory-clients` does not close.
+    /// Opens a connection for large pipelines. It has a long timeout and is exempt from
+    /// `maxmemory-clients` eviction.
     async fn patient_connection(&self, at: &Target) -> Result<Box<dyn Connection>, StepError> {
         let limits = CommandTimeouts { reply: BURST_REPLY, long_reply: BURST_REPLY, ..self.access.limits };
         let node = self.own_connection(at, limits).await?;
@@ -112,7 +115,7 @@ impl ValkeyExecutor {
 /// Counts the keys on the target.
 ///
 /// # Errors
-/// If they are too many or too large to return in one go.
+/// Fails if the keys are too numerous or too large to restore in one pipeline.
 async fn count_keys(path: &MigrationPath<'_>, slot: u16, most_bytes: u64) -> Result<usize, StepError> {
     let to = &path.to;
     let (node, refused) = (to.node.as_ref(), |e| refusal_error(to.at, &e));
@@ -124,7 +127,7 @@ async fn count_keys(path: &MigrationPath<'_>, slot: u16, most_bytes: u64) -> Res
         });
         let replies = node.call_many_bytes(&sizes.chain([words(&["SELECT", "0"])]).collect::<Vec<_>>()).await;
         for size in replies.into_iter().skip(2).step_by(3) {
-            // A key that is gone has no size.
+            // A deleted key has no size.
             bytes += size.map_err(refused)?.int().map_or(0, i64::unsigned_abs);
         }
     }
@@ -138,8 +141,8 @@ async fn count_keys(path: &MigrationPath<'_>, slot: u16, most_bytes: u64) -> Res
     )))
 }
 
-/// Copies the keys of the slot from the target to the source, and closes it on both. `readers` are
-/// connections to the target, and `carrier` one to the source.
+/// Copies the slot's keys from the target back to the source, and closes the slot on both. `readers`
+/// are connected to the target, and `carrier` to the source.
 async fn return_keys(
     path: &MigrationPath<'_>,
     slot: u16,
@@ -154,7 +157,7 @@ async fn return_keys(
 
     let number = slot.to_string();
     let close = words(&["CLUSTER", "SETSLOT", &number, "STABLE"]);
-    // Clients may have filled the memory that the keys have left.
+    // Lift `maxmemory`, because clients may have used up the memory that the migration freed.
     let mut burst = vec![close.clone(), words(&["CONFIG", "SET", MAXMEMORY, "0"])];
     for MovedKey { database, name, expires_at, payload } in &keys {
         burst.push(words(&["SELECT", database]));
@@ -165,11 +168,12 @@ async fn return_keys(
     let keep_paused = || pause::pause_writes(target, PAUSE_MS);
     let closing = close_target(path, slot, &readers, &keys);
     let mut replies = run_in_one_go(carrier, source, burst, keep_paused, closing).await?;
-    // The source has all keys even if a replica is late.
+    // Ignore the last `SETSLOT` reply: the source has all keys even if a replica timed out.
     replies.pop();
     for reply in replies {
         match reply {
-            // An interrupted `MIGRATE` has left the key on both nodes. Clients use that of the source.
+            // An interrupted `MIGRATE` left the key on both nodes. Keep the source's copy, which is the
+            // one that clients use.
             Err(ValkeyError::Server(text)) if text.starts_with("BUSYKEY") => {}
             reply => drop(reply?),
         }
@@ -177,9 +181,10 @@ async fn return_keys(
     Ok(keys)
 }
 
-/// Checks that the node would not refuse the keys after it has closed their slot.
+/// Checks that the node accepts writes, so that restoring the keys does not fail after the slot is
+/// closed.
 async fn check_accepts_writes(node: &dyn Connection) -> Result<(), ValkeyError> {
-    // Without keys, `MIGRATE` does nothing but count as a write.
+    // `MIGRATE` without keys is a no-op that counts as a write.
     node.call(&["MIGRATE", "0", "0", "", "0", "0", "KEYS"]).await?;
     if commands::cluster_info(node).await?.ok {
         return Ok(());
@@ -187,8 +192,8 @@ async fn check_accepts_writes(node: &dyn Connection) -> Result<(), ValkeyError> 
     Err(ValkeyError::Server("it reports the cluster as down".to_owned()))
 }
 
-/// Pauses the writers of the target, and reads the keys of the slot. The node flags a reader if one
-/// of its keys changes afterwards.
+/// Pauses writes on the target, then dumps and watches the slot's keys. Valkey marks a reader's
+/// connection as dirty if a watched key changes afterwards.
 async fn dump_and_watch(
     target: &dyn Connection,
     readers: &[Box<dyn Connection>],
@@ -218,7 +223,7 @@ async fn dump_and_watch(
     Ok(moved)
 }
 
-/// Closes the slot on the target, and checks that `keys` are still exactly what it has.
+/// Closes the slot on the target, and checks that its contents still match `keys`.
 async fn close_target(
     path: &MigrationPath<'_>,
     slot: u16,
@@ -226,7 +231,8 @@ async fn close_target(
     keys: &[MovedKey],
 ) -> Result<(), ValkeyError> {
     let (target, number, begun) = (path.to.node.as_ref(), slot.to_string(), Instant::now());
-    // `SETSLOT` would wait behind the paused writers. `DELSLOTS` turns those of this slot away at once.
+    // `SETSLOT` would queue behind the paused writers, whereas `DELSLOTS` makes the node reject this
+    // slot's writers immediately.
     let turn_away = [vec!["CLUSTER", "DELSLOTS", &number], vec!["CLIENT", "UNPAUSE"]];
     target.call_many(&turn_away).await.pop().ok_or(ValkeyError::Reset)??;
     let closed = commands::set_slots(target, &[slot], SlotState::Stable).await;
@@ -245,14 +251,15 @@ async fn close_target(
     Ok(())
 }
 
-/// Whether a key has changed that this connection watches.
+/// Whether any key watched by this connection has changed.
 async fn has_touched_keys(reader: &dyn Connection) -> Result<bool, ValkeyError> {
     let id = commands::client_id(reader).await?;
     let line = commands::client_line(reader, &id).await?;
     Ok(client_field(&line, "flags=").is_none_or(|flags| flags.contains('d')))
 }
 
-/// Deletes the returned keys from the target. It accepts that only while the slot is open.
+/// Deletes the rolled-back keys from the target. This briefly reopens the slot, because the target
+/// rejects the deletions otherwise.
 async fn delete_copies(
     MigrationPath { on, to, .. }: &MigrationPath<'_>,
     slot: u16,
@@ -269,7 +276,8 @@ async fn delete_copies(
     replies.into_iter().try_for_each(|reply| reply.map(drop))
 }
 
-/// Lists the keys of a slot with their databases: more than [`MOST_KEYS`] only if it has more.
+/// Lists a slot's keys with their databases. Lists one key beyond [`MOST_KEYS`] per database, so that
+/// callers can detect an oversized slot.
 async fn keys_of(node: &dyn Connection, slot: u16) -> Result<Vec<(String, Key)>, ValkeyError> {
     let mut keys = Vec::new();
     for (database, listed) in commands::keys_in_all_databases(node, &[slot], MOST_KEYS + 1).await? {

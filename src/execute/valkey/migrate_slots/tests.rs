@@ -1,5 +1,5 @@
-//! Tests the migration of slots between real servers: as a whole where slot migrations exist, else
-//! key by key. Every key must arrive, whatever its name is.
+//! Tests slot migration between real servers: atomic where supported, and key by key otherwise. Every
+//! key must arrive, including keys with binary names.
 //!
 //! Ignored by default. To run them:
 //! `VALKEY_SERVERS=/path/valkey-server[:…] cargo test --lib -- --ignored on_real_servers`.
@@ -16,7 +16,7 @@ use crate::valkey::protocol::client_list::is_blocked;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{ConnectOptions, Connection, Connector, FredConnector, commands};
 
-/// Keys that are written before any slot moves, most of them into one slot.
+/// Number of small keys to write before the migration.
 const KEYS: usize = 3000;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,7 +40,7 @@ async fn slots_move_on_real_servers() {
         assert!(nodes.iter().all(|n| n.open_slots.is_empty()), "{nodes:#?}");
         assert!(nodes[1].keys >= KEYS as u64, "{} keys arrived", nodes[1].keys);
         w.until("its replica has them", |n| n[3].keys == n[1].keys && n[2].keys == n[0].keys).await;
-        // Repeats a completed step: nothing happens.
+        // Repeating a completed step is a no-op.
         w.done(step(&w, &slots, jobs)).await;
         refusals(&w, jobs).await;
         check_slot_open_on_replica(&w).await;
@@ -130,8 +130,8 @@ fn step(w: &World, slots: &Slots, jobs: bool) -> NodeStep {
     }
 }
 
-/// Writes many keys into slot 3300 (the hash tag `{b}`), one with a name that is not UTF-8, and one
-/// that fills a burst alone.
+/// Writes many keys to slot 3300 (hash tag `{b}`), including a key with a non-UTF-8 name and a key that
+/// is larger than a burst.
 async fn write(w: &World) {
     let access = ConnectOptions { username: None, password: None, ..ConnectOptions::default() };
     let node = FredConnector.connect(w.servers[0].addr(), &access).await.unwrap();
@@ -148,7 +148,7 @@ async fn write(w: &World) {
 
 async fn move_all(w: &World, slots: &Slots, jobs: bool) {
     if jobs {
-        // The second starts before the first has ended: the server runs one after the other.
+        // Start the second migration before the first has finished. The server runs them sequentially.
         let (first, second) = (
             Slots::from_ranges(slots.ranges()[..1].iter().copied()),
             Slots::from_ranges(slots.ranges()[1..].iter().copied()),
@@ -170,7 +170,7 @@ async fn move_all(w: &World, slots: &Slots, jobs: bool) {
         );
         return;
     }
-    // Half done, as after a crash of the operator: first one node has the slot open, then both.
+    // Simulate an operator crash that left the slot open on the target only.
     let there = FredConnector.connect(w.servers[1].addr(), &w.executor.access).await.unwrap();
     let open = ["CLUSTER", "SETSLOT", "3300", "IMPORTING", w.ids[0].as_str()];
     there.call(&open).await.unwrap().ok().unwrap();

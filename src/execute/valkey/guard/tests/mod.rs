@@ -1,4 +1,4 @@
-//! Tests the guards with recorded views and with written ones.
+//! Tests the guards with recorded and hand-written `CLUSTER NODES` output.
 
 mod refusals;
 
@@ -24,7 +24,7 @@ fn another_node_at_the_address_is_refused() {
 fn slots_go_to_empty_primaries_and_to_one_owner() {
     let fresh = facts(0, &["a1 master"]);
     assert_eq!(check_assign_slots(&fresh, &slots("0-9")), Ok(Some(slots("0-9"))));
-    // Partly done by an earlier pass, and completely done.
+    // An earlier pass has assigned some or all of the slots.
     assert_eq!(check_assign_slots(&facts(0, &["a1 master 0-4"]), &slots("0-9")), Ok(Some(slots("5-9"))));
     assert_eq!(check_assign_slots(&facts(7, &["a1 master 0-9"]), &slots("0-9")), Ok(None));
     let stopped = |f: NodeFacts| check_assign_slots(&f, &slots("0-9")).unwrap_err();
@@ -69,7 +69,7 @@ fn separate_clusters_are_never_introduced_to_each_other() {
     let y = facts(5, &["c3 master 0-9", "d4 master 10-19"]);
     let error = check_meet(&x, &y, &no_ips()).unwrap_err();
     assert!(error.contains("could merge two clusters"), "{error}");
-    // Also if both list the same address: addresses are reused.
+    // Rejected even if both list the same address, because addresses are reused.
     let y = facts(5, &["c3 master 0-9", "d2 master 10-19"]);
     assert!(check_meet(&x, &y, &BTreeSet::from([ip(1), ip(3)])).is_err());
 }
@@ -80,7 +80,7 @@ fn new_nodes_and_nodes_with_a_common_node_are_introduced() {
     let fresh = facts(0, &["c3 master"]);
     assert_eq!(check_meet(&grown, &fresh, &no_ips()), Ok(Some(())));
     assert_eq!(check_meet(&fresh, &grown, &no_ips()), Ok(Some(())));
-    // A node with keys is not new, and neither is one that claims slots of others.
+    // A node is not new if it holds keys or claims another node's slots.
     assert!(check_meet(&grown, &facts(1, &["c3 master"]), &no_ips()).is_err());
     let claims = check_meet(&grown, &facts(0, &["c3 master 5-12"]), &no_ips()).unwrap_err();
     assert_eq!(claims, "slots 5-12 would have two owners");
@@ -120,11 +120,12 @@ fn handshake_with_an_identified_node_does_not_prevent_the_introduction() {
     let grown = facts(5, &["a1 master 0-9", "b2 master 10-19"]);
     // c has just received `CLUSTER MEET` for b, whose address a lists.
     assert_eq!(check_meet(&grown, &facts(0, &["c3 master", "e2 handshake"]), &no_ips()), Ok(Some(())));
-    // c has a handshake with an address that a does not list: allowed only if the address is ours.
+    // `c` has a handshake with an address that `a` does not list, which is only allowed for a verified
+    // member.
     let met = facts(0, &["c3 master", "e9 handshake"]);
     assert!(check_meet(&grown, &met, &no_ips()).is_err());
     assert_eq!(check_meet(&grown, &met, &BTreeSet::from([ip(9)])), Ok(Some(())));
-    // A handshake is not a common node.
+    // A pending handshake does not count as a shared peer.
     let x = facts(5, &["a1 master 0-9", "e9 handshake"]);
     let y = facts(5, &["c3 master", "d4 master", "e9 handshake"]);
     assert!(check_meet(&x, &y, &no_ips()).is_err());

@@ -1,5 +1,5 @@
-//! Tests each refusal of the guards by its sentence: one that is removed or accepts by mistake
-//! fails here.
+//! Checks each of the guards' rejections by its message, so that removing or weakening a check fails a
+//! test.
 
 use std::fmt::Debug;
 
@@ -216,7 +216,7 @@ fn hand_over_needs_the_agreement_of_both_nodes() {
 
 #[test]
 fn hand_over_waits_until_the_bus_delivers_without_delay() {
-    // The pings to the nodes in `late` have waited for 500 ms.
+    // Pings to the nodes in `late` have been unanswered for 500 ms.
     let seen = |view: &[&str], late: &[char]| {
         let mut facts = facts(5, view);
         facts.now_ms = 10_000;

@@ -1,5 +1,5 @@
-//! Tests slots that move between real servers while several databases have keys in them, and while
-//! clients send commands that are replicated although they write nothing.
+//! Tests slot migration on real servers with keys in several databases, and with read commands that are
+//! replicated (`PFCOUNT`).
 //!
 //! Ignored by default. To run them:
 //! `VALKEY_SERVERS=/path/valkey-server[:…] cargo test --lib -- --ignored on_real_servers`.
@@ -18,8 +18,8 @@ const KEYS: usize = 500;
 /// The slot of the hash tag `{b}`.
 const SLOT: &str = "3300";
 
-/// Returns the programs from Valkey 9.0 on. Earlier ones have one database in a cluster, and no
-/// slot migrations.
+/// Returns the binaries for Valkey 9.0 and later. Older versions have only one database in cluster
+/// mode, and no atomic slot migration.
 fn programs() -> Vec<String> {
     let is_new = |program: &String| {
         let output = Command::new(program).arg("--version").output().unwrap().stdout;
@@ -50,7 +50,7 @@ async fn keys_of_all_databases_move_on_real_servers() {
         for database in ["0", "5", "11"] {
             write(&w, database).await;
         }
-        // Another tool, which handles one database only, has started the migration.
+        // Simulate a migration started by another tool that only handles one database.
         let (here, there) = (client(&w, 0, "0").await, client(&w, 1, "0").await);
         let open = |word, id: usize| ["CLUSTER", "SETSLOT", SLOT, word, w.ids[id].as_str()];
         there.call(&open("IMPORTING", 0)).await.unwrap().ok().unwrap();
@@ -64,7 +64,8 @@ async fn keys_of_all_databases_move_on_real_servers() {
             }
         }
         complete(&w, 1, 3).await;
-        // Back with the step that is a slot migration where one database has keys.
+        // Migrate back with `MigrateSlots`, which must fall back to key-by-key migration because
+        // several databases have keys.
         for _ in 0..20 {
             w.done(NodeStep::MigrateSlots { on: w.on(1), to: w.on(0), slots: slots.clone() }).await;
             if slots.is_subset(w.until("four answer", |n| n.len() == 4).await[0].slots()) {

@@ -1,4 +1,4 @@
-//! Tests that a migration gives way to a failure, and that the next one completes what it has left.
+//! Tests that a node failure interrupts a migration, and that the next attempt completes it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +9,7 @@ use crate::execute::valkey::tests::World;
 use crate::model::{NodeStep, Outcome, Slots};
 use crate::valkey::{ConnectOptions, Connector, FredConnector};
 
-/// A slot has the keys with the hash tag `{b}`, and the others are empty.
+/// One of these slots holds the keys with the hash tag `{b}`. The others are empty.
 const SLOTS: &str = "3250-3399";
 const KEYS: u64 = 1200;
 
@@ -28,8 +28,8 @@ async fn an_interrupt_ends_the_wait_for_a_silent_replica_on_real_servers() {
         let seen = Arc::clone(&is_lost);
         w.executor.interrupt = Arc::new(move || seen.load(Ordering::Relaxed));
 
-        // The source waits for its replica before it opens a slot. Without the interrupt the step
-        // would fail with the source's own time limit.
+        // The source waits for its replica before it opens a slot. Without the interrupt, the step
+        // would fail when that wait times out.
         w.servers[2].signal("STOP");
         let lose_replica = async {
             while !source.call(&["CLIENT", "LIST"]).await.unwrap().text().unwrap().contains(" flags=b ") {}
@@ -40,7 +40,7 @@ async fn an_interrupt_ends_the_wait_for_a_silent_replica_on_real_servers() {
             () = async { lose_replica.await; std::future::pending::<()>().await } => unreachable!(),
         };
         w.servers[2].signal("CONT");
-        // On a slow machine the time of the step may be over before it has opened a slot.
+        // On a slow machine, the step's time budget may run out before it opens a slot.
         let was_waiting = is_lost.swap(false, Ordering::Relaxed);
         let has_given_way = matches!(&outcome, Outcome::Stale(why) if why.contains("was lost"));
         assert!(has_given_way || !was_waiting, "{outcome:?}");

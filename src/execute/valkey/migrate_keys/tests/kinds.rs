@@ -1,6 +1,6 @@
-//! Tests what clients notice while the slot of their keys moves between real servers: a large list,
-//! many small keys, a TTL, counters, scripts and transactions over two keys, blocked clients,
-//! subscribers. `KINDS=full` uses 256 MB and a million keys.
+//! Tests how slot migration affects clients on real servers. Covers a large list, many small keys, a
+//! TTL, counters, two-key scripts and transactions, blocked clients and subscribers. `KINDS=full` uses
+//! 256 MB and a million keys.
 
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -36,7 +36,7 @@ fn sizes() -> Sizes {
     if full { Sizes { list: 256 << 20, keys: 1_000_000 } } else { Sizes { list: 16 << 20, keys: 20_000 } }
 }
 
-/// A client that reads every byte, and waits without a time limit.
+/// A minimal RESP client without timeouts.
 struct Raw(BufReader<TcpStream>);
 
 impl Raw {
@@ -54,8 +54,8 @@ impl Raw {
         self.0.get_mut().write_all(&out).await.unwrap();
     }
 
-    /// Returns the next reply as one text: errors start with `-`, the elements of a list are joined
-    /// by spaces.
+    /// Returns the next reply as a string. Errors start with `-`, and array elements are joined by
+    /// spaces.
     async fn next(&mut self) -> String {
         let (mut left, mut parts) = (1, Vec::new());
         while left > 0 {
@@ -84,11 +84,11 @@ impl Raw {
     }
 }
 
-/// A client application that follows redirections and repeats refused commands.
+/// A client application that follows redirects and retries rejected commands.
 struct Application {
     at: SocketAddr,
     open: BTreeMap<SocketAddr, Raw>,
-    /// The first words of all errors that it has received.
+    /// The error codes received so far, such as `MOVED`.
     errors: BTreeSet<String>,
 }
 
@@ -104,12 +104,12 @@ impl Application {
         }
     }
 
-    /// Sends these commands to one server until none is refused: one command, or a transaction.
+    /// Sends a single command or a transaction, and retries until it succeeds.
     async fn done(&mut self, commands: &[&[&str]]) {
         loop {
             let at = self.at;
             let Some(mut error) = self.refusal(at, commands).await else { return };
-            // A server that imports a slot serves one command for its keys after each `ASKING`.
+            // An importing node serves one command for the slot after each `ASKING`.
             if let (Some(to), [one]) = (redirection(&error, "-ASK"), commands) {
                 self.raw(to).await.call(&["ASKING"]).await;
                 match self.refusal(to, &[*one]).await {
@@ -142,8 +142,7 @@ fn redirection(error: &str, kind: &str) -> Option<SocketAddr> {
     (words.next() == Some(kind)).then(|| words.nth(1).unwrap().parse().unwrap())
 }
 
-/// How often the commands were executed, the errors meanwhile, and the longest time that one
-/// execution took.
+/// The number of executions, the error codes seen, and the maximum latency.
 type Repetitions = (u64, BTreeSet<String>, Duration);
 
 /// Repeats the commands until `over` is set.
@@ -175,7 +174,7 @@ const SCRIPT: &[&[&str]] = &[&[
 ]];
 const MULTI: &[&[&str]] = &[&["MULTI"], &["INCR", "{b}multi1"], &["INCR", "{b}multi2"], &["EXEC"]];
 
-/// The counters that the applications increment: one alone, two by the script, two by the
+/// The counters that the applications increment: one with `INCR`, two with the script and two with the
 /// transaction.
 const COUNTERS: [&str; 5] = ["{b}count", "{b}script1", "{b}script2", "{b}multi1", "{b}multi2"];
 
@@ -207,7 +206,7 @@ async fn check_clients(w: &World, sizes: &Sizes, jobs: bool) {
 
     move_all(w, sizes, jobs).await;
     eprintln!("  moved in {:?}", began.elapsed());
-    // Both are notified at the moment when the slot leaves, not before.
+    // Both clients are notified when the slot changes owner, and no earlier.
     let moved = format!("-MOVED {SLOT} {target}");
     assert_eq!(within("the blocked client to be woken", blocked.next()).await, moved);
     assert_eq!(within("the subscriber to be notified", sharded.next()).await, "sunsubscribe {b}news 0");
@@ -247,7 +246,7 @@ async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
         .unwrap_or_else(|_| panic!("waited 10 s for {what}"))
 }
 
-/// Writes a list that does not compress, and small keys.
+/// Writes an incompressible list and many small keys.
 async fn write(at: SocketAddr, sizes: &Sizes) {
     let mut node = Raw::open(at).await;
     let mut random: u64 = 88_172_645_463_325_252;
@@ -270,7 +269,7 @@ async fn write(at: SocketAddr, sizes: &Sizes) {
     }
 }
 
-/// Counts the messages of a channel on one server until the last one.
+/// Subscribes on one server and counts messages until it receives `last`.
 async fn listen(at: SocketAddr, over: Arc<AtomicBool>) -> JoinHandle<u64> {
     let mut node = Raw::open(at).await;
     assert_eq!(node.call(&["SUBSCRIBE", "news"]).await, "subscribe news 1");
@@ -312,9 +311,9 @@ async fn set_node_timeout(w: &World, wanted: Duration) {
 async fn move_all(w: &World, sizes: &Sizes, jobs: bool) {
     let (on, to, slots): (_, _, Slots) = (w.on(0), w.on(1), SLOT.parse().unwrap());
     if jobs {
-        // At the end the source deletes the slot at once (a million keys: 6 s on a machine with
-        // eight times the load that it can carry). Nodes that suspect it meanwhile, and the source
-        // if it then suspects the others, reply `CLUSTERDOWN` to clients.
+        // When the migration ends, the source deletes the slot's keys synchronously (6 s for a million
+        // keys on a machine with eightfold overload). If nodes suspect each other during that time,
+        // they reply `CLUSTERDOWN` to clients.
         if sizes.keys > 100_000 {
             set_node_timeout(w, Duration::from_secs(30)).await;
         }

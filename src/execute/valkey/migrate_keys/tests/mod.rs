@@ -1,4 +1,4 @@
-//! Tests the migration of slots key by key.
+//! Tests key-by-key slot migration.
 
 mod databases;
 mod interrupt;

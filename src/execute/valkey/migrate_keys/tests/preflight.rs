@@ -1,4 +1,4 @@
-//! Tests on real servers that a slot which cannot be finished is not opened.
+//! Tests on real servers that a slot is not opened if its migration cannot finish.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use crate::execute::valkey::tests::World;
 use crate::model::{NodeStep, Outcome};
 use crate::valkey::{ConnectOptions, Connector, FredConnector};
 
-/// Moves slots 3299 to 3301 until that fails, and checks that only 3300 has stayed, and is closed.
+/// Migrates slots 3299 to 3301 until the step fails. Checks that only slot 3300 remains on the source,
+/// and that it is closed.
 async fn stays_closed(w: &World, because: &str) {
     let step = NodeStep::MigrateSlotsByKey { on: w.on(0), to: w.on(1), slots: "3299-3301".parse().unwrap() };
     let mut outcome = Outcome::Done;

@@ -15,7 +15,7 @@ const SLOT: u16 = 3300;
 /// The number of keys that are on the target: enough for several readers, and more than 1 MiB.
 const MOVED: u64 = 8000;
 
-/// The primaries of the source and of the target, as a client sees them.
+/// Client connections to the source and target primaries.
 struct Client([Box<dyn Connection>; 2]);
 
 impl Client {
@@ -25,7 +25,7 @@ impl Client {
         Self([connect(0).await, connect(1).await])
     }
 
-    /// Follows a redirect to the target.
+    /// Sends a command to the source, and follows an `ASK` redirect to the target.
     async fn try_call(&self, command: &[&str]) -> Result<Reply, ValkeyError> {
         match self.0[0].call(command).await {
             Err(ValkeyError::Server(text)) if text.starts_with("ASK ") => {
@@ -39,7 +39,8 @@ impl Client {
         self.try_call(command).await.unwrap()
     }
 
-    /// Repeats a command that is turned away. The library closes its connection after `CLUSTERDOWN`.
+    /// Retries a rejected command. Reconnects after `CLUSTERDOWN`, because the client library closes
+    /// the connection.
     async fn insist(&mut self, w: &World, command: &[&str]) -> Reply {
         loop {
             match self.try_call(command).await {
@@ -53,7 +54,7 @@ impl Client {
     }
 }
 
-/// Opens the slot with one key on the source, and many of 201 bytes on the target.
+/// Opens the slot with one key on the source and many 201-byte keys on the target.
 async fn half_migrated(program: &str) -> (World, Client) {
     let (w, _) = World::formed(program, &[]).await;
     let client = Client::connect(&w).await;
@@ -72,7 +73,8 @@ fn roll_back(w: &World, most_bytes: u64) -> NodeStep {
     NodeStep::RollBackSlots { on: w.on(0), to: w.on(1), slots: [SLOT].into_iter().collect(), most_bytes }
 }
 
-/// Counts up, creates keys and reads until `stops`. Returns the number of rounds.
+/// Increments a counter, creates keys and reads keys until `stops` is set. Returns the number of
+/// rounds.
 async fn use_keys(w: &World, name: usize, stops: &AtomicBool) -> u64 {
     let (mut client, mut rounds) = (Client::connect(w).await, 0);
     while !stops.load(Relaxed) {
@@ -129,7 +131,8 @@ async fn a_rollback_that_fails_leaves_all_keys_within_reach_on_real_servers() {
         client.0[0].call(&["CONFIG", "SET", "min-replicas-to-write", "2"]).await.unwrap();
         fails(64 << 20, "NOREPLICAS").await;
 
-        // An operator has died after closing the target, and clients have filled the source.
+        // Simulate an operator crash after the slot was closed on the target, with the source now out
+        // of memory.
         commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Stable).await.unwrap();
         client.0[0].call(&["CONFIG", "SET", "min-replicas-to-write", "0", "maxmemory", "1mb"]).await.unwrap();
         w.done(roll_back(&w, 64 << 20)).await;
@@ -152,8 +155,8 @@ async fn hand_over(w: &World, primary: usize, replica: usize) {
     assert!(nodes[replica].open_slots.all().contains(SLOT));
 }
 
-/// Forces the state that a failover of the source occasionally leaves behind. `CLUSTER SETSLOT` runs on the
-/// replica first, and the primary drops it if the replica is late.
+/// Reproduces the state that a source failover occasionally leaves behind. `CLUSTER SETSLOT` runs on
+/// the replica first, and the primary discards it if the replica's acknowledgement times out.
 async fn close_on_the_replica_of_the_target(w: &World, target: &dyn Connection) {
     let replica = FredConnector.connect(w.servers[3].addr(), &ConnectOptions::default()).await.unwrap();
     replica.call(&["CLIENT", "PAUSE", "60000", "WRITE"]).await.unwrap();
