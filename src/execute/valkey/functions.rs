@@ -12,7 +12,7 @@ use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::{Flag, NodeLine};
 
 /// Maximum number of nodes to try as a source of libraries.
-const ASKED: usize = 8;
+const MAX_SOURCES: usize = 8;
 
 impl ValkeyExecutor {
     /// Copies a slot owner's libraries to a primary without slots and deletes any others, so that
@@ -21,7 +21,7 @@ impl ValkeyExecutor {
     pub(super) async fn copy_all_libraries(
         &self,
         to: &Target,
-        there: &dyn Connection,
+        target_node: &dyn Connection,
         facts: &guard::NodeFacts,
         owner: &Target,
         from: &dyn Connection,
@@ -29,8 +29,8 @@ impl ValkeyExecutor {
         if !facts.own.slots.is_empty() {
             return Ok(());
         }
-        let wanted = functions::list_libraries(from).await.map_err(|e| read_error(owner, &e))?;
-        sync_libraries(to, there, &wanted).await
+        let desired = functions::list_libraries(from).await.map_err(|e| read_error(owner, &e))?;
+        sync_libraries(to, target_node, &desired).await
     }
 
     /// Loads libraries into a shard that restarts empty, from any slot owner that the node knows. This
@@ -39,17 +39,21 @@ impl ValkeyExecutor {
     pub(in crate::execute) async fn load_all_functions(
         &self,
         to: &Target,
-        there: &dyn Connection,
+        target_node: &dyn Connection,
         facts: &guard::NodeFacts,
     ) {
         for ip in possible_owners(facts) {
             let Ok(owner) = self.node(ip).await else { continue };
-            if !self.read_facts(owner.as_ref()).await.is_ok_and(|its| !its.own.slots.is_empty()) {
+            if !self
+                .read_facts(owner.as_ref())
+                .await
+                .is_ok_and(|owner_facts| !owner_facts.own.slots.is_empty())
+            {
                 continue;
             }
-            let Ok(wanted) = functions::list_libraries(owner.as_ref()).await else { continue };
+            let Ok(desired) = functions::list_libraries(owner.as_ref()).await else { continue };
             if let Err(StepError::Stale(why) | StepError::Failed(why)) =
-                sync_libraries(to, there, &wanted).await
+                sync_libraries(to, target_node, &desired).await
             {
                 tracing::warn!(pod = %to.pod, %why, "failed to load function libraries into an empty shard");
             }
@@ -72,9 +76,9 @@ impl ValkeyExecutor {
         let code = match from {
             Some(from) => {
                 let source = self.facts(from).await?.0;
-                let mut theirs =
+                let mut source_libraries =
                     functions::list_libraries(source.as_ref()).await.map_err(|e| refusal_error(from, &e))?;
-                let code = theirs.remove(name);
+                let code = source_libraries.remove(name);
                 Some(code.ok_or_else(|| stale_error(from, &format!("it no longer has library {name}")))?)
             }
             None => None,
@@ -97,7 +101,7 @@ fn possible_owners(facts: &guard::NodeFacts) -> Vec<IpAddr> {
     let is_alive = |n: &&NodeLine| !n.has_flag(Flag::Failed) && !n.has_flag(Flag::Suspected);
     let mut nodes: Vec<&NodeLine> = facts.others.iter().filter(is_alive).collect();
     nodes.sort_by_key(|n| (!n.connected, n.slots.is_empty(), n.primary.is_some()));
-    nodes.into_iter().filter_map(|n| n.ip).take(ASKED).collect()
+    nodes.into_iter().filter_map(|n| n.ip).take(MAX_SOURCES).collect()
 }
 
 /// Converts an error from listing libraries. A permission error only makes the step stale, because a
@@ -111,13 +115,13 @@ fn read_error(on: &Target, why: &ValkeyError) -> StepError {
 }
 
 /// Loads and deletes libraries until the node has exactly the `desired` set.
-async fn sync_libraries(to: &Target, there: &dyn Connection, wanted: &Sources) -> Done {
-    let own = functions::list_libraries(there).await.map_err(|e| read_error(to, &e))?;
-    for name in own.keys().filter(|name| !wanted.contains_key(*name)) {
-        functions::delete_library(there, name).await.map_err(|e| refusal_error(to, &e))?;
+async fn sync_libraries(to: &Target, target_node: &dyn Connection, desired: &Sources) -> Done {
+    let own = functions::list_libraries(target_node).await.map_err(|e| read_error(to, &e))?;
+    for name in own.keys().filter(|name| !desired.contains_key(*name)) {
+        functions::delete_library(target_node, name).await.map_err(|e| refusal_error(to, &e))?;
     }
-    for (_, code) in wanted.iter().filter(|(name, code)| own.get(*name) != Some(code)) {
-        functions::load_library(there, code).await.map_err(|e| refusal_error(to, &e))?;
+    for (_, code) in desired.iter().filter(|(name, code)| own.get(*name) != Some(code)) {
+        functions::load_library(target_node, code).await.map_err(|e| refusal_error(to, &e))?;
     }
     Ok(())
 }

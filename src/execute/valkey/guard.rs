@@ -41,8 +41,8 @@ pub struct NodeFacts {
 impl NodeFacts {
     /// Reads the facts in one pipelined round trip.
     pub async fn read(node: &dyn Connection) -> Result<Self, ValkeyError> {
-        let burst = [vec!["CLUSTER", "NODES"], vec!["INFO", "server", "keyspace"]];
-        let answers = node.call_many(&burst).await;
+        let pipeline = [vec!["CLUSTER", "NODES"], vec!["INFO", "server", "keyspace"]];
+        let answers = node.call_many(&pipeline).await;
         let [Ok(nodes), Ok(info)] = answers.as_slice() else {
             let why = answers.into_iter().find_map(Result::err);
             return Err(why.unwrap_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned())));
@@ -182,7 +182,7 @@ pub fn check_bump_epoch(facts: &NodeFacts) -> Result<(), String> {
 ///
 /// `member_ips` are the addresses that this step has just verified as members. A pending handshake with
 /// such an address does not count as an unknown node.
-pub fn check_meet(a: &NodeFacts, b: &NodeFacts, ours: &BTreeSet<IpAddr>) -> Result<Option<()>, String> {
+pub fn check_meet(a: &NodeFacts, b: &NodeFacts, member_ips: &BTreeSet<IpAddr>) -> Result<Option<()>, String> {
     let (a_knows, b_knows) = (a.knows(&b.own.id).is_some(), b.knows(&a.own.id).is_some());
     if a_knows && b_knows {
         return Ok(None);
@@ -190,7 +190,7 @@ pub fn check_meet(a: &NodeFacts, b: &NodeFacts, ours: &BTreeSet<IpAddr>) -> Resu
     if a_knows || b_knows || a.known().any(|node| b.knows(&node.id).is_some()) {
         return Ok(Some(()));
     }
-    if !is_new_node(a, b, ours) && !is_new_node(b, a, ours) && !are_formation_parts(a, b) {
+    if !is_new_node(a, b, member_ips) && !is_new_node(b, a, member_ips) && !are_formation_parts(a, b) {
         return Err(format!(
             "nodes {} and {} each know nodes that the other does not know: introducing them could merge two clusters",
             a.own.id, b.own.id
@@ -212,16 +212,16 @@ fn are_formation_parts(a: &NodeFacts, b: &NodeFacts) -> bool {
 /// Whether the node is new: it holds no keys, and only has handshakes with `member_ips` or with nodes
 /// that `other` lists. It may already know other nodes in this step, provided that neither side owns
 /// slots.
-fn is_new_node(node: &NodeFacts, other: &NodeFacts, ours: &BTreeSet<IpAddr>) -> bool {
+fn is_new_node(node: &NodeFacts, other: &NodeFacts, member_ips: &BTreeSet<IpAddr>) -> bool {
     if node.keys > 0 {
         return false;
     }
     node.others.iter().all(|peer| {
         let Some(ip) = peer.ip else { return false };
         if peer.has_flag(Flag::Handshake) {
-            ours.contains(&ip) || other.addresses().any(|listed| listed == ip)
+            member_ips.contains(&ip) || other.addresses().any(|listed| listed == ip)
         } else {
-            ours.contains(&ip) && peer.slots.is_empty() && node.own.slots.is_empty()
+            member_ips.contains(&ip) && peer.slots.is_empty() && node.own.slots.is_empty()
         }
     })
 }

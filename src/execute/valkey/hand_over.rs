@@ -16,10 +16,10 @@ use crate::valkey::pause;
 use crate::valkey::protocol::Replication;
 
 /// Timeout for a replica to catch up with its primary. On a healthy network, this takes less than 1 ms.
-const CATCH_UP_LIMIT: Duration = Duration::from_millis(200);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Maximum time for which the old primary pauses writes, in milliseconds.
-const HOLD_MS: u64 = 700;
+const WRITE_PAUSE_MS: u64 = 700;
 
 /// Interval for polling the replication offset.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -55,7 +55,9 @@ impl ValkeyExecutor {
         let has_small_backlog = (1..USUAL_BACKLOG).contains(&info.count("repl_backlog_size"));
         let pauses_writes = suspended_fork_guard.is_some() || has_small_backlog || needs_replicas;
         if pauses_writes {
-            pause::pause_writes(primary.as_ref(), HOLD_MS).await.map_err(|e| refusal_error(from, &e))?;
+            pause::pause_writes(primary.as_ref(), WRITE_PAUSE_MS)
+                .await
+                .map_err(|e| refusal_error(from, &e))?;
         }
         let mut started = wait_for_writes(replica.as_ref(), on, primary.as_ref(), from).await;
         if started.is_ok() {
@@ -76,17 +78,17 @@ impl ValkeyExecutor {
     }
 }
 
-/// Waits up to [`HOLD_MS`] for the new primary to have `links` replicas. Returns whether it was
+/// Waits up to [`WRITE_PAUSE_MS`] for the new primary to have `links` replicas. Returns whether it was
 /// promoted.
 ///
 /// The shard's other members reconnect within 100 ms. A fast client can overflow a small backlog in
 /// that time, which would force them all into a full sync. Clients therefore stay paused on the old
 /// primary until then.
 async fn wait_for_links(new_primary: &dyn Connection, links: usize) -> bool {
-    let until = Instant::now() + Duration::from_millis(HOLD_MS);
+    let deadline = Instant::now() + Duration::from_millis(WRITE_PAUSE_MS);
     loop {
         let state = commands::info(new_primary, &["replication"]).await.and_then(|info| info.replication());
-        let has_timed_out = Instant::now() >= until;
+        let has_timed_out = Instant::now() >= deadline;
         if let Ok(primary @ Replication::Primary { .. }) = state {
             if primary.online_replicas().len() >= links || has_timed_out {
                 return true;
@@ -108,16 +110,16 @@ pub(super) async fn wait_for_writes(
     from: &Target,
 ) -> Done {
     let written = read_replication(primary, from).await?;
-    let until = Instant::now() + CATCH_UP_LIMIT;
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     loop {
         let behind = guard::replication_lag(&written, &read_replication(replica, on).await?);
         match behind.map_err(|why| stale_error(on, &why))? {
             0 => return Ok(()),
-            bytes if Instant::now() >= until => {
-                let late = CATCH_UP_LIMIT.as_millis();
+            bytes if Instant::now() >= deadline => {
+                let timeout_ms = CATCH_UP_TIMEOUT.as_millis();
                 return Err(stale_error(
                     on,
-                    &format!("it is still {bytes} bytes behind its primary after {late} ms"),
+                    &format!("it is still {bytes} bytes behind its primary after {timeout_ms} ms"),
                 ));
             }
             _ => sleep(POLL_INTERVAL).await,
@@ -147,12 +149,12 @@ mod tests {
     }
 
     /// Starts a fake server with one peer. `replication` supplies each `INFO replication` reply, and
-    /// `CLUSTER FAILOVER` sets `asked`.
+    /// `CLUSTER FAILOVER` sets `got_failover`.
     async fn server(
         at: SocketAddr,
         nodes: [&str; 2],
         replication: impl Fn() -> String + Send + Sync + 'static,
-        asked: Arc<AtomicBool>,
+        got_failover: Arc<AtomicBool>,
     ) -> TinyServer {
         let nodes = nodes.join("\n");
         let script = move |argv: &[String]| match argv.join(" ").as_str() {
@@ -161,7 +163,7 @@ mod tests {
             "INFO replication" => Some(bulk(&replication())),
             "CONFIG GET min-replicas-to-write" => Some(format!("*2\r\n{}{}", bulk(MIN_REPLICAS), bulk("0"))),
             "CLUSTER FAILOVER" => {
-                asked.store(true, Relaxed);
+                got_failover.store(true, Relaxed);
                 Some("+OK\r\n".to_owned())
             }
             _ => None,
@@ -171,26 +173,32 @@ mod tests {
 
     /// Runs a planned failover to a replica that catches up once its offset has been polled `reads`
     /// times. Returns the outcome and whether `CLUSTER FAILOVER` was sent.
-    async fn after(reads: usize) -> (Outcome, bool) {
+    async fn run_failover(reads: usize) -> (Outcome, bool) {
         let (a, b) = (id('a'), id('b'));
         let primary = format!("{a} 127.0.0.1:1@2 master - 0 0 1 connected 0-16383");
         let replica = format!("{b} 127.0.0.1:1@2 slave {a} 0 0 1 connected");
         let own = |line: &str| line.replacen("1@2 ", "1@2 myself,", 1);
-        let (asked, never) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
-        let writes = || "role:master\r\nmaster_repl_offset:120\r\n".to_owned();
-        let first =
-            server("127.0.0.1:0".parse().unwrap(), [&own(&primary), &replica], writes, Arc::clone(&never))
-                .await;
+        let (got_failover, primary_got_failover) =
+            (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
+        let primary_info = || "role:master\r\nmaster_repl_offset:120\r\n".to_owned();
+        let first = server(
+            "127.0.0.1:0".parse().unwrap(),
+            [&own(&primary), &replica],
+            primary_info,
+            Arc::clone(&primary_got_failover),
+        )
+        .await;
         let seen = AtomicUsize::new(0);
-        let copies = move || {
+        let replica_info = move || {
             let offset = if seen.fetch_add(1, Relaxed) + 1 < reads { 90 } else { 120 };
             format!(
                 "role:slave\r\nmaster_host:127.0.0.1\r\nmaster_link_status:up\r\n\
                  master_last_io_seconds_ago:0\r\nslave_repl_offset:{offset}\r\n"
             )
         };
-        let beside = SocketAddr::new([127, 0, 0, 2].into(), first.addr.port());
-        let second = server(beside, [&own(&replica), &primary], copies, Arc::clone(&asked)).await;
+        let replica_addr = SocketAddr::new([127, 0, 0, 2].into(), first.addr.port());
+        let second =
+            server(replica_addr, [&own(&replica), &primary], replica_info, Arc::clone(&got_failover)).await;
         let target = |node: &NodeId, at: SocketAddr| Target {
             pod: PodName::new("p"),
             uid: PodUid::new("u"),
@@ -211,16 +219,19 @@ mod tests {
         });
         let step = NodeStep::HandOver { on: target(&b, second.addr), from: target(&a, first.addr) };
         let outcome = executor.run(&step).await;
-        assert!(!never.load(Relaxed));
-        (outcome, asked.load(Relaxed))
+        assert!(!primary_got_failover.load(Relaxed));
+        (outcome, got_failover.load(Relaxed))
     }
 
     #[tokio::test]
-    async fn replica_takes_over_after_it_has_received_all_writes() {
-        assert_eq!(after(1).await, (Outcome::Done, true));
-        assert_eq!(after(3).await, (Outcome::Done, true));
-        let (outcome, asked) = after(usize::MAX).await;
+    async fn fails_over_after_replica_catches_up() {
+        assert_eq!(run_failover(1).await, (Outcome::Done, true));
+        assert_eq!(run_failover(3).await, (Outcome::Done, true));
+        let (outcome, got_failover) = run_failover(usize::MAX).await;
         let Outcome::Stale(why) = outcome else { panic!("{outcome:?}") };
-        assert_eq!((why.as_str(), asked), ("p: it is still 30 bytes behind its primary after 200 ms", false));
+        assert_eq!(
+            (why.as_str(), got_failover),
+            ("p: it is still 30 bytes behind its primary after 200 ms", false)
+        );
     }
 }

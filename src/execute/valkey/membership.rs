@@ -22,12 +22,12 @@ impl ValkeyExecutor {
         let replies = self.facts_of(with).await;
         // Only trust addresses whose node identity was just verified.
         let identified = replies.iter().filter(|(_, reply)| reply.is_ok()).map(|(peer, _)| peer.ip);
-        let ours: BTreeSet<IpAddr> = identified.chain([on.ip]).collect();
+        let member_ips: BTreeSet<IpAddr> = identified.chain([on.ip]).collect();
         let mut addresses = Vec::new();
         let mut errors = Vec::new();
         for (peer, reply) in replies {
             match reply {
-                Ok((_, facts)) => match guard::check_meet(&own, &facts, &ours) {
+                Ok((_, facts)) => match guard::check_meet(&own, &facts, &member_ips) {
                     Ok(Some(())) => addresses.push(peer.ip.to_string()),
                     Ok(None) => {}
                     Err(why) => errors.push(stale_error(on, &why)),
@@ -36,9 +36,9 @@ impl ValkeyExecutor {
             }
         }
         let (port, bus) = (self.ports.client.to_string(), self.ports.bus.to_string());
-        let burst: Vec<Vec<&str>> =
+        let pipeline: Vec<Vec<&str>> =
             addresses.iter().map(|ip| vec!["CLUSTER", "MEET", ip, &port, &bus]).collect();
-        for answer in node.call_many(&burst).await {
+        for answer in node.call_many(&pipeline).await {
             answer.and_then(|reply| reply.ok()).map_err(|e| refusal_error(on, &e))?;
         }
         if addresses.is_empty()
@@ -74,7 +74,7 @@ impl ValkeyExecutor {
         for ip in listed_addresses {
             self.is_gone(id, ip).await?;
         }
-        errors.extend(forget_at_all(nodes, id).await);
+        errors.extend(forget_on_all_nodes(nodes, id).await);
         if errors.is_empty() { Ok(()) } else { Err(StepError::Failed(errors.join("; "))) }
     }
 
@@ -97,22 +97,22 @@ impl ValkeyExecutor {
         if let Some(ip) = at {
             self.is_gone(id, ip).await?;
         }
-        errors.extend(forget_at_all(nodes, id).await);
+        errors.extend(forget_on_all_nodes(nodes, id).await);
         if errors.is_empty() { Ok(()) } else { Err(StepError::Failed(errors.join("; "))) }
     }
 }
 
 /// Forgets a node ID on several nodes in parallel, and returns the errors.
-async fn forget_at_all(nodes: Vec<(&Target, Arc<dyn Connection>)>, id: &NodeId) -> Vec<String> {
+async fn forget_on_all_nodes(nodes: Vec<(&Target, Arc<dyn Connection>)>, id: &NodeId) -> Vec<String> {
     let mut requests = Vec::with_capacity(nodes.len());
     for (target, node) in nodes {
-        requests.push(forget_at(target, node, id).boxed());
+        requests.push(forget_on_node(target, node, id).boxed());
     }
     parallel::join_limited(requests, PARALLEL).await.into_iter().filter_map(Result::err).collect()
 }
 
 /// Makes one node forget an ID. Succeeds if the ID is already unknown.
-async fn forget_at(target: &Target, node: Arc<dyn Connection>, id: &NodeId) -> Result<(), String> {
+async fn forget_on_node(target: &Target, node: Arc<dyn Connection>, id: &NodeId) -> Result<(), String> {
     match commands::cluster_forget(node.as_ref(), id).await {
         Err(e) if e.is_unknown_node() => Ok(()),
         other => other.map_err(|e| format!("{}: {e}", target.pod)),

@@ -15,13 +15,13 @@ impl ValkeyExecutor {
     /// has keys outside database 0.
     pub(super) async fn migrate_slots(&self, on: &Target, to: &Target, slots: &Slots) -> Done {
         let (node, source) = self.facts(on).await?;
-        let (there, target) = self.facts(to).await?;
+        let (target_node, target) = self.facts(to).await?;
         let Some(left) =
             guard::check_migrate_slots(&source, &target, slots).map_err(|why| stale_error(on, &why))?
         else {
             return Ok(());
         };
-        for (end, node) in [(on, &node), (to, &there)] {
+        for (end, node) in [(on, &node), (to, &target_node)] {
             let info = commands::info(node.as_ref(), &["server", "keyspace"])
                 .await
                 .map_err(|e| refusal_error(end, &e))?;
@@ -35,7 +35,7 @@ impl ValkeyExecutor {
                 return self.migrate_by_key(on, to, &left).await;
             }
         }
-        self.copy_all_libraries(to, there.as_ref(), &target, on, node.as_ref()).await?;
+        self.copy_all_libraries(to, target_node.as_ref(), &target, on, node.as_ref()).await?;
         match commands::migrate_slots(node.as_ref(), &left, &to.node).await {
             // An earlier pass started it, and the reply was lost.
             Err(ValkeyError::Server(text)) if text.contains("already migrating") => {

@@ -28,7 +28,7 @@ async fn client(w: &World, i: usize) -> Box<dyn Connection> {
 
 /// Calls the function with `key` on server `i`. Retries on `CLUSTERDOWN`, which a new primary returns
 /// for 2 s.
-async fn called(w: &World, i: usize, key: &str) -> String {
+async fn call_function(w: &World, i: usize, key: &str) -> String {
     let begun = Instant::now();
     loop {
         match client(w, i).await.call(&["FCALL", "f", "1", key]).await {
@@ -58,7 +58,7 @@ async fn add_empty_server(w: &mut World, known: &[usize]) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn functions_come_before_slots_on_real_servers() {
+async fn functions_load_before_slots_on_real_servers() {
     for program in real_programs() {
         let mut w = World::new(&program);
         w.add(2);
@@ -76,15 +76,15 @@ async fn functions_come_before_slots_on_real_servers() {
 
         let slots: Slots = "3300".parse().unwrap();
         let (on, to) = (w.on(0), w.on(new));
-        let jobs = nodes[0].version >= SLOT_MIGRATION_SINCE;
-        let step = if jobs {
+        let is_atomic = nodes[0].version >= SLOT_MIGRATION_SINCE;
+        let step = if is_atomic {
             NodeStep::MigrateSlots { on, to, slots }
         } else {
             NodeStep::MigrateSlotsByKey { on, to, slots }
         };
         w.done(step).await;
         w.until("the slot has moved", |n| !n[new].slots().is_empty() && n[0].slots().len() == 16383).await;
-        assert_eq!(called(&w, new, KEYS[0]).await, "one", "{program}");
+        assert_eq!(call_function(&w, new, KEYS[0]).await, "one", "{program}");
         let left = functions::list_libraries(client(&w, new).await.as_ref()).await.unwrap();
         assert_eq!(left.into_keys().collect::<Vec<_>>(), ["lib"], "it has what the others have, and no more");
 
@@ -99,14 +99,14 @@ async fn check_changed_library(w: &World, new: usize) {
     let step = |was, from| NodeStep::Library { on: w.on(0), name: "lib".to_owned(), was, from };
     client(w, new).await.call(&["FUNCTION", "LOAD", "REPLACE", &library("two")]).await.unwrap();
     w.done(step(was.clone(), Some(w.on(new)))).await;
-    assert_eq!(called(w, 0, KEYS[1]).await, "two");
+    assert_eq!(call_function(w, 0, KEYS[1]).await, "two");
     // A step planned before the change must not overwrite the newer library.
     assert!(matches!(w.executor.run(&step(was, Some(w.on(new)))).await, Outcome::Stale(_)));
     let now = Some(library_digest(library("two").as_bytes()));
     w.done(step(now, None)).await;
-    assert!(called(w, 0, KEYS[1]).await.contains("not found"));
+    assert!(call_function(w, 0, KEYS[1]).await.contains("not found"));
     w.done(step(None, Some(w.on(new)))).await;
-    assert_eq!(called(w, 0, KEYS[1]).await, "two");
+    assert_eq!(call_function(w, 0, KEYS[1]).await, "two");
 }
 
 /// Kills all copies of a shard and reassigns its slots to an empty server.
@@ -120,11 +120,11 @@ async fn check_lost_shard(w: &mut World, left: usize) {
     w.done(NodeStep::ForgetLostPrimary { id: dead[0].clone(), at: Some(at[0]), on: vec![w.on(left)] }).await;
     let new = add_empty_server(w, &[left]).await;
     w.done(NodeStep::ReassignLostSlots { on: w.on(new), slots }).await;
-    assert_eq!(called(w, new, KEYS[1]).await, "two");
+    assert_eq!(call_function(w, new, KEYS[1]).await, "two");
 }
 
 #[test]
-fn a_node_that_has_not_learned_of_slots_yet_still_has_nodes_to_ask() {
+fn ranks_possible_slot_owners() {
     use crate::execute::valkey::guard::testing::{facts, ip};
     let view =
         ["a1 master", "b2 master 0-9 !", "c3 slave:d", "d4 master", "e5 master,fail 10-19", "f6 master 20"];

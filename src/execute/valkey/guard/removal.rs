@@ -67,11 +67,11 @@ pub fn check_replica(facts: &NodeFacts) -> Result<(NodeId, IpAddr), String> {
 }
 
 /// Checks that enough other replicas are online to keep the shard redundant without this one.
-pub fn check_enough_copies(online: usize, wanted: u16) -> Result<(), String> {
-    if online >= usize::from(wanted) {
+pub fn check_enough_copies(online: usize, required: u16) -> Result<(), String> {
+    if online >= usize::from(required) {
         return Ok(());
     }
-    Err(format!("its primary has {online} other replicas online, but {wanted} must remain"))
+    Err(format!("its primary has {online} other replicas online, but {required} must remain"))
 }
 
 /// Checks that the primary replies and owns its slots, so that the replica to remove is not the

@@ -40,7 +40,7 @@ pub(crate) fn facts(keys: u64, view: &[&str]) -> NodeFacts {
     NodeFacts::new(parse_cluster_nodes(&lines.collect::<String>()).unwrap(), keys).unwrap()
 }
 
-pub(crate) fn of_recorded(line: &str, what: &str, keys: u64) -> NodeFacts {
+pub(crate) fn recorded_facts(line: &str, what: &str, keys: u64) -> NodeFacts {
     NodeFacts::new(parse_cluster_nodes(&recorded(line, what)).unwrap(), keys).unwrap()
 }
 

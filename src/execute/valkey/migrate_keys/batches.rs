@@ -39,8 +39,8 @@ pub(super) fn group_size(counts: &[u64], key_bytes: u64) -> usize {
 /// Returns how many keys to list per slot when `slots` slots are open. This is enough to list a typical
 /// slot in one call.
 pub(super) fn keys_to_list(slots: usize) -> usize {
-    let in_all = usize::try_from(2 * GROUP_KEYS).unwrap_or(usize::MAX);
-    (in_all / slots.max(1)).clamp(1, LISTED_KEYS)
+    let total = usize::try_from(2 * GROUP_KEYS).unwrap_or(usize::MAX);
+    (total / slots.max(1)).clamp(1, LISTED_KEYS)
 }
 
 /// Splits the slots' keys into chunks whose sizes are queried together. A chunk of small keys fits into
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn small_keys_go_together_and_large_ones_wait() {
+    fn batches_small_keys_and_skips_large() {
         let slots =
             vec![vec![key("a"), key("large"), key("b")], vec![key("half"), key("most")], vec![key("c")]];
         let sizes = [60, BURST_BYTES + 1, 60, BURST_BYTES / 2, BURST_BYTES * 3 / 4, 60];
@@ -101,13 +101,13 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_is_limited_in_keys_and_in_slots() {
+    fn limits_keys_and_slots_per_burst() {
         assert_eq!(shape_of_bursts(&[BURST_KEYS + 1, 2]), [vec![BURST_KEYS], vec![1, 2]]);
         assert_eq!(shape_of_bursts(&[2; BURST_SLOTS + 1]), [vec![2; BURST_SLOTS], vec![2]]);
     }
 
     #[test]
-    fn the_fuller_the_slots_the_fewer_are_open() {
+    fn larger_slots_form_smaller_groups() {
         assert_eq!(group_size(&[0; 64], 0), 64);
         assert_eq!(group_size(&[1000; 64], 100), 4);
         assert_eq!(group_size(&[2; 64], 1 << 20), 4, "few keys, but large ones");

@@ -21,20 +21,20 @@ use crate::valkey::protocol::error::ValkeyError;
 
 /// Maximum number of lanes per node, used in small clusters. More lanes give no speedup (measured with
 /// Valkey 8.1.1).
-const MOST_LANES: usize = 64;
+const MAX_LANES: usize = 64;
 
 /// Minimum number of lanes per node, used in large clusters, where many sources migrate in parallel.
-const FEWEST_LANES: usize = 16;
+const MIN_LANES: usize = 16;
 
 /// The lane budget that is divided among a cluster's nodes.
-const LANES_IN_ALL: usize = 512;
+const CLUSTER_LANE_BUDGET: usize = 512;
 
 /// Maximum number of lanes to open concurrently, because the handshakes delay the node's clients.
-const OPENING: usize = 16;
+const MAX_CONCURRENT_CONNECTS: usize = 16;
 
 /// Returns the number of lanes per node for a cluster of the given size.
 pub(super) fn lanes_to_each(nodes: usize) -> usize {
-    (LANES_IN_ALL / nodes.max(1)).clamp(FEWEST_LANES, MOST_LANES)
+    (CLUSTER_LANE_BUDGET / nodes.max(1)).clamp(MIN_LANES, MAX_LANES)
 }
 
 impl ValkeyExecutor {
@@ -63,13 +63,14 @@ impl ValkeyExecutor {
         let connector = self.migration_pool.connector(self.connector.as_ref());
         let addr = SocketAddr::new(at.ip, self.ports.client);
         let opening = (0..count).map(|_| connector.connect(addr, &self.access)).collect();
-        let opened: Result<Vec<_>, _> = parallel::join_limited(opening, OPENING).await.into_iter().collect();
+        let opened: Result<Vec<_>, _> =
+            parallel::join_limited(opening, MAX_CONCURRENT_CONNECTS).await.into_iter().collect();
         let lanes = opened.map_err(|e| refusal_error(at, &e))?;
-        let mut questions = Vec::with_capacity(count);
+        let mut queries = Vec::with_capacity(count);
         for lane in &lanes {
-            questions.push(commands::my_id(lane.as_ref()));
+            queries.push(commands::my_id(lane.as_ref()));
         }
-        for id in join_all(questions).await {
+        for id in join_all(queries).await {
             is_itself(at, &id.map_err(|e| refusal_error(at, &e))?)?;
         }
         Ok(lanes)

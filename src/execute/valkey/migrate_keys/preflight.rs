@@ -40,9 +40,10 @@ impl MigrationPath<'_> {
         let mut free = bounded.map_or(u64::MAX, |memory| memory.limit.saturating_sub(memory.used));
         let mut movable = Movable { slots: Vec::new(), obstacle: None };
         for (slot, SlotContent { bytes, largest_key, largest_bytes }) in group.iter().zip(contents) {
-            let stands = transfer_time(largest_bytes);
-            if largest_bytes > batches::BURST_BYTES && stands > allowed {
-                movable.obstacle = Some(too_large(self.on.at, &largest_key, largest_bytes, stands, allowed));
+            let blocking_time = transfer_time(largest_bytes);
+            if largest_bytes > batches::BURST_BYTES && blocking_time > allowed {
+                movable.obstacle =
+                    Some(too_large(self.on.at, &largest_key, largest_bytes, blocking_time, allowed));
             } else if bytes > free {
                 movable.obstacle = Some(format!(
                     "{}: slot {slot} cannot be migrated because its keys do not fit within maxmemory on \
@@ -60,17 +61,19 @@ impl MigrationPath<'_> {
     async fn measure(&self, group: &[u16]) -> Result<Vec<SlotContent>, StepError> {
         let (node, refused) = (self.on.node.as_ref(), |e| refusal_error(self.on.at, &e));
         let mut contents = vec![SlotContent::default(); group.len()];
-        let each = MEASURED_KEYS / group.len().max(1);
-        for (database, listed) in commands::keys_in_all_databases(node, group, each).await.map_err(refused)? {
+        let keys_per_slot = MEASURED_KEYS / group.len().max(1);
+        for (database, listed) in
+            commands::keys_in_all_databases(node, group, keys_per_slot).await.map_err(refused)?
+        {
             let by_slot = listed.iter().enumerate();
-            let (places, keys): (Vec<usize>, Vec<&Key>) =
-                by_slot.flat_map(|(place, keys)| keys.iter().map(move |key| (place, key))).unzip();
+            let (indexes, keys): (Vec<usize>, Vec<&Key>) =
+                by_slot.flat_map(|(index, keys)| keys.iter().map(move |key| (index, key))).unzip();
             let mut sizes = Vec::with_capacity(keys.len());
             for burst in keys.chunks(BURST_KEYS) {
                 sizes.extend(commands::memory_usage(node, database, burst).await.map_err(refused)?);
             }
-            for ((place, key), bytes) in places.into_iter().zip(keys).zip(sizes) {
-                let Some(content) = contents.get_mut(place) else { continue };
+            for ((index, key), bytes) in indexes.into_iter().zip(keys).zip(sizes) {
+                let Some(content) = contents.get_mut(index) else { continue };
                 content.bytes += bytes;
                 if bytes > content.largest_bytes {
                     (content.largest_key, content.largest_bytes) = (key.clone(), bytes);

@@ -25,16 +25,16 @@ use crate::valkey::protocol::error::ValkeyError;
 const PERMISSIONS: [&str; 6] = ["asking", "watch", "dump", "pexpiretime", "unlink", "client|no-evict"];
 
 /// Maximum number of keys to roll back per slot. The source is blocked while it restores them.
-const MOST_KEYS: usize = 100_000;
+const MAX_KEYS: usize = 100_000;
 
 /// Number of keys read per connection. The cost of `WATCH` is quadratic in the number of watched keys.
-const KEYS_A_READER: usize = 2000;
+const KEYS_PER_READER: usize = 2000;
 
 /// How long writes to the target stay paused unless the pause is renewed, in milliseconds.
 const PAUSE_MS: u64 = 3000;
 
 /// Reply timeout for a pipeline that contains all of a slot's keys.
-const BURST_REPLY: Duration = Duration::from_secs(10);
+const PIPELINE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the slot can be assumed to stay closed on the target. If the operator stalls for longer, a
 /// new leader may have reopened it.
@@ -52,13 +52,13 @@ struct MovedKey {
 
 impl ValkeyExecutor {
     /// Rolls back the given slots that are still open, until the step's time budget runs out.
-    /// `most_bytes` limits the total size of each slot's keys.
+    /// `max_bytes` limits the total size of each slot's keys.
     pub(in crate::execute::valkey) async fn roll_back_slots(
         &self,
         on: &Target,
         to: &Target,
         slots: &Slots,
-        most_bytes: u64,
+        max_bytes: u64,
     ) -> Done {
         let Some((path, left)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
         if self.guards.suspend(&to.uid).await.is_some() {
@@ -68,14 +68,14 @@ impl ValkeyExecutor {
         self.set_rollback_permissions(&path, '+').await?;
         let mut done = Ok(());
         for slot in left.open.into_iter().take_while(|_| begun.elapsed() < WORK_LIMIT) {
-            done = done.and(self.roll_back_slot(&path, slot, most_bytes).await);
+            done = done.and(self.roll_back_slot(&path, slot, max_bytes).await);
         }
         done.and(self.set_rollback_permissions(&path, '-').await)
     }
 
     async fn set_rollback_permissions(&self, path: &MigrationPath<'_>, sign: char) -> Done {
         let user = self.access.user();
-        let rules = PERMISSIONS.map(|right| format!("{sign}{right}"));
+        let rules = PERMISSIONS.map(|permission| format!("{sign}{permission}"));
         for end in [&path.on, &path.to] {
             let set =
                 commands::acl_setuser(end.node.as_ref(), user, &rules.each_ref().map(String::as_str)).await;
@@ -84,13 +84,13 @@ impl ValkeyExecutor {
         Ok(())
     }
 
-    async fn roll_back_slot(&self, path: &MigrationPath<'_>, slot: u16, most_bytes: u64) -> Done {
+    async fn roll_back_slot(&self, path: &MigrationPath<'_>, slot: u16, max_bytes: u64) -> Done {
         let MigrationPath { on, to, .. } = path;
         self.open_slots(path, &[slot]).await?;
-        let count = count_keys(path, slot, most_bytes).await?;
-        let readers = (0..=count / KEYS_A_READER).map(|_| self.patient_connection(to.at));
-        let (readers, carrier) = (try_join_all(readers).await?, self.patient_connection(on.at).await?);
-        let returned = return_keys(path, slot, readers, carrier).await;
+        let count = count_keys(path, slot, max_bytes).await?;
+        let readers = (0..=count / KEYS_PER_READER).map(|_| self.bulk_connection(to.at));
+        let (readers, writer) = (try_join_all(readers).await?, self.bulk_connection(on.at).await?);
+        let returned = return_keys(path, slot, readers, writer).await;
         if returned.is_err() {
             // Reopen the slot: it may be closed on the target, which may have the only copy of the
             // migrated keys.
@@ -98,14 +98,15 @@ impl ValkeyExecutor {
             self.open_slots(path, &[slot]).await.and(lifted)?;
         }
         let keys = returned.map_err(|e| refusal_error(on.at, &e))?;
-        let carrier = self.patient_connection(to.at).await?;
-        delete_copies(path, slot, &keys, carrier).await.map_err(|e| refusal_error(to.at, &e))
+        let writer = self.bulk_connection(to.at).await?;
+        delete_copies(path, slot, &keys, writer).await.map_err(|e| refusal_error(to.at, &e))
     }
 
     /// Opens a connection for large pipelines. It has a long timeout and is exempt from
     /// `maxmemory-clients` eviction.
-    async fn patient_connection(&self, at: &Target) -> Result<Box<dyn Connection>, StepError> {
-        let limits = CommandTimeouts { reply: BURST_REPLY, long_reply: BURST_REPLY, ..self.access.limits };
+    async fn bulk_connection(&self, at: &Target) -> Result<Box<dyn Connection>, StepError> {
+        let limits =
+            CommandTimeouts { reply: PIPELINE_TIMEOUT, long_reply: PIPELINE_TIMEOUT, ..self.access.limits };
         let node = self.own_connection(at, limits).await?;
         node.call(&["CLIENT", "NO-EVICT", "on"]).await.map_err(|e| refusal_error(at, &e))?;
         Ok(node)
@@ -116,13 +117,13 @@ impl ValkeyExecutor {
 ///
 /// # Errors
 /// Fails if the keys are too numerous or too large to restore in one pipeline.
-async fn count_keys(path: &MigrationPath<'_>, slot: u16, most_bytes: u64) -> Result<usize, StepError> {
+async fn count_keys(path: &MigrationPath<'_>, slot: u16, max_bytes: u64) -> Result<usize, StepError> {
     let to = &path.to;
     let (node, refused) = (to.node.as_ref(), |e| refusal_error(to.at, &e));
     let keys = keys_of(node, slot).await.map_err(refused)?;
     let mut bytes = 0;
-    for portion in keys.chunks(KEYS_A_READER) {
-        let sizes = portion.iter().flat_map(|(database, key)| {
+    for chunk in keys.chunks(KEYS_PER_READER) {
+        let sizes = chunk.iter().flat_map(|(database, key)| {
             [words(&["SELECT", database]), words(&["ASKING"]), vec![b"MEMORY", b"USAGE", key.as_slice()]]
         });
         let replies = node.call_many_bytes(&sizes.chain([words(&["SELECT", "0"])]).collect::<Vec<_>>()).await;
@@ -131,23 +132,23 @@ async fn count_keys(path: &MigrationPath<'_>, slot: u16, most_bytes: u64) -> Res
             bytes += size.map_err(refused)?.int().map_or(0, i64::unsigned_abs);
         }
     }
-    if bytes <= most_bytes && keys.len() <= MOST_KEYS {
+    if bytes <= max_bytes && keys.len() <= MAX_KEYS {
         return Ok(keys.len());
     }
     Err(StepError::Failed(format!(
-        "slot {slot} stays open because {} already holds more than {most_bytes} bytes or {MOST_KEYS} keys \
+        "slot {slot} stays open because {} already holds more than {max_bytes} bytes or {MAX_KEYS} keys \
          from it",
         to.at.pod
     )))
 }
 
 /// Copies the slot's keys from the target back to the source, and closes the slot on both. `readers`
-/// are connected to the target, and `carrier` to the source.
+/// are connected to the target, and `writer` to the source.
 async fn return_keys(
     path: &MigrationPath<'_>,
     slot: u16,
     readers: Vec<Box<dyn Connection>>,
-    carrier: Box<dyn Connection>,
+    writer: Box<dyn Connection>,
 ) -> Result<Vec<MovedKey>, ValkeyError> {
     let (source, target) = (path.on.node.as_ref(), path.to.node.as_ref());
     check_accepts_writes(source).await?;
@@ -158,16 +159,16 @@ async fn return_keys(
     let number = slot.to_string();
     let close = words(&["CLUSTER", "SETSLOT", &number, "STABLE"]);
     // Lift `maxmemory`, because clients may have used up the memory that the migration freed.
-    let mut burst = vec![close.clone(), words(&["CONFIG", "SET", MAXMEMORY, "0"])];
+    let mut pipeline = vec![close.clone(), words(&["CONFIG", "SET", MAXMEMORY, "0"])];
     for MovedKey { database, name, expires_at, payload } in &keys {
-        burst.push(words(&["SELECT", database]));
-        burst.push(vec![b"RESTORE-ASKING", name, expires_at.as_bytes(), payload, b"ABSTTL"]);
+        pipeline.push(words(&["SELECT", database]));
+        pipeline.push(vec![b"RESTORE-ASKING", name, expires_at.as_bytes(), payload, b"ABSTTL"]);
     }
     // The second `SETSLOT` waits until the replicas have the keys.
-    burst.extend([words(&["CONFIG", "SET", MAXMEMORY, maxmemory]), close]);
+    pipeline.extend([words(&["CONFIG", "SET", MAXMEMORY, maxmemory]), close]);
     let keep_paused = || pause::pause_writes(target, PAUSE_MS);
     let closing = close_target(path, slot, &readers, &keys);
-    let mut replies = run_in_one_go(carrier, source, burst, keep_paused, closing).await?;
+    let mut replies = run_in_one_go(writer, source, pipeline, keep_paused, closing).await?;
     // Ignore the last `SETSLOT` reply: the source has all keys even if a replica timed out.
     replies.pop();
     for reply in replies {
@@ -201,19 +202,20 @@ async fn dump_and_watch(
 ) -> Result<Vec<MovedKey>, ValkeyError> {
     pause::pause_writes(target, PAUSE_MS).await?;
     let (keys, mut moved) = (keys_of(target, slot).await?, Vec::new());
-    for (reader, portion) in readers.iter().zip(keys.chunks(keys.len().div_ceil(readers.len()).max(1))) {
+    for (reader, chunk) in readers.iter().zip(keys.chunks(keys.len().div_ceil(readers.len()).max(1))) {
         pause::pause_writes(target, PAUSE_MS).await?;
-        let mut burst = Vec::new();
-        for (database, key) in portion {
-            burst.push(words(&["SELECT", database]));
+        let mut pipeline = Vec::new();
+        for (database, key) in chunk {
+            pipeline.push(words(&["SELECT", database]));
             for command in ["WATCH", "PEXPIRETIME", "DUMP"] {
-                burst.extend([words(&["ASKING"]), vec![command.as_bytes(), key]]);
+                pipeline.extend([words(&["ASKING"]), vec![command.as_bytes(), key]]);
             }
         }
-        burst.push(words(&["SELECT", "0"]));
-        let replies: Vec<_> = reader.call_many_bytes(&burst).await.into_iter().collect::<Result<_, _>>()?;
+        pipeline.push(words(&["SELECT", "0"]));
+        let replies: Vec<_> =
+            reader.call_many_bytes(&pipeline).await.into_iter().collect::<Result<_, _>>()?;
         for ((database, name), [_, _, _, _, expiry, _, dump]) in
-            portion.iter().cloned().zip(replies.as_chunks().0)
+            chunk.iter().cloned().zip(replies.as_chunks().0)
         {
             // A key that has expired has no value.
             let Ok(payload) = dump.bytes() else { continue };
@@ -233,8 +235,8 @@ async fn close_target(
     let (target, number, begun) = (path.to.node.as_ref(), slot.to_string(), Instant::now());
     // `SETSLOT` would queue behind the paused writers, whereas `DELSLOTS` makes the node reject this
     // slot's writers immediately.
-    let turn_away = [vec!["CLUSTER", "DELSLOTS", &number], vec!["CLIENT", "UNPAUSE"]];
-    target.call_many(&turn_away).await.pop().ok_or(ValkeyError::Reset)??;
+    let reject_writers = [vec!["CLUSTER", "DELSLOTS", &number], vec!["CLIENT", "UNPAUSE"]];
+    target.call_many(&reject_writers).await.pop().ok_or(ValkeyError::Reset)??;
     let closed = commands::set_slots(target, &[slot], SlotState::Stable).await;
     closed.and(commands::set_slots(target, &[slot], SlotState::Node(&path.on.at.node)).await)?;
 
@@ -264,23 +266,23 @@ async fn delete_copies(
     MigrationPath { on, to, .. }: &MigrationPath<'_>,
     slot: u16,
     keys: &[MovedKey],
-    carrier: Box<dyn Connection>,
+    writer: Box<dyn Connection>,
 ) -> Result<(), ValkeyError> {
     let number = slot.to_string();
-    let mut burst = vec![words(&["CLUSTER", "SETSLOT", &number, "IMPORTING", on.at.node.as_str()])];
+    let mut pipeline = vec![words(&["CLUSTER", "SETSLOT", &number, "IMPORTING", on.at.node.as_str()])];
     for MovedKey { database, name, .. } in keys {
-        burst.extend([words(&["SELECT", database]), words(&["ASKING"]), vec![b"UNLINK", name]]);
+        pipeline.extend([words(&["SELECT", database]), words(&["ASKING"]), vec![b"UNLINK", name]]);
     }
-    burst.push(words(&["CLUSTER", "SETSLOT", &number, "STABLE"]));
-    let replies = run_in_one_go(carrier, to.node.as_ref(), burst, || ok(()), ok(())).await?;
+    pipeline.push(words(&["CLUSTER", "SETSLOT", &number, "STABLE"]));
+    let replies = run_in_one_go(writer, to.node.as_ref(), pipeline, || ok(()), ok(())).await?;
     replies.into_iter().try_for_each(|reply| reply.map(drop))
 }
 
-/// Lists a slot's keys with their databases. Lists one key beyond [`MOST_KEYS`] per database, so that
+/// Lists a slot's keys with their databases. Lists one key beyond [`MAX_KEYS`] per database, so that
 /// callers can detect an oversized slot.
 async fn keys_of(node: &dyn Connection, slot: u16) -> Result<Vec<(String, Key)>, ValkeyError> {
     let mut keys = Vec::new();
-    for (database, listed) in commands::keys_in_all_databases(node, &[slot], MOST_KEYS + 1).await? {
+    for (database, listed) in commands::keys_in_all_databases(node, &[slot], MAX_KEYS + 1).await? {
         keys.extend(listed.into_iter().flatten().map(|key| (database.to_string(), key)));
     }
     Ok(keys)

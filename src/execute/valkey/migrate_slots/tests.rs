@@ -26,9 +26,9 @@ async fn slots_move_on_real_servers() {
         let (mut w, version) = World::formed(&program, &[]).await;
         write(&w).await;
         let slots: Slots = "0-99 3290-3310 5000".parse().unwrap();
-        let jobs = version >= SLOT_MIGRATION_SINCE;
+        let is_atomic = version >= SLOT_MIGRATION_SINCE;
         let begun = Instant::now();
-        move_all(&w, &slots, jobs).await;
+        move_all(&w, &slots, is_atomic).await;
         eprintln!("{version}: {} slots moved in {:?}", slots.len(), begun.elapsed());
         let nodes = w
             .until("the slots have moved", |n| {
@@ -41,8 +41,8 @@ async fn slots_move_on_real_servers() {
         assert!(nodes[1].keys >= KEYS as u64, "{} keys arrived", nodes[1].keys);
         w.until("its replica has them", |n| n[3].keys == n[1].keys && n[2].keys == n[0].keys).await;
         // Repeating a completed step is a no-op.
-        w.done(step(&w, &slots, jobs)).await;
-        refusals(&w, jobs).await;
+        w.done(step(&w, &slots, is_atomic)).await;
+        check_rejections(&w, is_atomic).await;
         check_slot_open_on_replica(&w).await;
         check_dead_source(&mut w).await;
     }
@@ -52,13 +52,13 @@ async fn slots_move_on_real_servers() {
 /// stay on the target and its replica.
 async fn check_dead_source(w: &mut World) {
     let access = ConnectOptions { username: None, password: None, ..ConnectOptions::default() };
-    let there = FredConnector.connect(w.servers[1].addr(), &access).await.unwrap();
+    let target_node = FredConnector.connect(w.servers[1].addr(), &access).await.unwrap();
     let owned = w.until("all answer", |n| n.len() == 4).await[0].slots().clone();
-    let (slot, key) = key_in(there.as_ref(), &owned).await;
+    let (slot, key) = key_in(target_node.as_ref(), &owned).await;
     let open = ["CLUSTER", "SETSLOT", &slot.to_string(), "IMPORTING", w.ids[0].as_str()];
-    there.call(&open).await.unwrap().ok().unwrap();
-    let came = there.call_many(&[vec!["ASKING"], vec!["SET", &key, "came"]]).await;
-    assert!(came.iter().all(Result::is_ok), "{came:?}");
+    target_node.call(&open).await.unwrap().ok().unwrap();
+    let replies = target_node.call_many(&[vec!["ASKING"], vec!["SET", &key, "came"]]).await;
+    assert!(replies.iter().all(Result::is_ok), "{replies:?}");
     let keys = w.until("the replica has it", |n| n[1].keys == n[3].keys).await[1].keys;
     let slots: Slots = slot.to_string().parse().unwrap();
     let (from, at) = (w.ids[0].clone(), Some(w.servers[0].ip));
@@ -121,9 +121,9 @@ fn total() -> u64 {
     KEYS as u64 + 2
 }
 
-fn step(w: &World, slots: &Slots, jobs: bool) -> NodeStep {
+fn step(w: &World, slots: &Slots, is_atomic: bool) -> NodeStep {
     let (on, to, slots) = (w.on(0), w.on(1), slots.clone());
-    if jobs {
+    if is_atomic {
         NodeStep::MigrateSlots { on, to, slots }
     } else {
         NodeStep::MigrateSlotsByKey { on, to, slots }
@@ -146,8 +146,8 @@ async fn write(w: &World) {
     w.until("the replica has them", |n| n[2].keys == total()).await;
 }
 
-async fn move_all(w: &World, slots: &Slots, jobs: bool) {
-    if jobs {
+async fn move_all(w: &World, slots: &Slots, is_atomic: bool) {
+    if is_atomic {
         // Start the second migration before the first has finished. The server runs them sequentially.
         let (first, second) = (
             Slots::from_ranges(slots.ranges()[..1].iter().copied()),
@@ -171,9 +171,9 @@ async fn move_all(w: &World, slots: &Slots, jobs: bool) {
         return;
     }
     // Simulate an operator crash that left the slot open on the target only.
-    let there = FredConnector.connect(w.servers[1].addr(), &w.executor.access).await.unwrap();
+    let target_node = FredConnector.connect(w.servers[1].addr(), &w.executor.access).await.unwrap();
     let open = ["CLUSTER", "SETSLOT", "3300", "IMPORTING", w.ids[0].as_str()];
-    there.call(&open).await.unwrap().ok().unwrap();
+    target_node.call(&open).await.unwrap().ok().unwrap();
     let seen = w.until("the target says so", |n| !n[1].open_slots.is_empty()).await;
     assert_eq!(seen[1].open_slots.incoming[&w.ids[0]].to_string(), "3300");
     for _ in 0..100 {
@@ -185,13 +185,13 @@ async fn move_all(w: &World, slots: &Slots, jobs: bool) {
     panic!("the slots have not moved after 100 stretches of work");
 }
 
-async fn refusals(w: &World, jobs: bool) {
+async fn check_rejections(w: &World, is_atomic: bool) {
     for (on, to, slots, because) in
         [(w.on(1), w.on(2), "0-9", "become a replica"), (w.on(3), w.on(0), "0-9", "become a replica")]
     {
         let slots: Slots = slots.parse().unwrap();
         let text = format!("{slots} of {} to {}", on.pod, to.pod);
-        let step = if jobs {
+        let step = if is_atomic {
             NodeStep::MigrateSlots { on, to, slots }
         } else {
             NodeStep::MigrateSlotsByKey { on, to, slots }

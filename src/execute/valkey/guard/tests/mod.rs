@@ -2,7 +2,7 @@
 
 mod refusals;
 
-use super::testing::{facts, id, ip, of_recorded, slots};
+use super::testing::{facts, id, ip, recorded_facts, slots};
 use super::*;
 use crate::model::{PodName, PodUid, Shard};
 use crate::valkey::testing::LINES;
@@ -12,7 +12,7 @@ fn no_ips() -> BTreeSet<IpAddr> {
 }
 
 #[test]
-fn another_node_at_the_address_is_refused() {
+fn rejects_mismatched_node_id() {
     let on =
         Target { pod: PodName::new("p"), uid: PodUid::new("u"), shard: Shard(0), node: id('a'), ip: ip(1) };
     assert_eq!(check_identity(&facts(0, &["a1 master"]), &on), Ok(()));
@@ -21,28 +21,28 @@ fn another_node_at_the_address_is_refused() {
 }
 
 #[test]
-fn slots_go_to_empty_primaries_and_to_one_owner() {
+fn assigns_unowned_slots_to_empty_primaries() {
     let fresh = facts(0, &["a1 master"]);
     assert_eq!(check_assign_slots(&fresh, &slots("0-9")), Ok(Some(slots("0-9"))));
     // An earlier pass has assigned some or all of the slots.
     assert_eq!(check_assign_slots(&facts(0, &["a1 master 0-4"]), &slots("0-9")), Ok(Some(slots("5-9"))));
     assert_eq!(check_assign_slots(&facts(7, &["a1 master 0-9"]), &slots("0-9")), Ok(None));
-    let stopped = |f: NodeFacts| check_assign_slots(&f, &slots("0-9")).unwrap_err();
-    assert_eq!(stopped(facts(1, &["a1 master"])), "it holds 1 keys, so it is not new");
-    assert!(stopped(facts(0, &["a1 slave:b", "b2 master"])).starts_with("it has become a replica"));
+    let rejection = |f: NodeFacts| check_assign_slots(&f, &slots("0-9")).unwrap_err();
+    assert_eq!(rejection(facts(1, &["a1 master"])), "it holds 1 keys, so it is not new");
+    assert!(rejection(facts(0, &["a1 slave:b", "b2 master"])).starts_with("it has become a replica"));
     assert!(
-        stopped(facts(0, &["a1 master", "b2 master 9-20"])).starts_with("it lists slots 9 for node bbbb")
+        rejection(facts(0, &["a1 master", "b2 master 9-20"])).starts_with("it lists slots 9 for node bbbb")
     );
 }
 
 #[test]
-fn first_epoch_needs_a_node_that_lists_no_others() {
+fn initial_epoch_requires_no_peers() {
     for line in LINES {
-        assert_eq!(check_set_epoch(&of_recorded(line, "nodes-alone", 0), 4), Ok(Some(4)));
+        assert_eq!(check_set_epoch(&recorded_facts(line, "nodes-alone", 0), 4), Ok(Some(4)));
         // Node 1 has epoch 1 already.
-        assert_eq!(check_set_epoch(&of_recorded(line, "nodes-formed", 0), 1), Ok(None));
+        assert_eq!(check_set_epoch(&recorded_facts(line, "nodes-formed", 0), 1), Ok(None));
         assert_eq!(
-            check_set_epoch(&of_recorded(line, "nodes-formed", 0), 4),
+            check_set_epoch(&recorded_facts(line, "nodes-formed", 0), 4),
             Err("it already has epoch 1".to_owned())
         );
     }
@@ -53,10 +53,10 @@ fn first_epoch_needs_a_node_that_lists_no_others() {
 }
 
 #[test]
-fn a_primary_that_may_have_been_replaced_keeps_its_epoch() {
+fn possibly_replaced_primary_cannot_bump_epoch() {
     assert_eq!(check_bump_epoch(&facts(5, &["a1 master 0-9", "b2 slave:a", "c3 master !"])), Ok(()));
-    let cut_off = check_bump_epoch(&facts(5, &["a1 master 0-9", "b2 slave:a !"])).unwrap_err();
-    assert!(cut_off.starts_with("it cannot reach its replica"), "{cut_off}");
+    let partitioned = check_bump_epoch(&facts(5, &["a1 master 0-9", "b2 slave:a !"])).unwrap_err();
+    assert!(partitioned.starts_with("it cannot reach its replica"), "{partitioned}");
     assert_eq!(
         check_bump_epoch(&facts(5, &["a1 slave:b", "b2 master 0-9"])),
         Err("it owns no slots".to_owned())
@@ -64,7 +64,7 @@ fn a_primary_that_may_have_been_replaced_keeps_its_epoch() {
 }
 
 #[test]
-fn separate_clusters_are_never_introduced_to_each_other() {
+fn meet_rejects_separate_clusters() {
     let x = facts(5, &["a1 master 0-9", "b2 master 10-19"]);
     let y = facts(5, &["c3 master 0-9", "d4 master 10-19"]);
     let error = check_meet(&x, &y, &no_ips()).unwrap_err();
@@ -75,14 +75,14 @@ fn separate_clusters_are_never_introduced_to_each_other() {
 }
 
 #[test]
-fn new_nodes_and_nodes_with_a_common_node_are_introduced() {
-    let grown = facts(5, &["a1 master 0-9", "b2 master 10-19"]);
+fn meet_accepts_new_nodes_and_shared_peers() {
+    let established = facts(5, &["a1 master 0-9", "b2 master 10-19"]);
     let fresh = facts(0, &["c3 master"]);
-    assert_eq!(check_meet(&grown, &fresh, &no_ips()), Ok(Some(())));
-    assert_eq!(check_meet(&fresh, &grown, &no_ips()), Ok(Some(())));
+    assert_eq!(check_meet(&established, &fresh, &no_ips()), Ok(Some(())));
+    assert_eq!(check_meet(&fresh, &established, &no_ips()), Ok(Some(())));
     // A node is not new if it holds keys or claims another node's slots.
-    assert!(check_meet(&grown, &facts(1, &["c3 master"]), &no_ips()).is_err());
-    let claims = check_meet(&grown, &facts(0, &["c3 master 5-12"]), &no_ips()).unwrap_err();
+    assert!(check_meet(&established, &facts(1, &["c3 master"]), &no_ips()).is_err());
+    let claims = check_meet(&established, &facts(0, &["c3 master 5-12"]), &no_ips()).unwrap_err();
     assert_eq!(claims, "slots 5-12 would have two owners");
     assert_eq!(
         check_meet(&facts(0, &["a1 master 0-9"]), &facts(0, &["c3 master 10-19"]), &no_ips()),
@@ -96,16 +96,16 @@ fn new_nodes_and_nodes_with_a_common_node_are_introduced() {
     assert!(check_meet(&one, &owner, &BTreeSet::from([ip(1), ip(3), ip(4)])).is_err());
     // Both list b.
     let other = facts(5, &["c3 slave:b", "b2 master 10-19"]);
-    assert_eq!(check_meet(&grown, &other, &no_ips()), Ok(Some(())));
+    assert_eq!(check_meet(&established, &other, &no_ips()), Ok(Some(())));
     // One side lists the other already; then both do.
     let half = facts(5, &["c3 master", "a1 master 0-9"]);
-    assert_eq!(check_meet(&grown, &half, &no_ips()), Ok(Some(())));
+    assert_eq!(check_meet(&established, &half, &no_ips()), Ok(Some(())));
     let both = facts(5, &["a1 master 0-9", "c3 master"]);
     assert_eq!(check_meet(&both, &half, &no_ips()), Ok(None));
 }
 
 #[test]
-fn parts_of_a_formation_are_introduced_while_they_hold_no_keys() {
+fn meet_resumes_interrupted_formation() {
     let here = facts(0, &["a1 master 0-9", "b2 master"]);
     let there = facts(0, &["c3 master 10-19", "d4 slave:c"]);
     assert_eq!(check_meet(&here, &there, &no_ips()), Ok(Some(())));
@@ -116,15 +116,15 @@ fn parts_of_a_formation_are_introduced_while_they_hold_no_keys() {
 }
 
 #[test]
-fn handshake_with_an_identified_node_does_not_prevent_the_introduction() {
-    let grown = facts(5, &["a1 master 0-9", "b2 master 10-19"]);
+fn meet_allows_handshakes_with_members() {
+    let established = facts(5, &["a1 master 0-9", "b2 master 10-19"]);
     // c has just received `CLUSTER MEET` for b, whose address a lists.
-    assert_eq!(check_meet(&grown, &facts(0, &["c3 master", "e2 handshake"]), &no_ips()), Ok(Some(())));
+    assert_eq!(check_meet(&established, &facts(0, &["c3 master", "e2 handshake"]), &no_ips()), Ok(Some(())));
     // `c` has a handshake with an address that `a` does not list, which is only allowed for a verified
     // member.
     let met = facts(0, &["c3 master", "e9 handshake"]);
-    assert!(check_meet(&grown, &met, &no_ips()).is_err());
-    assert_eq!(check_meet(&grown, &met, &BTreeSet::from([ip(9)])), Ok(Some(())));
+    assert!(check_meet(&established, &met, &no_ips()).is_err());
+    assert_eq!(check_meet(&established, &met, &BTreeSet::from([ip(9)])), Ok(Some(())));
     // A pending handshake does not count as a shared peer.
     let x = facts(5, &["a1 master 0-9", "e9 handshake"]);
     let y = facts(5, &["c3 master", "d4 master", "e9 handshake"]);
@@ -132,22 +132,22 @@ fn handshake_with_an_identified_node_does_not_prevent_the_introduction() {
 }
 
 #[test]
-fn only_nodes_without_slots_replicate_and_never_leave_a_slot_owner() {
-    let go = |f: &NodeFacts| check_replicate(f, &id('b'));
-    assert_eq!(go(&facts(0, &["a1 master", "b2 master 0-9"])), Ok(Some(())));
-    assert_eq!(go(&facts(9, &["a1 slave:b", "b2 master 0-9"])), Ok(None));
-    assert_eq!(go(&facts(9, &["a1 slave:c", "b2 master 0-9", "c3 master"])), Ok(Some(())));
-    let stopped = |f: NodeFacts| go(&f).unwrap_err();
-    assert_eq!(stopped(facts(0, &["a1 master 5", "b2 master 0-4"])), "it owns slots 5");
-    assert_eq!(stopped(facts(3, &["a1 master", "b2 master 0-9"])), "it is a primary and holds 3 keys");
-    assert!(stopped(facts(0, &["a1 master", "b2 handshake"])).starts_with("it does not know bbbb"));
-    assert!(stopped(facts(0, &["a1 master", "b2 slave:c", "c3 master"])).starts_with("it lists bbbb"));
-    let refusal = stopped(facts(9, &["a1 slave:c", "b2 master 0-4", "c3 master,fail 5-9"]));
+fn replicate_never_discards_slot_data() {
+    let check = |f: &NodeFacts| check_replicate(f, &id('b'));
+    assert_eq!(check(&facts(0, &["a1 master", "b2 master 0-9"])), Ok(Some(())));
+    assert_eq!(check(&facts(9, &["a1 slave:b", "b2 master 0-9"])), Ok(None));
+    assert_eq!(check(&facts(9, &["a1 slave:c", "b2 master 0-9", "c3 master"])), Ok(Some(())));
+    let rejection = |f: NodeFacts| check(&f).unwrap_err();
+    assert_eq!(rejection(facts(0, &["a1 master 5", "b2 master 0-4"])), "it owns slots 5");
+    assert_eq!(rejection(facts(3, &["a1 master", "b2 master 0-9"])), "it is a primary and holds 3 keys");
+    assert!(rejection(facts(0, &["a1 master", "b2 handshake"])).starts_with("it does not know bbbb"));
+    assert!(rejection(facts(0, &["a1 master", "b2 slave:c", "c3 master"])).starts_with("it lists bbbb"));
+    let refusal = rejection(facts(9, &["a1 slave:c", "b2 master 0-4", "c3 master,fail 5-9"]));
     assert!(refusal.ends_with("still owns slots"), "{refusal}");
 }
 
 #[test]
-fn listed_slot_owner_is_forgotten_only_if_no_node_holds_keys() {
+fn forgets_slot_owner_only_in_empty_cluster() {
     let lost = facts(5, &["a1 master 0-4", "b2 master,fail 5-9"]);
     assert_eq!(
         check_forget(&lost, &id('b'), false),
@@ -160,18 +160,18 @@ fn listed_slot_owner_is_forgotten_only_if_no_node_holds_keys() {
     assert_eq!(check_forget(&follower, &id('b'), true), Err("it still replicates from that node".to_owned()));
     assert!(check_forget(&follower, &id('a'), true).is_err());
     for line in LINES {
-        let view = of_recorded(line, "nodes-failed-replica", 5);
+        let view = recorded_facts(line, "nodes-failed-replica", 5);
         let dead = view.others.iter().find(|n| n.has_flag(Flag::Failed)).unwrap().id.clone();
         assert_eq!(check_forget(&view, &dead, false), Ok(Some(())));
     }
 }
 
 #[test]
-fn removable_means_that_the_data_is_elsewhere() {
+fn removal_requires_another_copy() {
     for line in LINES {
-        assert_eq!(check_unused(&of_recorded(line, "nodes-alone", 0)), Ok(()));
-        assert!(check_unused(&of_recorded(line, "nodes-alone", 1)).is_err());
-        let error = check_unused(&of_recorded(line, "nodes-formed", 32)).unwrap_err();
+        assert_eq!(check_unused(&recorded_facts(line, "nodes-alone", 0)), Ok(()));
+        assert!(check_unused(&recorded_facts(line, "nodes-alone", 1)).is_err());
+        let error = check_unused(&recorded_facts(line, "nodes-formed", 32)).unwrap_err();
         assert_eq!(error, "its node is in use: it knows 5 other nodes, owns 5461 slots and holds 32 keys");
     }
     let leaving = facts(5, &["a1 slave,nofailover:b", "b2 master 0-9"]);
@@ -185,7 +185,7 @@ fn removable_means_that_the_data_is_elsewhere() {
 }
 
 #[test]
-fn only_a_deposed_replica_or_one_that_waits_with_keys_is_marked_as_stale() {
+fn marks_only_demoted_or_resyncing_replicas_stale() {
     let replica = |keys| facts(keys, &["b2 slave:a", "a1 master 0-16383"]);
     assert_eq!(check_mark_stale(&replica(5), &id('a'), false, true), Ok(()));
     assert_eq!(check_mark_stale(&replica(0), &id('a'), true, false), Ok(()));
@@ -195,7 +195,7 @@ fn only_a_deposed_replica_or_one_that_waits_with_keys_is_marked_as_stale() {
 }
 
 #[test]
-fn a_podless_node_that_has_taken_over_is_not_shut_down() {
+fn shutdown_rejects_promoted_node() {
     assert_eq!(check_shutdown(&facts(5, &["b2 slave:a", "a1 master 0-16383"]), &id('b')), Ok(()));
     assert_eq!(check_shutdown(&facts(5, &["b2 master 0-16383", "a1 slave:b !"]), &id('b')), Ok(()));
     assert!(check_shutdown(&facts(5, &["b2 master 0-16383", "a1 slave:b"]), &id('b')).is_err());

@@ -8,7 +8,7 @@ use super::super::*;
 use crate::model::{ReplicationLink, Revision, Shard};
 
 #[track_caller]
-fn no<T: Debug>(outcome: Result<T, String>, because: &str) {
+fn assert_rejected<T: Debug>(outcome: Result<T, String>, because: &str) {
     let why = outcome.expect_err(because);
     assert!(why.contains(because), "{why:?} and not {because:?}");
 }
@@ -22,200 +22,228 @@ fn target() -> NodeFacts {
 }
 
 #[test]
-fn slots_move_between_primaries_that_know_each_other() {
+fn migration_requires_mutually_known_primaries() {
     let some = slots("0-4");
-    let go = |a: &NodeFacts, b: &NodeFacts| check_migrate_by_key(a, b, &some);
-    assert_eq!(go(&source(), &target()), Ok(Some(some.clone())));
-    assert_eq!(go(&source(), &facts(5, &["b2 master 0-2", "a1 master 3-9"])), Ok(Some(slots("3-4"))));
-    assert_eq!(go(&source(), &facts(5, &["b2 master 0-4", "a1 master 5-9"])), Ok(None));
-    no(go(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target()), "it has become a replica");
-    no(go(&source(), &facts(5, &["b2 slave:a", "a1 master 0-9"])), "its target has become a replica");
-    no(check_migrate_by_key(&source(), &target(), &slots("8-9 20")), "it no longer owns slots 20");
+    let check = |a: &NodeFacts, b: &NodeFacts| check_migrate_by_key(a, b, &some);
+    assert_eq!(check(&source(), &target()), Ok(Some(some.clone())));
+    assert_eq!(check(&source(), &facts(5, &["b2 master 0-2", "a1 master 3-9"])), Ok(Some(slots("3-4"))));
+    assert_eq!(check(&source(), &facts(5, &["b2 master 0-4", "a1 master 5-9"])), Ok(None));
+    assert_rejected(check(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target()), "it has become a replica");
+    assert_rejected(
+        check(&source(), &facts(5, &["b2 slave:a", "a1 master 0-9"])),
+        "its target has become a replica",
+    );
+    assert_rejected(
+        check_migrate_by_key(&source(), &target(), &slots("8-9 20")),
+        "it no longer owns slots 20",
+    );
     for seen in ["b2 slave:a", "b2 master,fail"] {
-        no(
-            go(&facts(5, &["a1 master 0-9", seen]), &target()),
+        assert_rejected(
+            check(&facts(5, &["a1 master 0-9", seen]), &target()),
             "it does not see its target as a running primary",
         );
     }
-    no(go(&facts(5, &["a1 master 0-9"]), &target()), "do not know each other");
-    no(go(&source(), &facts(5, &["b2 master 10-19"])), "do not know each other");
-    no(go(&source(), &facts(5, &["b2 master 10-19", "a1 handshake"])), "do not know each other");
+    assert_rejected(check(&facts(5, &["a1 master 0-9"]), &target()), "do not know each other");
+    assert_rejected(check(&source(), &facts(5, &["b2 master 10-19"])), "do not know each other");
+    assert_rejected(
+        check(&source(), &facts(5, &["b2 master 10-19", "a1 handshake"])),
+        "do not know each other",
+    );
 }
 
 #[test]
-fn slots_move_only_after_the_target_has_learned_their_owner() {
-    let go = |listed| check_migrate_by_key(&source(), &facts(0, &["b2 master", listed]), &slots("0-4"));
-    no(go("a1 master"), "its target does not list an owner for slots 0-4 yet");
-    no(go("a1 master 0-2"), "its target does not list an owner for slots 3-4 yet");
-    assert_eq!(go("a1 master 0-9"), Ok(Some(slots("0-4"))));
+fn migration_target_must_know_slot_owner() {
+    let check = |listed| check_migrate_by_key(&source(), &facts(0, &["b2 master", listed]), &slots("0-4"));
+    assert_rejected(check("a1 master"), "its target does not list an owner for slots 0-4 yet");
+    assert_rejected(check("a1 master 0-2"), "its target does not list an owner for slots 3-4 yet");
+    assert_eq!(check("a1 master 0-9"), Ok(Some(slots("0-4"))));
 }
 
 #[test]
-fn node_without_data_of_its_own_replicates_from_any_primary() {
-    let go = |f: &NodeFacts| check_replicate(f, &id('b'));
-    assert_eq!(go(&facts(0, &["a1 slave:c", "b2 master 0-4", "c3 master 5-9"])), Ok(Some(())));
+fn replica_without_live_data_can_switch_primary() {
+    let check = |f: &NodeFacts| check_replicate(f, &id('b'));
+    assert_eq!(check(&facts(0, &["a1 slave:c", "b2 master 0-4", "c3 master 5-9"])), Ok(Some(())));
     assert_eq!(
-        go(&facts(9, &["a1 slave:c", "b2 master 0-9"])),
+        check(&facts(9, &["a1 slave:c", "b2 master 0-9"])),
         Ok(Some(())),
         "no node knows its primary any more"
     );
-    no(go(&facts(9, &["a1 slave:c", "b2 master 0-4", "c3 master 5-9"])), "still owns slots");
+    assert_rejected(check(&facts(9, &["a1 slave:c", "b2 master 0-4", "c3 master 5-9"])), "still owns slots");
 }
 
 #[test]
-fn new_node_has_handshakes_only_with_listed_addresses() {
-    let grown = facts(5, &["a1 master 0-9", "b2 master 10-19", "d4 master 20-29"]);
+fn meet_rejects_handshake_without_address() {
+    let established = facts(5, &["a1 master 0-9", "b2 master 10-19", "d4 master 20-29"]);
     let no_ips = BTreeSet::new();
-    assert_eq!(check_meet(&grown, &facts(0, &["c3 master", "e2 handshake"]), &no_ips), Ok(Some(())));
+    assert_eq!(check_meet(&established, &facts(0, &["c3 master", "e2 handshake"]), &no_ips), Ok(Some(())));
     let mut nowhere = facts(0, &["c3 master", "e2 handshake"]);
     nowhere.others[0].ip = None;
-    no(check_meet(&grown, &nowhere, &no_ips), "could merge two clusters");
+    assert_rejected(check_meet(&established, &nowhere, &no_ips), "could merge two clusters");
 }
 
 #[test]
-fn slot_migration_starts_only_without_open_slots() {
+fn atomic_migration_rejects_open_slots() {
     let some = slots("0-4");
     assert_eq!(check_migrate_slots(&source(), &target(), &some), Ok(Some(some.clone())));
-    no(
+    assert_rejected(
         check_migrate_slots(&facts(5, &["a1 master 0-9 [5->-b]", "b2 master"]), &target(), &some),
         "has open slots",
     );
-    no(
+    assert_rejected(
         check_migrate_slots(&source(), &facts(5, &["b2 master [5-<-a]", "a1 master 0-9"]), &some),
         "has open slots",
     );
-    no(
+    assert_rejected(
         check_migrate_slots(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target(), &some),
         "has become a replica",
     );
 }
 
 #[test]
-fn slots_that_the_primary_has_open_are_not_closed_on_replicas() {
+fn keeps_state_of_active_migration() {
     assert_eq!(
         check_clear_migration_state(&facts(5, &["a1 master 0-9 [5->-b]", "b2 master"]), &slots("6-7")),
         Ok(())
     );
-    no(
+    assert_rejected(
         check_clear_migration_state(&facts(5, &["a1 master 0-9 [5->-b]", "b2 master"]), &slots("5-7")),
         "its own slot 5 is still open",
     );
-    no(
+    assert_rejected(
         check_clear_migration_state(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &slots("5")),
         "it has become a replica",
     );
 }
 
 #[test]
-fn slots_of_a_dead_source_belong_to_the_importing_node() {
-    let go = |f: &NodeFacts| check_claim_imported_slots(f, &NodeId::new("a"), &slots("5-6"));
-    let comes = ["b2 master 10-19 [5-<-a] [6-<-a]", "a1 master,fail 0-9"];
-    assert_eq!(go(&facts(5, &comes)), Ok(slots("5-6")));
+fn claims_only_importing_slots() {
+    let check = |f: &NodeFacts| check_claim_imported_slots(f, &NodeId::new("a"), &slots("5-6"));
+    let importing = ["b2 master 10-19 [5-<-a] [6-<-a]", "a1 master,fail 0-9"];
+    assert_eq!(check(&facts(5, &importing)), Ok(slots("5-6")));
     assert_eq!(
-        go(&facts(5, &["b2 master 6 10-19 [5-<-a]", "a1 master,fail 0-5"])),
+        check(&facts(5, &["b2 master 6 10-19 [5-<-a]", "a1 master,fail 0-5"])),
         Ok(slots("5")),
         "done in part"
     );
     for other in ["b2 master [5-<-a]", "b2 master [5-<-a] [6-<-c]", "b2 master [5-<-a] [6->-a]"] {
-        no(go(&facts(5, &[other, "a1 master 0-9"])), "it is not importing slot 6");
+        assert_rejected(check(&facts(5, &[other, "a1 master 0-9"])), "it is not importing slot 6");
     }
-    no(go(&facts(5, &["b2 slave:c", "c3 master", "a1 master 0-9"])), "it has become a replica of");
+    assert_rejected(
+        check(&facts(5, &["b2 slave:c", "c3 master", "a1 master 0-9"])),
+        "it has become a replica of",
+    );
 }
 
 #[test]
-fn nothing_is_withdrawn_before_every_pod_was_observed() {
+fn detects_unobserved_pods() {
     let pod = |uid: &str| {
         let (name, uid) = (PodName::new("p"), PodUid::new(uid));
         Pod::new(name, uid, (Shard(0), 0), Revision::new("r"))
     };
     let seen = BTreeMap::from([(PodName::new("p"), pod("1"))]);
-    let go = |name: &str, uid: &str| check_all_pods_seen(&seen, [(&PodName::new(name), &PodUid::new(uid))]);
-    assert_eq!((go("p", "1"), check_all_pods_seen(&seen, [])), (Ok(()), Ok(())));
-    no(go("p", "2"), "p has not been observed yet");
-    no(go("q", "1"), "q has not been observed yet");
+    let check =
+        |name: &str, uid: &str| check_all_pods_seen(&seen, [(&PodName::new(name), &PodUid::new(uid))]);
+    assert_eq!((check("p", "1"), check_all_pods_seen(&seen, [])), (Ok(()), Ok(())));
+    assert_rejected(check("p", "2"), "p has not been observed yet");
+    assert_rejected(check("q", "1"), "q has not been observed yet");
 }
 
 #[test]
-fn keys_are_dropped_on_primaries_and_empty_cluster_settings_need_empty_nodes() {
+fn checks_purge_and_configure_preconditions() {
     assert_eq!(check_purge_keys(&source()), Ok(()));
-    no(check_purge_keys(&facts(5, &["a1 slave:b", "b2 master 0-9"])), "it has become a replica");
+    assert_rejected(check_purge_keys(&facts(5, &["a1 slave:b", "b2 master 0-9"])), "it has become a replica");
     assert_eq!(
         (check_configure(&facts(3, &["a1 master"]), false), check_configure(&facts(0, &["a1 master"]), true)),
         (Ok(()), Ok(()))
     );
-    no(check_configure(&facts(3, &["a1 master"]), true), "it now holds 3 keys");
+    assert_rejected(check_configure(&facts(3, &["a1 master"]), true), "it now holds 3 keys");
 }
 
 #[test]
-fn removed_member_is_no_primary_and_not_the_last_copy() {
-    no(check_retire(&source()), "it has become a primary");
-    no(check_forget(&source(), &id('a'), true), "it is that node");
+fn never_removes_primary_or_last_copy() {
+    assert_rejected(check_retire(&source()), "it has become a primary");
+    assert_rejected(check_forget(&source(), &id('a'), true), "it is that node");
     assert_eq!(check_empty(&facts(0, &["a1 master", "b2 master 0-9"])), Ok(()));
-    no(check_empty(&facts(0, &["a1 master 0-9"])), "owns 10 slots and holds 0 keys");
-    no(check_empty(&facts(1, &["a1 master"])), "owns 0 slots and holds 1 keys");
+    assert_rejected(check_empty(&facts(0, &["a1 master 0-9"])), "owns 10 slots and holds 0 keys");
+    assert_rejected(check_empty(&facts(1, &["a1 master"])), "owns 0 slots and holds 1 keys");
     assert_eq!(check_isolated(&facts(0, &["a1 master 0-9"])), Ok(()));
-    no(
+    assert_rejected(
         check_isolated(&facts(0, &["a1 master 0-9", "b2 master"])),
         "its node knows 1 other nodes and holds 0 keys",
     );
-    no(check_isolated(&facts(1, &["a1 master 0-9"])), "its node knows 0 other nodes and holds 1 keys");
+    assert_rejected(
+        check_isolated(&facts(1, &["a1 master 0-9"])),
+        "its node knows 0 other nodes and holds 1 keys",
+    );
     for held in [facts(0, &["a1 master", "b2 master"]), facts(1, &["a1 master"]), facts(0, &["a1 master 5"])]
     {
-        no(check_unused(&held), "its node is in use");
+        assert_rejected(check_unused(&held), "its node is in use");
     }
     assert_eq!(check_obsolete(&facts(7, &["a1 master", "b2 master 0-9"])), Ok(()));
     assert_eq!(check_obsolete(&facts(7, &["a1 slave:b", "b2 master"])), Ok(()));
-    no(check_obsolete(&facts(7, &["a1 slave:b", "b2 master 0-9"])), "which owns 10 slots");
-    no(check_obsolete(&facts(7, &["a1 master 0-9"])), "its node owns 10 slots");
-    no(check_retired(&facts(5, &["a1 slave:b", "b2 master 0-9"])), "is not retired");
-    no(check_retired(&facts(5, &["a1 master,nofailover 0-9", "b2 slave:a"])), "has become a primary");
-    no(check_replica(&facts(5, &["a1 slave:b"])), "does not know its primary");
+    assert_rejected(check_obsolete(&facts(7, &["a1 slave:b", "b2 master 0-9"])), "which owns 10 slots");
+    assert_rejected(check_obsolete(&facts(7, &["a1 master 0-9"])), "its node owns 10 slots");
+    assert_rejected(check_retired(&facts(5, &["a1 slave:b", "b2 master 0-9"])), "is not retired");
+    assert_rejected(
+        check_retired(&facts(5, &["a1 master,nofailover 0-9", "b2 slave:a"])),
+        "has become a primary",
+    );
+    assert_rejected(check_replica(&facts(5, &["a1 slave:b"])), "does not know its primary");
     let mut lost = facts(5, &["a1 slave:b", "b2 master 0-9"]);
     assert_eq!(check_replica(&lost), Ok((id('b'), ip(2))));
     lost.others[0].ip = None;
-    no(check_replica(&lost), "has lost the address of its primary");
-    no(
+    assert_rejected(check_replica(&lost), "has lost the address of its primary");
+    assert_rejected(
         check_holds_data(&facts(5, &["c2 master 0-9"]), &id('b')),
         "a different node responds at the address of its primary",
     );
-    no(check_holds_data(&facts(5, &["b2 master"]), &id('b')), "owns no slots");
+    assert_rejected(check_holds_data(&facts(5, &["b2 master"]), &id('b')), "owns no slots");
     assert_eq!((check_enough_copies(2, 2), check_enough_copies(0, 0)), (Ok(()), Ok(())));
-    no(check_enough_copies(1, 2), "has 1 other replicas online, but 2 must remain");
+    assert_rejected(check_enough_copies(1, 2), "has 1 other replicas online, but 2 must remain");
 }
 
 #[test]
-fn hand_over_needs_the_agreement_of_both_nodes() {
+fn hand_over_requires_matching_views() {
     let primary = || facts(5, &["a1 master 0-9", "b2 slave:a"]);
     let replica = || facts(5, &["b2 slave:a", "a1 master 0-9"]);
     assert_eq!(check_hand_over(&replica(), &primary()), Ok(()));
-    no(
+    assert_rejected(
         check_hand_over(&facts(5, &["b2 slave:c", "c3 master 0", "a1 master 0-9"]), &primary()),
         "no longer replicates from",
     );
-    no(check_hand_over(&facts(5, &["b2 master 0-9", "a1 slave:b"]), &primary()), "no longer replicates from");
-    no(check_hand_over(&replica(), &facts(5, &["a1 master", "b2 slave:a"])), "owns no slots");
-    no(check_hand_over(&facts(5, &["b2 slave,nofailover:a", "a1 master 0-9"]), &primary()), "it is retired");
+    assert_rejected(
+        check_hand_over(&facts(5, &["b2 master 0-9", "a1 slave:b"]), &primary()),
+        "no longer replicates from",
+    );
+    assert_rejected(check_hand_over(&replica(), &facts(5, &["a1 master", "b2 slave:a"])), "owns no slots");
+    assert_rejected(
+        check_hand_over(&facts(5, &["b2 slave,nofailover:a", "a1 master 0-9"]), &primary()),
+        "it is retired",
+    );
     for seen in
         ["a1 master 0-9 !", "a1 master,fail 0-9", "a1 master,fail? 0-9", "a1 handshake", "c3 master 0-9"]
     {
-        no(
+        assert_rejected(
             check_hand_over(&facts(5, &["b2 slave:a", seen]), &primary()),
             "has lost contact with its primary on the cluster bus",
         );
     }
     for listed in ["b2 slave:c", "b2 master", "b2 handshake", "d4 slave:a"] {
         let owner = facts(5, &["a1 master 0-9", listed]);
-        no(check_hand_over(&replica(), &owner), "does not list it as its replica yet");
+        assert_rejected(check_hand_over(&replica(), &owner), "does not list it as its replica yet");
     }
-    no(
+    assert_rejected(
         check_hand_over(&replica(), &facts(5, &["a1 master 0-9", "b2 slave:a !"])),
         "its primary cannot reach it",
     );
-    no(check_hand_over(&replica(), &facts(5, &["a1 master 0-9 [5->-c]", "b2 slave:a"])), "has open slots");
+    assert_rejected(
+        check_hand_over(&replica(), &facts(5, &["a1 master 0-9 [5->-c]", "b2 slave:a"])),
+        "has open slots",
+    );
 }
 
 #[test]
-fn hand_over_waits_until_the_bus_delivers_without_delay() {
+fn hand_over_requires_responsive_bus() {
     // Pings to the nodes in `late` have been unanswered for 500 ms.
     let seen = |view: &[&str], late: &[char]| {
         let mut facts = facts(5, view);
@@ -231,16 +259,19 @@ fn hand_over_waits_until_the_bus_delivers_without_delay() {
         |late: &[char]| seen(&["a1 master 0-9", "b2 slave:a", "c3 master 10", "d4 master 11"], late);
     assert_eq!(check_hand_over(&replica(&[]), &primary(&[])), Ok(()));
     assert_eq!(check_hand_over(&replica(&['c']), &primary(&['c', 'd'])), Ok(()));
-    no(
+    assert_rejected(
         check_hand_over(&replica(&['a']), &primary(&[])),
         "has lost contact with its primary on the cluster bus",
     );
-    no(check_hand_over(&replica(&['c', 'd']), &primary(&[])), "cannot reach a majority of slot owners");
-    no(check_hand_over(&replica(&[]), &primary(&['b'])), "its primary cannot reach it");
+    assert_rejected(
+        check_hand_over(&replica(&['c', 'd']), &primary(&[])),
+        "cannot reach a majority of slot owners",
+    );
+    assert_rejected(check_hand_over(&replica(&[]), &primary(&['b'])), "its primary cannot reach it");
 }
 
 #[test]
-fn replica_takes_over_with_all_writes_of_its_primary() {
+fn computes_replication_lag() {
     let primary = |offset| Replication::Primary { replicas: Vec::new(), offset };
     let replica = |up, syncing, offset| Replication::Replica {
         host: "10.0.0.1".to_owned(),
@@ -259,11 +290,11 @@ fn replica_takes_over_with_all_writes_of_its_primary() {
 }
 
 #[test]
-fn node_refers_clients_to_names_once_it_knows_them_all() {
+fn hostname_redirects_require_all_hostnames() {
     let mut node = facts(5, &["a1 master 0-9", "b2 master 10-19", "c3 master,fail", "d4 handshake"]);
-    no(check_refer_to_names(&node), &format!("hostname of {}", id('b')));
+    assert_rejected(check_refer_to_names(&node), &format!("hostname of {}", id('b')));
     node.others[0].hostname = Some("b.svc".to_owned());
-    no(check_refer_to_names(&node), &format!("hostname of {}", id('a')));
+    assert_rejected(check_refer_to_names(&node), &format!("hostname of {}", id('a')));
     node.own.hostname = Some("a.svc".to_owned());
     assert_eq!(check_refer_to_names(&node), Ok(()));
 }

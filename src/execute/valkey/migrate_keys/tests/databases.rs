@@ -44,17 +44,17 @@ async fn write(w: &World, database: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn keys_of_all_databases_move_on_real_servers() {
+async fn migrates_all_databases_on_real_servers() {
     for program in programs() {
         let (w, _) = World::formed(&program, &["--cluster-databases", "16"]).await;
         for database in ["0", "5", "11"] {
             write(&w, database).await;
         }
         // Simulate a migration started by another tool that only handles one database.
-        let (here, there) = (client(&w, 0, "0").await, client(&w, 1, "0").await);
+        let (source_node, target_node) = (client(&w, 0, "0").await, client(&w, 1, "0").await);
         let open = |word, id: usize| ["CLUSTER", "SETSLOT", SLOT, word, w.ids[id].as_str()];
-        there.call(&open("IMPORTING", 0)).await.unwrap().ok().unwrap();
-        here.call(&open("MIGRATING", 1)).await.unwrap().ok().unwrap();
+        target_node.call(&open("IMPORTING", 0)).await.unwrap().ok().unwrap();
+        source_node.call(&open("MIGRATING", 1)).await.unwrap().ok().unwrap();
         let slots: Slots = SLOT.parse().unwrap();
         let arrived = |n: &[crate::model::NodeReport]| slots.is_subset(n[1].slots());
         for _ in 0..20 {
@@ -63,7 +63,7 @@ async fn keys_of_all_databases_move_on_real_servers() {
                 break;
             }
         }
-        complete(&w, 1, 3).await;
+        assert_has_all_keys(&w, 1, 3).await;
         // Migrate back with `MigrateSlots`, which must fall back to key-by-key migration because
         // several databases have keys.
         for _ in 0..20 {
@@ -73,12 +73,12 @@ async fn keys_of_all_databases_move_on_real_servers() {
             }
             w.done(NodeStep::MigrateSlotsByKey { on: w.on(1), to: w.on(0), slots: slots.clone() }).await;
         }
-        complete(&w, 0, 2).await;
+        assert_has_all_keys(&w, 0, 2).await;
     }
 }
 
 /// Checks that the server and its replica have all keys, each in its database.
-async fn complete(w: &World, at: usize, replica: usize) {
+async fn assert_has_all_keys(w: &World, at: usize, replica: usize) {
     let all = 3 * KEYS as u64;
     w.until("all keys are there", |n| {
         n[at].keys == all && n[replica].keys == all && n[at].open_slots.is_empty()
@@ -94,7 +94,7 @@ async fn complete(w: &World, at: usize, replica: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn slot_migration_ends_while_clients_count_on_real_servers() {
+async fn migrates_during_pfcount_on_real_servers() {
     for program in programs() {
         let (w, _) = World::formed(&program, &[]).await;
         write(&w, "0").await;
@@ -125,7 +125,7 @@ async fn slot_migration_ends_while_clients_count_on_real_servers() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn keys_of_all_databases_are_rolled_back_on_real_servers() {
+async fn rolls_back_all_databases_on_real_servers() {
     for program in programs() {
         let (w, _) = World::formed(&program, &["--cluster-databases", "16"]).await;
         for database in ["0", "5", "11"] {
@@ -142,7 +142,7 @@ async fn keys_of_all_databases_are_rolled_back_on_real_servers() {
         }
         let slots = SLOT.parse().unwrap();
         w.done(NodeStep::RollBackSlots { on: w.on(0), to: w.on(1), slots, most_bytes: 1 << 20 }).await;
-        complete(&w, 0, 2).await;
+        assert_has_all_keys(&w, 0, 2).await;
         w.until("the target is empty", |n| n[1].keys + n[3].keys == 0).await;
     }
 }

@@ -15,7 +15,7 @@ const KEYS: u64 = 1200;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn an_interrupt_ends_the_wait_for_a_silent_replica_on_real_servers() {
+async fn interrupt_ends_replica_wait_on_real_servers() {
     for program in real_programs() {
         let (mut w, _) = World::formed(&program, &[]).await;
         let source = FredConnector.connect(w.servers[0].addr(), &ConnectOptions::default()).await.unwrap();
@@ -42,8 +42,8 @@ async fn an_interrupt_ends_the_wait_for_a_silent_replica_on_real_servers() {
         w.servers[2].signal("CONT");
         // On a slow machine, the step's time budget may run out before it opens a slot.
         let was_waiting = is_lost.swap(false, Ordering::Relaxed);
-        let has_given_way = matches!(&outcome, Outcome::Stale(why) if why.contains("was lost"));
-        assert!(has_given_way || !was_waiting, "{outcome:?}");
+        let was_interrupted = matches!(&outcome, Outcome::Stale(why) if why.contains("was lost"));
+        assert!(was_interrupted || !was_waiting, "{outcome:?}");
 
         for _ in 0..100 {
             if !slots.is_subset(w.until("all answer", |n| n.len() == 4).await[1].slots()) {

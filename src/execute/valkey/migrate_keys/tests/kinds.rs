@@ -37,9 +37,9 @@ fn sizes() -> Sizes {
 }
 
 /// A minimal RESP client without timeouts.
-struct Raw(BufReader<TcpStream>);
+struct RawClient(BufReader<TcpStream>);
 
-impl Raw {
+impl RawClient {
     async fn open(addr: SocketAddr) -> Self {
         Self(BufReader::new(TcpStream::connect(addr).await.unwrap()))
     }
@@ -87,7 +87,7 @@ impl Raw {
 /// A client application that follows redirects and retries rejected commands.
 struct Application {
     at: SocketAddr,
-    open: BTreeMap<SocketAddr, Raw>,
+    open: BTreeMap<SocketAddr, RawClient>,
     /// The error codes received so far, such as `MOVED`.
     errors: BTreeSet<String>,
 }
@@ -97,10 +97,10 @@ impl Application {
         Self { at, open: BTreeMap::new(), errors: BTreeSet::new() }
     }
 
-    async fn raw(&mut self, addr: SocketAddr) -> &mut Raw {
+    async fn raw(&mut self, addr: SocketAddr) -> &mut RawClient {
         match self.open.entry(addr) {
             Entry::Occupied(open) => open.into_mut(),
-            Entry::Vacant(new) => new.insert(Raw::open(addr).await),
+            Entry::Vacant(new) => new.insert(RawClient::open(addr).await),
         }
     }
 
@@ -108,11 +108,11 @@ impl Application {
     async fn done(&mut self, commands: &[&[&str]]) {
         loop {
             let at = self.at;
-            let Some(mut error) = self.refusal(at, commands).await else { return };
+            let Some(mut error) = self.first_error(at, commands).await else { return };
             // An importing node serves one command for the slot after each `ASKING`.
             if let (Some(to), [one]) = (redirection(&error, "-ASK"), commands) {
                 self.raw(to).await.call(&["ASKING"]).await;
-                match self.refusal(to, &[*one]).await {
+                match self.first_error(to, &[*one]).await {
                     None => return,
                     Some(why) => error = why,
                 }
@@ -123,7 +123,7 @@ impl Application {
     }
 
     /// Sends the commands and returns the first error.
-    async fn refusal(&mut self, at: SocketAddr, commands: &[&[&str]]) -> Option<String> {
+    async fn first_error(&mut self, at: SocketAddr, commands: &[&[&str]]) -> Option<String> {
         let mut first = None;
         for command in commands {
             let answer = self.raw(at).await.call(command).await;
@@ -145,16 +145,16 @@ fn redirection(error: &str, kind: &str) -> Option<SocketAddr> {
 /// The number of executions, the error codes seen, and the maximum latency.
 type Repetitions = (u64, BTreeSet<String>, Duration);
 
-/// Repeats the commands until `over` is set.
+/// Repeats the commands until `stop` is set.
 fn repeat(
     at: SocketAddr,
-    over: &Arc<AtomicBool>,
+    stop: &Arc<AtomicBool>,
     commands: &'static [&'static [&'static str]],
 ) -> JoinHandle<Repetitions> {
-    let over = Arc::clone(over);
+    let stop = Arc::clone(stop);
     tokio::spawn(async move {
         let (mut app, mut count, mut longest) = (Application::new(at), 0, Duration::ZERO);
-        while !over.load(Ordering::Relaxed) {
+        while !stop.load(Ordering::Relaxed) {
             let began = Instant::now();
             app.done(commands).await;
             longest = longest.max(began.elapsed());
@@ -180,41 +180,41 @@ const COUNTERS: [&str; 5] = ["{b}count", "{b}script1", "{b}script2", "{b}multi1"
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn all_kinds_of_keys_and_clients_move_on_real_servers() {
+async fn migrates_mixed_workload_on_real_servers() {
     for program in real_programs() {
         let (w, version) = World::formed(&program, &[]).await;
-        let (sizes, jobs) = (sizes(), version >= SLOT_MIGRATION_SINCE);
+        let (sizes, is_atomic) = (sizes(), version >= SLOT_MIGRATION_SINCE);
         eprintln!("{version}: {} MB in a list, {} keys", sizes.list >> 20, sizes.keys);
-        check_clients(&w, &sizes, jobs).await;
+        check_clients(&w, &sizes, is_atomic).await;
     }
 }
 
-async fn check_clients(w: &World, sizes: &Sizes, jobs: bool) {
+async fn check_clients(w: &World, sizes: &Sizes, is_atomic: bool) {
     let (source, target) = (w.servers[0].addr(), w.servers[1].addr());
     write(source, sizes).await;
-    let over = Arc::new(AtomicBool::new(false));
-    let applications = [COUNT, SCRIPT, MULTI].map(|commands| repeat(source, &over, commands));
-    let mut blocked = Raw::open(source).await;
+    let stop = Arc::new(AtomicBool::new(false));
+    let applications = [COUNT, SCRIPT, MULTI].map(|commands| repeat(source, &stop, commands));
+    let mut blocked = RawClient::open(source).await;
     blocked.send(&[b"BLPOP", b"{b}nothing", b"0"]).await;
-    let mut sharded = Raw::open(source).await;
+    let mut sharded = RawClient::open(source).await;
     assert_eq!(sharded.call(&["SSUBSCRIBE", "{b}news"]).await, "ssubscribe {b}news 1");
-    let received = listen(target, Arc::clone(&over)).await;
-    let published = publish(source, Arc::clone(&over));
+    let received = listen(target, Arc::clone(&stop)).await;
+    let published = publish(source, Arc::clone(&stop));
     let began = Instant::now();
-    let mut expired = Raw::open(source).await;
+    let mut expired = RawClient::open(source).await;
     assert_eq!(expired.call(&["SET", "{b}ttl", "x", "PX", &TTL_MS.to_string()]).await, "OK");
 
-    move_all(w, sizes, jobs).await;
+    move_all(w, sizes, is_atomic).await;
     eprintln!("  moved in {:?}", began.elapsed());
     // Both clients are notified when the slot changes owner, and no earlier.
     let moved = format!("-MOVED {SLOT} {target}");
     assert_eq!(within("the blocked client to be woken", blocked.next()).await, moved);
     assert_eq!(within("the subscriber to be notified", sharded.next()).await, "sunsubscribe {b}news 0");
-    over.store(true, Ordering::Relaxed);
+    stop.store(true, Ordering::Relaxed);
     let (published, received) = (published.await.unwrap(), received.await.unwrap());
     assert_eq!(received, published, "messages that were heard at one node, of those spoken at the other");
 
-    let mut node = Raw::open(target).await;
+    let mut node = RawClient::open(target).await;
     let left: i64 = node.call(&["PTTL", "{b}ttl"]).await.parse().unwrap();
     let most = TTL_MS - i64::try_from(began.elapsed().as_millis()).unwrap() + 100;
     assert!(
@@ -232,12 +232,12 @@ async fn check_clients(w: &World, sizes: &Sizes, jobs: bool) {
             assert_eq!(node.call(&["GET", key]).await, count.to_string(), "{key}: each was done once");
         }
         let known =
-            if jobs { &["MOVED", "EXECABORT"][..] } else { &["MOVED", "ASK", "TRYAGAIN", "EXECABORT"] };
+            if is_atomic { &["MOVED", "EXECABORT"][..] } else { &["MOVED", "ASK", "TRYAGAIN", "EXECABORT"] };
         assert!(errors.iter().all(|word| known.contains(&word.as_str())), "{what} received {errors:?}");
     }
     let all = sizes.keys + COUNTERS.len() + 2;
     assert_eq!(node.call(&["CLUSTER", "COUNTKEYSINSLOT", SLOT]).await, all.to_string());
-    assert_eq!(Raw::open(source).await.call(&["DBSIZE"]).await, "0");
+    assert_eq!(RawClient::open(source).await.call(&["DBSIZE"]).await, "0");
 }
 
 async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
@@ -248,7 +248,7 @@ async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
 
 /// Writes an incompressible list and many small keys.
 async fn write(at: SocketAddr, sizes: &Sizes) {
-    let mut node = Raw::open(at).await;
+    let mut node = RawClient::open(at).await;
     let mut random: u64 = 88_172_645_463_325_252;
     for _ in 0..sizes.list / ELEMENT {
         let words = (0..ELEMENT / 8).flat_map(|_| {
@@ -270,8 +270,8 @@ async fn write(at: SocketAddr, sizes: &Sizes) {
 }
 
 /// Subscribes on one server and counts messages until it receives `last`.
-async fn listen(at: SocketAddr, over: Arc<AtomicBool>) -> JoinHandle<u64> {
-    let mut node = Raw::open(at).await;
+async fn listen(at: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
+    let mut node = RawClient::open(at).await;
     assert_eq!(node.call(&["SUBSCRIBE", "news"]).await, "subscribe news 1");
     tokio::spawn(async move {
         let mut count = 0;
@@ -279,18 +279,18 @@ async fn listen(at: SocketAddr, over: Arc<AtomicBool>) -> JoinHandle<u64> {
             match tokio::time::timeout(Duration::from_secs(5), node.next()).await {
                 Ok(text) if text == "message news last" => return count,
                 Ok(_) => count += 1,
-                Err(_) if over.load(Ordering::Relaxed) => return count,
+                Err(_) if stop.load(Ordering::Relaxed) => return count,
                 Err(_) => {}
             }
         }
     })
 }
 
-/// Publishes on another server until `over` is set, and returns the number of messages.
-fn publish(at: SocketAddr, over: Arc<AtomicBool>) -> JoinHandle<u64> {
+/// Publishes on another server until `stop` is set, and returns the number of messages.
+fn publish(at: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
     tokio::spawn(async move {
-        let (mut node, mut count) = (Raw::open(at).await, 0);
-        while !over.load(Ordering::Relaxed) {
+        let (mut node, mut count) = (RawClient::open(at).await, 0);
+        while !stop.load(Ordering::Relaxed) {
             node.call(&["PUBLISH", "news", "x"]).await;
             count += 1;
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -300,17 +300,17 @@ fn publish(at: SocketAddr, over: Arc<AtomicBool>) -> JoinHandle<u64> {
     })
 }
 
-async fn set_node_timeout(w: &World, wanted: Duration) {
-    let ms = wanted.as_millis().to_string();
+async fn set_node_timeout(w: &World, node_timeout: Duration) {
+    let ms = node_timeout.as_millis().to_string();
     let settings = BTreeMap::from([("cluster-node-timeout".to_owned(), ms)]);
     for i in 0..4 {
         w.done(NodeStep::Configure { on: w.on(i), settings: settings.clone(), only_empty: false }).await;
     }
 }
 
-async fn move_all(w: &World, sizes: &Sizes, jobs: bool) {
+async fn move_all(w: &World, sizes: &Sizes, is_atomic: bool) {
     let (on, to, slots): (_, _, Slots) = (w.on(0), w.on(1), SLOT.parse().unwrap());
-    if jobs {
+    if is_atomic {
         // When the migration ends, the source deletes the slot's keys synchronously (6 s for a million
         // keys on a machine with eightfold overload). If nodes suspect each other during that time,
         // they reply `CLUSTERDOWN` to clients.
@@ -329,8 +329,8 @@ async fn move_all(w: &World, sizes: &Sizes, jobs: bool) {
     let step = NodeStep::MigrateSlotsByKey { on, to, slots: slots.clone() };
     // A key that would block its nodes for longer than `cluster-node-timeout` is not moved, and the
     // error names it.
-    let stands = Duration::from_millis(sizes.list as u64 * 1000 / BYTES_A_SECOND);
-    set_node_timeout(w, stands / 2).await;
+    let blocking_time = Duration::from_millis(sizes.list as u64 * 1000 / BYTES_A_SECOND);
+    set_node_timeout(w, blocking_time / 2).await;
     let refused = async {
         loop {
             if let Outcome::Failed(why) = w.executor.run(&step).await {
@@ -340,7 +340,7 @@ async fn move_all(w: &World, sizes: &Sizes, jobs: bool) {
     };
     let why = tokio::time::timeout(Duration::from_mins(5), refused).await.expect("the list is never refused");
     assert!(why.contains(r#"the key "{b}list" is"#) && why.contains("cluster-node-timeout"), "{why}");
-    set_node_timeout(w, (stands * 4).max(Duration::from_secs(2))).await;
+    set_node_timeout(w, (blocking_time * 4).max(Duration::from_secs(2))).await;
     for _ in 0..3000 {
         w.done(step.clone()).await;
         if w.until("all answer", |n| n.len() == 4).await[0].slots().and(&slots).is_empty() {

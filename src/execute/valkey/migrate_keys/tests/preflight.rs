@@ -24,7 +24,7 @@ async fn stays_closed(w: &World, because: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_slot_that_cannot_finish_stays_closed_on_real_servers() {
+async fn unmovable_slot_stays_closed_on_real_servers() {
     for program in real_programs() {
         let (mut w, _) = World::formed(&program, &[]).await;
         let access = ConnectOptions::default();

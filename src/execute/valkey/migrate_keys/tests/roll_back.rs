@@ -41,7 +41,7 @@ impl Client {
 
     /// Retries a rejected command. Reconnects after `CLUSTERDOWN`, because the client library closes
     /// the connection.
-    async fn insist(&mut self, w: &World, command: &[&str]) -> Reply {
+    async fn call_with_retry(&mut self, w: &World, command: &[&str]) -> Reply {
         loop {
             match self.try_call(command).await {
                 Err(ValkeyError::Server(text)) if text.starts_with("MOVED") => {}
@@ -79,10 +79,13 @@ async fn use_keys(w: &World, name: usize, stops: &AtomicBool) -> u64 {
     let (mut client, mut rounds) = (Client::connect(w).await, 0);
     while !stops.load(Relaxed) {
         rounds += 1;
-        assert_eq!(client.insist(w, &["INCR", &format!("{{b}}count{name}")]).await.int().unwrap(), rounds);
-        client.insist(w, &["SET", &format!("{{b}}new{name}-{rounds}"), "x"]).await;
         assert_eq!(
-            client.insist(w, &["STRLEN", &format!("{{b}}{}", rounds % 3000)]).await.int().unwrap(),
+            client.call_with_retry(w, &["INCR", &format!("{{b}}count{name}")]).await.int().unwrap(),
+            rounds
+        );
+        client.call_with_retry(w, &["SET", &format!("{{b}}new{name}-{rounds}"), "x"]).await;
+        assert_eq!(
+            client.call_with_retry(w, &["STRLEN", &format!("{{b}}{}", rounds % 3000)]).await.int().unwrap(),
             201
         );
     }
@@ -91,7 +94,7 @@ async fn use_keys(w: &World, name: usize, stops: &AtomicBool) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_busy_slot_returns_whole_and_no_client_misses_a_key_on_real_servers() {
+async fn rolls_back_busy_slot_on_real_servers() {
     for program in real_programs() {
         let (w, client) = half_migrated(&program).await;
         client.call(&["SET", "{b}expires", "x", "PXAT", "99999999999999"]).await;
@@ -118,7 +121,7 @@ async fn a_busy_slot_returns_whole_and_no_client_misses_a_key_on_real_servers() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_rollback_that_fails_leaves_all_keys_within_reach_on_real_servers() {
+async fn failed_rollback_keeps_keys_readable_on_real_servers() {
     for program in real_programs() {
         let (w, client) = half_migrated(&program).await;
         let fails = async |most_bytes, because: &str| {
@@ -157,7 +160,7 @@ async fn hand_over(w: &World, primary: usize, replica: usize) {
 
 /// Reproduces the state that a source failover occasionally leaves behind. `CLUSTER SETSLOT` runs on
 /// the replica first, and the primary discards it if the replica's acknowledgement times out.
-async fn close_on_the_replica_of_the_target(w: &World, target: &dyn Connection) {
+async fn close_slot_on_target_replica(w: &World, target: &dyn Connection) {
     let replica = FredConnector.connect(w.servers[3].addr(), &ConnectOptions::default()).await.unwrap();
     replica.call(&["CLIENT", "PAUSE", "60000", "WRITE"]).await.unwrap();
     target.call(&["CLUSTER", "SETSLOT", &SLOT.to_string(), "STABLE", "TIMEOUT", "1"]).await.unwrap_err();
@@ -167,11 +170,11 @@ async fn close_on_the_replica_of_the_target(w: &World, target: &dyn Connection) 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn both_ends_of_an_open_slot_hand_over_on_real_servers() {
+async fn fails_over_with_open_slot_on_real_servers() {
     for program in real_programs() {
         let (w, client) = half_migrated(&program).await;
         hand_over(&w, 0, 2).await;
-        close_on_the_replica_of_the_target(&w, client.0[1].as_ref()).await;
+        close_slot_on_target_replica(&w, client.0[1].as_ref()).await;
 
         // The operator keeps resuming the migration. That repairs the replica even if no key can move.
         client.0[1].call(&["CONFIG", "SET", "min-replicas-to-write", "2"]).await.unwrap();
