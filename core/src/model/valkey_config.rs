@@ -1,8 +1,7 @@
-//! Settings of Valkey: which ones are changed on the running node, and which ones are in its
-//! configuration file.
+//! Valkey settings, and whether each is applied at runtime or through the configuration file.
 //!
-//! Settings that a running node refuses to change are written to `valkey.conf` and are part of the
-//! revision. All others are changed on the running node, so that no Pod has to be replaced.
+//! Immutable settings are written to `valkey.conf` and are part of the Pod revision. All other settings
+//! are changed at runtime, so no Pod has to be replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,44 +19,45 @@ use super::writes::{MAX_LAG, MIN_REPLICAS, STOP_AFTER_FAILED_SNAPSHOT};
 /// been connected for clamp(timeout, 500, 5000) ms (`clusterUpdateState` of Valkey 8.0 to 9.1).
 pub const FORMING_TIMEOUT_MS: u32 = 500;
 
-/// Node timeout during the formation of clusters that exceed the operator's budget of nodes with
-/// the lowest one, in milliseconds. With 500 ms, 100 nodes are overloaded by pings (measured:
-/// 13.7 s instead of 4.0 s).
+/// The formation node timeout for clusters that exceed the operator's node budget for
+/// [`FORMING_TIMEOUT_MS`], in milliseconds. At 500 ms, pings overload 100 nodes (measured: formation
+/// took 13.7 s instead of 4.0 s).
 pub const FORMING_TIMEOUT_LARGE_MS: u32 = 1000;
 
-/// Milliseconds after which the old primary of a hand-over accepts writes again. If the replica has
-/// won by then and the message is late, these writes are lost: 468 of them in 8 hand-overs on 9.1.2
-/// with 1000 ms and messages that were 1.6 s late. A hand-over that fails holds the writes for as
-/// long.
+/// How long the old primary pauses writes during a planned failover, in milliseconds. If it resumes
+/// before learning that the replica has won, the new writes are lost. With 1000 ms and a message delay
+/// of 1.6 s, 8 failovers on 9.1.2 lost 468 writes. On the other hand, a failed attempt blocks writes
+/// for the full timeout.
 pub const MANUAL_FAILOVER_TIMEOUT_MS: u32 = 2000;
 
-/// `repl-timeout` in seconds: for so long a replication link may carry nothing and still be up.
+/// `repl-timeout` in seconds: how long a replication link may be idle before it is considered down.
 pub const REPLICATION_TIMEOUT_S: u32 = 20;
 
-/// Setting with the milliseconds without a reply after which a node suspects another one.
+/// Setting for how long a peer may be unresponsive before it is suspected of failure, in milliseconds.
 pub const NODE_TIMEOUT: &str = "cluster-node-timeout";
 
-/// Setting with the milliseconds between two pings to each other node. It is hidden: `CONFIG GET`
-/// shows it only by its full name.
+/// Setting for the interval between pings to each peer, in milliseconds. It is hidden, so `CONFIG GET`
+/// only returns it when queried by its exact name.
 pub const PING_INTERVAL: &str = "cluster-ping-interval";
 
-/// Shortest default of [`PING_INTERVAL`] in milliseconds. The other nodes then wait for a lost
-/// primary by the time the operator has noticed its loss.
+/// The lower bound for the default [`PING_INTERVAL`], in milliseconds. At this rate, peers already have
+/// an unanswered ping to a lost primary by the time the operator notices the loss.
 const SHORTEST_PING_INTERVAL_MS: usize = 250;
 
-/// Milliseconds of [`PING_INTERVAL`] for each node, so that a node sends at most 40 pings a second.
+/// The default [`PING_INTERVAL`] grows by this many milliseconds per node, so that each node sends at
+/// most 40 pings per second.
 const PING_INTERVAL_MS_A_NODE: usize = 25;
 
-/// First version with slot migration (`CLUSTER MIGRATESLOTS`).
+/// First version with atomic slot migration (`CLUSTER MIGRATESLOTS`).
 pub const SLOT_MIGRATION_SINCE: Version = Version::new(9, 0, 0);
 
-/// Settings that a user may set and that a running node does not change. They are in the
-/// configuration file and part of a Pod's revision.
+/// User-configurable settings that cannot be changed at runtime. They go into the configuration file
+/// and are part of the Pod revision.
 ///
-/// Measured: `CONFIG SET` of at least one of Valkey 8.0.1, 8.1.1 and 9.1.2 replies "can't set
-/// immutable config" (all replies: `core/tests/golden/config-set.txt`; a test compares this list
-/// with that table). The list is used for clusters without running nodes; for others
-/// `resources::start_settings` also learns from the nodes.
+/// For each of them, `CONFIG SET` replies "can't set immutable config" on at least one of Valkey 8.0.1,
+/// 8.1.1 and 9.1.2. A test checks this list against the replies recorded in
+/// `core/tests/golden/config-set.txt`. Once a cluster has running nodes, `resources::start_settings`
+/// also learns from their replies.
 pub const IMMUTABLE: &[&str] = &[
     "always-show-logo",
     "bgsave-cpulist",
@@ -77,113 +77,114 @@ pub const IMMUTABLE: &[&str] = &[
     "tcp-backlog",
 ];
 
-/// Setting with the number of databases outside cluster mode. It has no effect in a cluster.
+/// Setting for the number of databases outside cluster mode. It has no effect in a cluster.
 pub const DATABASES: &str = "databases";
-/// Setting with the number of databases in a cluster (Valkey 9.0 and later; default 1).
+/// Setting for the number of databases in a cluster (Valkey 9.0 and later; default 1).
 pub const CLUSTER_DATABASES: &str = "cluster-databases";
-/// Setting with the number of threads for client connections.
+/// Setting for the number of I/O threads.
 const IO_THREADS: &str = "io-threads";
-/// Setting that defines whether these threads also read (only Valkey 8.0; later versions accept and
-/// ignore it).
+/// Setting that makes I/O threads handle reads too (Valkey 8.0 only; later versions accept and ignore
+/// it).
 pub const THREADS_DO_READS: &str = "io-threads-do-reads";
-/// Setting with the memory limit for the data.
+/// Setting for the data memory limit.
 pub const MAXMEMORY: &str = "maxmemory";
-/// Setting with the size of the replication backlog: recent writes that a primary keeps for
-/// replicas that reconnect after a short interruption.
+/// Setting for the size of the replication backlog, which holds recent writes for replicas that
+/// reconnect after a short interruption.
 pub const BACKLOG: &str = "repl-backlog-size";
 
-/// Setting with the limits for the output that waits for one client, by its class.
+/// Setting for the per-client output buffer limits, by client class.
 pub const BUFFER_LIMITS: &str = "client-output-buffer-limit";
 
-/// Setting with the limit for the buffers of all clients together.
+/// Setting that limits the total size of all client buffers.
 pub const CLIENT_MEMORY: &str = "maxmemory-clients";
 
-/// Settings with which Valkey 9 sends large replies without copying them. It charges such a reply
-/// to no client, so [`CLIENT_MEMORY`] does not limit it: six subscribers that did not read held
-/// 145 MiB instead of 11 MiB (measured on 9.1.2). The value 0 switches each of them off.
+/// Settings for Valkey 9's zero-copy replies. These replies are not charged to any client, so
+/// [`CLIENT_MEMORY`] does not limit them: six stalled subscribers held 145 MiB instead of 11 MiB
+/// (measured on 9.1.2). A value of 0 disables each setting.
 pub const UNCOUNTED_REPLIES: [&str; 3] = [
     "min-io-threads-avoid-copy-reply",
     "min-string-size-avoid-copy-reply",
     "min-string-size-avoid-copy-reply-threaded",
 ];
 
-/// Setting that compresses values in a full sync. With values of 8 to 30 kB the child then takes as
-/// much memory again as the data (Valkey 8.1.1 and 9.1.2), and a sync takes twice as long.
+/// Setting that compresses values in a full sync. With values of 8 to 30 kB, it makes the child use as
+/// much memory as the dataset itself (Valkey 8.1.1 and 9.1.2) and doubles the sync time.
 pub const COMPRESSION: &str = "rdbcompression";
 
-/// Setting with the seconds that a primary waits before it forks for a full sync.
+/// Setting for how long a primary waits before forking for a full sync, in seconds.
 pub const SYNC_DELAY: &str = "repl-diskless-sync-delay";
 
-/// The highest [`SYNC_DELAY`]. Replicas wait, and keep their keys, until the operator lowers it.
+/// The maximum [`SYNC_DELAY`], which postpones full syncs until the operator lowers it. Waiting
+/// replicas keep their keys.
 pub const SYNCS_WAIT: &str = "2147483647";
 
-/// Setting with the number of waiting replicas from which a full sync begins despite
-/// [`SYNC_DELAY`]. Under a memory limit it is 0, which means never, or [`GUARDED`].
+/// Setting for the number of waiting replicas that starts a full sync regardless of [`SYNC_DELAY`].
+/// Under a memory limit, it is either 0 (never) or [`GUARDED`].
 pub const GUARD_MARK: &str = "repl-diskless-sync-max-replicas";
 
-/// The value of [`GUARD_MARK`] while the pause of a node is that of a guard. It has the effect of 0,
-/// and tells the next operator that it may lift the pause.
+/// The [`GUARD_MARK`] value while a fork guard has paused the node. It behaves like 0, and tells the
+/// next operator process that it may lift the pause.
 pub const GUARDED: &str = "2147483647";
 
-/// Whether the node with these settings has the mark of a guard.
+/// Whether a node's settings contain the fork guard's mark.
 pub fn is_marked_by_guard(settings: &BTreeMap<String, String>) -> bool {
     settings.get(GUARD_MARK).is_some_and(|value| value == GUARDED)
 }
 
-/// Setting with the way in which a replica with keys receives a full sync.
+/// Setting that controls how a non-empty replica loads a full sync.
 pub const SYNC_LOAD: &str = "repl-diskless-load";
 
-/// Setting with which a replica gets the writes during a full sync on a second connection.
+/// Setting that streams new writes over a second connection during a full sync.
 pub const DUAL_CHANNEL: &str = "dual-channel-replication-enabled";
 
-/// Settings of a node whose modules do not allow `swapdb`. It needs no file while it is empty. With
-/// keys it does, and blocks for 5 s whenever it fails to open one. With two channels it would try
-/// that at once and again and again, and so never reply (measured on Valkey 8.0.1 to 9.1.2).
+/// Settings for a node whose modules do not support `swapdb`. An empty node can still sync without a
+/// file. A non-empty node needs a file, and blocks for 5 s each time it fails to open it. With
+/// dual-channel replication, it would retry immediately and never respond (measured on Valkey 8.0.1 to
+/// 9.1.2).
 pub const WITHOUT_SWAP: [(&str, &str); 2] = [(SYNC_LOAD, "on-empty-db"), (DUAL_CHANNEL, "no")];
 
-/// Setting that keeps keys from expiring, because an import brings their deletions (Valkey 8.1 and
-/// later).
+/// Setting that suspends key expiration, because an import replicates the source's deletions (Valkey
+/// 8.1 and later).
 pub const IMPORT_MODE: &str = "import-mode";
 
-/// Setting that defines whether a replica without a link to its primary answers reads. With `no`
-/// it replies `MASTERDOWN`, also to `PING`.
+/// Setting that controls whether a disconnected replica serves reads. With `no`, it replies
+/// `MASTERDOWN`, even to `PING`.
 pub const SERVE_STALE_DATA: &str = "replica-serve-stale-data";
 
-/// Setting that counts the time and the traffic of each slot.
+/// Setting that enables per-slot CPU and network statistics.
 pub const SLOT_STATISTICS: &str = "cluster-slot-stats-enabled";
 
-/// Settings that keep a node from writing files, which would count as memory of its container.
-/// `swapdb` is the only way to load a full sync that needs no file and keeps the old keys until it
-/// is complete.
+/// Settings that keep a node from writing files, which would count against the container's memory.
+/// `swapdb` is the only diskless load mode that keeps the old keys until a full sync is complete.
 pub const WITHOUT_FILES: [(&str, &str); 4] =
     [("appendonly", "no"), ("save", ""), ("repl-diskless-sync", "yes"), (SYNC_LOAD, "swapdb")];
 
 /// First version that can change `io-threads` on a running node.
 const LIVE_THREADS_SINCE: Version = Version::new(9, 0, 0);
 
-/// Whether `key` is changed on the running node instead of being written to `valkey.conf`, as far
-/// as this is known without asking a node.
+/// Whether `key` is applied at runtime rather than through `valkey.conf`, as far as is known without
+/// querying a node.
 pub fn is_live(key: &str) -> bool {
     !IMMUTABLE.contains(&key)
 }
 
-/// Whether a running node of this version can change `key`, as far as known.
+/// Like [`is_live`], for a specific Valkey version.
 pub fn is_live_on(key: &str, version: Version) -> bool {
     is_live(key) || (key == IO_THREADS && version >= LIVE_THREADS_SINCE)
 }
 
-/// Returns the settings of `spec.config` that are in the configuration file.
+/// Returns the `spec.config` settings that go into the configuration file.
 pub fn start_settings(desired: &Desired) -> impl Iterator<Item = (&str, &str)> {
     let learned = desired.template.at_start.as_ref();
     let all = learned.unwrap_or(&desired.config).iter();
     all.filter(move |(key, _)| learned.is_some() || !is_live(key)).map(|(k, v)| (k.as_str(), v.as_str()))
 }
 
-/// Checks whether Valkey can start with this value of one of the [`IMMUTABLE`] settings. A node
-/// with an invalid value ends immediately and reports the reason only in its log.
+/// Validates the value of an [`IMMUTABLE`] setting. With an invalid value, Valkey exits at startup and
+/// reports the reason only in its log.
 ///
 /// # Errors
-/// What to write instead.
+/// Describes the valid values.
 pub fn check_start_value(key: &str, value: &str) -> Result<(), String> {
     let number = |least: u32, most: u32| {
         let fits = value.parse::<u32>().is_ok_and(|n| (least..=most).contains(&n));
@@ -203,8 +204,8 @@ pub fn check_start_value(key: &str, value: &str) -> Result<(), String> {
     }
 }
 
-/// Returns the settings that nodes are asked for in each pass: those that the operator manages,
-/// those of `spec.config`, and those that `spec.config` changed earlier on one of these Pods.
+/// Returns the settings to read from the nodes in each reconciliation: the operator-managed settings,
+/// plus any that `spec.config` sets now or has previously changed on these Pods.
 pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item = &'a Pod>) -> Vec<String> {
     let managed = [
         NODE_TIMEOUT,
@@ -250,8 +251,8 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
     keys
 }
 
-/// Returns the default of [`PING_INTERVAL`] in milliseconds. It is at most Valkey's own, which is
-/// half of the node timeout.
+/// Returns the operator's default for [`PING_INTERVAL`] in milliseconds. It is capped at Valkey's own
+/// default of half the node timeout.
 pub fn ping_interval_ms(desired: &Desired, node_timeout_ms: u32) -> usize {
     let affordable = (desired.members() * PING_INTERVAL_MS_A_NODE).max(SHORTEST_PING_INTERVAL_MS);
     affordable.min(node_timeout_ms as usize / 2)
@@ -276,8 +277,8 @@ pub fn managed_settings(
     out
 }
 
-/// Whether the node has the value `wanted` for `key`: it shows an equal value, or the same text as
-/// right after this value was set.
+/// Whether the desired value for `key` is in effect. The node must report either an equivalent value or
+/// the same string that was read back when the value was set.
 pub fn is_in_effect(node: &NodeReport, key: &str, wanted: &str, applied: &AppliedValues) -> bool {
     let Some(shown) = node.config.get(key) else { return false };
     setting_values::is_same_value(key, shown, wanted)
@@ -285,7 +286,7 @@ pub fn is_in_effect(node: &NodeReport, key: &str, wanted: &str, applied: &Applie
             .is_some_and(|(set, read_back)| set == wanted && read_back == shown)
 }
 
-/// Returns the node's error message if it refused exactly this value.
+/// Returns the node's error message if it rejected exactly this value.
 pub fn stored_refusal<'a>(
     node: &NodeReport,
     key: &str,
@@ -296,13 +297,13 @@ pub fn stored_refusal<'a>(
     if set == wanted { acl::refusal_in(said) } else { None }
 }
 
-/// Whether the node has replied that it reads `key` only at its start.
+/// Whether the node has rejected `key` as immutable.
 pub fn is_read_once(node: &NodeReport, key: &str, applied: &AppliedValues) -> bool {
     let said = stored_answer(node, key, applied).and_then(|(_, said)| acl::refusal_in(said));
     said.is_some_and(|why| why.contains("immutable config"))
 }
 
-/// Returns the text that was last set, and what the node showed or replied then.
+/// Returns the value that was last set, and the resulting read-back value or error.
 fn stored_answer<'a>(
     node: &NodeReport,
     key: &str,

@@ -8,37 +8,36 @@ use crate::model::ids::{Moment, WorkerName, Zone};
 pub struct Worker {
     /// Name of the worker.
     pub name: WorkerName,
-    /// Its label `kubernetes.io/hostname`, which a Pod's node affinity refers to.
+    /// The `kubernetes.io/hostname` label, used in Pod node affinity.
     pub hostname: String,
     /// Its zone, if it is labelled with one.
     pub zone: Option<Zone>,
     /// Whether new members can run on it: it is Ready, not cordoned, has no taint that the members
     /// do not tolerate, and meets the spec's node selector and affinity.
     pub schedulable: bool,
-    /// Whether it is cordoned, or tainted by an autoscaler that removes it.
+    /// Whether the worker is cordoned, or tainted for removal by an autoscaler.
     pub draining: bool,
-    /// Since when it has been Ready; `None` if it is not, or if that is not known.
+    /// When the worker became Ready; `None` if it is not Ready or the time is unknown.
     pub ready_since: Option<Moment>,
-    /// Since when its kubelet has been unreachable (condition Ready is Unknown).
+    /// When the kubelet became unreachable (the Ready condition is Unknown).
     pub unreachable_since: Option<Moment>,
-    /// Whether a user or controller has declared it as shut down with the taint
-    /// `node.kubernetes.io/out-of-service`.
+    /// Whether the worker has the `node.kubernetes.io/out-of-service` taint, which declares it shut
+    /// down.
     pub out_of_service: bool,
-    /// Whether other workers are preferred, because an autoscaler may remove this one or a taint
-    /// asks to avoid it.
+    /// Whether to prefer other workers, because an autoscaler may remove this worker or a taint
+    /// discourages scheduling on it.
     pub avoid: bool,
-    /// Whether Karpenter has created it.
+    /// Whether Karpenter created the worker.
     pub is_of_karpenter: bool,
     /// How many members its allocatable resources could hold if nothing else ran on it; `None` if
     /// unknown.
     pub capacity: Option<usize>,
-    /// The field of the spec that excludes members from it, with the required value; `None` if the
-    /// spec allows members.
+    /// The spec field and required value that rule out this worker; `None` if the spec allows it.
     pub excluded_by: Option<String>,
 }
 
 impl Worker {
-    /// Whether its kubelet is unreachable, or it is declared as shut down.
+    /// Whether the kubelet is unreachable or the worker is tainted as out of service.
     pub fn is_given_up(&self) -> bool {
         self.unreachable_since.is_some() || self.out_of_service
     }

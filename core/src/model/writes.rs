@@ -1,12 +1,12 @@
-//! Why a primary that runs does not accept writes, besides full memory.
+//! Reasons other than full memory for a running primary to reject writes.
 
 use std::collections::BTreeMap;
 
-/// Setting with the number of replicas that must follow a primary for it to accept writes.
+/// Setting for the number of healthy replicas that a primary needs to accept writes.
 pub const MIN_REPLICAS: &str = "min-replicas-to-write";
-/// Setting with the seconds after its last acknowledgement for which a replica counts as following.
+/// Setting for how long a replica counts as healthy after its last acknowledgement, in seconds.
 pub const MAX_LAG: &str = "min-replicas-max-lag";
-/// Setting that defines whether a failed snapshot stops the writes.
+/// Setting that controls whether a failed snapshot blocks writes.
 pub const STOP_AFTER_FAILED_SNAPSHOT: &str = "stop-writes-on-bgsave-error";
 
 /// The parts of `INFO` that decide whether a primary accepts writes.
@@ -14,7 +14,7 @@ pub const STOP_AFTER_FAILED_SNAPSHOT: &str = "stop-writes-on-bgsave-error";
 pub struct WriteState {
     /// Remaining time of a `CLIENT PAUSE`, in milliseconds. Valkey 8.0 does not report it.
     pub paused_ms: u64,
-    /// Replicas that follow closely enough to count for [`MIN_REPLICAS`]; `None` if that is off.
+    /// The number of replicas that count towards [`MIN_REPLICAS`]; `None` if that setting is disabled.
     pub good_replicas: Option<u64>,
     /// Whether the append-only file is on, and the last write to it has failed.
     pub is_log_failing: bool,
@@ -29,7 +29,7 @@ pub enum WriteRefusal {
     FailingLog,
     /// `MISCONF`: it cannot write its snapshots.
     FailedSnapshot,
-    /// `NOREPLICAS`: too few replicas follow it.
+    /// `NOREPLICAS`: it has too few healthy replicas.
     TooFewReplicas {
         /// The value of [`MIN_REPLICAS`].
         wanted: u64,

@@ -11,7 +11,7 @@ use crate::model::acl::{self, AclList};
 pub struct AclUser {
     /// `on`, `nopass`, …
     pub flags: BTreeSet<String>,
-    /// SHA-256 of each password, in hexadecimal digits.
+    /// The hex-encoded SHA-256 hash of each password.
     pub passwords: BTreeSet<String>,
     /// The command rules, such as `-@all +ping`.
     pub commands: String,
@@ -43,7 +43,7 @@ pub fn parse_acl_list(reply: &Reply) -> Result<AclList, ValkeyError> {
     let Reply::List(lines) = reply else {
         return Err(ValkeyError::Protocol("ACL LIST did not return a list".to_owned()));
     };
-    // Patterns of keys may contain any bytes.
+    // Key patterns may contain arbitrary bytes.
     let lines: Vec<_> = lines.iter().map(Reply::lossy_text).collect::<Result<_, _>>()?;
     Ok(acl::parse_user_lines(lines.iter().map(AsRef::as_ref)))
 }

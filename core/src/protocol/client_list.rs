@@ -2,16 +2,16 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-/// Commands of monitoring tools, and of connections that have not finished their handshake.
+/// Commands that are typical of monitoring tools, or of connections that are still in their handshake.
 const UNRELATED_TO_DATA: [&str; 14] = [
     "NULL", "acl", "auth", "client", "cluster", "command", "config", "dbsize", "hello", "info", "latency",
     "memory", "role", "slowlog",
 ];
 
-/// A connection through which an application in another Pod uses the data.
+/// A data connection from an application in another Pod.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Application {
-    /// Its client ID. A later connection has a higher one.
+    /// The client ID, which increases with each new connection.
     pub id: u64,
     /// Its source address.
     pub source: IpAddr,
@@ -21,7 +21,7 @@ pub struct Application {
     pub is_reader: bool,
 }
 
-/// Returns the connections of applications in a list.
+/// Extracts the application connections from a `CLIENT LIST` reply.
 pub fn applications_in(list: &str) -> impl Iterator<Item = Application> {
     list.lines().filter_map(|line| {
         let (command, flags) =
@@ -41,12 +41,12 @@ pub fn client_field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split(' ').find_map(|pair| pair.strip_prefix(name))
 }
 
-/// Whether the client of a line is blocked, by a pause or by its own command.
+/// Whether the client on this line is blocked by a pause or a blocking command.
 pub fn is_blocked(line: &str) -> bool {
     client_field(line, "flags=").is_some_and(|flags| flags.contains('b'))
 }
 
-/// Returns how many bytes blocked clients have sent that are not executed yet.
+/// Returns the total size in bytes of the commands that blocked clients have queued.
 pub fn queued_bytes_in(list: &str) -> u64 {
     let blocked = list.lines().filter(|line| is_blocked(line));
     let sizes =

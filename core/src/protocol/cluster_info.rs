@@ -13,15 +13,15 @@ pub struct ClusterInfo {
     pub slots_assigned: u16,
     /// Slots whose owner has failed.
     pub slots_failed: u16,
-    /// Nodes that it lists, including itself and handshakes.
+    /// Known nodes, including the node itself and pending handshakes.
     pub known_nodes: u32,
     /// Primaries that own slots.
     pub size: u32,
     /// The highest epoch seen.
     pub current_epoch: u64,
-    /// Its own configuration epoch; for a replica that of its primary.
+    /// The node's config epoch. A replica reports its primary's epoch.
     pub my_epoch: u64,
-    /// The requests to hand over that it has received from replicas.
+    /// The number of planned failover requests received from replicas.
     pub hand_overs: u64,
 }
 
@@ -37,7 +37,7 @@ impl ClusterInfo {
             size: info.number("cluster_size")?,
             current_epoch: info.number("cluster_current_epoch")?,
             my_epoch: info.number("cluster_my_epoch")?,
-            // Valkey leaves out the counters of messages that it has never received.
+            // Valkey omits the counters for message types that it has never received.
             hand_overs: info.number("cluster_stats_messages_mfstart_received").unwrap_or(0),
         })
     }

@@ -10,24 +10,24 @@ use super::error::ValkeyError;
 use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
 use crate::model::{NodeId, SLOTS, SlotRange, Slots};
 
-/// Longest normal time for a reply on the cluster bus, in milliseconds; usually it takes less than
-/// 1 ms. While packets are lost, TCP retransmits after pauses that double each time. So a message
-/// that has waited this long may wait as long again after the network has recovered.
+/// A cluster bus reply counts as late after this many milliseconds; it normally takes less than 1 ms.
+/// TCP retransmits with exponential backoff, so a message that has waited this long may wait as long
+/// again after the network recovers.
 const LATE_MS: i64 = 250;
 
-/// Distance from the client port of a member to that of its cluster bus.
+/// The offset from a member's client port to its cluster bus port.
 const BUS_PORT_OFFSET: u16 = 10_000;
 
-/// More lines than a cluster can have relevant nodes: 16384 slot owners, and as many replicas.
+/// An upper bound on the reply length: 16384 slot owners and as many replicas.
 const MAX_LINES: usize = 2 * SLOTS as usize;
 
 /// A node as another node (or the node itself) lists it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeLine {
-    /// Its id; a placeholder while `Flag::Handshake` is set.
+    /// The node ID; a placeholder while `Flag::Handshake` is set.
     pub id: NodeId,
-    /// Its address. `None` if the queried node has lost it (`noaddr`), or if it is the queried node
-    /// itself and has not learned its own yet.
+    /// The IP address. `None` for a `noaddr` peer, or for the queried node itself before it has learned
+    /// its own address.
     pub ip: Option<IpAddr>,
     /// The port for clients; 0 if unknown.
     pub port: u16,
@@ -35,16 +35,16 @@ pub struct NodeLine {
     pub bus_port: u16,
     /// The host name that it announces.
     pub hostname: Option<String>,
-    /// Its flags; unknown ones are ignored.
+    /// The node's flags. Unknown flags are ignored.
     pub flags: BTreeSet<Flag>,
     /// The primary from which it replicates.
     pub primary: Option<NodeId>,
-    /// Its configuration epoch; for a replica that of its primary.
+    /// The config epoch. A replica is listed with its primary's epoch.
     pub epoch: u64,
     /// Whether the bus link from the queried node to it is open, or being opened.
     pub connected: bool,
-    /// When the ping was sent that has no reply yet, in milliseconds of the queried node's clock; 0
-    /// if there is none.
+    /// When the outstanding ping was sent, in milliseconds on the queried node's clock; 0 if there is
+    /// none.
     pub ping_sent: i64,
     /// The slots that it owns.
     pub slots: Slots,
@@ -58,10 +58,11 @@ impl NodeLine {
         self.flags.contains(&flag)
     }
 
-    /// Returns the port at its address, for one who has reached the queried node at `asked_at`.
+    /// Returns the port to use with this node's IP address, given that the queried node was reached on
+    /// port `asked_at`.
     ///
-    /// With `spec.networking.external`, a member is listed with the port of its gateway or Service.
-    /// Members are known by their host names, which begin with the names of their Pods.
+    /// With `spec.networking.external`, the listed port belongs to a gateway or Service rather than the
+    /// Pod. Operator-managed nodes are recognized by their hostnames, which start with the Pod name.
     pub fn port_at_address(&self, asked_at: Option<u16>) -> u16 {
         let pod = self.hostname.as_deref().and_then(|name| name.split('.').next()?.strip_prefix("valkey-"));
         let has_place = |pod: &str| pod.rsplitn(3, '-').take(2).all(|number| number.parse::<u16>().is_ok());
@@ -72,7 +73,7 @@ impl NodeLine {
         }
     }
 
-    /// Whether no ping has waited too long for its reply at this time of the queried node's clock.
+    /// Whether no ping is overdue. `now_ms` is the time on the queried node's clock.
     pub fn answers_pings(&self, now_ms: i64) -> bool {
         self.ping_sent == 0 || now_ms - self.ping_sent <= LATE_MS
     }
@@ -91,7 +92,7 @@ pub enum Flag {
     Suspected,
     /// `fail`: it does not reply to a majority of the primaries.
     Failed,
-    /// It is being introduced; its id is a placeholder.
+    /// The handshake is in progress, so the node ID is a placeholder.
     Handshake,
     /// Its address is unknown.
     NoAddress,
@@ -339,7 +340,7 @@ mod tests {
     fn what_is_malformed_is_an_error_and_not_a_missing_node() {
         let good = recorded("9.1", "nodes-formed");
         for cut in 0..good.len() {
-            // Every prefix is either parsed or refused; none panics.
+            // Every prefix must be parsed or rejected without a panic.
             if let Ok(nodes) = parse_cluster_nodes(&good[..cut]) {
                 assert!(nodes.len() <= 6);
             }

@@ -1,19 +1,20 @@
-//! The commands that arm a [fence](crate::model::fence). A node discards the commands behind a
-//! blocked one when their connection closes (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
+//! The commands that arm a [fence](crate::model::fence). They rely on Valkey discarding the commands
+//! queued behind a blocking command when the connection closes (measured on Valkey 8.0.1, 8.1.1 and
+//! 9.1.2).
 
 use super::guard_commands::{Burst, burst, switch_key_in, wait};
 use crate::model::Slots;
 use crate::model::fence::{CLOSES_AFTER_MS, Fence, LAST_WAIT_MS, WriteCondition};
 use crate::model::writes::{MAX_LAG, MIN_REPLICAS};
 
-/// Returns the command that disarms a fence by killing its connection. Before the first fence it is
-/// sent with an unused ID, because the node's statistics for this command show that fences are being
-/// renewed.
+/// Returns the command that disarms a fence by killing its connection. If there is no fence yet, it is
+/// sent with an unused client ID, because the node's `CLIENT KILL` counter serves as evidence that
+/// fences are being renewed.
 pub fn disarm(client: Option<u64>) -> Burst {
     burst(&format!("CLIENT KILL ID {}", client.unwrap_or(i64::MAX.unsigned_abs())))
 }
 
-/// Returns the commands that close the fence unless their connection is closed in time.
+/// Returns the commands that trip the fence unless their connection is closed in time.
 pub fn arm(fence: &Fence) -> Burst {
     let key = fence.replicated_slot.and_then(|slot| switch_key_in(&Slots::from_iter([slot])));
     let key = key.as_deref();
@@ -28,7 +29,7 @@ pub fn arm(fence: &Fence) -> Burst {
     commands
 }
 
-/// Returns the command that opens the fence.
+/// Returns the command that resets the fence.
 pub fn open(fence: &Fence) -> Burst {
     set(fence.open)
 }

@@ -11,7 +11,8 @@ use crate::model::{Memory, Version, WriteState};
 /// Far more lines than `INFO` and `CLUSTER INFO` have (Valkey 9.1.2: about 250 with `everything`).
 const MAX_LINES: usize = 20_000;
 
-/// The fields of a reply. A pass reads few of them, so they are neither copied one by one nor sorted.
+/// A parsed `INFO` reply. Only a few fields are ever read, so they are stored as unsorted offsets into
+/// the text.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Info {
     text: String,
@@ -52,7 +53,7 @@ impl Info {
         self.values(name).next_back()
     }
 
-    /// Returns every value of a name. `module` has one for each module.
+    /// Returns all values of a repeated field, such as `module`.
     pub(super) fn values(&self, name: &str) -> impl DoubleEndedIterator<Item = &str> {
         self.fields
             .iter()
@@ -60,7 +61,7 @@ impl Info {
             .map(|field| self.slice(&field.value))
     }
 
-    /// Returns the names that start with `prefix`, sorted and without repeats, and their values.
+    /// Returns the fields whose names start with `prefix`, sorted and deduplicated.
     pub(super) fn with_prefix(&self, prefix: &str) -> btree_map::IntoIter<&str, &str> {
         let mut found = BTreeMap::new();
         for field in &self.fields {
@@ -76,12 +77,12 @@ impl Info {
         self.text.get(range.clone()).unwrap_or_default()
     }
 
-    /// Returns a value that every node reports.
+    /// Returns a required field.
     pub fn text(&self, name: &str) -> Result<&str, ValkeyError> {
         self.get(name).ok_or_else(|| ValkeyError::Protocol(format!("{name} is missing")))
     }
 
-    /// Returns a number that every node reports.
+    /// Returns a required numeric field.
     pub fn number<N: FromStr>(&self, name: &str) -> Result<N, ValkeyError> {
         let text = self.text(name)?;
         text.parse().map_err(|_| {
@@ -94,8 +95,8 @@ impl Info {
         self.get(name) == Some("1")
     }
 
-    /// Returns the version (section `server`). `redis_version` is the version with which Valkey is
-    /// compatible; it counts only if there is no `valkey_version`.
+    /// Returns the version (section `server`). Valkey reports its Redis compatibility level as
+    /// `redis_version`, so that field is only used if `valkey_version` is missing.
     pub fn version(&self) -> Result<Version, ValkeyError> {
         let text = match self.get("valkey_version") {
             Some(text) => text,
@@ -104,13 +105,13 @@ impl Info {
         text.parse().map_err(ValkeyError::Protocol)
     }
 
-    /// Returns the milliseconds since the process started, in whole seconds (section `server`).
+    /// Returns the uptime in milliseconds, with one-second resolution (section `server`).
     pub fn uptime_ms(&self) -> Result<i64, ValkeyError> {
         Ok(self.number::<i64>("uptime_in_seconds")?.saturating_mul(1000))
     }
 
-    /// Returns the microseconds that the main thread has worked (section `cpu`). With `io-threads`
-    /// it spins while it waits, and only Valkey 9.1 and later tell the time without that.
+    /// Returns the main thread's busy time in microseconds (section `cpu`). With `io-threads`, the
+    /// thread spins while idle, and only Valkey 9.1 and later report a time that excludes the spinning.
     pub fn main_thread_us(&self, has_io_threads: bool) -> Option<u64> {
         let us = |name: &str| {
             let (seconds, fraction) =
@@ -128,8 +129,8 @@ impl Info {
         self.flag("loading") || self.flag("async_loading")
     }
 
-    /// Returns the use of memory (sections `memory` and `keyspace`, and `errorstats` for refused
-    /// writes); `None` without the section `memory`.
+    /// Returns the memory usage (sections `memory` and `keyspace`, plus `errorstats` for rejected
+    /// writes), or `None` if the `memory` section is missing.
     pub fn memory(&self) -> Option<Memory> {
         let bytes = |name: &str| self.get(name)?.parse::<u64>().ok();
         let apart = bytes("mem_not_counted_for_evict").unwrap_or(0);
@@ -157,13 +158,13 @@ impl Info {
         line.and_then(|line| line.strip_prefix("count=")?.parse().ok()).unwrap_or(0)
     }
 
-    /// Returns a counter of a command, such as `calls` (section `commandstats`).
+    /// Returns a per-command counter, such as `calls` (section `commandstats`).
     pub fn command_count(&self, command: &str, counter: &str) -> u64 {
         let mut pairs = self.get(&format!("cmdstat_{command}")).unwrap_or_default().split(',');
         pairs.find_map(|pair| pair.strip_prefix(counter)?.strip_prefix('=')?.parse().ok()).unwrap_or(0)
     }
 
-    /// Returns number, name and line of the databases that hold keys (section `keyspace`).
+    /// Returns the index, field name and value for each non-empty database (section `keyspace`).
     fn databases(&self) -> impl Iterator<Item = (u32, &str, &str)> {
         let number = |name: &str| name.strip_prefix("db")?.parse::<u32>().ok();
         self.with_prefix("db").filter_map(move |(name, line)| Some((number(name)?, name, line)))
@@ -182,7 +183,7 @@ impl Info {
         found.and_then(|(_, name, line)| parse_field(name, line, "keys").ok()).unwrap_or(0)
     }
 
-    /// Returns the numbers of the databases that hold keys (section `keyspace`).
+    /// Returns the indexes of the non-empty databases (section `keyspace`).
     pub fn used_databases(&self) -> BTreeSet<u32> {
         self.databases().map(|(number, ..)| number).collect()
     }
@@ -194,7 +195,7 @@ impl Info {
         parse_field(command, line, "calls").unwrap_or(0)
     }
 
-    /// Returns the time of the commands (section `commandstats`).
+    /// Returns the total command execution time (section `commandstats`).
     pub fn command_time(&self) -> CommandTime {
         let time_of = |prefixes: &[&str]| {
             let lines = prefixes.iter().flat_map(|prefix| self.with_prefix(prefix));
@@ -211,8 +212,9 @@ impl Info {
         self.number(name).unwrap_or(0)
     }
 
-    /// Returns what decides whether the node accepts writes (sections `clients`, `persistence` and
-    /// `replication`). Pauses of a failover and of a slot migration have other reasons.
+    /// Returns the state that determines whether the node accepts writes (sections `clients`,
+    /// `persistence` and `replication`). Pauses for failovers and slot migrations have a different
+    /// `paused_reason` and are ignored.
     pub fn write_state(&self) -> WriteState {
         let is_paused = self.get("paused_reason") == Some("client_pause");
         WriteState {
@@ -224,7 +226,7 @@ impl Info {
     }
 }
 
-/// Returns one value of `key=value,key=value`.
+/// Parses the value for `key` from a `key=value,key=value` line.
 pub(super) fn parse_field<T: FromStr>(name: &str, line: &str, key: &str) -> Result<T, ValkeyError> {
     line.split(',')
         .filter_map(|pair| pair.split_once('='))

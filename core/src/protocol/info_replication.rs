@@ -8,8 +8,8 @@ use crate::model::lost_writes::{StreamPosition, WriteHistory};
 use crate::model::pacing::{Child, ForkSample};
 use crate::model::{FullSyncs, ReplicationLink};
 
-/// Bytes by which the replication buffer may exceed the backlog while all replicas keep up: it is
-/// freed in whole blocks, each as large as the largest write in it.
+/// How far the replication buffer may exceed the backlog even when all replicas keep up, in bytes. The
+/// buffer is freed in whole blocks, each as large as its largest write.
 const BUFFER_BLOCKS: u64 = 2 << 20;
 
 /// The replication state of a primary or replica.
@@ -17,9 +17,9 @@ const BUFFER_BLOCKS: u64 = 2 << 20;
 pub enum Replication {
     /// `role:master`.
     Primary {
-        /// The connections of replicas (`slave0:…`).
+        /// The connected replicas (`slave0:…`).
         replicas: Vec<ReplicaLine>,
-        /// Bytes of the replication stream that it has written.
+        /// The replication offset, in bytes.
         offset: u64,
     },
     /// `role:slave`.
@@ -28,13 +28,13 @@ pub enum Replication {
         host: String,
         /// Its link to the primary.
         link: ReplicationLink,
-        /// Seconds since the link went down; absent while it is up, −1 if it never was.
+        /// Seconds since the link went down; `None` while it is up, and −1 if it has never been up.
         down_seconds: Option<i64>,
     },
 }
 
 impl Replication {
-    /// Returns the addresses of the replicas that receive the writes of a primary.
+    /// Returns the addresses of a primary's online replicas.
     pub fn online_replicas(&self) -> Vec<IpAddr> {
         match self {
             Self::Primary { replicas, .. } => replicas.iter().filter(|r| r.online).map(|r| r.ip).collect(),
@@ -48,11 +48,11 @@ impl Replication {
 pub struct ReplicaLine {
     /// Its address.
     pub ip: IpAddr,
-    /// Its port for clients.
+    /// Its client port.
     pub port: u16,
     /// `state=online`: the full sync was sent, and the replica receives writes.
     pub online: bool,
-    /// Bytes of the stream that it has acknowledged.
+    /// The acknowledged replication offset, in bytes.
     pub offset: u64,
     /// Seconds since its last acknowledgement.
     pub lag: i64,
@@ -71,7 +71,8 @@ impl Info {
                 link: ReplicationLink {
                     up: self.text("master_link_status")? == "up",
                     syncing: self.flag("master_sync_in_progress"),
-                    // Before the first sync the node reports -1, 0 or 1: no data in each case.
+                    // Before the first sync, the node reports -1, 0 or 1, all of which mean that it has
+                    // no data.
                     offset: self.number::<i64>("slave_repl_offset")?.max(0).unsigned_abs(),
                     idle_seconds: self.number("master_last_io_seconds_ago").unwrap_or(-1),
                 },
@@ -81,16 +82,17 @@ impl Info {
         }
     }
 
-    /// Returns the listed replicas, without entries that are no nodes. A client that dumps the data
-    /// through the Unix socket (`valkey-cli -s … --rdb`) is listed with the path of the socket as
-    /// its address, and an import into another cluster with the port 0. Skipping an entry is safe:
-    /// an uncounted replica is never relied on.
+    /// Returns the listed replicas, skipping entries that are not nodes. A client that dumps the data
+    /// over the Unix socket (`valkey-cli -s … --rdb`) has the socket path as its address, and an import
+    /// into another cluster has port 0. Skipping an entry is safe, because the operator never relies on
+    /// a replica that it has not counted.
     fn replicas(&self) -> Vec<ReplicaLine> {
         let lines = self.replica_lines().filter_map(|(name, line)| parse_replica_line(name, line).ok());
         lines.filter(|replica| replica.port != 0).collect()
     }
 
-    /// Counts the replicas that have a port, also those that announce a host name (section `replication`).
+    /// Counts the replicas with a non-zero port, including replicas that announce a hostname (section
+    /// `replication`).
     pub fn count_replicas(&self) -> u16 {
         let with_port =
             self.replica_lines().filter(|(name, line)| parse_field(name, line, "port").unwrap_or(0_u16) != 0);
@@ -103,8 +105,8 @@ impl Info {
         })
     }
 
-    /// Whether a child process runs (section `persistence`). That of a slot migration shows only in
-    /// the number of keys that it has to send (Valkey 9.1.2).
+    /// Whether a child process is running (section `persistence`). A slot migration's child is only
+    /// visible through `current_save_keys_total` (Valkey 9.1.2).
     fn is_forked(&self) -> bool {
         let kinds = ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "module_fork_in_progress"];
         kinds.into_iter().any(|kind| self.flag(kind)) || self.count("current_save_keys_total") > 0
@@ -132,7 +134,7 @@ impl Info {
     /// Returns the writes that the node has applied (sections `replication` and `persistence`).
     pub fn write_history(&self) -> WriteHistory {
         let id = |name| self.get(name).unwrap_or_default().to_owned();
-        // It is the first byte that the streams do not share, and -1 without a branch.
+        // This field is the offset of the first diverging byte, or -1 if there is no branch.
         let branch = self.count("second_repl_offset").checked_sub(1);
         WriteHistory {
             end: StreamPosition { id: id("master_replid"), offset: self.count("master_repl_offset") },
@@ -141,8 +143,8 @@ impl Info {
         }
     }
 
-    /// Returns what the pace of the writers depends on (sections `cpu`, `memory`, `persistence`,
-    /// `replication` and `stats`). `at_ms` is the time of the reply.
+    /// Returns the inputs for write throttling (sections `cpu`, `memory`, `persistence`, `replication`
+    /// and `stats`). `at_ms` is the time of the reply.
     pub fn fork_sample(&self, at_ms: u64) -> ForkSample {
         let changes =
             ["rdb_changes_since_last_save", "evicted_keys", "expired_keys"].map(|name| self.count(name));
@@ -206,7 +208,7 @@ mod tests {
         }
     }
 
-    /// The first line is that of `valkey-cli -s SOCKET --rdb` in Valkey 9.1.2.
+    /// The `slave0` line is how Valkey 9.1.2 lists `valkey-cli -s SOCKET --rdb`.
     #[test]
     fn clients_that_dump_the_data_hide_no_replica() {
         let text = "role:master\r\nmaster_repl_offset:9\r\n\
@@ -242,8 +244,8 @@ mod tests {
         }
     }
 
-    /// Shows why a new process starts with its replication user off. This replica (Valkey 8.0.1)
-    /// had 32 keys, and a new process at the address of its primary had none.
+    /// Shows why a new node starts with its replication user disabled. This replica (Valkey 8.0.1) lost
+    /// its 32 keys by syncing from a new, empty process at its primary's address.
     #[test]
     fn a_link_can_be_up_with_nothing_behind_it() {
         let info = read("8.0", "info-replica-link-down");

@@ -1,13 +1,13 @@
-//! Reads the modules of a node from `INFO modules`.
+//! Parses a node's loaded modules from `INFO modules`.
 
 use super::info::{Info, parse_field};
 use crate::model::modules::{LoadedModules, ModuleOptions, SEARCH};
 
-/// The engine for Lua, which Valkey 9.1 lists as a module on every node.
+/// The Lua engine, which Valkey 9.1 lists as a module on every node.
 const BUILT_IN: &str = "lua";
 
 impl Info {
-    /// Returns the modules (section `modules`, which includes the sections of the modules).
+    /// Returns the loaded modules (section `modules`, which also includes each module's own sections).
     pub fn modules(&self) -> LoadedModules {
         let modules = self.values("module").filter_map(parse_module);
         LoadedModules {

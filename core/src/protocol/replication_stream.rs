@@ -1,10 +1,10 @@
-//! Reads the commands of a replication stream from bytes that arrive in pieces of any size.
+//! Incrementally parses the commands in a replication stream.
 
 use super::error::ValkeyError;
 
-/// The longest line with a length, in bytes: a sign, 20 digits and the end of the line.
+/// The maximum size of a RESP length line, in bytes: a type prefix, 20 digits and CRLF.
 const LONGEST_LINE: usize = 23;
-/// The bytes of the name of a command that tell its [`Kind`].
+/// How many bytes of a command name are needed to determine its [`Kind`].
 const LONGEST_NAME: usize = 9;
 
 /// What a command means for the journal.
@@ -12,9 +12,10 @@ const LONGEST_NAME: usize = 9;
 pub enum Kind {
     /// `PING`.
     Heartbeat,
-    /// `REPLCONF GETACK`: a client waits in `WAIT` or `WAITAOF`, or the server shuts down.
+    /// `REPLCONF GETACK`, sent when a client is blocked in `WAIT` or `WAITAOF`, or the server is
+    /// shutting down.
     AckRequest,
-    /// `FLUSHALL` or `FLUSHDB`, with that name.
+    /// `FLUSHALL` or `FLUSHDB`. Contains the command name.
     Flush(&'static str),
     /// Any other command.
     Write,
@@ -33,32 +34,32 @@ impl Kind {
     }
 }
 
-/// Finds the ends and the kinds of commands, and keeps none of their bytes.
+/// Finds command boundaries and classifies commands without buffering them.
 #[derive(Clone, Debug, Default)]
 pub struct Scanner {
     /// The offset of the next byte.
     offset: u64,
-    /// The beginning of a line whose end has not arrived.
+    /// A partially received length line.
     line: Vec<u8>,
-    /// The words of the present command that have not ended.
+    /// The number of arguments remaining in the current command.
     words_left: u64,
-    /// The bytes of the present word that have not arrived, with the end of its line.
+    /// The number of bytes remaining in the current argument, including its CRLF.
     bytes_left: u64,
-    /// The beginning of the first word.
+    /// The first few bytes of the command name.
     name: Vec<u8>,
     is_in_name: bool,
 }
 
 impl Scanner {
-    /// Begins between two commands, after so many bytes.
+    /// Creates a scanner at `offset`, which must be a command boundary.
     pub fn at(offset: u64) -> Self {
         Self { offset, ..Self::default() }
     }
 
-    /// Takes the next bytes, and calls `ended` with the kind and the end of each command that ends in them.
+    /// Scans the next bytes, calling `ended` with the kind and end offset of each completed command.
     ///
     /// # Errors
-    /// If they are not commands.
+    /// If the bytes are not valid commands.
     pub fn scan(&mut self, mut bytes: &[u8], mut ended: impl FnMut(Kind, u64)) -> Result<(), ValkeyError> {
         while !bytes.is_empty() {
             let is_in_word = self.bytes_left > 0;
@@ -109,8 +110,7 @@ impl Scanner {
     }
 }
 
-/// Puts the words of the first command into `words`, and returns its size in bytes; `None` if its end has
-/// not arrived.
+/// Splits the first command into `words` and returns its size in bytes, or `None` if it is incomplete.
 ///
 /// # Errors
 /// If the bytes are not a command.

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 
 use super::error::ValkeyError;
 
-/// The reply of a node. Errors are not part of it: they are [`ValkeyError`]s.
+/// A successful reply from a node. Error replies are represented as [`ValkeyError`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Reply {
     /// No value (`ACL GETUSER` of a user that does not exist).
     Nil,
     /// An integer; booleans are 1 and 0.
     Int(i64),
-    /// A text; floating-point numbers are converted to text.
+    /// A UTF-8 string. Floating-point numbers are converted to strings.
     Text(String),
-    /// Bytes that are not UTF-8: names of keys can be anything.
+    /// A string that is not valid UTF-8, such as a binary key name.
     Bytes(Vec<u8>),
     /// A list.
     List(Vec<Reply>),
@@ -40,9 +40,8 @@ impl Reply {
         }
     }
 
-    /// Returns the text, with bytes that are not UTF-8 replaced. For replies with parts that
-    /// clients choose (names of users, patterns, settings): one of them must not make the rest
-    /// unreadable.
+    /// Returns the text, replacing invalid UTF-8. Use this for replies that contain client-supplied
+    /// data (usernames, patterns, settings), so that one bad value does not make the rest unreadable.
     pub fn lossy_text(&self) -> Result<Cow<'_, str>, ValkeyError> {
         match self {
             Self::Bytes(bytes) => Ok(String::from_utf8_lossy(bytes)),
@@ -93,8 +92,8 @@ impl Reply {
         }
     }
 
-    /// Returns names and values that are all texts or numbers, as in the reply to `CONFIG GET`.
-    /// Bytes that are not UTF-8 are replaced: a client may have set them.
+    /// Returns string or numeric fields as strings, such as the reply to `CONFIG GET`. Invalid UTF-8 is
+    /// replaced, because clients can set arbitrary values.
     pub fn text_fields(&self) -> Result<BTreeMap<String, String>, ValkeyError> {
         let one = |(name, value): (String, Reply)| match value {
             Self::Int(n) => Ok((name, n.to_string())),
@@ -107,7 +106,7 @@ impl Reply {
         let got = match self {
             Self::Nil => "nothing".to_owned(),
             Self::Int(n) => format!("the number {n}"),
-            // A reply can be long and can contain secrets (`ACL GETUSER`): its beginning is enough.
+            // Truncate the reply, which can be long and can contain secrets (`ACL GETUSER`).
             Self::Text(text) => format!("the string {:?}", text.chars().take(40).collect::<String>()),
             Self::Bytes(bytes) => format!("{} bytes of binary data", bytes.len()),
             Self::List(items) => format!("a list of {}", items.len()),

@@ -1,4 +1,4 @@
-//! The layout of a segment of the journal, around its compression and encryption.
+//! The file format of a journal segment. Compression and encryption are handled elsewhere.
 //!
 //! ```text
 //! file    = envelope as JSON, newline, content (compressed, perhaps encrypted)
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::transfer::journal::{Chunk, Header};
 
-/// The highest format that this release reads and writes.
+/// The newest format version that this release reads and writes.
 pub const FORMAT: u32 = 1;
 
 /// The first line of a segment, which is never compressed or encrypted.
@@ -22,7 +22,7 @@ pub struct Envelope {
     /// Identifies the encryption key, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_id: Option<String>,
-    /// The salt of the segment's own key, in hexadecimal digits.
+    /// The hex-encoded salt for deriving the per-segment key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub salt: Option<String>,
 }
@@ -37,10 +37,10 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// Parses a content that was decrypted and decompressed.
+    /// Parses decrypted and decompressed segment content.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// If the header is malformed or does not match the content's size.
     pub fn parse(content: Vec<u8>) -> Result<Self, String> {
         let line = content.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
         let (header, header_size) = (parse_header(line, (content.len() - line.len()) as u64)?, line.len());
@@ -58,10 +58,10 @@ impl Segment {
     }
 }
 
-/// Parses the first line of a content, after which so many bytes follow.
+/// Parses the header line. `following` is the number of content bytes after it.
 ///
 /// # Errors
-/// What is wrong with it.
+/// If the header is malformed or its chunk lengths do not add up to `following`.
 pub fn parse_header(line: &[u8], following: u64) -> Result<Header, String> {
     let (header, _): (Header, _) = first_line(line)?;
     let listed = header.chunks.iter().map(|chunk| chunk.length).fold(0, u64::saturating_add);
@@ -78,7 +78,7 @@ pub fn json_line(value: &impl Serialize) -> Vec<u8> {
 /// Parses the first line as JSON. Also returns its size in bytes.
 ///
 /// # Errors
-/// What is wrong with it.
+/// If the line is missing or malformed.
 pub fn first_line<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), String> {
     let line = bytes.split_inclusive(|byte| *byte == b'\n').next().filter(|line| line.ends_with(b"\n"));
     let line = line.ok_or("it has no first line")?;

@@ -1,16 +1,16 @@
-//! Parses `CLUSTER GETSLOTMIGRATIONS` (Valkey 9.0 and newer): running slot migrations and a log of
-//! ended ones, the newest first.
+//! Parses `CLUSTER GETSLOTMIGRATIONS` (Valkey 9.0 and newer), which lists running and finished slot
+//! migrations, newest first.
 
 use super::error::ValkeyError;
 use super::reply::Reply;
 use crate::model::{MigrationState, NodeId, SlotMigration, Slots};
 
-/// Ended slot migrations that are returned: enough to see how often one has failed in a row. The
-/// node keeps a thousand.
+/// How many finished migrations to return, which is enough to count consecutive failures. The node
+/// keeps a thousand.
 const ENDED: usize = 16;
 
-/// Parses the reply. `now_us` is the clock of the node (`server_time_usec`), so that no two clocks
-/// are compared.
+/// Parses the reply. `now_us` must come from the node's own clock (`server_time_usec`) to avoid clock
+/// skew.
 pub fn parse_slot_migrations(reply: &Reply, now_us: i64) -> Result<Vec<SlotMigration>, ValkeyError> {
     let Reply::List(items) = reply else {
         return Err(ValkeyError::Protocol("CLUSTER GETSLOTMIGRATIONS did not return a list".to_owned()));
@@ -54,8 +54,8 @@ fn parse_slot_migration(item: &Reply, now_us: i64) -> Result<SlotMigration, Valk
 mod tests {
     use super::*;
 
-    /// Replies of Valkey 9.1.2 (RESP2): a slot migration that was refused, one that succeeded, and
-    /// one as a replica of its target reports it.
+    /// Entries recorded from Valkey 9.1.2 (RESP2): a rejected migration, a successful migration, and a
+    /// migration as seen by the target's replica.
     const RECORDED: [&str; 3] = [
         "name|887e1c33cbba082ed9064c3190a3c17059a915ca|operation|EXPORT|slot_ranges|13000-13500|target_node|\
          9eab1714f07cdf110bdebffec90385929d5bae48|source_node|14ff686da6be9b62a8cec72779bde31dc5cc255e|create_time|\
@@ -71,7 +71,7 @@ mod tests {
 
     fn recorded(line: &str) -> Reply {
         let mut words: Vec<Reply> = line.split('|').map(|w| Reply::Text(w.to_owned())).collect();
-        // The message of the first one quotes a command that contains the separator.
+        // The first entry's message quotes a command that contains the separator.
         if let [.., before, Reply::Text(last)] = words.as_mut_slice()
             && let Reply::Text(text) = before
             && text.starts_with("Received")

@@ -1,15 +1,15 @@
-//! Parses `CLUSTER SLOT-STATS SLOTSRANGE` (Valkey 8.0 and newer): one line for each slot of the
-//! node's shard. It is also the shortest reply in which a primary reports the slots that it owns.
+//! Parses `CLUSTER SLOT-STATS SLOTSRANGE` (Valkey 8.0 and newer), which has one entry per slot in the
+//! node's shard. It is also the most compact way to query which slots a primary owns.
 
 use super::error::ValkeyError;
 use super::reply::Reply;
 use crate::model::balance::SlotStats;
 use crate::model::{SLOTS, Slots};
 
-/// The command for all slots of a node.
+/// The command that queries all of a node's slots.
 pub const SLOT_STATS: [&str; 5] = ["CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", "16383"];
 
-/// Parses only the numbers of the slots.
+/// Parses only the slot numbers.
 pub fn parse_owned_slots(reply: &Reply) -> Result<Slots, ValkeyError> {
     lines(reply)?.iter().map(|line| Ok(slot_and_fields(line)?.0)).collect()
 }

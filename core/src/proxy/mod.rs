@@ -1,28 +1,28 @@
-//! Chooses the proxy for an API server, for the plugin and for an operator outside its cluster.
+//! Selects the proxy for API server connections. Used by the plugin and by an operator running outside
+//! Kubernetes.
 //!
-//! The rules are those of kubectl, which has them from Go (`golang.org/x/net/http/httpproxy`).
-//! kube 5.0 compares `NO_PROXY` with the proxy instead of the server, and the matcher of hyper-util
-//! knows neither ports nor `*.example.com`.
+//! This follows the same rules as kubectl (`golang.org/x/net/http/httpproxy`). The libraries fall
+//! short: kube 5.0 matches `NO_PROXY` against the proxy instead of the server, and hyper-util's matcher
+//! supports neither ports nor `*.example.com`.
 
 use std::net::IpAddr;
 
 use http::Uri;
 use ipnet::IpNet;
 
-/// The port of a SOCKS proxy whose address has none (RFC 1928).
+/// The default SOCKS port (RFC 1928).
 const SOCKS_PORT: u16 = 1080;
 
-/// A proxy that cannot be used. It holds the name of the setting, since its value may have a
-/// password.
+/// An invalid proxy URL. Holds the setting's name rather than its value, which may contain a password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0} is not a usable proxy URL: use http://[USER:PASSWORD@]HOST:PORT or socks5://HOST:PORT")]
 pub struct UnusableProxy(&'static str);
 
-/// Returns the proxy for a server, or `None` for a direct connection. `proxy_url` is that of the
-/// kubeconfig, and always applies. `variable` reads the environment.
+/// Returns the proxy for a server, or `None` for a direct connection. `proxy_url` comes from the
+/// kubeconfig and always takes precedence. `variable` looks up environment variables.
 ///
 /// # Errors
-/// If the chosen proxy is no URL, or has an unknown scheme.
+/// If the selected proxy is not a valid URL or has an unknown scheme.
 pub fn proxy_for(
     server: &Uri,
     proxy_url: Option<&str>,
@@ -46,10 +46,10 @@ pub fn proxy_for(
     url.map(|url| parse_proxy(&url).ok_or(UnusableProxy(name))).transpose()
 }
 
-/// Whether an entry of `NO_PROXY` names a server. An entry that is not understood names none.
+/// Whether a `NO_PROXY` entry matches the server. Malformed entries match nothing.
 fn is_named_by(entry: &str, host: &str, port: u16) -> bool {
     let (name, only_port) = match entry.rsplit_once(':') {
-        // The other colons are those of an IPv6 address.
+        // The last colon in an unbracketed IPv6 address does not start a port.
         Some((name, port)) if name.ends_with(']') || !name.contains(':') => (name, Some(port)),
         _ => (entry, None),
     };
@@ -68,8 +68,8 @@ fn without_brackets(host: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']')
 }
 
-/// Parses a proxy into the form that kube accepts. kube has no login for SOCKS, and lets that
-/// proxy resolve the name, as `socks5h` asks.
+/// Parses a proxy URL into the form that kube accepts. kube does not support SOCKS authentication, and
+/// always lets a SOCKS proxy resolve hostnames, as with `socks5h`.
 fn parse_proxy(text: &str) -> Option<Uri> {
     let (scheme, address) = text.split_once("://").unwrap_or(("http", text));
     let url: Uri = format!("{scheme}://{address}").parse().ok()?;

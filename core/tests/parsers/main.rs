@@ -1,8 +1,8 @@
-//! Tests the parsers with malformed replies and specs. Recorded input, changed at random, must
-//! never cause a panic, a long run time, or a result larger than the input.
+//! Fuzzes the parsers with malformed replies and specs. Randomly mutated input must never cause a
+//! panic, a long run time, or a result larger than the input.
 //!
-//! `MUTATIONS=1000000 cargo test -p valkey-cluster-core --test parsers` runs more of them,
-//! `FIRST=<seed>` selects others.
+//! `MUTATIONS=1000000 cargo test -p valkey-cluster-core --test
+//! parsers` runs more mutations, and `FIRST=<seed>` sets the first random seed.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by a panic")]
 
 mod node_metrics;
@@ -79,7 +79,8 @@ fn mutate(text: &str, others: &[String], rng: &mut StdRng) -> String {
     chars.into_iter().collect()
 }
 
-/// Runs the target on the seeds, then on changed seeds. A panic names the seed of the generator.
+/// Runs the target on the seed inputs, then on mutations of them. A failure reports the random seed
+/// that reproduces it.
 fn feed(target: Target, seeds: &[String]) {
     for text in seeds {
         (target.run)(text);

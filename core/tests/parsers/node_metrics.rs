@@ -1,4 +1,4 @@
-//! Size and cost of the metrics of many nodes.
+//! Measures the size and rendering time of the metrics for many nodes.
 
 use std::time::Instant;
 
@@ -8,8 +8,8 @@ const PRIMARY: &str = include_str!("../../src/protocol/testdata/9.1-everything-p
 const REPLICA: &str = include_str!("../../src/protocol/testdata/9.1-everything-replica.txt");
 const CLUSTER: &str = include_str!("../../src/protocol/testdata/9.1-cluster-info-formed.txt");
 
-/// Prints the size of a page and the time for making it on one core:
-/// `NODES=1500 cargo test -p valkey-cluster-core --test parsers node_metrics -- --nocapture`.
+/// Prints the size of a metrics page and its single-core rendering time: `NODES=1500 cargo test -p
+/// valkey-cluster-core --test parsers node_metrics -- --nocapture`.
 #[test]
 #[allow(clippy::print_stdout, clippy::cast_precision_loss, reason = "a measurement")]
 fn a_page_of_many_nodes() {
@@ -27,7 +27,7 @@ fn a_page_of_many_nodes() {
             "{detail:?}, {count} nodes: {series} series, {megabytes:.2} MB, {:.2} s",
             took.as_secs_f64()
         );
-        // The limits in `src/node_metrics/pages.rs` expect this, with some more commands.
+        // The limits in `src/node_metrics/pages.rs` assume these sizes, plus room for more commands.
         let bytes_per_node = if detail == Detail::All { 90_000 } else { 9_000 };
         assert!(text.len() < bytes_per_node * count as usize, "{megabytes} MB");
     }

@@ -1,19 +1,19 @@
-//! Where backups are kept, and the Secrets that it takes to get there.
+//! Backup storage locations, and the Secrets needed to access them.
 //!
-//! The status has a hash of a [`Storage`], by which the operator notices another one. A field that
-//! is added here must therefore be left out of the JSON while it has its default.
+//! The operator detects a storage change by comparing a hash of [`Storage`] with the hash in the
+//! status. New fields must therefore be omitted from the JSON when they have their default value.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The keys in the Secrets of a storage.
+/// Key names in the storage Secrets.
 pub mod secret_keys {
-    /// The id of an access key for S3.
+    /// The S3 access key ID.
     pub const S3_KEY_ID: &str = "AWS_ACCESS_KEY_ID";
-    /// The secret of an access key for S3.
+    /// The S3 secret access key.
     pub const S3_SECRET: &str = "AWS_SECRET_ACCESS_KEY";
-    /// The token of a temporary access key for S3.
+    /// The session token for temporary S3 credentials.
     pub const S3_TOKEN: &str = "AWS_SESSION_TOKEN";
     /// The key file of a Google service account.
     pub const GCS_KEY_FILE: &str = "key.json";
@@ -21,23 +21,23 @@ pub mod secret_keys {
     pub const AZURE_KEY: &str = "AZURE_STORAGE_KEY";
     /// A shared access signature for an Azure container.
     pub const AZURE_SAS: &str = "AZURE_STORAGE_SAS_TOKEN";
-    /// Certificate authorities in PEM.
+    /// A PEM-encoded CA bundle.
     pub const CA: &str = "ca.crt";
-    /// The key with which new backups are encrypted.
+    /// The encryption key for new backups.
     pub const ENCRYPTION: &str = "key";
-    /// The user at a proxy.
+    /// The proxy username.
     pub const PROXY_USER: &str = "username";
-    /// The password at a proxy.
+    /// The proxy password.
     pub const PROXY_PASSWORD: &str = "password";
 }
 
-/// Where the backups of a cluster are.
+/// Where a cluster's backups are stored.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
     /// The bucket or volume.
     pub place: Place,
-    /// The directory in it, without a slash at either end.
+    /// The directory path, without leading or trailing slashes.
     pub path: String,
     /// The Secret with the encryption keys; `None` means no encryption.
     pub key_secret: Option<String>,
@@ -50,34 +50,34 @@ pub struct Storage {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Place {
-    /// The `PersistentVolumeClaim` of this name.
+    /// The `PersistentVolumeClaim` with this name.
     Volume(String),
-    /// A bucket of an S3-compatible storage.
+    /// An S3-compatible bucket.
     S3(Bucket),
-    /// A bucket of Google Cloud Storage.
+    /// A Google Cloud Storage bucket.
     Gcs(GcsBucket),
-    /// A container of Azure Blob Storage.
+    /// An Azure Blob Storage container.
     Azure(AzureContainer),
 }
 
-/// A bucket of an S3-compatible storage.
+/// An S3-compatible bucket.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Bucket {
-    /// Its name.
+    /// The bucket name.
     pub name: String,
-    /// Its region; `None` means `us-east-1`.
+    /// The region; `None` means `us-east-1`.
     pub region: Option<String>,
-    /// The URL of the storage; `None` means AWS.
+    /// The endpoint URL; `None` means AWS.
     pub endpoint: Option<String>,
     /// The Secret with the access key; `None` means the identity of the `ServiceAccount`.
     pub secret: Option<String>,
     /// The Secret with the CA of the endpoint; `None` means the public CAs.
     pub ca_secret: Option<String>,
-    /// Whether the name of the bucket is part of the host name, and not of the path.
+    /// Whether to use virtual-hosted-style rather than path-style URLs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_virtual_hosted: bool,
-    /// The encryption that each upload requests from the storage.
+    /// The server-side encryption to request for each upload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_side_encryption: Option<ServerSideEncryption>,
 }
@@ -92,21 +92,21 @@ pub enum ServerSideEncryption {
     Kms(Option<String>),
 }
 
-/// A bucket of Google Cloud Storage.
+/// A Google Cloud Storage bucket.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GcsBucket {
-    /// Its name.
+    /// The bucket name.
     pub name: String,
-    /// The URL of the storage; `None` means Google's.
+    /// The endpoint URL; `None` means Google's public endpoint.
     pub endpoint: Option<String>,
-    /// The Secret with the key file; `None` means Workload Identity, which the spec has asked for.
+    /// The Secret with the key file; `None` if the spec opts in to Workload Identity.
     pub secret: Option<String>,
     /// The Secret with the CA of the endpoint; `None` means the public CAs.
     pub ca_secret: Option<String>,
 }
 
-/// A container of Azure Blob Storage.
+/// An Azure Blob Storage container.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AzureContainer {
@@ -114,9 +114,9 @@ pub struct AzureContainer {
     pub account: String,
     /// The name of the container.
     pub name: String,
-    /// The URL of the account; `None` means the one in the public Azure cloud.
+    /// The account URL; `None` means the public Azure cloud.
     pub endpoint: Option<String>,
-    /// The Secret with a key or a signature; `None` means the identity of the `ServiceAccount`.
+    /// The Secret with an access key or SAS token; `None` uses the `ServiceAccount`'s identity.
     pub secret: Option<String>,
     /// The Secret with the CA of the endpoint; `None` means the public CAs.
     pub ca_secret: Option<String>,
@@ -126,38 +126,38 @@ pub struct AzureContainer {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Proxy {
-    /// Its URL, without a login.
+    /// The proxy URL, without credentials.
     pub url: String,
-    /// The Secret with the login.
+    /// The Secret with the credentials.
     pub secret: Option<String>,
 }
 
 /// What a Secret is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SecretUse {
-    /// The login at the storage.
+    /// The storage credentials.
     Login,
-    /// The CA of the storage.
+    /// The storage endpoint's CA.
     Authority,
     /// The encryption keys.
     Encryption,
-    /// The login at the proxy.
+    /// The proxy credentials.
     Proxy,
 }
 
-/// A Secret without which a storage cannot be used.
+/// A Secret that is required to access a storage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SecretNeed<'a> {
-    /// Its name.
+    /// The Secret name.
     pub name: &'a str,
     /// What it is for.
     pub purpose: SecretUse,
-    /// It needs one key of each of these lists.
+    /// The required keys. Each inner list holds alternatives, of which at least one must be present.
     pub keys: &'static [&'static [&'static str]],
 }
 
 impl SecretNeed<'_> {
-    /// Returns all keys that it needs, such as `the keys username and password`.
+    /// Describes the required keys, such as `the keys username and password`.
     pub fn describe_keys(&self) -> String {
         let all: Vec<String> = self.keys.iter().map(|alternatives| alternatives.join(" or ")).collect();
         format!("the {} {}", if all.len() == 1 { "key" } else { "keys" }, all.join(" and "))
@@ -170,7 +170,7 @@ impl Storage {
         Self { place: Place::Volume(claim.to_owned()), path: path.to_owned(), key_secret: None, proxy: None }
     }
 
-    /// Returns the Secrets that the Pod of a transfer mounts for this storage.
+    /// Returns the Secrets that a transfer Pod mounts for this storage.
     pub fn secrets(&self) -> Vec<SecretNeed<'_>> {
         use secret_keys::{
             AZURE_KEY, AZURE_SAS, CA, ENCRYPTION, GCS_KEY_FILE, PROXY_PASSWORD, PROXY_USER, S3_KEY_ID,
@@ -196,7 +196,7 @@ impl Storage {
 }
 
 impl fmt::Display for Storage {
-    /// Writes the directory as the tools of its storage name it, such as `s3://backups/shop/cache`.
+    /// Writes the location in the provider's usual notation, such as `s3://backups/shop/cache`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = &self.path;
         match &self.place {

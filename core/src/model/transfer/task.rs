@@ -1,4 +1,4 @@
-//! What the operator tells the Pod of a transfer, and the progress that the Pod shows, as JSON.
+//! The JSON messages for transfer Pods: the task from the operator, and the Pod's progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -14,36 +14,37 @@ use super::settings::Work;
 use crate::model::ids::{ClusterKey, Fingerprint, Moment, NodeId, WorkerName};
 use crate::model::slots::Slots;
 
-/// Everything that the Pod of a transfer has to know, except secrets.
+/// Everything that a transfer Pod needs to know, except secrets.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Task {
     /// The cluster.
     pub cluster: ClusterKey,
-    /// The client addresses of some of its nodes.
+    /// Client addresses of the seed nodes.
     pub seeds: Vec<SocketAddr>,
-    /// Whether they use TLS.
+    /// Whether the nodes use TLS.
     pub tls: bool,
-    /// The memory of the smallest member of the shards with these slots; `None` without limits.
+    /// The memory budget of the smallest member in the shards that own `slots`; `None` if there are no
+    /// memory limits.
     pub memory: Option<NodeMemory>,
     /// The slots to read or to load.
     pub slots: Slots,
-    /// The number of shards to load, if other shards than these have the slots now. The Pod then
-    /// only chooses a layout.
+    /// The desired shard count, if the slots are not distributed over those shards yet. The Pod then
+    /// only computes a layout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reshard_to: Option<u16>,
-    /// Where the present data of the cluster comes from.
+    /// Where the cluster's current data came from.
     #[serde(default)]
     pub origin: Origin,
-    /// The settings of modules in `spec.config` that are numbers. Such a limit also applies to the values
-    /// that are loaded. Other values are left out, since they may be passwords.
+    /// The numeric module settings in `spec.config`, which may limit the values that can be loaded.
+    /// Other module settings are omitted, since they may contain passwords.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub module_limits: BTreeMap<String, String>,
-    /// What a backup or a refill has to know of the journal; `None` if the cluster has none.
+    /// The journal state that a backup or refill needs; `None` if the cluster has no journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<JournalLink>,
-    /// What earlier Pods of an import have found, if this one has to follow the source until a cutover.
-    /// `None` means one snapshot.
+    /// For an import that follows its source until cutover, the findings of earlier Pods. `None`
+    /// imports a single snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub following: Option<Findings>,
     /// What to do.
@@ -52,55 +53,58 @@ pub struct Task {
     pub order: Order,
 }
 
-/// The journal of a cluster, as the operator knows it.
+/// The operator's view of a cluster's journal.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct JournalLink {
-    /// Whether it has asked for this backup, between those of a schedule.
+    /// Whether the journal requested this backup outside the schedule.
     pub is_extra: bool,
-    /// A time that it has reached. If the storage has less, its last segments are missing.
+    /// A time that the journal is known to have reached. If the stored journal ends earlier, its last
+    /// segments are missing.
     pub stored_until: Option<Moment>,
-    /// A segment that it has stored.
+    /// The last segment that is known to be stored.
     pub last_segment: Option<SegmentId>,
-    /// Identifies the storage and the keys of this Pod; see [`Terms::storage`](super::journal::Terms::storage).
+    /// Identifies this Pod's storage and encryption keys; see
+    /// [`Terms::storage`](super::journal::Terms::storage).
     pub storage: Fingerprint,
 }
 
-/// What a node may use, in bytes; see [`MemoryBudget`](crate::model::memory_budget::MemoryBudget).
+/// A node's memory limits, in bytes; see [`MemoryBudget`](crate::model::memory_budget::MemoryBudget).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeMemory {
-    /// The limit of its container.
+    /// The container's memory limit.
     pub limit: u64,
-    /// Its `maxmemory`.
+    /// The `maxmemory` setting.
     pub data: u64,
-    /// The writes that can wait for a replica.
+    /// The capacity of the replica output buffer.
     pub replica_buffer: u64,
 }
 
-/// The facts that a transfer was started for.
+/// The request and the circumstances that started a transfer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Order {
-    /// Identifies the settings whose change makes the transfer useless.
+    /// A fingerprint of the relevant settings. If it changes, the transfer is obsolete.
     pub settings: Fingerprint,
     /// The generation of the spec.
     pub generation: i64,
     /// The value of the annotation that requests this work: a backup, or a verification.
     pub request: Option<String>,
-    /// The time of the pass.
+    /// The time of the reconciliation that created the Pod.
     pub at: Moment,
     /// The workers that were not responding, which the Pod avoids.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub avoided_workers: BTreeSet<WorkerName>,
-    /// The backup that a refill must find, if it reads another storage than the recorded one.
+    /// The backup that a refill must find if its storage differs from the storage recorded in the
+    /// status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub required_backup: Option<String>,
 }
 
 impl Order {
-    /// Returns the record of a run that has ended now. `pod` is the UID of its Pod, and empty if
-    /// that could not be created.
+    /// Returns the record for a run that has just finished. `pod` is the Pod UID, or empty if the Pod
+    /// could not be created.
     pub fn ended(&self, pod: &str, has_failed: bool, before: Option<&LastRun>, now: Moment) -> LastRun {
         let earlier = before.filter(|run| run.generation == self.generation).map_or(0, |run| run.failures);
         let failures = if has_failed { earlier.saturating_add(1) } else { 0 };
@@ -108,56 +112,56 @@ impl Order {
     }
 }
 
-/// How far a transfer is.
+/// A transfer's progress.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TransferProgress {
-    /// What it does now.
+    /// The current phase.
     pub phase: TransferPhase,
-    /// The keys that are done in this phase.
+    /// The number of keys processed in this phase.
     pub done: u64,
-    /// The keys of this phase, as estimated at its start.
+    /// The total number of keys, as estimated at the start of this phase.
     pub total: u64,
-    /// The bytes of writes that an import has not applied yet, while it follows. `None` unless that was
-    /// measured in the last seconds.
+    /// An import's replication lag in bytes while it follows its source. `None` unless it was measured
+    /// in the last few seconds.
     pub lag_bytes: Option<u64>,
-    /// The state of an import that is to follow its source, from its first key on.
+    /// The state of an import in follow mode, reported once it starts loading keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<ImportReport>,
 }
 
 impl TransferProgress {
-    /// Whether all checks have passed, and keys are on their way.
+    /// Whether all checks have passed and data is being loaded.
     pub fn is_loading(&self) -> bool {
         matches!(self.phase, TransferPhase::Copying | TransferPhase::Replaying | TransferPhase::Following)
     }
 }
 
-/// What a transfer does at the moment.
+/// The phases of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum TransferPhase {
-    /// It connects to the nodes and to the storage or server.
+    /// Connecting to the nodes and to the storage or source server.
     #[default]
     Preparing,
-    /// It reads a whole backup to check it.
+    /// Reading a whole backup to verify it.
     Verifying,
-    /// It copies keys.
+    /// Copying keys.
     Copying,
-    /// It replays a journal, and counts segments instead of keys.
+    /// Replaying a journal. Progress is counted in segments instead of keys.
     Replaying,
-    /// It applies the writes of its source.
+    /// Applying the source's live writes.
     Following,
 }
 
-/// Returns 16 hexadecimal digits that change whenever the value does.
+/// Hashes a value's JSON form to 16 hex digits.
 pub fn fingerprint_of(value: &impl Serialize) -> Fingerprint {
     let hash = Sha256::digest(serde_json::to_vec(value).unwrap_or_default());
     let start = hash.iter().take(8).fold(0_u64, |all, byte| all << 8 | u64::from(*byte));
     Fingerprint::new(format!("{start:016x}"))
 }
 
-/// Identifies primaries with their slots, in any order. A process never comes back under its id, so
-/// that the same primaries still have what was loaded into them.
+/// Returns an order-independent fingerprint of primaries and their slots. A restarted node always gets
+/// a new ID, so an unchanged fingerprint means that the loaded data is still there.
 pub fn fingerprint_of_owners<'a>(owners: impl Iterator<Item = (&'a NodeId, &'a Slots)>) -> Fingerprint {
     fingerprint_of(&owners.collect::<BTreeMap<_, _>>())
 }

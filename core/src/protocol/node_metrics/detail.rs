@@ -1,16 +1,17 @@
-//! How much is reported of a node.
+//! The level of detail for node metrics.
 
-/// Number of families.
+/// Selects which metric families are exported.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Detail {
-    /// What dashboards and alerts need.
+    /// Only the metrics that dashboards and alerts need.
     Basic,
-    /// Every family of `redis_exporter` that these replies contain, also those by command.
+    /// Every `redis_exporter` family available from `INFO` and `CLUSTER INFO`, including per-command
+    /// metrics.
     All,
 }
 
 impl Detail {
-    /// Returns the arguments of `INFO`. `everything` takes a node 1.5 to 2.5 times as long as these
+    /// Returns the `INFO` sections to request. `everything` takes 1.5 to 2.5 times as long as the basic
     /// sections (measured on Valkey 8.0.1 and 9.1.2).
     pub fn sections(self) -> &'static [&'static str] {
         match self {

@@ -1,15 +1,15 @@
-//! Text format of Prometheus
+//! The Prometheus text exposition format
 //! (<https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format>).
 //!
-//! All samples of a family stand together, although they arrive node by node.
+//! Samples arrive node by node, but are written grouped by metric family.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// Longest label value, in characters. The longest regular one is a version of the kernel.
+/// The maximum label value length, in characters. The longest normal value is the kernel version.
 const LONGEST: usize = 100;
 
-/// Type of a family.
+/// A metric family's type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum FamilyType {
     Counter,
@@ -17,15 +17,15 @@ pub(super) enum FamilyType {
     Summary,
 }
 
-/// Explanation of a family.
+/// A metric family's help text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Help {
     Text(&'static str),
-    /// The family shows this field of `INFO` or `CLUSTER INFO`.
+    /// Generic help for a family that mirrors this `INFO` or `CLUSTER INFO` field.
     Field(&'static str),
 }
 
-/// Name, type and explanation of a family.
+/// A metric family's name, type and help text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Family {
     pub(super) name: &'static str,
@@ -49,7 +49,7 @@ impl Exposition {
         self.add_with_suffix(family, "", labels, value);
     }
 
-    /// Adds a sample whose name has a suffix, as `_sum` and `_count` of a summary.
+    /// Adds a sample with a name suffix, such as a summary's `_sum` or `_count`.
     pub(super) fn add_with_suffix(
         &mut self,
         family: &Family,
@@ -67,7 +67,7 @@ impl Exposition {
         let _ = writeln!(samples, " {value}");
     }
 
-    /// Returns the whole text.
+    /// Renders all families.
     pub(super) fn text(self) -> String {
         let length = self.0.values().map(|(_, samples)| samples.len() + 200).sum();
         let mut text = String::with_capacity(length);
@@ -91,8 +91,8 @@ impl Exposition {
     }
 }
 
-/// Returns `before` with more labels. A label without a value is left out, which means the same.
-/// Values are cut and escaped.
+/// Appends labels to `before`, truncating and escaping their values. Empty labels are omitted, which
+/// Prometheus treats as equivalent.
 pub(super) fn with_labels(before: &str, more: &[(&str, &str)]) -> String {
     let mut text = before.to_owned();
     for (name, value) in more.iter().filter(|(_, value)| !value.is_empty()) {

@@ -1,21 +1,21 @@
-//! Families of node metrics that copy one field of `INFO` or `CLUSTER INFO`.
+//! Metric families that mirror a single `INFO` or `CLUSTER INFO` field.
 //!
-//! Names and types are those of `redis_exporter` (`exporter/exporter.go` in
-//! <https://github.com/oliver006/redis_exporter>), even where they differ from the conventions of
-//! Prometheus: published dashboards and alerts use them.
+//! Names and types match `redis_exporter` (`exporter/exporter.go` in
+//! <https://github.com/oliver006/redis_exporter>), even where they break Prometheus conventions,
+//! because published dashboards and alerts depend on them.
 
 use super::detail::Detail;
 use super::exposition::{Family, FamilyType, Help};
 
-/// A family whose value is a field.
+/// Maps an `INFO` field to a metric family.
 pub(super) struct Field {
     /// Name of the field.
     pub(super) name: &'static str,
-    /// Family that shows it.
+    /// The family that exports the field.
     pub(super) family: Family,
 }
 
-/// Returns the families of this detail.
+/// Returns the families for this level of detail.
 pub(super) fn field_families(detail: Detail) -> impl Iterator<Item = Field> {
     let more =
         |kind| move |(name, family)| Field { name, family: Family::new(family, kind, Help::Field(name)) };
@@ -34,7 +34,7 @@ const fn counter_field(name: &'static str, family: &'static str, help: &'static 
     Field { name, family: Family::new(family, FamilyType::Counter, Help::Text(help)) }
 }
 
-/// What dashboards and alerts need.
+/// The metrics that dashboards and alerts need.
 const BASIC: [Field; 30] = [
     gauge_field("uptime_in_seconds", "redis_uptime_in_seconds", "Seconds since the process started."),
     gauge_field("connected_clients", "redis_connected_clients", "Client connections, excluding replicas."),
@@ -92,7 +92,7 @@ const BASIC: [Field; 30] = [
     gauge_field("cluster_slots_fail", "redis_cluster_slots_fail", "Slots whose owner has failed."),
 ];
 
-/// All other gauges: field and family.
+/// All other gauges, as `(field, metric name)`.
 const GAUGES: [(&str, &str); 162] = [
     ("process_id", "redis_process_id"),
     ("io_threads_active", "redis_io_threads_active"),
@@ -261,7 +261,7 @@ const GAUGES: [(&str, &str); 162] = [
     ("search_writer_queue_size", "redis_search_writer_queue_size"),
 ];
 
-/// All other counters: field and family.
+/// All other counters, as `(field, metric name)`.
 const COUNTERS: [(&str, &str); 34] = [
     ("total_net_repl_input_bytes", "redis_net_repl_input_bytes_total"),
     ("total_net_repl_output_bytes", "redis_net_repl_output_bytes_total"),

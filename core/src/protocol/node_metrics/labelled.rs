@@ -1,7 +1,8 @@
-//! Families whose samples have labels of their own: databases, errors, commands, replication.
+//! Metric families with additional labels: databases, errors, commands and replication.
 //!
-//! `/metrics` needs no password. So label values are never text of a client: names of errors come
-//! from a fixed list, and a client that copies the data (`valkey-cli --rdb`) is no replica.
+//! `/metrics` is unauthenticated, so label values must never contain client-supplied text. Error names
+//! come from a fixed list, and clients that dump the data (`valkey-cli --rdb`) are not reported as
+//! replicas.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +10,14 @@ use super::detail::Detail;
 use super::exposition::{Exposition, Family, FamilyType, Help, with_labels};
 use crate::protocol::info::{Info, parse_field};
 
-/// Most series that one node adds to a family. Valkey 9.1.2 has 399 commands with their
+/// The maximum number of series per node in one family. Valkey 9.1.2 has 399 commands, including
 /// subcommands.
 const MOST: usize = 500;
-/// Longest name of a command, in bytes. The longest of Valkey 9.1.2 has 29.
+/// The maximum command name length, in bytes. The longest name in Valkey 9.1.2 has 29 bytes.
 const LONGEST_COMMAND: usize = 64;
 
-/// First words of the errors of Valkey 9.1.2. A script can use any other word, such as a key.
+/// The error prefixes in Valkey 9.1.2. Scripts can return arbitrary prefixes, which could leak key
+/// names.
 const ERRORS: &str = "ASK BUSY BUSYGROUP BUSYKEY CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT IOERR LOADING \
                       MASTERDOWN MISCONF MOVED NOAUTH NOGROUP NOPERM NOPROTO NOREPLICAS NOSCRIPT NOTBUSY OOM \
                       READONLY REDIRECT TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
@@ -72,7 +74,7 @@ const ENGINE_OVERHEAD: Family =
 const IO_THREAD: Family =
     counter_family("redis_active_time_io_thread_seconds_total", "Active time per I/O thread.");
 
-/// Adds all families of this file. `own` are the labels of the node.
+/// Adds all labelled families. `own` holds the labels that identify the node.
 pub(super) fn add_families(page: &mut Exposition, own: &str, info: &Info, detail: Detail) {
     add_instance(page, own, info);
     add_databases(page, own, info, detail);
@@ -86,7 +88,7 @@ pub(super) fn add_families(page: &mut Exposition, own: &str, info: &Info, detail
     }
 }
 
-/// Returns a finite number.
+/// Parses a number, rejecting NaN and infinity.
 pub(super) fn parse_finite(text: &str) -> Option<f64> {
     text.parse().ok().filter(|number: &f64| number.is_finite())
 }
@@ -96,12 +98,12 @@ fn field_number(info: &Info, name: &str) -> Option<f64> {
     info.get(name).and_then(parse_finite)
 }
 
-/// Returns a number of `key=value,key=value`.
+/// Parses the number for `key` from a `key=value,key=value` line.
 fn part_number(line: &str, key: &str) -> Option<f64> {
     parse_field::<f64>(key, line, key).ok().filter(|number| number.is_finite())
 }
 
-/// Returns the fields with this prefix, without it.
+/// Returns the fields that start with `prefix`, with the prefix stripped.
 fn with_prefix<'a>(info: &'a Info, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
     info.with_prefix(prefix)
         .filter_map(move |(name, line)| Some((name.strip_prefix(prefix)?, line)))
@@ -135,7 +137,7 @@ fn add_instance(page: &mut Exposition, own: &str, info: &Info) {
     page.add(&INSTANCE, &with_labels(own, &facts), 1.0);
 }
 
-/// An empty database has no line; the first one is always shown.
+/// Adds per-database metrics. `INFO` omits empty databases, but `db0` is always exported.
 fn add_databases(page: &mut Exposition, own: &str, info: &Info, detail: Detail) {
     let empty = info.get("db0").is_none().then_some(("0", "keys=0,expires=0"));
     for (number, line) in with_prefix(info, "db").filter(|(number, _)| is_number(number)).chain(empty) {
@@ -164,7 +166,7 @@ fn add_errors(page: &mut Exposition, own: &str, info: &Info) {
     }
 }
 
-/// The link of a replica to its primary.
+/// Adds metrics for a replica's link to its primary.
 fn add_primary_link(page: &mut Exposition, own: &str, info: &Info, detail: Detail) {
     let (Some(host), Some(port)) = (info.get("master_host"), info.get("master_port")) else { return };
     let primary = with_labels(own, &[("master_host", host), ("master_port", port)]);
@@ -179,8 +181,8 @@ fn add_primary_link(page: &mut Exposition, own: &str, info: &Info, detail: Detai
     }
 }
 
-/// The replicas of a primary. A client that copies the data is listed among them, with port 0. A
-/// replica that connects again can be listed twice.
+/// Adds metrics for a primary's replicas. Skips clients that dump the data, which are listed with port
+/// 0, and duplicate entries from reconnecting replicas.
 fn add_replicas(page: &mut Exposition, own: &str, info: &Info) {
     let mut seen = BTreeSet::new();
     for (_, line) in with_prefix(info, "slave").filter(|(number, _)| is_number(number)) {

@@ -1,8 +1,8 @@
-//! Metrics of Valkey nodes for Prometheus, from their replies to `INFO` and `CLUSTER INFO`.
+//! Prometheus metrics for Valkey nodes, built from `INFO` and `CLUSTER INFO`.
 //!
-//! Names, types and labels are those of `redis_exporter`, so that published dashboards and alerts
-//! work. A node decides about values only: families are fixed, a value that is no number is left
-//! out, and label values are bounded in number and length.
+//! Names, types and labels match `redis_exporter`, so published dashboards and alerts work. A node's
+//! reply only controls the values: the set of families is fixed, non-numeric values are dropped, and
+//! label values are bounded in number and length.
 
 mod detail;
 mod exposition;
@@ -17,15 +17,15 @@ use families::{Field, field_families};
 /// Labels that identify a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeLabels {
-    /// Namespace of its cluster.
+    /// The cluster's namespace.
     pub namespace: String,
-    /// Name of its cluster.
+    /// The cluster name.
     pub cluster: String,
-    /// Index of its shard.
+    /// The shard index.
     pub shard: String,
-    /// Name of its Pod.
+    /// The Pod name.
     pub pod: String,
-    /// Kubernetes node that runs it.
+    /// The Pod's worker node.
     pub worker: String,
 }
 
@@ -37,7 +37,7 @@ const ERROR: Family = Family::new(
 const UP: Family =
     Family::new("redis_up", FamilyType::Gauge, Help::Text("1 if the node replied in time, otherwise 0."));
 
-/// Returns the fields of `INFO` and `CLUSTER INFO` that have a family of their own.
+/// Returns the `INFO` and `CLUSTER INFO` fields that map directly to a metric family.
 pub fn field_names() -> impl Iterator<Item = &'static str> {
     field_families(Detail::All).map(|field| field.name)
 }
@@ -50,13 +50,13 @@ pub struct NodeMetrics {
 }
 
 impl NodeMetrics {
-    /// Returns a page without nodes.
+    /// Creates an empty metrics page.
     pub fn new(detail: Detail) -> Self {
         Self { detail, fields: field_families(detail).collect(), page: Exposition::default() }
     }
 
-    /// Adds a node by its replies to `INFO` and `CLUSTER INFO`. Without `member`, the samples have
-    /// no labels that identify the node.
+    /// Adds a node's metrics from its `INFO` and `CLUSTER INFO` replies. If `member` is `None`, the
+    /// samples have no identifying labels.
     pub fn add_node(&mut self, member: Option<&NodeLabels>, info: &str, cluster: &str) {
         // Valkey 9.1 repeats CLUSTER INFO in INFO.
         let Ok(info) = Info::parse(&[info, "\n", cluster].concat()) else {
@@ -73,12 +73,12 @@ impl NodeMetrics {
         labelled::add_families(&mut self.page, &own, &info, self.detail);
     }
 
-    /// Adds a node that does not reply. Its role is unknown.
+    /// Adds an unresponsive node, whose role is unknown.
     pub fn add_silent(&mut self, member: Option<&NodeLabels>) {
         self.page.add(&UP, &member.map(|member| identity_labels(member, "")).unwrap_or_default(), 0.0);
     }
 
-    /// Adds why an exporter could not ask its node.
+    /// Adds the exporter's scrape error metric. `why` is the error, if the node could not be queried.
     pub fn add_error(&mut self, why: Option<&str>) {
         let value = if why.is_some() { 1.0 } else { 0.0 };
         self.page.add(&ERROR, &with_labels("", &[("err", why.unwrap_or_default())]), value);
@@ -97,7 +97,8 @@ fn identity_labels(member: &NodeLabels, role: &str) -> String {
         ("cluster", cluster),
         ("shard", shard),
         ("pod", pod),
-        // Thanos overwrites `cluster`, and OpenShift `namespace` and `pod`. No target has these.
+        // Thanos overwrites `cluster`, and OpenShift overwrites `namespace` and `pod`. These copies
+        // never collide with target labels.
         ("valkey_namespace", namespace),
         ("valkey_cluster", cluster),
         ("valkey_pod", pod),
@@ -107,7 +108,7 @@ fn identity_labels(member: &NodeLabels, role: &str) -> String {
     with_labels("", &all)
 }
 
-/// Returns the value of a field. States are numbers, too.
+/// Parses a field as a sample value, mapping status words to 1 or 0.
 fn parse_sample_value(text: &str) -> Option<f64> {
     match text {
         "ok" => Some(1.0),

@@ -26,7 +26,7 @@ fn member(pod: &str) -> NodeLabels {
     }
 }
 
-/// Returns the page of a recorded node.
+/// Renders the metrics for a recorded `INFO` reply.
 fn page(version: &str, what: &str, detail: Detail) -> String {
     let mut page = NodeMetrics::new(detail);
     let (info, cluster) = (recorded(version, what), recorded(version, "cluster-info-formed"));
@@ -34,10 +34,10 @@ fn page(version: &str, what: &str, detail: Detail) -> String {
     page.text()
 }
 
-/// Parses a page. Returns type and label names of each family.
+/// Parses a metrics page into each family's type and label names.
 ///
 /// # Panics
-/// If a line is malformed, a series is there twice, or the samples of a family are apart.
+/// If a line is malformed, a series is duplicated, or a family's samples are not contiguous.
 fn families(text: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
     let (mut all, mut series, mut current) = (BTreeMap::new(), BTreeSet::new(), String::new());
     for line in text.lines().filter(|line| !line.starts_with("# HELP ")) {

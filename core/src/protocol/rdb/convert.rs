@@ -1,5 +1,5 @@
-//! Rewrites the values that Valkey cannot load as they are. Each function gets the bytes of one value, and
-//! returns the number of its new type followed by the new value.
+//! Converts values that Valkey cannot load directly. Each function takes an encoded value and returns
+//! the new type byte followed by the converted value.
 
 use std::io::{self, Sink};
 
@@ -9,12 +9,13 @@ use super::listpack::Listpack;
 use super::types::{EXPIRING_HASH, HASH, LAST_COMMON};
 use super::value::{ID, counters_after_length, skip_consumer, skip_start_of_group};
 
-/// The consumer that gets the entries that `XNACK` has released. In Valkey, each pending entry has one.
+/// The placeholder consumer for entries released by `XNACK`. Valkey requires every pending entry to
+/// have a consumer.
 const RELEASED: &[u8] = b"released-by-xnack";
-/// What Valkey stores as the time of a field that does not expire, or of a consumer that was never active.
+/// Valkey's timestamp for a field that never expires, or a consumer that was never active.
 const NEVER: i64 = -1;
 
-/// A value in memory, of which parts can be copied without being decoded.
+/// An in-memory value whose parts can be copied without decoding them.
 struct Original<'a> {
     bytes: &'a [u8],
     input: Input<&'a [u8], Sink>,
@@ -25,7 +26,7 @@ impl<'a> Original<'a> {
         Self { bytes, input: Input::new(bytes, io::sink()) }
     }
 
-    /// Returns the bytes that `skip` passes over.
+    /// Returns the bytes that `skip` consumes.
     fn part(&mut self, skip: impl FnOnce(&mut Input<&'a [u8], Sink>) -> Result<()>) -> Result<&'a [u8]> {
         let position = |input: &Input<_, _>| usize::try_from(input.position()).unwrap_or(usize::MAX);
         let start = position(&self.input);
@@ -34,17 +35,17 @@ impl<'a> Original<'a> {
     }
 }
 
-/// The fields of a hash, in the format of Valkey.
+/// Hash fields in Valkey's format.
 #[derive(Default)]
 struct Fields {
-    /// Each name with its value.
+    /// The encoded field names and values.
     encoded: Vec<u8>,
-    /// The end of each in `encoded`, and when it expires in milliseconds since 1970.
+    /// Each field's end offset in `encoded`, and its expiry time in Unix milliseconds.
     ends: Vec<(usize, i64)>,
 }
 
 impl Fields {
-    /// Ends the field that was added to `encoded`. Redis stores 0 if it does not expire.
+    /// Finishes the field just appended to `encoded`. Redis uses 0 for "no expiry".
     fn end_field(&mut self, expires_ms: i64) {
         self.ends.push((self.encoded.len(), if expires_ms == 0 { NEVER } else { expires_ms }));
     }
@@ -66,7 +67,7 @@ impl Fields {
     }
 }
 
-/// Converts a hash of Redis with expiring fields.
+/// Converts a Redis hash with expiring fields.
 pub(super) fn convert_hash(value: &[u8], is_packed: bool, has_minimum: bool) -> Result<Vec<u8>> {
     let (mut original, mut fields) = (Original::new(value), Fields::default());
     let minimum = if has_minimum { i64::from_le_bytes(original.input.array()?) } else { 1 };
@@ -81,7 +82,7 @@ pub(super) fn convert_hash(value: &[u8], is_packed: bool, has_minimum: bool) -> 
         }
     } else {
         for _ in 0..original.input.length()? {
-            // The earliest time is stored as 1.
+            // Expiry times are stored relative to `minimum`, starting at 1.
             let expires_ms = match original.input.length()? {
                 0 => Some(0),
                 later => minimum.checked_add_unsigned(later - 1),
@@ -93,16 +94,16 @@ pub(super) fn convert_hash(value: &[u8], is_packed: bool, has_minimum: bool) -> 
     Ok(fields.into_hash())
 }
 
-/// Converts a stream of this type; `None` if it can stay as it is.
+/// Converts a stream with this type number. Returns `None` if no conversion is needed.
 ///
-/// What `XADD` with `IDMP` remembers is dropped. The length is counted again, because Redis has written
-/// streams with a wrong one, and Valkey 9.1 refuses them.
+/// The idempotency state from `XADD … IDMP` is dropped. The length is recomputed, because Redis has
+/// been known to write incorrect lengths, which Valkey 9.1 rejects.
 pub(super) fn convert_stream(value: &[u8], number: u8) -> Result<Option<Vec<u8>>> {
     let (mut original, mut length) = (Original::new(value), 0_u64);
     let entries = original.part(|input| {
         for _ in 0..input.length()? {
             input.skip_string()?;
-            // A node begins with the number of its entries that are not deleted.
+            // Each listpack starts with its number of live entries.
             length = length.saturating_add_signed(Listpack::new(&input.string()?)?.number()?);
         }
         Ok(())

@@ -5,16 +5,16 @@ use std::io;
 /// Why an RDB cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum RdbError {
-    /// The stream or its copy has failed.
+    /// Reading the stream or writing its copy failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The stream has ended too early.
+    /// The stream ended prematurely.
     #[error("the snapshot is truncated")]
     Truncated,
-    /// The bytes are no RDB.
+    /// The data is not a valid RDB.
     #[error("the snapshot is damaged: {0}")]
     Damaged(&'static str),
-    /// The RDB is of a kind that Valkey cannot load, as the sentence says.
+    /// The RDB uses a feature that cannot be loaded, as the message explains.
     #[error("{0}")]
     Unsupported(String),
 }

@@ -1,4 +1,4 @@
-//! The bytes of an RDB, with its encodings of lengths and strings, and its checksum.
+//! Low-level RDB input: length and string encodings, and the checksum.
 
 use std::io::{BufRead, Write};
 
@@ -7,31 +7,31 @@ use crc_fast::Digest;
 
 use super::error::{RdbError, Result};
 
-/// The most bytes that one byte of LZF stands for: a reference of 3 bytes repeats at most 264.
+/// The maximum LZF expansion ratio: a 3-byte back reference yields at most 264 bytes.
 const LZF_EXPANSION: usize = 88;
 /// The longest string that is decoded, in bytes: Valkey's `proto-max-bulk-len`.
 const LONGEST_STRING: usize = 512 << 20;
 
-/// What the first bytes of a string say.
+/// A string's encoding, as given by its prefix.
 enum Encoding {
-    /// So many bytes follow.
+    /// A raw string of this many bytes.
     Plain(u64),
-    /// A number of so many bytes follows.
+    /// An integer of this many bytes.
     Number(u64),
-    /// Two lengths and compressed bytes follow.
+    /// The compressed length, the uncompressed length, and LZF data.
     Lzf,
 }
 
 pub(super) struct Input<R, W> {
     stream: R,
     copy: W,
-    /// The bytes at the start of the stream's buffer that were read. They are checked and copied
-    /// together, which is far cheaper than one value at a time.
+    /// How many bytes of the stream's buffer have been read. They are checksummed and copied in bulk,
+    /// which is far cheaper than doing so per value.
     used: usize,
-    /// The bytes before that buffer.
+    /// The number of bytes consumed before the current buffer.
     passed: u64,
     checksum: Digest,
-    /// Gets every byte that is read, during [`Input::capture`].
+    /// Collects every byte read during [`Input::capture`].
     captured: Option<Vec<u8>>,
 }
 
@@ -56,7 +56,7 @@ impl<R: BufRead, W: Write> Input<R, W> {
         result
     }
 
-    /// Gives the next `count` bytes to `take`, in pieces.
+    /// Passes the next `count` bytes to `take`, in one or more chunks.
     fn read(&mut self, mut count: u64, mut take: impl FnMut(&[u8])) -> Result<()> {
         while count > 0 {
             let unread = self.stream.fill_buf()?.get(self.used..).unwrap_or_default();
@@ -77,7 +77,7 @@ impl<R: BufRead, W: Write> Input<R, W> {
         Ok(())
     }
 
-    /// Checks, copies and consumes the bytes that were read.
+    /// Checksums, copies and consumes the bytes read so far.
     fn pass_on(&mut self) -> Result<()> {
         let used = self.stream.fill_buf()?.get(..self.used).unwrap_or_default();
         self.checksum.update(used);
@@ -87,7 +87,7 @@ impl<R: BufRead, W: Write> Input<R, W> {
         Ok(())
     }
 
-    /// Ends an RDB, and reads its checksum if it has one. That is 0 with `rdbchecksum no`.
+    /// Finishes reading and verifies the checksum, if any. `rdbchecksum no` stores a checksum of 0.
     pub(super) fn finish(&mut self, has_checksum: bool) -> Result<()> {
         self.pass_on()?;
         if !has_checksum {

@@ -1,4 +1,4 @@
-//! Reads a listpack, the string into which a server packs a small collection
+//! Parses listpacks, the compact encoding for small collections
 //! (<https://github.com/antirez/listpack/blob/master/listpack.md>).
 
 use std::borrow::Cow;
@@ -6,9 +6,9 @@ use std::borrow::Cow;
 use super::error::{RdbError, Result};
 
 const DAMAGED: RdbError = RdbError::Damaged("a listpack cannot be decoded");
-/// The bytes of its size and of the number of its elements.
+/// The header size in bytes. The header holds the total size and the element count.
 const HEADER: usize = 6;
-/// The byte after its last element.
+/// The terminator byte.
 const END: u8 = 0xff;
 
 /// An element.
@@ -27,7 +27,7 @@ impl<'a> Element<'a> {
     }
 }
 
-/// The elements that were not read yet.
+/// A cursor over a listpack's remaining elements.
 pub(super) struct Listpack<'a>(&'a [u8]);
 
 impl<'a> Listpack<'a> {
@@ -76,7 +76,7 @@ impl<'a> Listpack<'a> {
         }
     }
 
-    /// Passes over the end of an element, which repeats its size with 7 bits in each of up to 5 bytes.
+    /// Skips an element's trailer, which repeats its size in up to 5 bytes of 7 bits each.
     fn skip_trailer(&mut self, size: usize) -> Result<()> {
         let mut repeated = 0_u64;
         for _ in 0..5 {

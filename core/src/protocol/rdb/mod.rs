@@ -1,8 +1,9 @@
-//! Reads an RDB, the snapshot of a server, as a stream: those of Redis up to 8.8 and of Valkey up to 9.2, and
-//! later ones of Redis as far as they have the same types.
+//! A streaming reader for RDB snapshots. It supports Redis up to 8.8, Valkey up to 9.2, and later Redis
+//! versions as long as the snapshot contains no new types.
 //!
-//! Most values are not decoded. The reader only finds where each ends, because `RESTORE` takes the
-//! same bytes. It allocates only for bytes that have arrived, whatever a length says.
+//! Most values are not decoded. The reader only finds where each value ends, because `RESTORE` accepts
+//! the same encoding. It allocates memory only for bytes actually received, and never trusts a declared
+//! length.
 
 mod convert;
 mod error;
@@ -23,13 +24,14 @@ use types::{MODULE, NEWEST_VERSION, Type, VALKEY_VERSION};
 
 use crate::model::Version;
 
-/// The first version that ends with a checksum.
+/// The first RDB version with a trailing checksum.
 const CHECKSUM_VERSION: u16 = 5;
-/// The newest release of Valkey whose format this reader knows, as a replica announces it.
+/// The newest Valkey release whose format this reader supports. It is announced when connecting as a
+/// replica.
 pub const KNOWN_RELEASE: Version = Version::new(9, 2, 0);
 /// The lowest number that is not a value type in any known release.
 const FIRST_OPCODE: u8 = 37;
-/// How many characters of a key a message shows.
+/// How many bytes of a key name are shown in messages.
 const SHOWN: usize = 80;
 
 const INLINE_COMMANDS: &str = "the snapshot contains inline commands from a forkless full sync, which \
@@ -42,55 +44,56 @@ const EARLY_FUNCTIONS: &str = "the snapshot contains functions in the Redis 7.0 
 /// One item of an RDB.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Entry {
-    /// The text of a function library.
+    /// The source code of a function library.
     Library(Vec<u8>),
     /// A key. [`Reader::read_value`] returns its value.
     Key(Key),
-    /// Data of a module that belongs to no key, such as search indexes, by the name of its type.
+    /// Auxiliary module data that belongs to no key, such as search indexes. Contains the module type
+    /// name.
     ModuleData(String),
 }
 
 /// A key without its value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Key {
-    /// Its name.
+    /// The key name.
     pub name: Vec<u8>,
-    /// The number of its database.
+    /// The database index.
     pub database: u64,
-    /// When it expires, in milliseconds since 1970.
+    /// The expiry time, in Unix milliseconds.
     pub expires_ms: Option<i64>,
-    /// The seconds since its last use, under an LRU policy.
+    /// The idle time in seconds, under an LRU policy.
     pub idle_seconds: Option<u64>,
-    /// Its counter of uses, under an LFU policy.
+    /// The access frequency counter, under an LFU policy.
     pub frequency: Option<u8>,
-    /// The name of its type, such as `ReJSON-RL`, if that is of a module.
+    /// The type name for a module value, such as `ReJSON-RL`.
     pub module_type: Option<String>,
-    /// Describes its type if Valkey has nothing like it. Its value can then only be skipped.
+    /// Describes the type if Valkey has no equivalent. Such a value can only be skipped.
     pub foreign_type: Option<&'static str>,
-    /// Whether a module of Redis has attached data to it, which is left out.
+    /// Whether a Redis module attached metadata to the key. The metadata is dropped.
     pub has_metadata: bool,
 }
 
-/// What a server has noted about itself at the start of an RDB.
+/// Server metadata from the auxiliary fields at the start of an RDB.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Properties {
-    /// The database that its replication stream had selected.
+    /// The database selected in the replication stream.
     pub stream_database: u64,
-    /// The memory that it had allocated, in bytes.
+    /// The server's allocated memory, in bytes.
     pub used_memory: Option<u64>,
-    /// Its version, if it is Valkey.
+    /// The server's version, if it is Valkey.
     pub valkey_version: Option<Version>,
-    /// Whether the RDB is only the start of an append-only file, whose later writes are in other files.
+    /// Whether the RDB is the base of an append-only file, so later writes are in other files.
     pub is_base_of_aof: bool,
 }
 
-/// Returns the start of a key's name for a message, in quotes and with escapes.
+/// Truncates, escapes and quotes a key name for use in a message.
 pub fn quoted_key(name: &[u8]) -> String {
     let start = name.get(..SHOWN).unwrap_or(name);
     format!("\"{}{}\"", start.escape_ascii(), if name.len() > SHOWN { "…" } else { "" })
 }
 
-/// Refuses a version of the RDB that this reader does not know.
+/// Rejects RDB versions that this reader does not support.
 pub fn check_version(version: u16) -> Result<()> {
     if (1..=NEWEST_VERSION).contains(&version) {
         return Ok(());
@@ -100,8 +103,8 @@ pub fn check_version(version: u16) -> Result<()> {
     )))
 }
 
-/// Returns a warning about a release of Valkey that is newer than [`KNOWN_RELEASE`]. Such a server writes
-/// the known format, but breaks off at the first key that does not fit into it.
+/// Returns a warning if the Valkey release is newer than [`KNOWN_RELEASE`]. Such a server falls back to
+/// the older format, but aborts at the first key that the format cannot represent.
 pub fn unknown_release_warning(version: Version) -> Option<String> {
     let ((major, minor), (known_major, known_minor)) = (version.line(), KNOWN_RELEASE.line());
     (version.line() > KNOWN_RELEASE.line()).then(|| {
@@ -112,8 +115,8 @@ pub fn unknown_release_warning(version: Version) -> Option<String> {
     })
 }
 
-/// Reads the entries of one RDB, and not a byte beyond its end. Everything that it has read is
-/// also written to `W`.
+/// Reads the entries of one RDB without consuming any bytes past its end. Everything read is also
+/// copied to `W`.
 pub struct Reader<R, W> {
     input: Input<R, W>,
     version: u16,
@@ -123,13 +126,13 @@ pub struct Reader<R, W> {
     unread: Option<Unread>,
 }
 
-/// What is known of a value before it is read.
+/// A value whose key has been read, but whose contents have not.
 struct Unread {
     number: u8,
     kind: Type,
-    /// Its place in the RDB.
+    /// The value's offset in the RDB.
     start: u64,
-    /// The id with which the value of a module begins, which was read with the key.
+    /// For a module value, the leading module type ID, which was already read with the key.
     module_id: Option<u64>,
 }
 
@@ -150,12 +153,13 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         self.version
     }
 
-    /// Returns what the server has noted about itself. It is known from the first entry on.
+    /// Returns the server metadata, which is available once the first entry has been read.
     pub fn properties(&self) -> Properties {
         self.properties
     }
 
-    /// Returns the next entry; `None` once at the end, after the checksum was compared.
+    /// Returns the next entry. At the end, verifies the checksum and returns `None`; do not call it
+    /// again after that.
     pub fn next_entry(&mut self) -> Result<Option<Entry>> {
         self.skip_value()?;
         let (input, mut key) = (&mut self.input, Key::default());
@@ -164,17 +168,17 @@ impl<R: BufRead, W: Write> Reader<R, W> {
             match input.byte()? {
                 // Redis Enterprise with tiered storage writes this and one length before each key.
                 107 => input.skip_lengths(1)?,
-                // Redis does not evict the next key. Valkey has no such mark.
+                // A Redis flag that exempts the next key from eviction. Valkey has no equivalent.
                 241 if !is_of_valkey => {}
-                // A server sends these only to a replica that has declared that it can apply them.
+                // Inline commands, which a server only sends to replicas that declare support for them.
                 242 if is_of_valkey => return Err(RdbError::Unsupported(INLINE_COMMANDS.to_owned())),
                 242 => return Err(RdbError::Unsupported(HASH_TEMPLATES.to_owned())),
-                // The slots of a migration into the node.
+                // The slot ranges of an incoming migration.
                 243 if is_of_valkey => {
                     input.skip_string()?;
                     value::skip_items(input, |input| input.skip_lengths(2))?;
                 }
-                // What modules have attached to the next key, each after an id of 4 bytes.
+                // Module metadata for the next key. Each item starts with a 4-byte ID.
                 243 => {
                     value::skip_items(input, |input| {
                         input.skip(4).and_then(|()| value::skip_module_values(input).map(drop))
@@ -218,7 +222,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         }
     }
 
-    /// Completes a key whose value has the type of this number.
+    /// Reads the rest of a key whose value has the given type number.
     fn read_key(&mut self, number: u8, mut key: Key) -> Result<Key> {
         (key.name, key.database) = (self.input.string()?, self.database);
         let kind = Type::of(number, self.version).map_err(|what| {
@@ -237,14 +241,14 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         Ok(key)
     }
 
-    /// Passes over the value of the last key, and returns its size in bytes.
+    /// Skips the last key's value, and returns its size in bytes.
     pub fn skip_value(&mut self) -> Result<u64> {
         let Some(Unread { kind, start, .. }) = self.unread.take() else { return Ok(0) };
         value::skip_value(&mut self.input, kind)?;
         Ok(self.input.position() - start)
     }
 
-    /// Replaces `payload` with the value of the last key, as the `RESTORE` of Valkey takes it.
+    /// Overwrites `payload` with the last key's value, in Valkey's `RESTORE` format.
     pub fn read_value(&mut self, payload: &mut Vec<u8>) -> Result<()> {
         let Unread { number, kind, module_id, .. } =
             self.unread.take().ok_or(RdbError::Damaged("there is no value to read"))?;

@@ -1,4 +1,5 @@
-//! A value as `DUMP` returns it and `RESTORE` takes it: its type, its bytes, an RDB version and a checksum.
+//! The `DUMP` and `RESTORE` payload format: a type byte, the encoded value, an RDB version and a
+//! checksum.
 
 use crc_fast::CrcAlgorithm::Crc64Redis;
 
@@ -7,13 +8,13 @@ use super::error::{RdbError, Result};
 use super::types::{COMMON_VERSION, EXPIRING_HASH, NEWEST_VERSION, PATH_HASH, Type, VALKEY_VERSION};
 use crate::model::Version;
 
-/// The bytes of the version and the checksum.
+/// The combined size of the version and checksum, in bytes.
 const FOOTER: usize = 10;
 /// Describes the one type that can be skipped but not converted.
 pub(super) const REDIS_ARRAY: &str = "a Redis 8.8 array";
 
-/// Turns the number of a type and a value into a payload that Valkey takes. It gets the oldest version that
-/// has its type, because Valkey refuses the versions of Redis 7.4 and newer.
+/// Turns a type byte and encoded value into a payload that Valkey accepts. It is tagged with the oldest
+/// RDB version that supports the type, because Valkey rejects the versions used by Redis 7.4 and later.
 pub(super) fn finish_payload(payload: &mut Vec<u8>, kind: Type) -> Result<()> {
     let value = payload.get(1..).unwrap_or_default();
     let converted = match kind {
@@ -63,8 +64,8 @@ pub fn convert_payload(foreign: &[u8]) -> Result<Vec<u8>> {
     Ok(payload)
 }
 
-/// Describes a converted payload that not every supported release of Valkey loads, and returns the first
-/// one that does.
+/// If a converted payload needs a newer Valkey than the oldest supported release, returns a description
+/// of its type and the minimum version.
 pub fn first_release_with(payload: &[u8]) -> Option<(&'static str, Version)> {
     match *payload.first()? {
         EXPIRING_HASH => Some(("a hash with expiring fields", Version::EXPIRING_FIELDS)),
@@ -73,12 +74,13 @@ pub fn first_release_with(payload: &[u8]) -> Option<(&'static str, Version)> {
     }
 }
 
-/// Whether a converted payload is a collection without elements. Redis before 7.0 could save such keys. A
-/// server skips them in a file, but `RESTORE` refuses them.
+/// Whether a converted payload is an empty collection. Redis before 7.0 could save such keys. Servers
+/// skip them when loading a file, but `RESTORE` rejects them.
 pub fn is_empty_collection(payload: &[u8]) -> bool {
     matches!(
         payload,
-        // The number of the elements, or the size of an empty zipmap, intset, ziplist or listpack.
+        // The second byte is a zero element count, or the size of an empty zipmap, intset, ziplist or
+        // listpack.
         [1..=5 | 14 | 18, 0, ..] | [9, 2, ..] | [11, 8, ..] | [10 | 12 | 13, 11, ..] | [16 | 17 | 20, 7, ..]
     )
 }

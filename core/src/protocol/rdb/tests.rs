@@ -1,5 +1,5 @@
-//! Tests the reader on bytes that are written by hand. The tests of the crate `transfer` give it
-//! the snapshots of real servers.
+//! Tests the reader with hand-written input. The `transfer` crate tests it with snapshots from real
+//! servers.
 
 use std::io::{self, BufReader, Read as _};
 
@@ -58,7 +58,7 @@ fn every_cut_and_every_changed_bit_is_an_error() {
         for bit in 0..8 {
             let mut changed = bytes.clone();
             changed[at] ^= 1 << bit;
-            // Version 1 has no checksum. Its caller then finds bytes after the end.
+            // Version 1 has no checksum. The caller would notice the trailing bytes instead.
             assert!(
                 entries(&changed).is_err() || changed.starts_with(b"REDIS0001"),
                 "bit {bit} of byte {at}"
@@ -114,7 +114,7 @@ fn a_file_before_version_5_ends_without_a_checksum() {
     assert_eq!(entries(b"REDIS0003\xfe\0\0\x01k\x01v\xff").unwrap().len(), 1);
 }
 
-/// Converts the number of a type and a value of Redis 8.8, and returns the same without the footer.
+/// Converts a Redis 8.8 type byte and value, and strips the footer from the result.
 fn converted(value: &[u8]) -> Result<Vec<u8>> {
     let payload = convert_payload(&[value, b"\x0e\0checksum"].concat())?;
     Ok(payload[..payload.len() - 10].to_vec())
@@ -148,7 +148,7 @@ fn a_length_beyond_a_value_that_is_converted_is_an_error() {
     }
 }
 
-/// No Valkey 9.2 has written these bytes. They follow the description of its format.
+/// These bytes follow the documented format. They were not captured from a real Valkey 9.2.
 #[test]
 fn each_value_of_valkey_9_2_gets_the_oldest_version_that_has_its_type() {
     let paths = &b"\x02\x02/a\x02\x01f\x01v\x01g\x01w\x02/b\x01\x01f\x01v"[..];

@@ -1,10 +1,10 @@
-//! The types of values. Redis and Valkey share those up to 21, and give the later numbers different meanings.
+//! RDB value types. Redis and Valkey agree on the type numbers up to 21, and diverge after that.
 
-/// The type of all values of modules. The id of the module's own type follows the key.
+/// The type of every module value. The module's own type ID follows the key.
 pub(super) const MODULE: u8 = 7;
 /// The type of a hash whose fields do not expire.
 pub(super) const HASH: u8 = 4;
-/// The last type that Redis and Valkey have in common, which is that of a stream.
+/// The highest type number that Redis and Valkey share. It is a stream type.
 pub(super) const LAST_COMMON: u8 = 21;
 /// The type of a hash with expiring fields in Valkey 9.0.
 pub(super) const EXPIRING_HASH: u8 = 22;
@@ -21,20 +21,21 @@ pub(super) const NEWEST_VERSION: u16 = 81;
 /// The layout of a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Type {
-    /// Valkey loads it as it is, under this number.
+    /// A type that Valkey loads unchanged, with its type number.
     Native(u8),
-    /// A stream with this number. Those of Redis 8.6 (26) and 8.8 (27) have more parts than Valkey knows.
+    /// A stream, with its type number. Redis 8.6 (type 26) and 8.8 (type 27) add fields that Valkey
+    /// does not support.
     Stream(u8),
-    /// A hash with expiring fields, as Redis 7.4 stores it. Its release candidates wrote no `has_minimum`,
-    /// the earliest of the times.
+    /// A Redis 7.4 hash with expiring fields. `has_minimum` means that it starts with the earliest
+    /// expiry time, which the release candidates omitted.
     RedisHash { is_packed: bool, has_minimum: bool },
-    /// A sparse array of Redis 8.8. It can only be skipped.
+    /// A Redis 8.8 sparse array, which can only be skipped.
     RedisArray,
 }
 
 impl Type {
-    /// Returns the type with this number in an RDB of this version. The error describes a type whose end
-    /// cannot be found.
+    /// Looks up a type number for the given RDB version. The error describes a type that cannot even be
+    /// skipped.
     pub(super) fn of(number: u8, version: u16) -> Result<Self, &'static str> {
         let is_of_redis = version > COMMON_VERSION && version < VALKEY_VERSION;
         match number {

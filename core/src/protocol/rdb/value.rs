@@ -1,4 +1,4 @@
-//! Where each type of value ends (`rdbSaveObject` of Valkey 9.2 and of Redis 8.8).
+//! Skips over encoded values of each type (see `rdbSaveObject` in Valkey 9.2 and Redis 8.8).
 
 use std::io::{BufRead, Write};
 
@@ -6,12 +6,12 @@ use super::error::{RdbError, Result};
 use super::input::Input;
 use super::types::{EXPIRING_HASH, HASH, MODULE, PATH_HASH, Type};
 
-/// The bytes of the id of an entry in a stream.
+/// The size of a stream entry ID, in bytes.
 pub(super) const ID: u64 = 16;
-/// The bytes of a time.
+/// The size of a timestamp, in bytes.
 const TIME: u64 = 8;
 
-/// Passes over a value; for that of a module, over what follows its id.
+/// Skips a value. For a module value, the type ID must already have been read.
 pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: Type) -> Result<()> {
     match kind {
         Type::Native(number) => skip_native(input, number),
@@ -29,11 +29,11 @@ pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: Ty
 
 fn skip_native<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
     match number {
-        // A string, or a small collection that is packed into one.
+        // A string, or a small collection encoded as a string.
         0 | 9..=13 | 16 | 17 | 20 => input.skip_string(),
         // A list or a set.
         1 | 2 | 14 => skip_items(input, Input::skip_string),
-        // A sorted set with scores as text; the lengths from 253 on stand for NaN and infinity.
+        // A sorted set with scores as text. Lengths of 253 and above encode NaN and infinity.
         3 => skip_items(input, |input| {
             input.skip_string()?;
             let length = input.byte()?;
@@ -54,8 +54,8 @@ fn skip_native<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Res
     }
 }
 
-/// Passes over a count and that many items. Each item has at least one byte, so that a count beyond
-/// the stream ends with the stream.
+/// Skips a count followed by that many items. Each item takes at least one byte, so a bogus count fails
+/// at the end of the input.
 pub(super) fn skip_items<R: BufRead, W: Write>(
     input: &mut Input<R, W>,
     skip_item: impl Fn(&mut Input<R, W>) -> Result<()>,
@@ -63,7 +63,7 @@ pub(super) fn skip_items<R: BufRead, W: Write>(
     (0..input.length()?).try_for_each(|_| skip_item(input))
 }
 
-/// Returns the name in the id of a module's type: nine characters of 6 bits, before 10 bits of its
+/// Decodes the name from a module type ID, which consists of nine 6-bit characters and a 10-bit
 /// version.
 pub(super) fn module_type_name(id: u64) -> String {
     let alphabet = ('A'..='Z').chain('a'..='z').chain('0'..='9').chain(['-', '_']);
@@ -71,8 +71,7 @@ pub(super) fn module_type_name(id: u64) -> String {
     (0..9).filter_map(character).collect()
 }
 
-/// Passes over what a module has written, and returns the number of these values. Each of them says
-/// what it is.
+/// Skips a module's sequence of tagged values, and returns how many there were.
 pub(super) fn skip_module_values<R: BufRead, W: Write>(input: &mut Input<R, W>) -> Result<u64> {
     let mut count = 0;
     loop {
@@ -88,7 +87,7 @@ pub(super) fn skip_module_values<R: BufRead, W: Write>(input: &mut Input<R, W>) 
     }
 }
 
-/// Passes over the entries of a stream, its counters, and its groups.
+/// Skips a stream's entries, counters and consumer groups.
 fn skip_stream<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
     skip_items(input, |input| input.skip_strings(2))?;
     input.skip_lengths(1 + counters_after_length(number))?;
@@ -102,7 +101,8 @@ fn skip_stream<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Res
         Ok(())
     })?;
     if number >= 26 {
-        // What `XADD` with `IDMP` remembers: two limits, the last ids of each producer, and two counters.
+        // The idempotency state for `XADD … IDMP`: two limits, each producer's recent IDs, and two
+        // counters.
         input.skip_lengths(2)?;
         skip_items(input, |input| {
             input.skip_string()?;
@@ -113,26 +113,26 @@ fn skip_stream<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Res
     Ok(())
 }
 
-/// Returns how many numbers follow the length of a stream of this type.
+/// Returns how many counters follow the stream length for this type number.
 pub(super) fn counters_after_length(number: u8) -> u64 {
     if number >= 19 { 7 } else { 2 }
 }
 
-/// Passes over the name of a consumer group, its place in the stream, and its pending entries.
+/// Skips a consumer group's name, stream position and pending entries.
 pub(super) fn skip_start_of_group<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
     input.skip_string()?;
     input.skip_lengths(if number >= 19 { 3 } else { 2 })?;
     skip_items(input, |input| input.skip(ID + TIME).and_then(|()| input.skip_lengths(1)))
 }
 
-/// Passes over the name of a consumer, its times, and the ids of its pending entries.
+/// Skips a consumer's name, timestamps and pending entry IDs.
 pub(super) fn skip_consumer<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
     input.skip_string()?;
     input.skip(if number >= 21 { 2 * TIME } else { TIME })?;
     skip_items(input, |input| input.skip(ID))
 }
 
-/// Passes over the size of an array, its optional cursor, and each index with its tagged element.
+/// Skips an array's size, its optional cursor, and each index with its tagged element.
 fn skip_array<R: BufRead, W: Write>(input: &mut Input<R, W>) -> Result<()> {
     let (count, has_cursor) = (input.length()?, input.length()? == 1);
     input.skip_lengths(has_cursor.into())?;

@@ -1,16 +1,17 @@
-//! What a command of a replication stream does.
+//! The effect of a command in a replication stream.
 
 use std::borrow::Cow;
 
-/// The words of a command.
+/// A command's name and arguments.
 pub type Words<'a> = Vec<&'a [u8]>;
 
-/// A command of a replication stream.
+/// A parsed command from a replication stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Write<'a> {
-    /// How it is repeated.
+    /// How to replay the command.
     pub effect: Effect<'a>,
-    /// The command or option that Valkey lacks, so that the application cannot send it to a cluster.
+    /// The command or option that Valkey does not support, if any. The application will not be able to
+    /// use it on the cluster.
     pub lacking: Option<&'static str>,
 }
 
@@ -27,23 +28,23 @@ impl<'a> Write<'a> {
 /// What a command does.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect<'a> {
-    /// It changes no data.
+    /// Changes no data.
     Nothing,
-    /// It begins a transaction, or the writes of a script.
+    /// Starts a transaction, or a script's batch of writes.
     Begin,
-    /// It ends them.
+    /// Commits the transaction.
     Commit,
-    /// It selects the database of the next commands.
+    /// Selects the database for subsequent commands.
     Select(u64),
-    /// It changes the function libraries, and is sent to all shards.
+    /// Changes the function libraries. Must be sent to all shards.
     Libraries(&'a [&'a [u8]]),
-    /// It deletes the keys of the selected database.
+    /// Deletes all keys in the selected database.
     FlushDatabase,
-    /// It deletes all keys.
+    /// Deletes all keys.
     FlushAll,
-    /// It is the same as these commands, each of which has one key as its first argument.
+    /// Equivalent to these single-key commands, each with the key as its first argument.
     PerKey(Vec<Words<'a>>),
-    /// It creates a key from a payload, which may have to be converted.
+    /// Creates a key from a payload, which may need conversion.
     Restore {
         /// The key.
         key: &'a [u8],
@@ -51,27 +52,28 @@ pub enum Effect<'a> {
         expiry: &'a [u8],
         /// The value.
         payload: &'a [u8],
-        /// The words after it.
+        /// The remaining arguments.
         options: &'a [&'a [u8]],
     },
-    /// It is the same as this command.
+    /// Equivalent to this command.
     Command(Cow<'a, [&'a [u8]]>),
-    /// It deletes entries of a stream, depending on its consumer groups.
+    /// Deletes stream entries, depending on the state of the consumer groups.
     DeleteEntries(EntryDeletion<'a>),
-    /// It changes this key in a way that cannot be repeated.
+    /// Changes this key in a way that cannot be replayed on Valkey.
     Impossible(&'a [u8]),
 }
 
-/// An `XACKDEL` or `XDELEX` of Redis 8.2.
+/// A Redis 8.2 `XACKDEL` or `XDELEX` command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EntryDeletion<'a> {
     /// The stream.
     pub key: &'a [u8],
-    /// The group that acknowledges the entries. Only those that were pending in it are deleted.
+    /// The consumer group that acknowledges the entries. Only entries pending in this group are
+    /// deleted.
     pub group: Option<&'a [u8]>,
-    /// What the groups mean for an entry.
+    /// How to handle entries that consumer groups still reference.
     pub references: References,
-    /// The ids of the entries.
+    /// The entry IDs.
     pub ids: &'a [&'a [u8]],
 }
 

@@ -1,10 +1,10 @@
-//! The commands for expiring fields of hashes.
+//! Translates hash field expiration commands.
 
 use super::effect::{Effect, Write};
 use super::words::{is_one_of, split_counted};
 use crate::model::Version;
 
-/// Reads an `HSETEX` or `HPEXPIREAT`. Redis also takes options after the fields, and Valkey does not.
+/// Parses `HSETEX` or `HPEXPIREAT`. Unlike Valkey, Redis also accepts options after the fields.
 pub(super) fn parse_expiry<'a>(name: &[u8], words: &'a [&'a [u8]], target: Version) -> Write<'a> {
     let sets_values = name == b"HSETEX";
     let at = words.iter().enumerate().skip(2).find(|(_, word)| is_one_of(word, &["FIELDS"]));
@@ -17,7 +17,7 @@ pub(super) fn parse_expiry<'a>(name: &[u8], words: &'a [&'a [u8]], target: Versi
         return Write::unchanged(words);
     };
     let has_time = before.iter().chain(after).any(|word| is_one_of(word, &["EX", "PX", "EXAT", "PXAT"]));
-    // Redis 8 sends each `HINCRBYFLOAT` like this, whether or not a field expires.
+    // Redis 8 replicates every `HINCRBYFLOAT` as `HSETEX`, even if the field has no expiry.
     if target < Version::EXPIRING_FIELDS && sets_values && !has_time {
         let set = [&[&b"HSET"[..], key], fields].concat();
         return Write { effect: Effect::Command(set.into()), lacking: None };

@@ -1,7 +1,8 @@
-//! Says how a command of a replication stream is repeated by a client of a Valkey cluster.
+//! Translates replication stream commands into commands that a client can replay on a Valkey cluster.
 //!
-//! A stream has only commands that have changed something, without scripts, and since Redis 7.0 with absolute times. Their
-//! conditions have held, so they can be dropped. Which words are keys is not known here: a server is asked.
+//! A replication stream contains only commands that changed data. It has no scripts and, since Redis
+//! 7.0, uses absolute expiry times. Conditions such as `NX` already held on the source, so they can be
+//! dropped. This module does not know which arguments are keys; callers query a server for that.
 
 mod effect;
 mod hashes;
@@ -15,7 +16,8 @@ pub use words::{is_one_of, parse_number};
 use crate::model::Version;
 
 impl<'a> Write<'a> {
-    /// Reads a command for targets of this version. `name` is its first word in upper case.
+    /// Parses a command for replay on the `target` Valkey version. `name` is the uppercase command
+    /// name.
     pub fn parse(name: &[u8], words: &'a [&'a [u8]], target: Version) -> Self {
         let effect = match (name, words.get(1..).unwrap_or_default()) {
             (b"" | b"PING" | b"REPLCONF" | b"PUBLISH" | b"SPUBLISH" | b"SCRIPT" | b"XIDMPRECORD", _) => {
@@ -46,7 +48,7 @@ impl<'a> Write<'a> {
             (b"XACKDEL" | b"XDELEX", _) => return streams::parse_deletion(name, words),
             (b"DELEX", [key, ..]) => return Self::lacking("DELEX", Effect::PerKey(vec![vec![b"DEL", key]])),
             (b"XNACK", [key, ..]) => return Self::lacking("XNACK", Effect::Impossible(key)),
-            // Valkey does not remember the ids of producers.
+            // Valkey does not track producer IDs for idempotency.
             (b"XCFGSET", _) => return Self::lacking("XCFGSET", Effect::Nothing),
             (b"BITOP", [operation, key, ..]) if !is_one_of(operation, &["AND", "OR", "XOR", "NOT"]) => {
                 return Self::lacking("BITOP with DIFF, DIFF1, ANDOR or ONE", Effect::Impossible(key));
@@ -59,14 +61,14 @@ impl<'a> Write<'a> {
 
 /// Returns one `SET` for each key and value.
 fn set_each<'a>(pairs: &[&'a [u8]], options: &[&'a [u8]]) -> Effect<'a> {
-    // What is left is `KEEPTTL`, or a unit and a time.
+    // The remaining options are `KEEPTTL`, or an expiry option and its time.
     let expiry: Words<'a> =
         options.iter().copied().filter(|word| !is_one_of(word, &["NX", "XX"])).take(2).collect();
     let set = |pair: &[&'a [u8]; 2]| [&[&b"SET"[..]], &pair[..], &expiry].concat();
     Effect::PerKey(pairs.as_chunks::<2>().0.iter().map(set).collect())
 }
 
-/// Drops the comparison of a `SET` with the former value. Valkey has only `IFEQ`.
+/// Removes the compare-and-set condition from a `SET`. Valkey only supports `IFEQ`.
 fn set_without_comparison<'a>(words: &'a [&'a [u8]]) -> Write<'a> {
     let is_comparison = |word: &[u8]| is_one_of(word, &["IFEQ", "IFNE", "IFDEQ", "IFDNE"]);
     let Some((at, option)) = words.iter().enumerate().skip(3).find(|(_, word)| is_comparison(word)) else {

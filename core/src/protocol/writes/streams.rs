@@ -1,4 +1,4 @@
-//! The commands for streams that Valkey does not take from a client as they are.
+//! Translates stream commands that Valkey would reject from a client.
 
 use super::effect::{Effect, EntryDeletion, References, Write};
 use super::words::{is_one_of, split_counted};
@@ -8,7 +8,7 @@ fn parse_references(word: &[u8]) -> Option<References> {
     all.into_iter().find(|(name, _)| is_one_of(word, &[name])).map(|(_, references)| references)
 }
 
-/// Reads an `XADD` or `XTRIM`, and drops the options that Valkey does not take.
+/// Parses `XADD` or `XTRIM`, dropping the options that Valkey does not accept.
 pub(super) fn parse_trimming<'a>(words: &'a [&'a [u8]]) -> Write<'a> {
     let [command, key, options @ ..] = words else { return Write::unchanged(words) };
     let (mut kept, mut rest) = (vec![*command, key], options);
@@ -25,7 +25,8 @@ pub(super) fn parse_trimming<'a>(words: &'a [&'a [u8]]) -> Write<'a> {
                 trims = true;
                 length
             }
-            // The source has made the trimming exact, and only a primary may combine that with a limit.
+            // The source rewrote the trim as exact, and Valkey only accepts `LIMIT` with an exact trim
+            // from a primary.
             [word, ..] if is_one_of(word, &["LIMIT"]) => 2,
             [word, ..] if is_one_of(word, &["IDMP", "IDMPAUTO"]) => {
                 lacking = Some("XADD with IDMP or IDMPAUTO");

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Returns the commands that repeat a write, and what Valkey lacks of it.
+/// Returns the commands that replay a write, and whether the original uses a feature that Valkey lacks.
 fn repeated(command: &str, major: u16) -> (String, bool) {
     let words: Words<'_> = command.split(' ').map(str::as_bytes).collect();
     let write = Write::parse(&words[0].to_ascii_uppercase(), &words, Version::new(major, 1, 0));
