@@ -13,8 +13,8 @@ pub fn parse_default_clients(text: &str) -> Result<Vec<NetworkPolicyPeer>, Strin
         || r#"specify a JSON list of NetworkPolicy peers, such as [{"podSelector": {}}], or []"#.to_owned();
     let written: Value = serde_json::from_str(text).map_err(|_| advice())?;
     let peers: Vec<NetworkPolicyPeer> = serde_json::from_value(written.clone()).map_err(|_| advice())?;
-    let is_understood = serde_json::to_value(&peers).is_ok_and(|read| read == written);
-    if !is_understood || peers.contains(&NetworkPolicyPeer::default()) {
+    let round_trips = serde_json::to_value(&peers).is_ok_and(|read| read == written);
+    if !round_trips || peers.contains(&NetworkPolicyPeer::default()) {
         return Err(format!("a peer is empty or has an unknown field; {}", advice()));
     }
     Ok(peers)
@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_list_of_peers_without_unknown_fields_is_read() {
+    fn accepts_only_valid_peer_lists() {
         assert_eq!(parse_default_clients("[]"), Ok(Vec::new()));
         let two = r#"[{"podSelector": {}}, {"ipBlock": {"cidr": "10.0.0.0/8"}}]"#;
         assert_eq!(parse_default_clients(two).unwrap().len(), 2);

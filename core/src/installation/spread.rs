@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn moves_the_standby_only_if_another_worker_can_take_it() {
+    fn moves_standby_only_to_available_worker() {
         let moved = |standby: Pod, second: Value| {
             let workers = [worker("w1", &json!({})), worker("w2", &second)];
             standby_to_move("a", &[pod("a", "w1", "new"), standby], &workers).map(ResourceExt::name_any)

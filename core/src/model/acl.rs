@@ -316,7 +316,7 @@ mod tests {
     /// The expected lines were captured from Valkey 8.0.1. They are identical on 8.1.1, while 9.1.2
     /// omits `sanitize-payload`.
     #[test]
-    fn the_line_of_plain_rules_is_known() {
+    fn predicts_line_for_simple_rules() {
         let (a, b) = ("a".repeat(64), "b".repeat(64));
         let keyed = format!(
             "reset on #{a} #{b} ~k:* %R~r:* %W~w:* resetchannels &c:* +@read +set -get +CLIENT|setname -@dangerous"
@@ -341,7 +341,7 @@ mod tests {
 
     /// The expected lines were captured from Valkey 9.1.2.
     #[test]
-    fn the_line_shows_the_last_rule_for_databases() {
+    fn last_database_rule_wins() {
         for (given, shown) in [
             ("reset on nopass ~* +@all db=0 db=1,2", "on nopass ~* resetchannels db=1,2 +@all"),
             ("reset on nopass ~* +@all resetdbs", "on nopass ~* resetchannels resetdbs +@all"),
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_a_server_merges_in_its_own_way_are_not_guessed_at() {
+    fn does_not_predict_merged_rules() {
         for odd in [
             "reset on (+get ~x)",
             "reset on +get -get",
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_shown_after_the_rules_were_set_is_stored() {
+    fn falls_back_to_read_back_line() {
         let (node, odd) = (NodeId::new("n"), AclRules::new(rules("reset on (+get ~x)")));
         let line = "on resetchannels -@all (~x resetchannels -@all +get)".to_owned();
         let mut applied = AppliedValues::new();
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_read() {
+    fn parses_acl_list() {
         let shown =
             parse_user_lines(["user default on nopass ~* &* +@all", "user a off #1 #2 -@all", "nonsense"]);
         assert_eq!(shown.keys().collect::<Vec<_>>(), ["a", "default"]);

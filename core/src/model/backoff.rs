@@ -16,7 +16,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_delay_doubles_up_to_the_longest() {
+    fn delay_doubles_up_to_cap() {
         let delays = [0, 1, 5, 6, u32::MAX].map(|doublings| doubled_delay(500, doublings, 30_000));
         assert_eq!(delays, [500, 1_000, 16_000, 30_000, 30_000]);
         let second = Duration::from_secs(1);

@@ -152,19 +152,19 @@ mod tests {
     }
 
     #[test]
-    fn another_certificate_of_the_same_ca_is_one_step() {
+    fn leaf_rotation_takes_one_step() {
         assert_eq!(transition(trust(&["a"], "l"), &trust(&["a"], "m")), [trust(&["a"], "m")]);
         assert_eq!(transition(trust(&["a"], "l"), &trust(&["a"], "l")), []);
     }
 
     #[test]
-    fn another_ca_is_trusted_first_and_the_old_one_goes_last() {
+    fn ca_rotation_trusts_new_ca_first() {
         let states = transition(trust(&["a"], "l"), &trust(&["b"], "m"));
         assert_eq!(states, [trust(&["a", "b"], "l"), trust(&["a", "b"], "m"), trust(&["b"], "m")]);
     }
 
     #[test]
-    fn a_new_target_during_a_transition_never_breaks_trust() {
+    fn retargeting_mid_rotation_preserves_trust() {
         let given = PublishedCertificates {
             current: trust(&["a", "b"], "m"),
             previous: Some(trust(&["a", "b"], "l")),

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_can_be_read() {
+    fn round_trips_through_string() {
         let shape = DataLayout { shards: 4, revision: Revision::new("0f3a") };
         assert_eq!(shape.to_string(), "4/0f3a");
         assert_eq!(shape.to_string().parse(), Ok(shape));

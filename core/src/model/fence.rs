@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_fence_is_never_weaker_than_the_spec() {
+    fn tripped_fence_never_weakens_spec() {
         let closed = |settings: &[(&str, &str)]| {
             let WriteCondition { replicas, lag_s } = WriteCondition::of_spec(&spec(settings)).closed(1);
             (replicas, lag_s)
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_valkey_refuses_is_left_to_the_rule_that_reports_it() {
+    fn leaves_invalid_values_to_config_rule() {
         for value in ["many", "-1", "3000000000"] {
             assert!(!is_setting_of_fence(&spec(&[(MIN_REPLICAS, value)]), MIN_REPLICAS), "{value}");
         }

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_from_the_agreement_is_newer() {
+    fn changed_library_counts_as_newest() {
         for (agreed, on, newest) in [
             ("", ["", "", ""], ""),
             ("a=1", ["a=1", "a=1", "a=1"], ""),
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agreement_lasts_until_all_have_the_same_again() {
+    fn keeps_common_state_until_nodes_converge() {
         let after = |agreed, on: &[&str]| {
             let pairs = functions(agreed, on).agreement().into_iter().map(|(n, d)| format!("{n}={d}"));
             pairs.collect::<Vec<_>>().join(" ")
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digest_is_short_and_of_the_text() {
+    fn digest_is_truncated_sha256() {
         assert_eq!(library_digest(b"abc"), "ba7816bf8f01cfea");
     }
 }

@@ -22,9 +22,11 @@ pub fn refusal(desired: &Desired, key: &str, value: &str) -> Option<String> {
     }
     let value = without_quotes(value);
     let is_below =
-        |text: &str, least: u64| parse_bytes(text).is_some_and(|number| (1..least).contains(&number));
-    let least = match key {
-        "maxclients" if is_below(value, fewest_clients(desired)) => fewest_clients(desired).to_string(),
+        |text: &str, minimum: u64| parse_bytes(text).is_some_and(|number| (1..minimum).contains(&number));
+    let minimum = match key {
+        "maxclients" if is_below(value, internal_connections(desired)) => {
+            internal_connections(desired).to_string()
+        }
         "repl-timeout" if is_below(value, SHORTEST_REPLICATION_TIMEOUT_S) => {
             SHORTEST_REPLICATION_TIMEOUT_S.to_string()
         }
@@ -40,11 +42,11 @@ pub fn refusal(desired: &Desired, key: &str, value: &str) -> Option<String> {
         }
         _ => return None,
     };
-    Some(format!("{key} {value:?} would disconnect the operator or other nodes; use at least {least}"))
+    Some(format!("{key} {value:?} would disconnect the operator or other nodes; use at least {minimum}"))
 }
 
 /// Returns how many connections a node needs for internal use while one member is being replaced.
 /// Valkey counts two per peer, and a syncing replica uses two more.
-fn fewest_clients(desired: &Desired) -> u64 {
+fn internal_connections(desired: &Desired) -> u64 {
     (2 * (desired.members() + desired.copies()) + OWN_CONNECTIONS) as u64
 }

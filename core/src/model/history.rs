@@ -371,7 +371,7 @@ mod tests {
     use crate::model::{PodName, Target};
 
     #[test]
-    fn a_hand_over_whose_answer_was_lost_may_be_under_way() {
+    fn failover_with_lost_reply_counts_as_started() {
         let target = |n: &str| Target {
             pod: PodName::new(n),
             uid: PodUid::new(n),
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_that_refuses_is_tried_ever_more_rarely() {
+    fn unschedulable_worker_backs_off_exponentially() {
         const MINUTE: i64 = 60_000;
         let (worker, mut past) = (WorkerName::new("w"), ObservationHistory::default());
         let mut tried = Vec::new();

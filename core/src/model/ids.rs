@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_read_and_ordered() {
+    fn parses_and_orders_versions() {
         let v: Version = "9.0.0-rc1".parse().unwrap();
         assert_eq!(v, Version::new(9, 0, 0));
         assert!("8.1.1".parse::<Version>().unwrap() < v);
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_went_back_is_zero_milliseconds() {
+    fn elapsed_time_is_never_negative() {
         assert_eq!(Moment(5).since(Moment(9)), 0);
         assert_eq!(Moment(9).since(Moment(5)), 4);
     }

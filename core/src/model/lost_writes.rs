@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_primary_is_compared_with_its_successor() {
+    fn detects_writes_missing_from_successor() {
         let successor = history(("new", 9000), Some(("old", 5000)), 80);
         let lost = |former: WriteHistory| former.lost_for(&successor, Some(70));
         assert_eq!(lost(history(("old", 7000), None, 90)), Some(Extent::Bytes(2000)));
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_was_elected_behind_a_cut_is_compared_with_its_primary() {
+    fn detects_writes_on_replica_elected_during_partition() {
         let (elected, primary) =
             (history(("new", 6000), Some(("old", 5000)), 9), history(("old", 9000), None, 9));
         assert!(elected.has_branched_from(&primary));

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn every_limit_holds_its_budget_and_as_many_keys_as_in_earlier_releases() {
+    fn budget_fits_limit_and_preserves_key_capacity() {
         for limit in (25..64).flat_map(|bits| [1 << bits, (1 << bits) + (1 << (bits - 1)) + 7]) {
             let budget = MemoryBudget::new(limit, &BTreeMap::new());
             assert!(budget.fork_reserve() >= limit / 25, "{budget:?}");
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_the_spec_win_and_the_buffers_give_way() {
+    fn spec_values_override_defaults() {
         let with = |pairs| MemoryBudget::new(1024 * MIB, &config(pairs));
         let (usual, larger) = (with(&[]), with(&[("maxmemory", "800mb")]));
         assert_eq!(larger.data, 800 * MIB);
@@ -216,13 +216,13 @@ mod tests {
     }
 
     #[test]
-    fn a_maxmemory_of_the_spec_keeps_its_room_for_keys() {
+    fn explicit_maxmemory_caps_backlog() {
         assert_eq!(MemoryBudget::new(64 << 30, &config(&[("maxmemory", "40gb")])).backlog, 64 * MIB);
     }
 
     #[test]
-    fn only_what_the_spec_leaves_open_is_set() {
-        let of_spec = config(&[
+    fn skips_settings_given_in_spec() {
+        let spec_config = config(&[
             ("client-output-buffer-limit", "pubsub 1mb 0 0"),
             ("maxmemory-clients", "5mb"),
             ("min-io-threads-avoid-copy-reply", "7"),
@@ -233,6 +233,6 @@ mod tests {
             ("min-string-size-avoid-copy-reply-threaded", "0"),
             ("repl-backlog-size", "4194304"),
         ]);
-        assert_eq!(MemoryBudget::new(128 * MIB, &of_spec).buffer_settings(&of_spec), expected);
+        assert_eq!(MemoryBudget::new(128 * MIB, &spec_config).buffer_settings(&spec_config), expected);
     }
 }

@@ -38,9 +38,9 @@ impl Progress {
     }
 
     /// Returns the milliseconds since the last progress, taking `plan` into account, or `None` if that
-    /// is less than `least_ms`.
-    pub fn standstill_ms(&self, plan: &Plan, generation: i64, now: Moment, least_ms: i64) -> Option<i64> {
-        let (at, _) = self.last.filter(|(at, known)| *known == generation && now.since(*at) >= least_ms)?;
+    /// is less than `min_ms`.
+    pub fn standstill_ms(&self, plan: &Plan, generation: i64, now: Moment, min_ms: i64) -> Option<i64> {
+        let (at, _) = self.last.filter(|(at, known)| *known == generation && now.since(*at) >= min_ms)?;
         let is_known = |item| self.items.get(&item).is_some_and(|seen| now.since(*seen) < REMEMBERED_MS);
         open_items(plan).all(is_known).then(|| now.since(at))
     }
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn only_something_new_is_progress() {
+    fn only_new_items_count_as_progress() {
         assert_eq!(standstill_s(&["a", "a", "a", "a"]), Some(3));
         assert_eq!(standstill_s(&["a", "b", "a", "b", "a"]), Some(3), "a circle");
         assert_eq!(standstill_s(&["3 left", "3 left", "2 left"]), None);

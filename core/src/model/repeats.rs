@@ -7,15 +7,15 @@ use super::backoff::doubled_delay;
 use super::{Moment, Proposal, Reason, Step, StepKind};
 
 /// How many times a step may run before backoff starts. A lagging watch also causes a few repeats.
-const UNDELAYED: u32 = 5;
+const BACKOFF_THRESHOLD: u32 = 5;
 /// The repeat count at which a step is reported. The backoff up to that point totals 15 s.
-const REPORTED: u32 = 10;
+const REPORT_THRESHOLD: u32 = 10;
 /// The first delay in milliseconds. It doubles with each repeat.
 const FIRST_MS: i64 = 500;
 /// The longest delay in milliseconds.
 const LONGEST_MS: i64 = 30_000;
 /// A change is considered stable after this many milliseconds without a repeat.
-const LASTING_MS: i64 = 75_000;
+const STABLE_AFTER_MS: i64 = 75_000;
 
 /// The recent steps that correct drift.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -36,7 +36,8 @@ impl Repeats {
     /// forgets all changes, so that a repair is never delayed.
     pub fn observe(&mut self, circumstances: u64, now: Moment) {
         let before = std::mem::replace(&mut self.circumstances, circumstances);
-        self.series.retain(|_, series| before == self.circumstances && now.since(series.last) < LASTING_MS);
+        self.series
+            .retain(|_, series| before == self.circumstances && now.since(series.last) < STABLE_AFTER_MS);
     }
 
     /// Records a step that has succeeded.
@@ -50,7 +51,7 @@ impl Repeats {
     /// Whether the step must wait before it is repeated.
     pub fn delays(&self, proposal: &Proposal, circumstances: u64, now: Moment) -> bool {
         let Some(series) = self.series.get(&proposal.step) else { return false };
-        let Some(doublings) = series.count.checked_sub(UNDELAYED) else { return false };
+        let Some(doublings) = series.count.checked_sub(BACKOFF_THRESHOLD) else { return false };
         corrects_drift(proposal)
             && now.since(series.last) < doubled_delay(FIRST_MS, doublings, LONGEST_MS)
             && self.circumstances == circumstances
@@ -58,7 +59,7 @@ impl Repeats {
 
     /// Returns a step that keeps being undone.
     pub fn undone(&self) -> Option<&Step> {
-        self.series.iter().find(|(_, series)| series.count >= REPORTED).map(|(step, _)| step)
+        self.series.iter().find(|(_, series)| series.count >= REPORT_THRESHOLD).map(|(step, _)| step)
     }
 }
 

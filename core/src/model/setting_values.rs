@@ -15,16 +15,16 @@ const CASE_SENSITIVE: [&str; 3] = ["ignore-warnings", "locale-collate", "proc-ti
 const ALL_EVENTS: &str = "g$lshzxetd";
 
 /// Whether the value that a node reports for `key` is known to be equivalent to the desired value.
-pub fn is_same_value(key: &str, shown: &str, wanted: &str) -> bool {
-    let wanted = without_quotes(wanted);
-    shown == wanted
+pub fn is_same_value(key: &str, shown: &str, desired: &str) -> bool {
+    let desired = without_quotes(desired);
+    shown == desired
         || match key {
-            "notify-keyspace-events" => parse_event_flags(shown) == parse_event_flags(wanted),
-            "client-output-buffer-limit" => has_limits(shown, wanted),
+            "notify-keyspace-events" => parse_event_flags(shown) == parse_event_flags(desired),
+            "client-output-buffer-limit" => has_limits(shown, desired),
             // Valkey accepts any number and clamps it to this range.
-            "hz" => wanted.parse::<u32>().is_ok_and(|hz| hz.clamp(1, 500).to_string() == shown),
+            "hz" => desired.parse::<u32>().is_ok_and(|hz| hz.clamp(1, 500).to_string() == shown),
             _ if is_case_sensitive(key) => false,
-            _ => normalized_words(shown).eq(normalized_words(wanted)),
+            _ => normalized_words(shown).eq(normalized_words(desired)),
         }
 }
 
@@ -79,10 +79,10 @@ fn parse_event_flags(flags: &str) -> BTreeSet<char> {
 
 /// Whether the desired buffer limits are in effect. A node reports all client classes, while the
 /// desired value lists only the classes to change.
-fn has_limits(shown: &str, wanted: &str) -> bool {
-    let (shown, wanted) = (buffer_limits(shown), buffer_limits(wanted));
+fn has_limits(shown: &str, desired: &str) -> bool {
+    let (shown, desired) = (buffer_limits(shown), buffer_limits(desired));
     let has = |(class, limit): (&String, &Vec<String>)| shown.get(class) == Some(limit);
-    !wanted.is_empty() && wanted.iter().all(has)
+    !desired.is_empty() && desired.iter().all(has)
 }
 
 /// Parses `client-output-buffer-limit` into each class's hard limit, soft limit (both in bytes) and
@@ -98,8 +98,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_one_value_where_a_server_says_so() {
-        for (key, shown, wanted) in [
+    fn equivalent_spellings_are_equal() {
+        for (key, shown, desired) in [
             ("maxmemory", "104857600", "100mb"),
             ("maxmemory", "104857600", "100MB"),
             ("maxmemory", "100000000", "100m"),
@@ -123,13 +123,13 @@ mod tests {
             ("locale-collate", "C", "C"),
             ("hz", "500", "1000"),
         ] {
-            assert!(is_same_value(key, shown, wanted), "{key}: {shown:?} {wanted:?}");
+            assert!(is_same_value(key, shown, desired), "{key}: {shown:?} {desired:?}");
         }
     }
 
     #[test]
     fn different_values_are_not_equal() {
-        for (key, shown, wanted) in [
+        for (key, shown, desired) in [
             ("notify-keyspace-events", "xe", "xE"),
             ("notify-keyspace-events", "AK", "AKn"),
             ("proc-title-template", "{title} a", "{title} A"),
@@ -141,12 +141,12 @@ mod tests {
             ("maxmemory", "0", ""),
             ("latency-tracking-info-percentiles", "50 99", "50"),
         ] {
-            assert!(!is_same_value(key, shown, wanted), "{key}: {shown:?} {wanted:?}");
+            assert!(!is_same_value(key, shown, desired), "{key}: {shown:?} {desired:?}");
         }
     }
 
     #[test]
-    fn sizes_are_what_a_server_takes_as_one() {
+    fn parses_sizes_like_valkey() {
         assert_eq!(
             (parse_bytes("1k"), parse_bytes("1kb"), parse_bytes("2GB"), parse_bytes("7b")),
             (Some(1000), Some(1024), Some(2 << 30), Some(7))

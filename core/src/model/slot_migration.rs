@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_full_until_a_tenth_is_free() {
+    fn stays_full_until_ten_percent_free() {
         let with = |used| Memory { used, limit: 1_000_000, ..Memory::default() };
         assert!(with(1_000_000).is_full(false) && !with(990_000).is_full(false));
         assert!(with(910_000).is_full(true) && !with(890_000).is_full(true));

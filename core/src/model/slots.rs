@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_cover_everything_once_and_evenly() {
+    fn shares_partition_slots_evenly() {
         for shards in [1, 2, 3, 7, 100, 1000] {
             let all: Vec<Slots> = (0..shards).map(|i| Slots::share(i, shards)).collect();
             assert_eq!(all.iter().fold(Slots::none(), |a, b| a.or(b)), Slots::all());
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn set_operations_agree_with_a_plain_set() {
+    fn set_operations_match_btree_set() {
         let a: Slots = "0-9 20 30-40".parse().unwrap();
         let b: Slots = "5-22 40-50".parse().unwrap();
         let plain =
@@ -267,14 +267,14 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_merge_and_text_round_trips() {
+    fn parsing_merges_adjacent_ranges() {
         let s: Slots = "7 3-5 6 100-99 16383".parse().unwrap();
         assert_eq!(s.to_string(), "3-7 16383");
         assert!("x".parse::<Slots>().is_err());
     }
 
     #[test]
-    fn only_the_first_tag_counts_and_only_if_it_is_not_empty() {
+    fn hashes_first_tag_unless_empty() {
         assert_eq!(slot_of(b"123456789"), 0x31c3);
         assert_eq!([slot_of(b"a{b}{c}"), slot_of(b"a{{b}}")], [slot_of(b"b"), slot_of(b"{b")]);
         assert_ne!(slot_of(b"a{}{b}"), slot_of(b"b"));

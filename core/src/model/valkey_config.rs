@@ -46,7 +46,7 @@ const SHORTEST_PING_INTERVAL_MS: usize = 250;
 
 /// The default [`PING_INTERVAL`] grows by this many milliseconds per node, so that each node sends at
 /// most 40 pings per second.
-const PING_INTERVAL_MS_A_NODE: usize = 25;
+const PING_INTERVAL_MS_PER_NODE: usize = 25;
 
 /// First version with atomic slot migration (`CLUSTER MIGRATESLOTS`).
 pub const SLOT_MIGRATION_SINCE: Version = Version::new(9, 0, 0);
@@ -233,8 +233,8 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
         DUAL_CHANNEL,
         SERVE_STALE_DATA,
     ];
-    let of_memory = WITHOUT_FILES.map(|(key, _)| key).into_iter().chain(UNCOUNTED_REPLIES);
-    let managed: Vec<&str> = managed.into_iter().chain(of_memory).collect();
+    let memory_settings = WITHOUT_FILES.map(|(key, _)| key).into_iter().chain(UNCOUNTED_REPLIES);
+    let managed: Vec<&str> = managed.into_iter().chain(memory_settings).collect();
     let announced = super::addresses::announcement::SETTINGS;
     let mut keys: Vec<String> = managed.iter().chain(&announced).map(|k| (*k).to_owned()).collect();
     let pods: Vec<&Pod> = pods.into_iter().collect();
@@ -254,7 +254,7 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
 /// Returns the operator's default for [`PING_INTERVAL`] in milliseconds. It is capped at Valkey's own
 /// default of half the node timeout.
 pub fn ping_interval_ms(desired: &Desired, node_timeout_ms: u32) -> usize {
-    let affordable = (desired.members() * PING_INTERVAL_MS_A_NODE).max(SHORTEST_PING_INTERVAL_MS);
+    let affordable = (desired.members() * PING_INTERVAL_MS_PER_NODE).max(SHORTEST_PING_INTERVAL_MS);
     affordable.min(node_timeout_ms as usize / 2)
 }
 
@@ -279,28 +279,28 @@ pub fn managed_settings(
 
 /// Whether the desired value for `key` is in effect. The node must report either an equivalent value or
 /// the same string that was read back when the value was set.
-pub fn is_in_effect(node: &NodeReport, key: &str, wanted: &str, applied: &AppliedValues) -> bool {
+pub fn is_in_effect(node: &NodeReport, key: &str, desired_value: &str, applied: &AppliedValues) -> bool {
     let Some(shown) = node.config.get(key) else { return false };
-    setting_values::is_same_value(key, shown, wanted)
+    setting_values::is_same_value(key, shown, desired_value)
         || stored_answer(node, key, applied)
-            .is_some_and(|(set, read_back)| set == wanted && read_back == shown)
+            .is_some_and(|(set, read_back)| set == desired_value && read_back == shown)
 }
 
 /// Returns the node's error message if it rejected exactly this value.
 pub fn stored_refusal<'a>(
     node: &NodeReport,
     key: &str,
-    wanted: &str,
+    desired_value: &str,
     applied: &'a AppliedValues,
 ) -> Option<&'a str> {
-    let (set, said) = stored_answer(node, key, applied)?;
-    if set == wanted { acl::refusal_in(said) } else { None }
+    let (set, reply) = stored_answer(node, key, applied)?;
+    if set == desired_value { acl::refusal_in(reply) } else { None }
 }
 
 /// Whether the node has rejected `key` as immutable.
 pub fn is_read_once(node: &NodeReport, key: &str, applied: &AppliedValues) -> bool {
-    let said = stored_answer(node, key, applied).and_then(|(_, said)| acl::refusal_in(said));
-    said.is_some_and(|why| why.contains("immutable config"))
+    let reply = stored_answer(node, key, applied).and_then(|(_, reply)| acl::refusal_in(reply));
+    reply.is_some_and(|why| why.contains("immutable config"))
 }
 
 /// Returns the value that was last set, and the resulting read-back value or error.
@@ -317,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_that_no_server_starts_with_is_known() {
+    fn validates_startup_values() {
         for (key, value) in
             [("databases", "0"), ("io-threads", "abc"), ("io-threads", " 2"), ("disable-thp", "True")]
         {
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_are_live_where_the_server_changes_them() {
+    fn io_threads_are_live_since_valkey_9() {
         assert!(
             is_live_on("io-threads", Version::new(9, 0, 0))
                 && !is_live_on("io-threads", Version::new(8, 1, 1))
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn newer_settings_are_not_sent_to_older_servers() {
+    fn omits_settings_unsupported_by_version() {
         let on = |version| managed_settings(&Desired::default(), version, 2000);
         assert!(!on(Version::new(8, 0, 1)).contains_key("cluster-manual-failover-timeout"));
         assert!(on(Version::new(8, 1, 1)).contains_key("cluster-manual-failover-timeout"));
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn pings_become_rarer_with_the_nodes_but_not_rarer_than_in_valkey() {
+    fn ping_interval_scales_with_cluster_size() {
         let of = |shards, node_timeout_ms| {
             ping_interval_ms(&Desired { shards, replicas: 1, ..Desired::default() }, node_timeout_ms)
         };

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_that_is_no_text_hides_no_user() {
+    fn tolerates_binary_key_patterns() {
         let odd = Reply::Bytes(b"user a on nopass ~\xff* resetchannels -@all".to_vec());
         let list = Reply::List(vec![odd, Reply::Text("user b off resetchannels -@all".to_owned())]);
         assert_eq!(parse_acl_list(&list).unwrap().into_keys().collect::<Vec<_>>(), ["a", "b"]);

@@ -59,7 +59,7 @@ mod tests {
     use crate::protocol::testdata::{LINES, recorded};
 
     #[test]
-    fn single_formed_and_damaged_clusters_are_distinguished() {
+    fn parses_recorded_cluster_states() {
         for version in LINES {
             let alone = ClusterInfo::parse(&recorded(version, "cluster-info-alone")).unwrap();
             assert_eq!((alone.ok, alone.known_nodes, alone.slots_assigned, alone.my_epoch), (false, 1, 0, 0));
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_field_is_named() {
+    fn error_names_missing_field() {
         let error = ClusterInfo::parse("cluster_state:ok\r\n").unwrap_err();
         assert!(error.to_string().contains("cluster_slots_assigned"), "{error}");
     }

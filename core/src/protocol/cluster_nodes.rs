@@ -65,8 +65,9 @@ impl NodeLine {
     /// Pod. Operator-managed nodes are recognized by their hostnames, which start with the Pod name.
     pub fn port_at_address(&self, asked_at: Option<u16>) -> u16 {
         let pod = self.hostname.as_deref().and_then(|name| name.split('.').next()?.strip_prefix("valkey-"));
-        let has_place = |pod: &str| pod.rsplitn(3, '-').take(2).all(|number| number.parse::<u16>().is_ok());
-        if pod.is_some_and(has_place) && self.bus_port == CLIENT_PORT + BUS_PORT_OFFSET {
+        let has_shard_and_index =
+            |pod: &str| pod.rsplitn(3, '-').take(2).all(|number| number.parse::<u16>().is_ok());
+        if pod.is_some_and(has_shard_and_index) && self.bus_port == CLIENT_PORT + BUS_PORT_OFFSET {
             asked_at.filter(|port| *port == SEPARATE_TLS_PORT).unwrap_or(CLIENT_PORT)
         } else {
             self.port
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_alone_knows_itself_and_not_yet_its_address() {
+    fn parses_isolated_node() {
         for version in LINES {
             let nodes = read(version, "nodes-alone");
             assert_eq!(nodes.len(), 1, "{version}");
@@ -245,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_formed_cluster_has_all_slots_and_every_replica_its_primary() {
+    fn parses_formed_cluster() {
         for version in LINES {
             let nodes = read(version, "nodes-formed");
             assert_eq!(nodes.len(), 6);
@@ -263,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn open_slots_show_in_the_own_line_only() {
+    fn open_slots_appear_only_on_own_line() {
         for version in LINES {
             let nodes = read(version, "nodes-open-source");
             let (source, target) = (by_host(&nodes, 1), by_host(&nodes, 2));
@@ -286,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handshake_is_a_placeholder_without_a_role() {
+    fn handshake_entry_has_no_role() {
         for version in LINES {
             let nodes = read(version, "nodes-handshake");
             assert_eq!(nodes.len(), 7);
@@ -312,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_address_keeps_its_id_and_slots() {
+    fn parses_noaddr_node() {
         for version in LINES {
             let nodes = read(version, "nodes-noaddr");
             let lost = nodes.iter().find(|n| n.has_flag(Flag::NoAddress)).unwrap();
@@ -326,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn other_forms_of_an_address_are_read() {
+    fn parses_ipv6_and_auxiliary_fields() {
         let id = "e121ce34f14a4d1af0367b9403d28abb0a881d39";
         let rest = "myself,master,shiny - 0 0 1 connected 5";
         let v6 =
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_malformed_is_an_error_and_not_a_missing_node() {
+    fn rejects_malformed_lines() {
         let good = recorded("9.1", "nodes-formed");
         for cut in 0..good.len() {
             // Every prefix must be parsed or rejected without a panic.
@@ -359,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_reached_at_its_usual_port_whatever_it_tells_clients() {
+    fn ignores_announced_port_for_members() {
         let port = |address: &str, asked_at| {
             let line = format!("{} {address} master - 0 0 1 connected", "a".repeat(40));
             parse_cluster_nodes(&line).unwrap()[0].port_at_address(Some(asked_at))

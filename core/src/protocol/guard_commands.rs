@@ -66,19 +66,23 @@ pub fn mark(is_guarded: bool) -> Burst {
 pub fn operator_switch() -> Burst {
     let end_copy =
         burst(&format!("CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {WAIT} {CHILD_EXIT_MS}"));
-    [fuse(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), end_copy, lift()].concat()
+    [countdown(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), end_copy, lift()].concat()
 }
 
 /// Returns the dead man's switch for a backup that connects as `user`. It aborts the fork and lets the
 /// pause expire. Replicas reject `WAIT`, so there it blocks on a `key` in the shard instead.
 pub fn backup_switch(user: &str, key: Option<&str>) -> Burst {
-    [fuse(Owner::Backup, key), allow_sync(false), burst(&format!("CLIENT KILL TYPE replica USER {user}"))]
-        .concat()
+    [
+        countdown(Owner::Backup, key),
+        allow_sync(false),
+        burst(&format!("CLIENT KILL TYPE replica USER {user}")),
+    ]
+    .concat()
 }
 
 /// Returns the countdown for a dead man's switch. It waits one second at a time, so a long stall on the
 /// node only consumes one second of the countdown.
-fn fuse(owner: Owner, key: Option<&str>) -> Burst {
+fn countdown(owner: Owner, key: Option<&str>) -> Burst {
     let mut commands = if key.is_some() { burst("READONLY") } else { Burst::new() };
     for _ in 0..owner.fuse_s() {
         commands.extend(wait(1000, key));

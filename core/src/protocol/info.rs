@@ -133,13 +133,13 @@ impl Info {
     /// writes), or `None` if the `memory` section is missing.
     pub fn memory(&self) -> Option<Memory> {
         let bytes = |name: &str| self.get(name)?.parse::<u64>().ok();
-        let apart = bytes("mem_not_counted_for_evict").unwrap_or(0);
+        let not_counted = bytes("mem_not_counted_for_evict").unwrap_or(0);
         let count = |(_, name, line)| parse_field::<u64>(name, line, "expires").unwrap_or(0);
         let expiring = self.databases().map(count).fold(0, u64::saturating_add);
         let policy = self.get("maxmemory_policy").unwrap_or_default();
         let is_volatile = policy.starts_with("volatile-");
         Some(Memory {
-            used: bytes("used_memory")?.saturating_sub(apart),
+            used: bytes("used_memory")?.saturating_sub(not_counted),
             data: bytes("used_memory_dataset")?,
             limit: bytes("maxmemory")?,
             evicts: policy.starts_with("allkeys-") || (is_volatile && expiring > 0),
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_version_is_valkeys_own() {
+    fn prefers_valkey_version() {
         let versions = ["8.0.1", "8.1.1", "9.1.2"];
         for (line, version) in LINES.into_iter().zip(versions) {
             assert_eq!(read(line, "info-primary").version().unwrap().to_string(), version);
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_the_main_thread_leaves_out_its_spinning() {
+    fn main_thread_time_excludes_spinning() {
         let old = "used_cpu_sys_main_thread:1.000005\r\nused_cpu_user_main_thread:20.500000\r\n";
         let new = format!("{old}used_active_time_main_thread:3.000250\r\n");
         let times = |text: &str| [false, true].map(|spins| Info::parse(text).unwrap().main_thread_us(spins));
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_says_whether_there_is_room_for_a_write() {
+    fn parses_memory_and_eviction_policy() {
         let with = |policy: &str, databases: &str| {
             let text = format!(
                 "used_memory:900\r\nmem_not_counted_for_evict:100\r\nused_memory_dataset:700\r\nmaxmemory:800\r\n\
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn no_beginning_of_an_answer_panics() {
+    fn truncated_replies_do_not_panic() {
         let text = recorded("9.1", "info-primary");
         for cut in 0..text.len() {
             let info = Info::parse(&text[..cut]).unwrap();
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_and_functions_are_part_of_the_time_of_all_commands() {
+    fn command_time_includes_scripts_and_functions() {
         let line = |(name, us)| format!("cmdstat_{name}:calls=1,usec={us},usec_per_call=1.00\r\n");
         let text = [("get", 1), ("evalsha", 20), ("fcall_ro", 300)].map(line).concat();
         assert_eq!(Info::parse(&text).unwrap().command_time(), CommandTime { all_us: 321, scripts_us: 320 });

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_lists_its_replicas() {
+    fn parses_primary_with_replicas() {
         for version in LINES {
             let info = read(version, "info-primary");
             let Replication::Primary { replicas, offset } = info.replication().unwrap() else { panic!() };
@@ -210,7 +210,7 @@ mod tests {
 
     /// The `slave0` line is how Valkey 9.1.2 lists `valkey-cli -s SOCKET --rdb`.
     #[test]
-    fn clients_that_dump_the_data_hide_no_replica() {
+    fn skips_rdb_dump_clients() {
         let text = "role:master\r\nmaster_repl_offset:9\r\n\
                     slave0:ip=/dev/shm/valkey.sock,port=0,state=wait_bgsave,offset=0,lag=0,type=replica\r\n\
                     slave1:ip=replica.example.com,port=7000,state=online,offset=9,lag=0,type=replica\r\n\
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_says_where_it_copies_from_and_how_far_it_is() {
+    fn parses_replica_link() {
         for version in LINES {
             let info = read(version, "info-replica");
             let Replication::Replica { host, link, down_seconds } = info.replication().unwrap() else {
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_link_has_an_age() {
+    fn parses_link_down_time() {
         for version in ["8.1", "9.1"] {
             let info = read(version, "info-replica-link-down");
             let Replication::Replica { link, down_seconds, .. } = info.replication().unwrap() else {
@@ -247,14 +247,14 @@ mod tests {
     /// Shows why a new node starts with its replication user disabled. This replica (Valkey 8.0.1) lost
     /// its 32 keys by syncing from a new, empty process at its primary's address.
     #[test]
-    fn a_link_can_be_up_with_nothing_behind_it() {
+    fn link_can_be_up_without_data() {
         let info = read("8.0", "info-replica-link-down");
         let Replication::Replica { link, .. } = info.replication().unwrap() else { panic!() };
         assert_eq!((link.up, link.offset, info.keys().unwrap()), (true, 0, 0));
     }
 
     #[test]
-    fn a_fork_is_sampled_with_its_receivers() {
+    fn parses_fork_sample_and_receivers() {
         let text = "slave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0\r\n\
                     slave1:ip=/dev/shm/valkey.sock,port=0,state=wait_bgsave,offset=0,lag=0\r\n\
                     slave2:ip=10.0.0.3,port=6379,state=online,offset=9,lag=0\r\n\

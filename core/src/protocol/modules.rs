@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_module_but_lua_is_read_with_its_options() {
+    fn parses_modules_except_lua() {
         let text = "# Modules\r\n\
             module:name=note,ver=1,api=1,filters=0,usedby=[],using=[],options=[handle-io-errors]\r\n\
             module:name=lua,ver=1,api=1,filters=0,usedby=[],using=[],options=[handle-repl-async-load]\r\n\

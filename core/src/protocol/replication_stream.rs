@@ -168,7 +168,7 @@ mod tests {
                             *1\r\n$8\r\nflushall\r\n*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
     #[test]
-    fn commands_are_found_in_pieces_of_any_size_and_not_in_values() {
+    fn finds_commands_at_any_chunk_size() {
         let expected = [
             (Kind::Heartbeat, 114),
             (Kind::Write, 158),
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_split_only_when_it_is_whole() {
+    fn splits_only_complete_commands() {
         let (set, mut words) = (STREAM.get(14..).unwrap(), Vec::new());
         for cut in 0..44 {
             assert_eq!(split_command(set.get(..cut).unwrap(), &mut words), Ok(None));

@@ -102,7 +102,7 @@ impl Reply {
         self.fields()?.into_iter().map(one).collect()
     }
 
-    fn unexpected(&self, wanted: &str) -> ValkeyError {
+    fn unexpected(&self, expected: &str) -> ValkeyError {
         let got = match self {
             Self::Nil => "nothing".to_owned(),
             Self::Int(n) => format!("the number {n}"),
@@ -112,7 +112,7 @@ impl Reply {
             Self::List(items) => format!("a list of {}", items.len()),
             Self::Map(map) => format!("a map of {}", map.len()),
         };
-        ValkeyError::Protocol(format!("expected {wanted}, got {got}"))
+        ValkeyError::Protocol(format!("expected {expected}, got {got}"))
     }
 }
 
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flat_list_and_a_map_are_the_same_fields() {
+    fn parses_fields_from_list_or_map() {
         let flat = Reply::List(vec![text("maxmemory"), text("0"), text("save"), text("")]);
         let map = Reply::Map(BTreeMap::from([("maxmemory".into(), text("0")), ("save".into(), text(""))]));
         assert_eq!(flat.text_fields().unwrap(), map.text_fields().unwrap());
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_no_text_does_not_hide_the_others() {
+    fn tolerates_binary_field_values() {
         let odd =
             Reply::List(vec![text("maxmemory"), text("0"), text("save"), Reply::Bytes(vec![b'a', 0xff])]);
         let read = odd.text_fields().unwrap();
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wrong_kind_of_answer_says_what_came() {
+    fn type_error_describes_reply() {
         let odd = Reply::List(vec![text("a"), text("b"), text("c")]);
         assert_eq!(
             odd.fields().unwrap_err().to_string(),

@@ -7,7 +7,7 @@ use crate::model::{MigrationState, NodeId, SlotMigration, Slots};
 
 /// How many finished migrations to return, which is enough to count consecutive failures. The node
 /// keeps a thousand.
-const ENDED: usize = 16;
+const MAX_FINISHED: usize = 16;
 
 /// Parses the reply. `now_us` must come from the node's own clock (`server_time_usec`) to avoid clock
 /// skew.
@@ -20,7 +20,7 @@ pub fn parse_slot_migrations(reply: &Reply, now_us: i64) -> Result<Vec<SlotMigra
     for item in items {
         let job = parse_slot_migration(item, now_us)?;
         ended += usize::from(job.state != MigrationState::Running);
-        if job.state == MigrationState::Running || ended <= ENDED {
+        if job.state == MigrationState::Running || ended <= MAX_FINISHED {
             all.push(job);
         }
     }
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn recorded_jobs_are_read() {
+    fn parses_recorded_migrations() {
         let reply = Reply::List(RECORDED.iter().map(|l| recorded(l)).collect());
         let all = parse_slot_migrations(&reply, 1_795_266_046_291_722).unwrap();
         assert_eq!(
@@ -99,9 +99,9 @@ mod tests {
     }
 
     #[test]
-    fn only_the_last_ended_migrations_are_returned() {
+    fn limits_finished_migrations() {
         let reply = Reply::List(vec![recorded(RECORDED[1]); 100]);
-        assert_eq!(parse_slot_migrations(&reply, 0).unwrap().len(), ENDED);
+        assert_eq!(parse_slot_migrations(&reply, 0).unwrap().len(), MAX_FINISHED);
         assert!(parse_slot_migrations(&Reply::Nil, 0).is_err());
     }
 }

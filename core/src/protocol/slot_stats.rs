@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_are_read_whatever_is_said_of_them() {
+    fn parses_slots_without_counters() {
         let stats = |n| Reply::List(vec![Reply::Int(n), Reply::Map(BTreeMap::new())]);
         let read = parse_owned_slots(&Reply::List(vec![stats(3), stats(4), stats(9)])).unwrap();
         assert_eq!(read.to_string(), "3-4 9");
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_slot_is_refused() {
+    fn rejects_invalid_slots() {
         for bad in [
             Reply::Nil,
             Reply::List(vec![Reply::Nil]),

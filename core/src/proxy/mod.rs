@@ -41,13 +41,13 @@ pub fn proxy_for(
     let exceptions = in_either_case("NO_PROXY").unwrap_or_default().to_lowercase();
     let is_direct = host == "localhost"
         || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-        || exceptions.split(',').any(|entry| is_named_by(entry.trim(), &host, port));
+        || exceptions.split(',').any(|entry| matches_no_proxy(entry.trim(), &host, port));
     let url = in_either_case(name).filter(|_| !is_direct);
     url.map(|url| parse_proxy(&url).ok_or(UnusableProxy(name))).transpose()
 }
 
 /// Whether a `NO_PROXY` entry matches the server. Malformed entries match nothing.
-fn is_named_by(entry: &str, host: &str, port: u16) -> bool {
+fn matches_no_proxy(entry: &str, host: &str, port: u16) -> bool {
     let (name, only_port) = match entry.rsplit_once(':') {
         // The last colon in an unbracketed IPv6 address does not start a port.
         Some((name, port)) if name.ends_with(']') || !name.contains(':') => (name, Some(port)),
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn no_proxy_is_compared_with_the_server() {
+    fn no_proxy_matches_server() {
         for (server, exceptions, is_direct) in [
             ("api.example.com", "", false),
             ("api.example.com", "proxy,127.0.0.1", false),
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kubeconfig_comes_first_and_the_scheme_selects_the_variable() {
+    fn selects_proxy_by_kubeconfig_then_scheme() {
         let variables = [("HTTPS_PROXY", ""), ("https_proxy", "http://u:p@tls:1"), ("ALL_PROXY", "all:1")];
         assert_eq!(chosen("https://api", "", &variables).unwrap(), "http://u:p@tls:1/");
         assert_eq!(chosen("http://api", "", &variables).unwrap(), "direct");
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unusable_proxy_is_an_error_only_where_it_applies() {
+    fn invalid_proxy_fails_only_when_used() {
         for url in ["ftp://proxy", "socks5://user:secret@proxy", "two words"] {
             assert_eq!(chosen("https://api", "", &[("HTTPS_PROXY", url)]), Err(UnusableProxy("HTTPS_PROXY")));
             assert_eq!(chosen("https://localhost", "", &[("HTTPS_PROXY", url)]).unwrap(), "direct");

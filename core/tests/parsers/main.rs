@@ -98,7 +98,7 @@ fn feed(target: Target, seeds: &[String]) {
 }
 
 #[test]
-fn whatever_comes_is_read_or_refused() {
+fn parsers_survive_mutated_input() {
     for target in TARGETS {
         let files = target.seeds(testkit::root()).unwrap();
         let seeds: Vec<String> = files.iter().map(|f| fs::read_to_string(f).unwrap()).collect();

@@ -12,7 +12,7 @@ const CLUSTER: &str = include_str!("../../src/protocol/testdata/9.1-cluster-info
 /// valkey-cluster-core --test parsers node_metrics -- --nocapture`.
 #[test]
 #[allow(clippy::print_stdout, clippy::cast_precision_loss, reason = "a measurement")]
-fn a_page_of_many_nodes() {
+fn metrics_size_per_node_is_bounded() {
     let count: u32 = std::env::var("NODES").map_or(30, |n| n.parse().unwrap());
     for detail in [Detail::Basic, Detail::All] {
         let (mut page, began) = (NodeMetrics::new(detail), Instant::now());

@@ -20,7 +20,7 @@ const RETRY_BROKEN_MS: i64 = 5_000;
 const RETRY_MS: i64 = 1_000;
 
 /// The maximum number of probes per reconciliation.
-const MOST_PROBES: usize = 16;
+const MAX_PROBES_PER_PASS: usize = 16;
 
 /// A condition that the operator checks over the network.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -81,9 +81,9 @@ impl Record {
 
 impl Probes {
     /// Starts tracking new probes, drops obsolete ones, and returns the probes that are due.
-    pub fn select(&mut self, wanted: BTreeSet<Probe>, now: Moment) -> Vec<Probe> {
-        self.0.retain(|probe, _| wanted.contains(probe));
-        for probe in wanted {
+    pub fn select(&mut self, desired: BTreeSet<Probe>, now: Moment) -> Vec<Probe> {
+        self.0.retain(|probe, _| desired.contains(probe));
+        for probe in desired {
             self.0.entry(probe).or_insert(Record::new(now));
         }
         let mut due: Vec<_> = self
@@ -92,7 +92,7 @@ impl Probes {
             .filter(|(probe, record)| now.since(record.tried_at) >= record.interval_ms(probe))
             .collect();
         due.sort_by_key(|(_, record)| (record.result == Some(true), record.tried_at));
-        due.into_iter().take(MOST_PROBES).map(|(probe, _)| probe.clone()).collect()
+        due.into_iter().take(MAX_PROBES_PER_PASS).map(|(probe, _)| probe.clone()).collect()
     }
 
     /// Records a result. `None` means that the probe was inconclusive.
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn settled_route_is_rechecked_at_a_low_rate() {
+    fn rechecks_working_route_infrequently() {
         let (mut probes, route) = (Probes::default(), Probe::Route([10, 0, 0, 1].into(), NodeId::new("a")));
         run(&mut probes, &route, 0..10, Some(false));
         assert_eq!(probes.verdict(&route), Verdict::Pending);
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn dns_outage_changes_no_verdict() {
+    fn dns_outage_keeps_verdict() {
         let name = Probe::Name(Shard(0), 0);
         for (before, verdict) in
             [(Some(true), Verdict::Works), (Some(false), Verdict::Broken), (None, Verdict::Works)]

@@ -105,11 +105,11 @@ impl Load {
 
     /// Counts the samples in which the shard exceeded the mean by more than `tolerance_percent`.
     pub fn looks_above(&self, shard: Shard, tolerance_percent: u16) -> usize {
-        let is_above = |look: &&BTreeMap<Shard, u64>| {
-            let total = look.values().copied().fold(0, u64::saturating_add);
-            let shards = u64::try_from(look.len()).unwrap_or(u64::MAX);
+        let is_above = |sample: &&BTreeMap<Shard, u64>| {
+            let total = sample.values().copied().fold(0, u64::saturating_add);
+            let shards = u64::try_from(sample.len()).unwrap_or(u64::MAX);
             let limit = part_of(total, 100 + u64::from(tolerance_percent), shards.saturating_mul(100));
-            look.get(&shard).is_some_and(|load| *load > limit)
+            sample.get(&shard).is_some_and(|load| *load > limit)
         };
         self.looks.iter().filter(is_above).count()
     }

@@ -16,17 +16,17 @@ const REFRESH_MS: i64 = 30_000;
 const RETRY_MS: i64 = 1000;
 
 /// An amount of data that easily fits in a single slot migration, in bytes.
-const LITTLE_DATA: u64 = 16 << 20;
+const NEGLIGIBLE_BYTES: u64 = 16 << 20;
 
 /// Data is negligible if the free memory is this many times larger.
-const AMPLE_ROOM: u64 = 32;
+const FREE_MEMORY_FACTOR: u64 = 32;
 
 /// Tracks slot size measurements during a layout change.
 #[derive(Clone, Debug, Default)]
 pub struct SizeSurvey {
     seen: SizeObservation,
     /// When any primary was last queried.
-    asked_at: Option<Moment>,
+    queried_at: Option<Moment>,
     /// When all primaries were last queried.
     refreshed_at: Option<Moment>,
 }
@@ -57,14 +57,14 @@ impl SizeSurvey {
     /// Returns the primaries that are due for measurement, and records the attempt.
     pub fn take_due(&mut self, s: &Snapshot) -> Vec<IpAddr> {
         let has_passed = |at: Option<Moment>, ms| at.is_none_or(|at| s.now.since(at) >= ms);
-        if !has_passed(self.asked_at, RETRY_MS) {
+        if !has_passed(self.queried_at, RETRY_MS) {
             return Vec::new();
         }
         let refreshes = has_passed(self.refreshed_at, REFRESH_MS);
         let due = slot_owners(s).filter(|(_, node)| refreshes || !self.seen.latest.covers(node));
         let due: Vec<IpAddr> = due.filter_map(|(pod, _)| pod.ip).collect();
         if !due.is_empty() {
-            self.asked_at = Some(s.now);
+            self.queried_at = Some(s.now);
         }
         if refreshes {
             self.refreshed_at = Some(s.now);
@@ -92,15 +92,15 @@ impl SizeSurvey {
 /// Whether all of the cluster's data would fit in one migration and on any primary. If so, its
 /// distribution cannot affect any decision and is not worth up to five commands per slot to measure.
 fn has_negligible_data(s: &Snapshot) -> bool {
-    let (mut total, mut most) = (0_u64, LITTLE_DATA);
+    let (mut total, mut threshold) = (0_u64, NEGLIGIBLE_BYTES);
     for (pod, node) in slot_owners(s) {
         let Some(memory) = node.memory else { return false };
         total = total.saturating_add(memory.data);
         for limit in [memory.limit, pod.memory_limit.unwrap_or(0)].into_iter().filter(|limit| *limit > 0) {
-            most = most.min(limit.saturating_sub(memory.used) / AMPLE_ROOM);
+            threshold = threshold.min(limit.saturating_sub(memory.used) / FREE_MEMORY_FACTOR);
         }
     }
-    total <= most && s.desired.balance.is_none()
+    total <= threshold && s.desired.balance.is_none()
 }
 
 fn slot_owners(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {

@@ -104,9 +104,9 @@ impl LoadWindow {
         let is_uneven = |load: &Arc<Load>| {
             load.owners.keys().any(|shard| load.looks_above(*shard, settings.tolerance_percent) > 0)
         };
-        let matter = self.by == Measure::Memory || self.load.as_ref().is_some_and(is_uneven);
+        let sizes_matter = self.by == Measure::Memory || self.load.as_ref().is_some_and(is_uneven);
         let oldest =
-            if matter { settings.window_ms - settings.look_interval_ms() } else { settings.pause_ms() };
+            if sizes_matter { settings.window_ms - settings.look_interval_ms() } else { settings.pause_ms() };
         self.key_sizes.as_ref().is_none_or(|(at, _)| now.since(*at) >= oldest)
     }
 
@@ -116,14 +116,14 @@ impl LoadWindow {
     }
 
     /// Records a sample. Pass `None` if any primary did not respond.
-    pub fn record(&mut self, look: Option<Look>) {
-        let look = look.filter(|look| covers_all_slots_once(&owners_in(look)));
-        let before = std::mem::replace(&mut self.last, look);
-        let Some((before, now)) = before.as_ref().zip(self.last.as_ref()) else { return self.begin_again() };
+    pub fn record(&mut self, sample: Option<Look>) {
+        let sample = sample.filter(|sample| covers_all_slots_once(&owners_in(sample)));
+        let before = std::mem::replace(&mut self.last, sample);
+        let Some((before, now)) = before.as_ref().zip(self.last.as_ref()) else { return self.restart() };
         let unsampled = PerSlot::default();
         let key_sizes = self.key_sizes.as_ref().map_or(&unsampled, |(_, sizes)| sizes);
         let bytes: PerSlot = now.values().flat_map(|reading| reading.slot_bytes(key_sizes)).collect();
-        let Some(weights) = self.weights_between(before, now, &bytes) else { return self.begin_again() };
+        let Some(weights) = self.weights_between(before, now, &bytes) else { return self.restart() };
         let owners = owners_in(now);
         let keys = now.values().flat_map(|reading| &reading.slots).map(|s| (s.slot, s.keys)).collect();
         if self.intervals.len() == LOOKS {
@@ -135,7 +135,7 @@ impl LoadWindow {
             Some(Arc::new(Load { by: self.by, weights: self.mean_weights(), bytes, keys, owners, looks }));
     }
 
-    fn begin_again(&mut self) {
+    fn restart(&mut self) {
         self.intervals.clear();
         if let Some(load) = &mut self.load {
             Arc::make_mut(load).looks.clear();
@@ -175,8 +175,9 @@ impl LoadWindow {
     }
 }
 
-fn owners_in(look: &Look) -> Layout {
-    look.iter()
+fn owners_in(sample: &Look) -> Layout {
+    sample
+        .iter()
         .map(|(shard, reading)| (*shard, reading.slots.iter().map(|s| s.slot).collect::<Slots>()))
         .collect()
 }

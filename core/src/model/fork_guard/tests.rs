@@ -28,7 +28,7 @@ fn full(at_ms: u64, percent_done: Option<u64>) -> Reading {
 }
 
 #[test]
-fn the_operator_never_frees_writers_in_a_fork_and_each_pause_outlasts_the_copy() {
+fn operator_pause_outlasts_fork() {
     let mut guard = guard_of(Owner::Operator, false);
     for at_ms in (0..50_000).step_by(100) {
         for action in guard.next_actions(&full(at_ms, Some(at_ms / 500))) {
@@ -42,7 +42,7 @@ fn the_operator_never_frees_writers_in_a_fork_and_each_pause_outlasts_the_copy()
 }
 
 #[test]
-fn a_sync_is_allowed_after_the_pause_and_again_with_each_reading() {
+fn allows_sync_only_after_pausing_writes() {
     let mut guard = guard_of(Owner::Operator, false);
     let first = guard.next_actions(&full(0, None));
     assert!(matches!(
@@ -54,7 +54,7 @@ fn a_sync_is_allowed_after_the_pause_and_again_with_each_reading() {
 }
 
 #[test]
-fn a_guard_that_stops_frees_the_writers_only_when_the_child_is_gone() {
+fn stop_unpauses_writes_after_child_exits() {
     let mut guard = guard_of(Owner::Operator, false);
     guard.next_actions(&full(0, Some(1)));
     assert_eq!(guard.stop(), []);
@@ -64,7 +64,7 @@ fn a_guard_that_stops_frees_the_writers_only_when_the_child_is_gone() {
 }
 
 #[test]
-fn a_guard_that_stops_leaves_a_copy_alone_that_fits_with_free_writers() {
+fn stop_leaves_unthrottled_fork_running() {
     let (mut guard, mut small) = (guard_of(Owner::Operator, false), full(0, Some(1)));
     small.sample.allocated = 10 * MIB;
     guard.next_actions(&small);
@@ -73,7 +73,7 @@ fn a_guard_that_stops_leaves_a_copy_alone_that_fits_with_free_writers() {
 }
 
 #[test]
-fn a_failing_guard_cancels_a_queued_migration_before_it_unpauses_writes() {
+fn failure_cancels_queued_migration_before_unpausing() {
     let mut guard = guard_of(Owner::Operator, false);
     guard.renew(Order { sync: SyncPermission::GuardOnly, ..guard.order.clone() });
     guard.next_actions(&full(0, None));
@@ -94,7 +94,7 @@ fn a_failing_guard_cancels_a_queued_migration_before_it_unpauses_writes() {
 }
 
 #[test]
-fn a_replica_stays_excluded_from_an_allowed_sync_when_a_migration_renews_the_guard() {
+fn renewal_keeps_replica_excluded() {
     let replica = [10, 0, 0, 2].into();
     let mut guard = guard_of(Owner::Operator, false);
     let limits = guard.order.limits;
@@ -112,7 +112,7 @@ fn a_replica_stays_excluded_from_an_allowed_sync_when_a_migration_renews_the_gua
 }
 
 #[test]
-fn a_long_pause_is_lifted_only_if_the_node_has_the_mark() {
+fn lifts_long_pause_only_when_marked() {
     let former_primary = Reading { is_primary: false, paused_ms: 80_000, ..full(0, None) };
     assert_eq!(guard_of(Owner::Operator, false).next_actions(&former_primary), []);
     assert_eq!(
@@ -150,7 +150,7 @@ fn backup_fails_at_ms(copy: u64, copy_ms: u64, reports: bool) -> Option<u64> {
 }
 
 #[test]
-fn slow_storage_fails_a_backup_of_any_size_within_a_minute_and_fast_storage_never() {
+fn only_slow_storage_aborts_backup() {
     for copy in [120 * MIB, 30 << 30] {
         let at_ms = backup_fails_at_ms(copy, copy / 1000, true).unwrap();
         assert!((30_000..60_000).contains(&at_ms), "{at_ms}");

@@ -82,7 +82,7 @@ const FULL: Load =
     Load { limit: 1024 * MIB, fill: 100, value: 100, writes: 200, queued: 0, speed: 50_000, cautious: false };
 
 #[test]
-fn no_load_exceeds_the_limit_or_the_buffer_or_waits_for_a_second() {
+fn bounds_memory_buffer_and_write_latency() {
     for limit in [128 * MIB, 1024 * MIB, 48 << 30] {
         for (value, writes) in [(100, 200), (12_000, 40), (1 << 20, 1)] {
             for (fill, speed) in [(100, 50_000), (100, 300_000), (60, 100_000), (10, 100_000)] {
@@ -97,20 +97,20 @@ fn no_load_exceeds_the_limit_or_the_buffer_or_waits_for_a_second() {
 }
 
 #[test]
-fn writers_that_fit_are_not_delayed() {
+fn light_writes_are_not_delayed() {
     assert_eq!(copy(Load { writes: 1, fill: 70, ..FULL }).paused_ms, 0);
     assert_eq!(copy(Load { fill: 20, speed: 200_000, ..FULL }).paused_ms, 0);
     assert!(copy(FULL).paused_ms > 0);
 }
 
 #[test]
-fn a_copy_after_the_death_of_a_source_leaves_more_room() {
+fn cautious_mode_lowers_peak_memory() {
     let short = Load { speed: 500_000, ..FULL };
     assert!(copy(Load { cautious: true, ..short }).peak < copy(short).peak);
 }
 
 #[test]
-fn writers_stay_paused_if_they_have_queued_more_than_fits() {
+fn oversized_queue_keeps_writes_paused() {
     let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 83 * MIB, cautious: false };
     let forked = ForkSample { resident: 99 * MIB, child: Some(Child::default()), ..ForkSample::default() };
     let after = |queued: u64| {
@@ -124,7 +124,7 @@ fn writers_stay_paused_if_they_have_queued_more_than_fits() {
 }
 
 #[test]
-fn without_a_fork_only_writers_that_outrun_the_replicas_wait() {
+fn only_replica_lag_throttles_without_fork() {
     let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 0, cautious: true };
     let sample =
         |unread| ForkSample { resident: 126 * MIB, unread, only_replicates: true, ..ForkSample::default() };
@@ -136,7 +136,7 @@ fn without_a_fork_only_writers_that_outrun_the_replicas_wait() {
 }
 
 #[test]
-fn a_copy_is_ended_if_it_cannot_fit() {
+fn aborts_fork_that_cannot_fit() {
     assert_eq!(copy(Load { fill: 150, ..FULL }).aborted, Some(GuardFailure::NoRoom));
     let endless = copy(Load { limit: 128 * MIB, speed: 100, ..FULL });
     assert_eq!(endless.aborted, Some(GuardFailure::TooSlow));
@@ -144,7 +144,7 @@ fn a_copy_is_ended_if_it_cannot_fit() {
 }
 
 #[test]
-fn the_few_admissions_that_deep_pipelines_can_have_are_spread_over_the_copy() {
+fn spreads_admissions_for_deep_pipelines() {
     for (limit, queued) in [(1024 * MIB, 2_500), (8 << 30, 10_000)] {
         let load = Load { limit, queued, ..FULL };
         let copy_ms = MemoryBudget::new(limit, &BTreeMap::new()).data / load.speed;

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn released_labels_stay() {
+    fn released_labels_are_stable() {
         let released = "Abandon AcceptStale Admit Apply AssignSlots Carry Certify Close Configure CreatePod \
             DeletePod Forget GuardFork HandOver Inherit Keep Latch Library LogIn MarkStale Meet \
             Migrate Note Nudge Promote Purge Release RemoveUser Renew Replicate Restore \

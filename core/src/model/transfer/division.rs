@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::slots::Slots;
 
 /// The maximum encoded length, in bytes. The kubelet truncates termination messages to 4,096 bytes.
-const LONGEST: usize = 4000;
+const MAX_ENCODED_BYTES: usize = 4000;
 
 /// Divides a set of slots into numbered parts. The set itself is not included, since the operator
 /// and the Pod both have it in their task.
@@ -30,7 +30,7 @@ impl Division {
             runs.push(if part == next { length.to_string() } else { format!("{length}:{part}") });
             next = part + 1;
         }
-        Some(runs.join(" ")).filter(|text| text.len() <= LONGEST).map(Self)
+        Some(runs.join(" ")).filter(|text| text.len() <= MAX_ENCODED_BYTES).map(Self)
     }
 
     /// Splits `slots` into the encoded parts. Returns `None` if the slot count does not match or a part
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_come_back_only_for_as_many_slots() {
+    fn round_trips_only_with_matching_slot_count() {
         let parts: Vec<Slots> = ["5-9 20-24 40", "0-4 30", "25-29"].map(|text| text.parse().unwrap()).into();
         let (division, all) = (Division::of(&parts).unwrap(), "0-9 20-30 40".parse().unwrap());
         assert_eq!(division.0, "5:1 10:0 5:2 1:1 1:0");
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_cluster_fits_unless_its_slots_are_scattered() {
+    fn largest_cluster_fits_unless_fragmented() {
         let shares: Vec<Slots> = (0..1000).map(|shard| Slots::share(shard, 1000)).collect();
         assert_eq!(Division::of(&shares).unwrap().parts(&Slots::all()), Some(shares));
         let scattered = [0, 1].map(|first| (first..16384).step_by(2).collect());

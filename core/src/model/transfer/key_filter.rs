@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_are_those_of_keys() {
+    fn matches_glob_patterns() {
         for (pattern, matching, other) in [
             ("cache:*", "cache:", "cache"),
             ("*:tmp", "a:tmp:tmp", "a:tmp:"),
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn chosen_databases_become_database_0_and_others_are_left_out() {
+    fn merges_selected_databases_into_database_0() {
         let filter = KeyFilter { excluded: vec!["tmp:*".to_owned()], databases: [2, 3].into() };
         let targets = [(0, "a"), (2, "a"), (3, "a"), (3, "tmp:a")]
             .map(|(database, key)| filter.target_of_key(database, key.as_bytes()));

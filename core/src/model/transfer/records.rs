@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_double_the_delay_until_the_spec_changes() {
+    fn backs_off_until_spec_changes() {
         let after = |failures| LastRun { failures, generation: 1, ..LastRun::default() };
         let delays =
             [0, 1, 2, 7, u32::MAX].map(|failures| after(failures).repeated_at(1).map(|at| at.0 / 1000));

@@ -7,12 +7,12 @@ use super::origin::LineageCause;
 use crate::model::ids::{Fingerprint, Moment};
 
 /// The kubelet's size limit for a termination message, in bytes.
-const LONGEST_MESSAGE: usize = 4096;
+const MAX_MESSAGE_BYTES: usize = 4096;
 /// The maximum size of each text field in the result, in bytes.
-const LONGEST_SENTENCE: usize = 900;
+const MAX_TEXT_BYTES: usize = 900;
 /// The maximum size of a failure message, in bytes. It may list quoted keys, and each quote takes two
 /// bytes in JSON.
-const LONGEST_FAILURE: usize = 2000;
+const MAX_FAILURE_BYTES: usize = 2000;
 
 /// The result of a transfer, stored in its container's termination message.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -38,21 +38,21 @@ pub enum TransferResult {
 impl TransferResult {
     /// Serializes the result, truncating text and lists to fit the termination message size limit.
     pub fn into_message(mut self) -> String {
-        let longest = if matches!(self, Self::Failed(_)) { LONGEST_FAILURE } else { LONGEST_SENTENCE };
-        for sentence in self.sentences() {
-            *sentence = sentence.replace(char::is_control, " ");
-            sentence.truncate(sentence.floor_char_boundary(longest));
+        let longest = if matches!(self, Self::Failed(_)) { MAX_FAILURE_BYTES } else { MAX_TEXT_BYTES };
+        for text in self.text_fields() {
+            *text = text.replace(char::is_control, " ");
+            text.truncate(text.floor_char_boundary(longest));
         }
         loop {
             let message = serde_json::to_string(&self).unwrap_or_default();
             let Self::BackedUp(backup) = &mut self else { return message };
-            if message.len() < LONGEST_MESSAGE || !backup.shorten() {
+            if message.len() < MAX_MESSAGE_BYTES || !backup.shorten() {
                 return message;
             }
         }
     }
 
-    fn sentences(&mut self) -> Vec<&mut String> {
+    fn text_fields(&mut self) -> Vec<&mut String> {
         match self {
             Self::BackedUp(backup) => backup.warning.iter_mut().chain(&mut backup.findings).collect(),
             Self::Verified(verified) => verified.damage.iter_mut().collect(),
@@ -173,14 +173,14 @@ pub struct Loaded {
 
 impl Loaded {
     /// Appends a warning.
-    pub fn warn(&mut self, sentence: &str) {
+    pub fn warn(&mut self, text: &str) {
         let before = self.warning.take().map(|before| format!("{before}; ")).unwrap_or_default();
-        self.warning = Some(before + sentence);
+        self.warning = Some(before + text);
     }
 
     /// Marks the load as incomplete, with a warning about the data that may be missing.
-    pub fn mark_incomplete(&mut self, sentence: &str) {
-        self.warn(sentence);
+    pub fn mark_incomplete(&mut self, text: &str) {
+        self.warn(text);
         self.is_complete = false;
     }
 }
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_result_fits_and_keeps_the_new_backup() {
+    fn truncation_keeps_newest_backup() {
         let entry = |name: &str| BackupEntry {
             name: name.repeat(25),
             cluster: Some("c".repeat(110)),
@@ -205,14 +205,14 @@ mod tests {
             ..BackedUp::default()
         });
         let message = result.into_message();
-        assert!(message.len() < LONGEST_MESSAGE);
+        assert!(message.len() < MAX_MESSAGE_BYTES);
         let Ok(TransferResult::BackedUp(read)) = serde_json::from_str(&message) else { panic!("{message}") };
         assert_eq!(read.recent.first(), Some(&entry("n")));
         assert!(!read.held.is_empty() && !read.findings.is_empty());
     }
 
     #[test]
-    fn the_result_of_a_pod_of_an_earlier_release_is_read() {
+    fn parses_results_from_earlier_releases() {
         let old =
             r#"{"backedUp":{"recent":[{"name":"a","finishedAt":1,"keys":2,"bytes":3}],"warning":null}}"#;
         assert!(matches!(serde_json::from_str(old), Ok(TransferResult::BackedUp(_))));

@@ -124,7 +124,7 @@ mod tests {
     const HOUR: i64 = 3_600_000;
 
     #[test]
-    fn the_next_time_is_later_than_the_moment() {
+    fn next_time_is_strictly_later() {
         let next = |after| next_scheduled("0 */6 * * *", Moment(after)).unwrap().0 / HOUR;
         assert_eq!([0, 1, 6 * HOUR - 1, 6 * HOUR, 6 * HOUR + 999].map(next), [6, 6, 6, 12, 12]);
         assert_eq!(next_scheduled("@daily", Moment(1)), Ok(Moment(24 * HOUR)));
@@ -132,7 +132,7 @@ mod tests {
 
     /// 1 January 1970 was a Thursday.
     #[test]
-    fn the_schedules_of_cron_jobs_have_their_times() {
+    fn matches_kubernetes_cron_job_times() {
         for (schedule, times) in [
             ("0 0/6 * * *", "01 06:00, 01 12:00, 01 18:00"),
             ("5/20 ? * * *", "01 00:05, 01 00:25, 01 00:45"),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schedule_without_a_time_is_named() {
+    fn rejects_invalid_schedules() {
         for wrong in [
             "61 * * * *",
             "0 24 * * *",

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// The maximum label value length, in characters. The longest normal value is the kernel version.
-const LONGEST: usize = 100;
+const MAX_LABEL_CHARS: usize = 100;
 
 /// A metric family's type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -97,7 +97,7 @@ pub(super) fn with_labels(before: &str, more: &[(&str, &str)]) -> String {
     let mut text = before.to_owned();
     for (name, value) in more.iter().filter(|(_, value)| !value.is_empty()) {
         text.extend([if text.is_empty() { "" } else { "," }, name, "=\""]);
-        for c in value.chars().take(LONGEST) {
+        for c in value.chars().take(MAX_LABEL_CHARS) {
             match c {
                 '\\' => text.push_str("\\\\"),
                 '"' => text.push_str("\\\""),
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn samples_of_a_family_stand_together() {
+    fn groups_samples_by_family() {
         const A: Family = Family::new("a_total", FamilyType::Counter, Help::Text("All of a."));
         const B: Family = Family::new("b", FamilyType::Gauge, Help::Field("b_field"));
         let mut page = Exposition::default();
@@ -130,9 +130,9 @@ mod tests {
     }
 
     #[test]
-    fn label_values_are_escaped_and_cut() {
+    fn escapes_and_truncates_label_values() {
         let odd = with_labels("a=\"1\"", &[("b", "x\"y\\z\n\r{},="), ("none", "")]);
         assert_eq!(odd, r#"a="1",b="x\"y\\z\n {},=""#);
-        assert_eq!(with_labels("", &[("c", &"é".repeat(5000))]).chars().count(), LONGEST + 4);
+        assert_eq!(with_labels("", &[("c", &"é".repeat(5000))]).chars().count(), MAX_LABEL_CHARS + 4);
     }
 }

@@ -12,7 +12,7 @@ use crate::protocol::info::{Info, parse_field};
 
 /// The maximum number of series per node in one family. Valkey 9.1.2 has 399 commands, including
 /// subcommands.
-const MOST: usize = 500;
+const MAX_SERIES: usize = 500;
 /// The maximum command name length, in bytes. The longest name in Valkey 9.1.2 has 29 bytes.
 const LONGEST_COMMAND: usize = 64;
 
@@ -107,7 +107,7 @@ fn part_number(line: &str, key: &str) -> Option<f64> {
 fn with_prefix<'a>(info: &'a Info, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
     info.with_prefix(prefix)
         .filter_map(move |(name, line)| Some((name.strip_prefix(prefix)?, line)))
-        .take(MOST)
+        .take(MAX_SERIES)
 }
 
 fn is_number(text: &str) -> bool {

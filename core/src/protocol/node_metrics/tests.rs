@@ -75,7 +75,7 @@ fn families(text: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
 }
 
 #[test]
-fn every_family_is_as_in_redis_exporter() {
+fn families_match_redis_exporter() {
     let mut ours = families(&page("9.1", "everything-primary", Detail::All));
     for (name, (kind, labels)) in families(&page("9.1", "everything-replica", Detail::All)) {
         ours.entry(name).or_insert_with(|| (kind, BTreeSet::new())).1.extend(labels);
@@ -104,7 +104,7 @@ fn own_labels(pod: &str) -> String {
 }
 
 #[test]
-fn values_and_labels_come_from_the_replies() {
+fn exports_values_and_labels_from_replies() {
     let own = &own_labels("valkey-cache-0-0");
     let primary = page("9.1", "everything-primary", Detail::All);
     for line in [
@@ -126,7 +126,7 @@ fn values_and_labels_come_from_the_replies() {
 }
 
 #[test]
-fn all_versions_have_what_dashboards_and_alerts_need() {
+fn all_versions_export_basic_metrics() {
     let names = |version, what| {
         let families = families(&page(version, what, Detail::Basic));
         families.into_keys().collect::<BTreeSet<_>>()
@@ -143,7 +143,7 @@ fn all_versions_have_what_dashboards_and_alerts_need() {
 }
 
 #[test]
-fn the_sections_of_the_basic_detail_are_enough() {
+fn basic_sections_cover_basic_metrics() {
     let everything = recorded("9.1", "everything-primary");
     let wanted = |section: &&str| {
         let title = section.lines().next().unwrap_or_default().trim().to_lowercase();
@@ -157,7 +157,7 @@ fn the_sections_of_the_basic_detail_are_enough() {
 }
 
 #[test]
-fn a_silent_node_is_down_and_without_a_member_there_are_no_labels() {
+fn handles_unresponsive_and_unlabelled_nodes() {
     let mut page = NodeMetrics::new(Detail::Basic);
     page.add_silent(Some(&member("a")));
     page.add_node(Some(&member("b")), "role:king\r\nused_memory:7\r\n", "");
@@ -175,7 +175,7 @@ fn a_silent_node_is_down_and_without_a_member_there_are_no_labels() {
 }
 
 #[test]
-fn strange_replies_break_no_page_and_show_no_text_of_clients() {
+fn sanitizes_malformed_replies() {
     let text = recorded("9.1", "everything-primary");
     for cut in (0..text.len()).step_by(97) {
         let mut page = NodeMetrics::new(Detail::All);

@@ -71,14 +71,14 @@ impl<R: BufRead, W: Write> Input<R, W> {
             self.used += piece.len();
             count -= piece.len() as u64;
             if count > 0 {
-                self.pass_on()?;
+                self.consume_used()?;
             }
         }
         Ok(())
     }
 
     /// Checksums, copies and consumes the bytes read so far.
-    fn pass_on(&mut self) -> Result<()> {
+    fn consume_used(&mut self) -> Result<()> {
         let used = self.stream.fill_buf()?.get(..self.used).unwrap_or_default();
         self.checksum.update(used);
         self.copy.write_all(used)?;
@@ -89,12 +89,12 @@ impl<R: BufRead, W: Write> Input<R, W> {
 
     /// Finishes reading and verifies the checksum, if any. `rdbchecksum no` stores a checksum of 0.
     pub(super) fn finish(&mut self, has_checksum: bool) -> Result<()> {
-        self.pass_on()?;
+        self.consume_used()?;
         if !has_checksum {
             return Ok(());
         }
         let (computed, stored) = (self.checksum.finalize(), u64::from_le_bytes(self.array()?));
-        self.pass_on()?;
+        self.consume_used()?;
         if stored == 0 || stored == computed {
             Ok(())
         } else {

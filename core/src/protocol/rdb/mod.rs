@@ -32,7 +32,7 @@ pub const KNOWN_RELEASE: Version = Version::new(9, 2, 0);
 /// The lowest number that is not a value type in any known release.
 const FIRST_OPCODE: u8 = 37;
 /// How many bytes of a key name are shown in messages.
-const SHOWN: usize = 80;
+const MAX_SHOWN_BYTES: usize = 80;
 
 const INLINE_COMMANDS: &str = "the snapshot contains inline commands from a forkless full sync, which \
     cannot be loaded; save it again with BGSAVE";
@@ -89,8 +89,8 @@ pub struct Properties {
 
 /// Truncates, escapes and quotes a key name for use in a message.
 pub fn quoted_key(name: &[u8]) -> String {
-    let start = name.get(..SHOWN).unwrap_or(name);
-    format!("\"{}{}\"", start.escape_ascii(), if name.len() > SHOWN { "…" } else { "" })
+    let start = name.get(..MAX_SHOWN_BYTES).unwrap_or(name);
+    format!("\"{}{}\"", start.escape_ascii(), if name.len() > MAX_SHOWN_BYTES { "…" } else { "" })
 }
 
 /// Rejects RDB versions that this reader does not support.
@@ -163,18 +163,18 @@ impl<R: BufRead, W: Write> Reader<R, W> {
     pub fn next_entry(&mut self) -> Result<Option<Entry>> {
         self.skip_value()?;
         let (input, mut key) = (&mut self.input, Key::default());
-        let is_of_valkey = self.version >= VALKEY_VERSION;
+        let is_valkey = self.version >= VALKEY_VERSION;
         loop {
             match input.byte()? {
                 // Redis Enterprise with tiered storage writes this and one length before each key.
                 107 => input.skip_lengths(1)?,
                 // A Redis flag that exempts the next key from eviction. Valkey has no equivalent.
-                241 if !is_of_valkey => {}
+                241 if !is_valkey => {}
                 // Inline commands, which a server only sends to replicas that declare support for them.
-                242 if is_of_valkey => return Err(RdbError::Unsupported(INLINE_COMMANDS.to_owned())),
+                242 if is_valkey => return Err(RdbError::Unsupported(INLINE_COMMANDS.to_owned())),
                 242 => return Err(RdbError::Unsupported(HASH_TEMPLATES.to_owned())),
                 // The slot ranges of an incoming migration.
-                243 if is_of_valkey => {
+                243 if is_valkey => {
                     input.skip_string()?;
                     value::skip_items(input, |input| input.skip_lengths(2))?;
                 }

@@ -19,7 +19,7 @@ fn entries(bytes: &[u8]) -> Result<Vec<Entry>> {
 }
 
 #[test]
-fn names_are_decoded_and_properties_belong_to_the_next_key() {
+fn decodes_key_names_and_attributes() {
     let body = b"\xfe\x02\xfc\xe8\x03\0\0\0\0\0\0\xf9\x07\0\xc1\x2e\xfb\x01v\0\xc3\x05\x15\0a\xe0\x0b\0\x01v";
     let number = Key {
         name: b"-1234".to_vec(),
@@ -33,7 +33,7 @@ fn names_are_decoded_and_properties_belong_to_the_next_key() {
 }
 
 #[test]
-fn exactly_the_snapshot_is_read_and_copied_through_any_buffer() {
+fn copies_exact_snapshot_at_any_buffer_size() {
     let bytes = snapshot("VALKEY080", b"\xfa\x01a\x01b\x02\x01k\x02\x01x\x02yz");
     let followed = [&bytes[..], b"rest"].concat();
     for capacity in 1..=followed.len() {
@@ -51,7 +51,7 @@ fn exactly_the_snapshot_is_read_and_copied_through_any_buffer() {
 }
 
 #[test]
-fn every_cut_and_every_changed_bit_is_an_error() {
+fn detects_truncation_and_bit_flips() {
     let bytes = snapshot("REDIS0011", b"\x04\x01k\x01\x01f\x01v");
     for at in 0..bytes.len() {
         assert!(entries(&bytes[..at]).is_err(), "cut at {at}");
@@ -68,7 +68,7 @@ fn every_cut_and_every_changed_bit_is_an_error() {
 }
 
 #[test]
-fn a_length_beyond_the_stream_allocates_nothing() {
+fn oversized_length_does_not_allocate() {
     let huge = b"\x81\x7f\xff\xff\xff\xff\xff\xff\xff";
     for start in [
         &b"\0\x01k"[..],
@@ -92,7 +92,7 @@ fn a_length_beyond_the_stream_allocates_nothing() {
 }
 
 #[test]
-fn what_cannot_be_skipped_is_refused_by_its_name() {
+fn error_names_unsupported_feature() {
     let refusal = |header, body| entries(&snapshot(header, body)).unwrap_err().to_string();
     assert!(
         refusal("REDIS0017", b"\x21\x07session").starts_with("the key \"session\" is a compressed bitmap")
@@ -103,14 +103,14 @@ fn what_cannot_be_skipped_is_refused_by_its_name() {
 }
 
 #[test]
-fn the_marks_that_redis_puts_before_a_key_are_no_types() {
+fn skips_redis_key_metadata() {
     let body = b"\xfc\xe8\x03\0\0\0\0\0\0\xf1\xf3\x01abcd\x02\x07\0\0\x01k\x01v";
     let key = Key { name: b"k".to_vec(), expires_ms: Some(1000), has_metadata: true, ..Key::default() };
     assert_eq!(entries(&snapshot("REDIS0017", body)).unwrap(), [Entry::Key(key)]);
 }
 
 #[test]
-fn a_file_before_version_5_ends_without_a_checksum() {
+fn old_versions_have_no_checksum() {
     assert_eq!(entries(b"REDIS0003\xfe\0\0\x01k\x01v\xff").unwrap().len(), 1);
 }
 
@@ -121,7 +121,7 @@ fn converted(value: &[u8]) -> Result<Vec<u8>> {
 }
 
 #[test]
-fn a_hash_of_redis_keeps_the_times_of_its_fields_and_is_plain_without_any() {
+fn converts_redis_hash_field_expiry() {
     let expiring = b"\x16\x02\x01a\x01b\xea\x03\0\0\0\0\0\0\x01c\x02-2\xff\xff\xff\xff\xff\xff\xff\xff";
     let fields = b"\x18\xe8\x03\0\0\0\0\0\0\x02\x03\x01a\x01b\0\x01c\x02-2";
     let packed =
@@ -132,13 +132,13 @@ fn a_hash_of_redis_keeps_the_times_of_its_fields_and_is_plain_without_any() {
 }
 
 #[test]
-fn the_length_of_a_stream_is_counted_again() {
+fn recomputes_stream_length() {
     let stream = |length: u8| [&b"\x0f\x01\x01i\x09......\x02\x01\xff"[..], &[length, 5, 0, 0]].concat();
     assert_eq!(converted(&stream(4)).unwrap(), stream(2));
 }
 
 #[test]
-fn a_length_beyond_a_value_that_is_converted_is_an_error() {
+fn conversion_rejects_oversized_length() {
     for value in [
         &b"\x17\x0c......\xf0\xff\xff\xff\x7fa"[..],
         b"\x16\x81\x7f\xff\xff\xff\xff\xff\xff\xff",
@@ -150,7 +150,7 @@ fn a_length_beyond_a_value_that_is_converted_is_an_error() {
 
 /// These bytes follow the documented format. They were not captured from a real Valkey 9.2.
 #[test]
-fn each_value_of_valkey_9_2_gets_the_oldest_version_that_has_its_type() {
+fn payload_uses_oldest_compatible_version() {
     let paths = &b"\x02\x02/a\x02\x01f\x01v\x01g\x01w\x02/b\x01\x01f\x01v"[..];
     let expiring = &b"\x01\x01f\x01v\xff\xff\xff\xff\xff\xff\xff\xff"[..];
     let body = [b"\xf3\x01j\x01\0\x05\x17\x01p", paths, b"\x16\x01h", expiring, b"\0\x01s\x01v"].concat();
@@ -169,14 +169,14 @@ fn each_value_of_valkey_9_2_gets_the_oldest_version_that_has_its_type() {
 }
 
 #[test]
-fn a_payload_of_redis_gets_the_common_version() {
+fn redis_payload_gets_common_version() {
     let mut expected = b"\0\x01v\x0b\0".to_vec();
     expected.extend(crc_fast::checksum(Crc64Redis, &expected).to_le_bytes());
     assert_eq!(convert_payload(b"\0\x01v\x0c\0checksum").unwrap(), expected);
 }
 
 #[test]
-fn keys_and_other_data_of_a_module_have_the_name_of_its_type() {
+fn decodes_module_type_names() {
     let id = &b"\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03"[..];
     let value = [id, b"\x05\x02{}\0"].concat();
     let (empty, data) = ([id, b"\x02\x01\0"].concat(), [id, b"\x02\x02\x02\x07\0"].concat());

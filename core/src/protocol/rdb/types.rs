@@ -37,20 +37,20 @@ impl Type {
     /// Looks up a type number for the given RDB version. The error describes a type that cannot even be
     /// skipped.
     pub(super) fn of(number: u8, version: u16) -> Result<Self, &'static str> {
-        let is_of_redis = version > COMMON_VERSION && version < VALKEY_VERSION;
+        let is_redis = version > COMMON_VERSION && version < VALKEY_VERSION;
         match number {
             15 | 19 | LAST_COMMON => Ok(Self::Stream(number)),
             0..=5 | MODULE | 9..=20 => Ok(Self::Native(number)),
             6 => Err("a module value in the Redis 4.0 release candidate format"),
             EXPIRING_HASH if version >= VALKEY_VERSION => Ok(Self::Native(number)),
             PATH_HASH if version >= NEWEST_VERSION => Ok(Self::Native(number)),
-            22..=25 if is_of_redis => {
+            22..=25 if is_redis => {
                 Ok(Self::RedisHash { is_packed: matches!(number, 23 | 25), has_minimum: number >= 24 })
             }
-            26 | 27 if is_of_redis => Ok(Self::Stream(number)),
-            28 if is_of_redis => Ok(Self::RedisArray),
-            29..=32 if is_of_redis => Err("a hash with a Redis 8.10 template"),
-            33..=36 if is_of_redis => {
+            26 | 27 if is_redis => Ok(Self::Stream(number)),
+            28 if is_redis => Ok(Self::RedisArray),
+            29..=32 if is_redis => Err("a hash with a Redis 8.10 template"),
+            33..=36 if is_redis => {
                 Err("a compressed bitmap, a rate limiter or a set with expiring members from a newer Redis")
             }
             _ => Err("of an unknown type"),

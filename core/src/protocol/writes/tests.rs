@@ -3,7 +3,7 @@
 use super::*;
 
 /// Returns the commands that replay a write, and whether the original uses a feature that Valkey lacks.
-fn repeated(command: &str, major: u16) -> (String, bool) {
+fn translate(command: &str, major: u16) -> (String, bool) {
     let words: Words<'_> = command.split(' ').map(str::as_bytes).collect();
     let write = Write::parse(&words[0].to_ascii_uppercase(), &words, Version::new(major, 1, 0));
     let text = |words: &[&[u8]]| String::from_utf8(words.join(&b' ')).unwrap();
@@ -18,7 +18,7 @@ fn repeated(command: &str, major: u16) -> (String, bool) {
 }
 
 #[test]
-fn commands_that_valkey_has_lose_only_their_conditions() {
+fn strips_conditions_from_supported_commands() {
     for (command, expected) in [
         ("MSETEX 2 a 1 b 2 NX PXAT 5", "SET a 1 PXAT 5; SET b 2 PXAT 5"),
         ("msetex 1 NX XX KEEPTTL", "SET NX XX KEEPTTL"),
@@ -31,13 +31,13 @@ fn commands_that_valkey_has_lose_only_their_conditions() {
         ),
         ("HSETEX FIELDS KEEPTTL FIELDS 1 a 2.5", "HSETEX FIELDS KEEPTTL FIELDS 1 a 2.5"),
     ] {
-        assert_eq!(repeated(command, 9), (expected.to_owned(), false));
+        assert_eq!(translate(command, 9), (expected.to_owned(), false));
     }
-    assert_eq!(repeated("HSETEX h KEEPTTL FIELDS 1 PX 2.5", 8), ("HSET h PX 2.5".to_owned(), false));
+    assert_eq!(translate("HSETEX h KEEPTTL FIELDS 1 PX 2.5", 8), ("HSET h PX 2.5".to_owned(), false));
 }
 
 #[test]
-fn what_only_redis_has_is_named_and_converted_if_possible() {
+fn flags_and_converts_redis_only_commands() {
     for (command, expected) in [
         ("DELEX a", "DEL a"),
         ("SET a 4 IFDNE 00", "SET a 4"),
@@ -52,7 +52,7 @@ fn what_only_redis_has_is_named_and_converted_if_possible() {
         ("XDELEX s IDS 99999999999999999 1-1", "impossible for s"),
         ("BITOP DIFF x a b", "impossible for x"),
     ] {
-        assert_eq!(repeated(command, 9), (expected.to_owned(), true));
+        assert_eq!(translate(command, 9), (expected.to_owned(), true));
     }
-    assert_eq!(repeated("HPEXPIREAT h 5 FIELDS 1 c", 8), ("impossible for h".to_owned(), true));
+    assert_eq!(translate("HPEXPIREAT h 5 FIELDS 1 c", 8), ("impossible for h".to_owned(), true));
 }

@@ -19,34 +19,34 @@ fn idle(seconds: u64) -> Look {
     (0..2).map(|shard| (Shard(shard), reading(shard))).collect()
 }
 
-fn reading(look: &mut Look, shard: u16) -> &mut Reading {
-    look.get_mut(&Shard(shard)).unwrap()
+fn reading(sample: &mut Look, shard: u16) -> &mut Reading {
+    sample.get_mut(&Shard(shard)).unwrap()
 }
 
 /// Returns a sample in which slot 7's traffic counter is `bytes`.
 fn traffic(seconds: u64, bytes: u64) -> Look {
-    let mut look = idle(seconds);
-    reading(&mut look, 0).slots[7].network_bytes = Some(bytes);
-    look
+    let mut sample = idle(seconds);
+    reading(&mut sample, 0).slots[7].network_bytes = Some(bytes);
+    sample
 }
 
 fn after(by: Measure, looks: impl IntoIterator<Item = Look>) -> LoadWindow {
     let mut window = LoadWindow::new(by);
-    for look in looks {
-        window.record(Some(look));
+    for sample in looks {
+        window.record(Some(sample));
     }
     window
 }
 
-fn looks_of_first_shard(window: &LoadWindow) -> Vec<u64> {
-    window.load().unwrap().looks.iter().map(|look| look[&Shard(0)]).collect()
+fn first_shard_samples(window: &LoadWindow) -> Vec<u64> {
+    window.load().unwrap().looks.iter().map(|sample| sample[&Shard(0)]).collect()
 }
 
 #[test]
-fn weights_are_the_mean_rates_of_the_last_five_looks() {
+fn weights_average_last_five_samples() {
     assert_eq!(after(Measure::Traffic, [traffic(0, 900)]).load(), None);
     let window = after(Measure::Traffic, (0..8).map(|i| traffic(i * 10, i * i * 1000)));
-    assert_eq!(looks_of_first_shard(&window), [500, 700, 900, 1100, 1300]);
+    assert_eq!(first_shard_samples(&window), [500, 700, 900, 1100, 1300]);
     let load = window.load().unwrap();
     assert_eq!((load.weights.of(7), load.weights.sum(&Slots::all())), (900, 900));
     assert_eq!((load.keys.of(7), load.bytes.of(7)), (1, 100));
@@ -54,7 +54,7 @@ fn weights_are_the_mean_rates_of_the_last_five_looks() {
 }
 
 #[test]
-fn the_time_of_the_main_thread_is_divided_by_the_counters_of_the_slots() {
+fn splits_cpu_time_by_slot_counters() {
     let mut busy = idle(10);
     reading(&mut busy, 0).busy_us = Some(8_000_000);
     reading(&mut busy, 0).slots[1].cpu_us = Some(30);
@@ -66,7 +66,7 @@ fn the_time_of_the_main_thread_is_divided_by_the_counters_of_the_slots() {
 }
 
 #[test]
-fn the_time_of_scripts_that_count_for_no_slot_follows_their_replies() {
+fn splits_unattributed_script_time_by_traffic() {
     let weights = |counted_us| {
         let mut busy = idle(10);
         let first = reading(&mut busy, 0);
@@ -82,9 +82,9 @@ fn the_time_of_scripts_that_count_for_no_slot_follows_their_replies() {
 }
 
 #[test]
-fn data_is_divided_by_the_keys_and_their_sampled_size() {
-    let mut look = idle(10);
-    let first = reading(&mut look, 0);
+fn splits_data_by_key_count_and_size() {
+    let mut sample = idle(10);
+    let first = reading(&mut sample, 0);
     first.data = 6000;
     for stats in &mut first.slots {
         stats.keys = if stats.slot < 3 { 10 } else { 0 };
@@ -92,20 +92,20 @@ fn data_is_divided_by_the_keys_and_their_sampled_size() {
     let mut window = after(Measure::Memory, [idle(0)]);
     // The third slot was not sampled, so its keys are assumed to have the average size of 200 bytes.
     window.record_key_sizes([(0, 50), (1, 750)].into_iter().collect(), Moment(0));
-    window.record(Some(look));
+    window.record(Some(sample));
     let load = window.load().unwrap();
     assert_eq!([0, 1, 2, 3].map(|slot| load.bytes.of(slot)), [300, 4500, 1200, 0]);
     assert_eq!(load.weights, load.bytes);
 }
 
 #[test]
-fn only_memory_is_measured_without_statistics() {
+fn measures_only_memory_without_slot_stats() {
     let bare = |seconds| {
-        let mut look = idle(seconds);
-        for stats in &mut reading(&mut look, 1).slots {
+        let mut sample = idle(seconds);
+        for stats in &mut reading(&mut sample, 1).slots {
             (stats.cpu_us, stats.network_bytes) = (None, None);
         }
-        look
+        sample
     };
     let is_known = |by| after(by, [bare(0), bare(10)]).load().is_some();
     assert_eq!([Measure::Cpu, Measure::Traffic, Measure::Memory].map(is_known), [false, false, true]);
@@ -115,52 +115,52 @@ fn only_memory_is_measured_without_statistics() {
 }
 
 #[test]
-fn the_window_begins_again_after_looks_that_cannot_be_compared() {
+fn incomparable_samples_restart_window() {
     type Change = fn(&mut Look);
     let changes: [(&str, Change); 6] = [
-        ("a failover", |look| reading(look, 1).node = NodeId::new("other")),
-        ("a reset", |look| reading(look, 0).slots[7].network_bytes = Some(1)),
-        ("a clock that stands", |look| reading(look, 1).at_us = 20_000_000),
-        ("a clock that goes back", |look| reading(look, 1).at_us = 0),
-        ("a shard without a reading", |look| drop(look.remove(&Shard(1)))),
-        ("a move", |look| {
-            let moved = reading(look, 1).slots.remove(0);
-            reading(look, 0).slots.push(moved);
+        ("a failover", |sample| reading(sample, 1).node = NodeId::new("other")),
+        ("a reset", |sample| reading(sample, 0).slots[7].network_bytes = Some(1)),
+        ("a clock that stands", |sample| reading(sample, 1).at_us = 20_000_000),
+        ("a clock that goes back", |sample| reading(sample, 1).at_us = 0),
+        ("a shard without a reading", |sample| drop(sample.remove(&Shard(1)))),
+        ("a move", |sample| {
+            let moved = reading(sample, 1).slots.remove(0);
+            reading(sample, 0).slots.push(moved);
         }),
     ];
     for (name, change) in changes {
         let mut window = after(Measure::Traffic, (0..3).map(|i| traffic(i * 10, i * 1000)));
-        let mut look = traffic(30, 9000);
-        change(&mut look);
-        window.record(Some(look));
+        let mut sample = traffic(30, 9000);
+        change(&mut sample);
+        window.record(Some(sample));
         let load = window.load().unwrap();
         assert_eq!((load.looks.len(), load.weights.of(7)), (0, 100), "{name}");
     }
 }
 
 #[test]
-fn no_rate_spans_a_failed_look() {
+fn failed_sample_restarts_window() {
     let mut window = after(Measure::Traffic, [traffic(0, 0), traffic(10, 1000)]);
     window.record(None);
     window.record(Some(traffic(30, 5000)));
-    assert!(looks_of_first_shard(&window).is_empty());
+    assert!(first_shard_samples(&window).is_empty());
     window.record(Some(traffic(40, 8000)));
-    assert_eq!(looks_of_first_shard(&window), [300]);
+    assert_eq!(first_shard_samples(&window), [300]);
     assert_eq!(window.load().unwrap().weights.of(7), 300);
 }
 
 #[test]
-fn the_largest_counters_give_the_largest_weights() {
-    let mut look = traffic(1, u64::MAX);
-    reading(&mut look, 0).data = u64::MAX;
-    reading(&mut look, 0).slots[7].keys = u64::MAX;
-    let load = after(Measure::Traffic, [idle(0), look]).load().unwrap();
+fn maximum_counters_do_not_overflow() {
+    let mut sample = traffic(1, u64::MAX);
+    reading(&mut sample, 0).data = u64::MAX;
+    reading(&mut sample, 0).slots[7].keys = u64::MAX;
+    let load = after(Measure::Traffic, [idle(0), sample]).load().unwrap();
     assert_eq!((load.weights.of(7), load.bytes.of(7)), (u64::MAX, u64::MAX));
     assert_eq!(load.looks_above(Shard(0), 25), 1);
 }
 
 #[test]
-fn the_first_looks_come_sooner() {
+fn initial_samples_use_shorter_interval() {
     let short = BalanceSettings { window_ms: 10_000, ..SETTINGS };
     let intervals = |window: LoadWindow| [SETTINGS, short].map(|settings| window.interval_ms(&settings));
     assert_eq!(intervals(after(Measure::Traffic, [idle(0)])), [10_000, 2000]);
@@ -168,7 +168,7 @@ fn the_first_looks_come_sooner() {
 }
 
 #[test]
-fn keys_are_sampled_in_each_window_only_while_their_sizes_matter() {
+fn samples_key_sizes_only_when_needed() {
     let next_sample_s = |by, bytes| {
         let mut window = after(by, [idle(0), traffic(10, bytes)]);
         assert!(window.needs_key_sizes(&SETTINGS, Moment(0)));

@@ -5,9 +5,9 @@ use crate::model::ids::ClusterKey;
 use crate::model::transfer::origin::{LineageCause, Origin};
 
 /// The maximum number of backups listed in an error message.
-const NAMED: usize = 4;
+const MAX_LISTED: usize = 4;
 /// The suggested fix when `latest` cannot be resolved.
-const NAME_ONE: &str = "set spec.restore.backup.name to the backup that you want";
+const NAME_BACKUP_HINT: &str = "set spec.restore.backup.name to the backup that you want";
 
 impl Catalog {
     /// Resolves `latest`, returning `None` if the directory has no backups. Unless `may_be_foreign` is
@@ -25,18 +25,18 @@ impl Catalog {
         if let Some((name, why)) = self.unreadable.iter().rfind(|(name, _)| may_matter(name)) {
             let others = if candidates.is_empty() { String::new() } else { format!(", such as {}", list()) };
             return Err(format!(
-                "backup {name} cannot be read ({why}); delete its directory, or {NAME_ONE}{others}"
+                "backup {name} cannot be read ({why}); delete its directory, or {NAME_BACKUP_HINT}{others}"
             ));
         }
         match candidates[..] {
             [] => Ok(None),
             [only] if may_be_foreign || only.has_name_of(cluster) => Ok(Some(only)),
             [_] => Err(format!(
-                "the newest backup belongs to another cluster; {NAME_ONE}, or correct storage.path: {}",
+                "the newest backup belongs to another cluster; {NAME_BACKUP_HINT}, or correct storage.path: {}",
                 list()
             )),
             _ => Err(format!(
-                "latest is ambiguous because the storage path contains several lineages; {NAME_ONE}: {}",
+                "latest is ambiguous because the storage path contains several lineages; {NAME_BACKUP_HINT}: {}",
                 list()
             )),
         }
@@ -44,17 +44,20 @@ impl Catalog {
 
     fn describe_candidates(&self, candidates: &[&Backup], cluster: &ClusterKey) -> String {
         let describe = |end: &&Backup| {
-            let maker =
-                if end.has_name_of(cluster) { String::new() } else { format!(", from {}", end.maker()) };
+            let source_cluster = if end.has_name_of(cluster) {
+                String::new()
+            } else {
+                format!(", from {}", end.source_cluster())
+            };
             let place = match self.cause_after(end) {
                 Some(cause) => format!("the last before {}", cause.event()),
                 None => "the newest".to_owned(),
             };
-            format!("{} ({} keys, {place}{maker})", end.name, end.keys)
+            format!("{} ({} keys, {place}{source_cluster})", end.name, end.keys)
         };
-        let mut texts: Vec<String> = candidates.iter().take(NAMED).map(describe).collect();
-        if candidates.len() > NAMED {
-            texts.push(format!("and {} older ones", candidates.len() - NAMED));
+        let mut texts: Vec<String> = candidates.iter().take(MAX_LISTED).map(describe).collect();
+        if candidates.len() > MAX_LISTED {
+            texts.push(format!("and {} older ones", candidates.len() - MAX_LISTED));
         }
         texts.join(", ")
     }

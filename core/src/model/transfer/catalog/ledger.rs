@@ -77,21 +77,21 @@ impl Ledger {
     /// Merges another manifest's ledger. The greater value wins for each entry, so the merge order does
     /// not matter.
     pub fn merge(&mut self, other: Self) {
-        raise_all(&mut self.assigned, other.assigned);
-        raise_all(&mut self.continued, other.continued);
-        raise_all(&mut self.released, other.released);
+        merge_max(&mut self.assigned, other.assigned);
+        merge_max(&mut self.continued, other.continued);
+        merge_max(&mut self.released, other.released);
     }
 
     pub(super) fn mark_continued(&mut self, lineage: &str, from: Position, by: u64) {
-        raise_all(&mut self.continued, [(lineage.to_owned(), Continuation { from, by })]);
+        merge_max(&mut self.continued, [(lineage.to_owned(), Continuation { from, by })]);
     }
 
     pub(super) fn mark_released(&mut self, lineage: &str, at: Position) {
-        raise_all(&mut self.released, [(lineage.to_owned(), at)]);
+        merge_max(&mut self.released, [(lineage.to_owned(), at)]);
     }
 }
 
-fn raise_all<V: Ord>(map: &mut BTreeMap<String, V>, entries: impl IntoIterator<Item = (String, V)>) {
+fn merge_max<V: Ord>(map: &mut BTreeMap<String, V>, entries: impl IntoIterator<Item = (String, V)>) {
     for (key, value) in entries {
         if map.get(&key).is_none_or(|known| *known < value) {
             map.insert(key, value);

@@ -65,12 +65,12 @@ impl Backup {
             finished_at: self.finished_at,
             keys: self.keys,
             bytes: self.bytes,
-            cluster: (!self.has_name_of(reader)).then(|| self.maker()),
+            cluster: (!self.has_name_of(reader)).then(|| self.source_cluster()),
         }
     }
 
     /// Returns the source cluster as `NAMESPACE/NAME`.
-    fn maker(&self) -> String {
+    fn source_cluster(&self) -> String {
         format!("{}/{}", self.cluster.namespace, self.cluster.name)
     }
 
@@ -163,10 +163,10 @@ impl Catalog {
     /// Returns the event that started the next lineage of a cluster with the same name, if any.
     fn cause_after(&self, end: &Backup) -> Option<LineageCause> {
         // A backup that was running during a data loss does not record that loss in its manifest.
-        let has_missed_it =
+        let overlapped_loss =
             |backup: &Backup| backup.is_recorded() && self.ledger.assigned.contains_key(&backup.name);
         let mut later = self.backups.iter().skip_while(|backup| backup.name != end.name).skip(1);
-        let next = later.find(|next| next.has_name_of(&end.cluster) && !has_missed_it(next))?;
+        let next = later.find(|next| next.has_name_of(&end.cluster) && !overlapped_loss(next))?;
         let last = self.newest_first().find(|last| last.lineage.id == next.lineage.id)?;
         Some(last.lineage.cause)
     }
@@ -196,8 +196,9 @@ impl Catalog {
         let Some(Continuation { from, by }) = self.ledger.continued.get(&end.lineage.id) else {
             return false;
         };
-        let has_lived_on = self.newest_of(&end.cluster).is_some_and(|newest| newest.lineage.sequence > *by);
-        *from >= end.position() && !has_lived_on
+        let has_later_backup =
+            self.newest_of(&end.cluster).is_some_and(|newest| newest.lineage.sequence > *by);
+        *from >= end.position() && !has_later_backup
     }
 
     /// Whether the user has released the lineage that ends with this backup.

@@ -10,7 +10,7 @@ use crate::model::transfer::origin::{LineageCause, Origin};
 
 /// The minimum key count for detecting data loss. A smaller shard may become empty in normal use, for
 /// example if it only holds a few queues.
-const FEWEST_TELLING_KEYS: u64 = 100;
+const MIN_KEYS_FOR_LOSS_DETECTION: u64 = 100;
 
 /// A summary of a backup's contents, for comparison with other backups.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ impl Contents {
     /// it had no time to record. The key count must drop too, so that deleting one large key does not
     /// count.
     pub fn has_lost_keys_of(&self, before: &Self) -> bool {
-        before.shards.iter().filter(|(_, keys)| *keys >= FEWEST_TELLING_KEYS).any(|(slots, keys)| {
+        before.shards.iter().filter(|(_, keys)| *keys >= MIN_KEYS_FOR_LOSS_DETECTION).any(|(slots, keys)| {
             let missing_keys = match self.shards.iter().find(|(same, _)| same == slots) {
                 Some((_, left)) => keys.saturating_sub(*left),
                 None => before.keys().saturating_sub(self.keys()),
@@ -44,7 +44,7 @@ impl Contents {
 
 /// Like [`Contents::has_lost_keys_of`], but compares only the total key counts of two backups.
 pub(super) fn is_vanishing(before: u64, after: u64) -> bool {
-    before >= FEWEST_TELLING_KEYS && after < before / 10
+    before >= MIN_KEYS_FOR_LOSS_DETECTION && after < before / 10
 }
 
 impl Catalog {

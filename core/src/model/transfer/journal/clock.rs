@@ -33,14 +33,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_backward_step_keeps_the_order_until_the_wall_clock_catches_up() {
+    fn stays_monotonic_when_wall_clock_jumps_back() {
         let mut clock = LogicalClock::default();
         let readings = [(9_000, 0), (5_100, 100), (9_000, 4_000), (14_000, 9_000)];
         assert_eq!(readings.map(|(wall, up)| clock.read(Moment(wall), up).0), [9_000, 9_050, 11_000, 14_000]);
     }
 
     #[test]
-    fn a_pod_on_a_worker_with_a_slow_clock_continues_after_its_predecessor() {
+    fn advances_past_previous_pod() {
         let mut clock = LogicalClock::default();
         clock.advance_past(Moment(9_000));
         assert!(clock.read(Moment(1_000), 0) > Moment(9_000));

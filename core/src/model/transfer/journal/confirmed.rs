@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_must_descend_from_the_last_confirmed_write() {
+    fn detects_primary_missing_confirmed_writes() {
         let confirmed = ConfirmedWrites(vec![branch(&[at("first", 50)], at("second", 80))]);
         let lacks =
             |ancestors: &[_], id| confirmed.missing_from(&Ancestry::of_primary(ancestors, id)).is_some();
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_branch_does_not_replace_what_the_previous_pod_confirmed() {
+    fn merge_discards_stale_branch() {
         let earlier = ConfirmedWrites(vec![branch(&[], at("first", 80))]);
         let mut own = ConfirmedWrites(vec![branch(&[at("first", 50)], at("stale", 99))]);
         own.merge(&earlier);

@@ -12,7 +12,7 @@ use crate::model::slots::Slots;
 
 /// A replica counts as responsive if it acknowledged within this many seconds. Replicas acknowledge
 /// once per second.
-const LIVELY_LAG_S: u64 = 1;
+const RESPONSIVE_LAG_S: u64 = 1;
 
 /// A point-in-time observation of a primary.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -84,12 +84,12 @@ impl Replicas {
     /// of the replicas that the fence requires, so the reader cannot defeat the fence even if the Pod
     /// freezes.
     pub fn allow_acknowledgement(&self) -> bool {
-        let is_lively = |replica: &&Replica| replica.lag_s <= LIVELY_LAG_S;
-        let lively = self.online.iter().filter(is_lively).count();
-        if self.condition.lag_s > 0 && (lively as u64) < self.condition.replicas {
+        let is_responsive = |replica: &&Replica| replica.lag_s <= RESPONSIVE_LAG_S;
+        let responsive = self.online.iter().filter(is_responsive).count();
+        if self.condition.lag_s > 0 && (responsive as u64) < self.condition.replicas {
             return false;
         }
-        self.awaited().all(|replica| is_lively(&replica))
+        self.awaited().all(|replica| is_responsive(&replica))
     }
 
     /// Returns the highest offset that a Pod writing to `storage` may confirm, which is the lowest
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_every_promotable_replica_has_is_confirmed() {
+    fn confirms_lowest_promotable_offset() {
         let own = &Fingerprint::default();
         assert_eq!(replicas(&[], &[], 0).confirmable(own), u64::MAX);
         assert_eq!(replicas(&[(100, 0), (70, 1), (0, 0)], &[1, 2], 0).confirmable(own), 70);
@@ -146,12 +146,12 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_with_another_storage_confirms_nothing() {
+    fn mismatched_storage_confirms_nothing() {
         assert_eq!(replicas(&[], &[], 0).confirmable(&"other".into()), 0);
     }
 
     #[test]
-    fn the_reader_is_silent_before_it_could_stand_in_for_a_replica() {
+    fn withholds_acknowledgement_when_replicas_lag() {
         assert!(!replicas(&[(100, 2)], &[1], 0).allow_acknowledgement());
         assert!(!replicas(&[(100, 2)], &[], 1).allow_acknowledgement());
         assert!(replicas(&[(100, 0), (50, 9)], &[1], 1).allow_acknowledgement());

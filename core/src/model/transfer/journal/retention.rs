@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pinned_snapshot_keeps_the_segments_of_its_own_period() {
+    fn pinned_snapshot_retains_only_its_period() {
         let mut needed = NeededSegments { starts: vec![id(100), id(700)], trims: Vec::new() };
         assert!(!needed.needs_trim_at(&id(50)) && needed.needs_trim_at(&id(300)));
         needed.trims.push(Bookmark { segment: id(300), ..Bookmark::default() });

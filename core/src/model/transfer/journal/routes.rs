@@ -280,9 +280,9 @@ impl Routes {
     /// Returns the replay for these slots.
     pub fn replay(&self, slots: &Slots) -> Replay {
         // The snapshot itself may have been taken from a stale primary.
-        let astray =
+        let stale_slots =
             self.states.slots_where(|state| self.stale_streams.iter().any(|id| state.owner.ends_in(id)));
-        let mut replay = Replay { behind: self.behind.or(&astray).and(slots), ..Replay::default() };
+        let mut replay = Replay { behind: self.behind.or(&stale_slots).and(slots), ..Replay::default() };
         for (group, state) in self.states.within(slots) {
             add_leg(&mut replay.owners, Leg { route: state.owner.clone(), slots: group.clone(), since: 0 });
             if let Some((route, since)) = state.importer.clone() {

@@ -12,7 +12,7 @@ use crate::model::ids::Moment;
 use crate::model::slots::Slots;
 
 /// The maximum length of each list.
-const KEPT: usize = 32;
+const MAX_ENTRIES: usize = 32;
 /// Flushes within this many milliseconds are merged, because a client sends the command to each
 /// primary.
 const SAME_FLUSH_MS: i64 = 2_000;
@@ -91,13 +91,13 @@ impl Timeline {
         self.flushes.push(flush);
         self.flushes.sort();
         self.flushes.dedup_by(|later, earlier| later.before.since(earlier.before) <= SAME_FLUSH_MS);
-        self.flushes.drain(..self.flushes.len().saturating_sub(KEPT));
+        self.flushes.drain(..self.flushes.len().saturating_sub(MAX_ENTRIES));
     }
 
     pub(super) fn add_key_use(&mut self, id: &str, at: Moment) {
         let last = self.keys.entry(id.to_owned()).or_insert(at);
         *last = at.max(*last);
-        if self.keys.len() > KEPT {
+        if self.keys.len() > MAX_ENTRIES {
             let oldest = self.keys.values().min().copied();
             self.keys.retain(|_, used| Some(*used) > oldest);
         }
@@ -164,7 +164,7 @@ impl Span {
 /// Adds a range. If the list is full, the two oldest ranges are merged rather than dropped.
 fn add_span(list: &mut Vec<Span>, new: Span) {
     *list = Span::union(list.iter().copied().chain([Span { from: new.from.min(new.until), ..new }]));
-    if list.len() > KEPT {
+    if list.len() > MAX_ENTRIES {
         let oldest = list.remove(0);
         if let Some(next) = list.first_mut() {
             next.from = oldest.from;

@@ -13,7 +13,7 @@ use crate::model::transfer::journal::track::Emptiness;
 
 /// The maximum number of observations queued while the storage is slow. Beyond that, writes are
 /// recorded without timestamps.
-const MOST_PENDING: usize = 20_000;
+const MAX_PENDING: usize = 20_000;
 /// A primary counts as unobserved if two observations are more than this many milliseconds apart.
 const UNOBSERVED_MS: i64 = 2_000;
 
@@ -39,7 +39,7 @@ impl Recorder {
             if !observation.primary.incoming.is_empty() {
                 observation.covered = earlier.get(&first.end.id).copied().unwrap_or(0);
             }
-            if self.pending.len() < MOST_PENDING {
+            if self.pending.len() < MAX_PENDING {
                 self.pending.push(observation);
             }
         }
@@ -171,7 +171,7 @@ impl Recorder {
             let is_same_kind = !holder.has_importer && holder.is_stale == claim.is_stale;
             holder.round > 0 && holder.id == id && holder.offset >= last_write && is_same_kind
         });
-        let is_news = has_importer || !claim.slots.is_subset(&unchanged);
+        let is_new = has_importer || !claim.slots.is_subset(&unchanged);
         let is_reached = self.is_reached(&id)
             && claim.importer.as_ref().is_none_or(|importer| self.is_reached(&importer.end.id));
         let holder = Holder {
@@ -186,7 +186,7 @@ impl Recorder {
             self.secured.set(&claim.slots.minus(&self.started_over()), holder.clone());
         }
         self.claimed.set(&claim.slots, holder);
-        is_news.then_some(claim)
+        is_new.then_some(claim)
     }
 
     /// Returns the part of a claim whose slots reappeared on another shard well after their original
