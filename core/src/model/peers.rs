@@ -110,7 +110,7 @@ impl FromIterator<(NodeId, Peer)> for Peers {
 
 /// A peer's entry in `CLUSTER NODES`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "they are the flags of the line")]
+#[expect(clippy::struct_excessive_bools, reason = "mirrors the CLUSTER NODES flags")]
 pub struct Peer {
     /// Address of the node's Pod; `None` if the reporting node has lost it (`noaddr`).
     pub ip: Option<IpAddr>,

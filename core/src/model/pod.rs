@@ -12,7 +12,7 @@ const MOVE_START_MS: i64 = 120_000;
 
 /// A Pod as the API server reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "they are facts of their own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Pod {
     /// The Pod name.
     pub name: PodName,

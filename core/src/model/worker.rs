@@ -4,7 +4,7 @@ use crate::model::ids::{Moment, WorkerName, Zone};
 
 /// A worker (Kubernetes node).
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a thing of its own that Kubernetes says of it")]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags from Kubernetes")]
 pub struct Worker {
     /// Name of the worker.
     pub name: WorkerName,

@@ -3,7 +3,7 @@
 //!
 //! `MUTATIONS=1000000 cargo test -p valkey-cluster-core --test
 //! parsers` runs more mutations, and `FIRST=<seed>` sets the first random seed.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by a panic")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail by panicking")]
 
 mod node_metrics;
 
@@ -102,7 +102,7 @@ fn parsers_survive_mutated_input() {
     for target in TARGETS {
         let files = target.seeds(testkit::root()).unwrap();
         let seeds: Vec<String> = files.iter().map(|f| fs::read_to_string(f).unwrap()).collect();
-        assert!(seeds.len() >= 2, "{} begins with {} files", target.name, seeds.len());
+        assert!(seeds.len() >= 2, "{} has only {} seed files", target.name, seeds.len());
         feed(target, &seeds);
     }
 }

@@ -78,7 +78,7 @@ fn splits_unattributed_script_time_by_traffic() {
         [0, 1, 2].map(|slot| load.weights.of(slot))
     };
     assert_eq!(weights(200), [200_000, 600_000, 200_000]);
-    assert_eq!(weights(1000), [1_000_000, 0, 0], "these scripts have counted for their slot");
+    assert_eq!(weights(1000), [1_000_000, 0, 0], "the script time is already attributed to a slot");
 }
 
 #[test]
@@ -120,10 +120,10 @@ fn incomparable_samples_restart_window() {
     let changes: [(&str, Change); 6] = [
         ("a failover", |sample| reading(sample, 1).node = NodeId::new("other")),
         ("a reset", |sample| reading(sample, 0).slots[7].network_bytes = Some(1)),
-        ("a clock that stands", |sample| reading(sample, 1).at_us = 20_000_000),
+        ("a stopped clock", |sample| reading(sample, 1).at_us = 20_000_000),
         ("a clock that goes back", |sample| reading(sample, 1).at_us = 0),
         ("a shard without a reading", |sample| drop(sample.remove(&Shard(1)))),
-        ("a move", |sample| {
+        ("a slot migration", |sample| {
             let moved = reading(sample, 1).slots.remove(0);
             reading(sample, 0).slots.push(moved);
         }),
