@@ -1,4 +1,5 @@
-//! `import cut`: ends an import that follows its source, and waits until the cluster serves.
+//! `import cut`: cuts over an import that is following its source, and waits until the cluster is
+//! Ready.
 
 use anyhow::Result;
 use kube::ResourceExt as _;
@@ -19,16 +20,17 @@ use crate::terminal::{print_line, print_note, print_sentence};
 const STILL_REQUESTED: &str =
     "the cutover will happen as soon as possible, unless you set spec.restore.server.follow to true";
 
-/// How a cutover has ended.
+/// The outcome of a cutover.
 enum End {
     Opened(Box<LastRestore>),
     Refused(ImportStatus),
 }
 
-/// Makes the cutover, and prints what was compared and how long it has taken.
+/// Performs the cutover, and prints the comparison with the source and the elapsed time.
 ///
 /// # Errors
-/// If the cluster cannot be changed, no import follows, a check fails, or keys may be missing afterwards.
+/// If the cluster cannot be patched, no import is following a source, a check fails, or keys may be
+/// missing afterwards.
 pub async fn cut_over(connection: &Connection, to: &RequestArguments, force: bool) -> Result<bool> {
     let cluster = connection.cluster(&to.name).await?;
     if let Some(why) = why_nothing_follows(&cluster, force) {
@@ -63,7 +65,8 @@ pub async fn cut_over(connection: &Connection, to: &RequestArguments, force: boo
     }
 }
 
-/// Without `force`, the patch also removes what an earlier `--force` has left.
+/// Builds the patch that sets `follow`. Without `force`, it also clears `forceCutOver` from an earlier
+/// `--force`.
 fn follow_patch(follow: bool, force: bool) -> Value {
     json!({ "spec": { "restore": { "server": { "follow": follow, "forceCutOver": force.then_some(true) } } } })
 }
@@ -76,8 +79,8 @@ fn refused_import(cluster: &ValkeyCluster) -> Option<&ImportStatus> {
     import_of(cluster).filter(|import| import.cut_over_refused.is_some())
 }
 
-/// Returns `None` if the time runs out. After a refusal it lets the import follow again, because otherwise the
-/// next pause of the writers would open the cluster while nobody is watching.
+/// Waits for the cutover's outcome, or returns `None` on timeout. If the cutover is blocked, turns
+/// `follow` back on. Otherwise the next lull in writes would open the cluster while nobody is watching.
 async fn wait_for_end(connection: &Connection, to: &RequestArguments, force: bool) -> Result<Option<End>> {
     let (name, limit) = (&to.name, Some(to.wait.timeout));
     let mut end = None;
@@ -102,14 +105,14 @@ async fn wait_for_end(connection: &Connection, to: &RequestArguments, force: boo
     let is_called_off =
         |cluster: &ValkeyCluster| (is_current(cluster) && refused_import(cluster).is_none()).then_some(true);
     follow_until(connection, name, "the import to resume", limit, is_called_off).await?;
-    // The checks may have passed just before.
+    // The cutover checks may have passed just before the patch.
     match connection.cluster(name).await?.status.filter(|status| status.restore.is_none()) {
         Some(status) => Ok(status.last_restore.map(|last| End::Opened(Box::new(last)))),
         None => Ok(end),
     }
 }
 
-/// Returns the error for an import whose status has no report.
+/// Returns the error for a cutover that cannot be verified because `status.restore.import` is missing.
 fn cannot_check(is_following: bool) -> anyhow::Error {
     let why = if is_following {
         "the import was started by an earlier release, which cannot verify the cutover; make sure that all \
@@ -160,7 +163,7 @@ fn report_opening(name: &str, last: LastRestore, seconds: f64, force: bool) -> R
     Ok(true)
 }
 
-/// Returns why a cluster has no import to cut, if so.
+/// Returns why the cluster has no import to cut over, or `None` if it has one.
 fn why_nothing_follows(cluster: &ValkeyCluster, force: bool) -> Option<String> {
     let Some(server) = cluster.spec.restore.as_ref().and_then(|restore| restore.server.as_ref()) else {
         return Some("it has no spec.restore.server".to_owned());

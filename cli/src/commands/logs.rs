@@ -1,4 +1,4 @@
-//! `logs`: the logs of all members, each line with its Pod.
+//! `logs`: prints all members' logs, prefixing each line with the Pod name.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,22 +16,22 @@ use crate::operator;
 use crate::render::operator_log::line_about_cluster;
 use crate::terminal::{print_line, print_note};
 
-/// Pause between two searches for new Pods.
+/// Polling interval for new Pods.
 const NEW_PODS: Duration = Duration::from_secs(2);
 
-/// Lines of each Pod of the operator that are searched. Most are about other clusters.
+/// Number of log lines to search per operator Pod. Most lines are about other clusters.
 const SEARCHED: i64 = 10_000;
 
-/// Which lines are shown.
+/// Which log lines to show.
 #[derive(Clone, Copy, Debug)]
 pub struct Selection {
-    /// Continue with new lines and new Pods.
+    /// Keep streaming, including from new Pods.
     pub follow: bool,
     /// Only the members of this shard.
     pub shard: Option<u16>,
-    /// Last lines of each Pod.
+    /// Number of recent lines per Pod.
     pub tail: i64,
-    /// Also the lines of the operator about this cluster.
+    /// Include the operator's log lines for this cluster.
     pub operator: bool,
 }
 
@@ -79,7 +79,8 @@ pub async fn run(connection: &Connection, name: &str, selection: Selection) -> R
             return Ok(true);
         }
         tokio::time::sleep(NEW_PODS).await;
-        // A container that is being created has no log yet: the next search finds its Pod again.
+        // A container that is still being created has no log. Forget its Pod so that the next poll
+        // retries it.
         while let Some(ended) = readers.try_join_next() {
             let Ok(Some(Unopened { uid, why })) = ended else { continue };
             known.remove(&uid);
@@ -90,7 +91,7 @@ pub async fn run(connection: &Connection, name: &str, selection: Selection) -> R
     }
 }
 
-/// Writes the last lines of all Pods of the operator about a cluster, in the order of their times.
+/// Prints the latest log lines about a cluster from all operator Pods, in chronological order.
 async fn print_operator_tail(
     pods: &Api<Pod>,
     names: &[String],
@@ -112,8 +113,8 @@ async fn print_operator_tail(
     lines.iter().skip(skipped).for_each(|(line, pod)| print_line(&format!("{pod}  {line}")));
 }
 
-/// Writes the lines of a Pod; of the operator only those about a cluster, by name and namespace.
-/// Returns the Pod if its log cannot be opened.
+/// Prints a Pod's log. For an operator Pod, `about` is the cluster name and namespace to filter by.
+/// Returns the failure if the log cannot be opened.
 async fn print_pod_log(
     pods: Api<Pod>,
     pod: String,

@@ -1,4 +1,4 @@
-//! The commands. Each returns whether the result is as requested.
+//! The subcommands. Each returns whether it succeeded.
 
 pub mod backup;
 pub mod bundle;
@@ -30,7 +30,8 @@ use crate::terminal::print_line;
 pub async fn run(arguments: Arguments) -> Result<bool> {
     let Arguments { mut selection, command } = arguments;
     if matches!(command, Command::Cli(_) | Command::Probe(_)) {
-        // Their own `--user` is one of Valkey, and clap gives its value to both options.
+        // For these commands `--user` is a Valkey user, but clap also copies it to the global
+        // kubeconfig option.
         selection.user = None;
     }
     if let Command::Completion = command {

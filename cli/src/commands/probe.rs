@@ -1,4 +1,4 @@
-//! `probe`: writes through every shard, and reports what was lost and how long writes had to wait.
+//! `probe`: writes to every shard, and reports lost writes and the longest write gap.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,11 +24,11 @@ use crate::member_addresses::{member_addresses, pod_address};
 use crate::port_forward::pod_connector;
 use crate::terminal::{print_line, print_note};
 
-/// What the way through the API server may add to a reply.
+/// Extra latency to allow for tunnelling through the API server.
 const SLACK: Duration = Duration::from_secs(1);
 
-/// Runs the command. Returns `false` if writes were lost, a shard accepts none, or the command of
-/// `--while` failed.
+/// Runs the command. Returns `false` if writes were lost, a shard accepts no writes, or the `--while`
+/// command failed.
 ///
 /// # Errors
 /// If no node of the cluster can be reached.
@@ -62,7 +62,7 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
     Ok(outcome.is_ok() && report.lost() == 0 && report.judged.unread == 0)
 }
 
-/// Runs the command of `--while` while writes are acknowledged, and waits until they are again.
+/// Runs the `--while` command during the writes, then waits until writes succeed again.
 async fn run_while_writing(writes: &WriteCheckerHandle, arguments: &ProbeArguments) -> Result<()> {
     print_note(format_args!("writing to {} keys across all shards", writes.lanes().len()));
     let mut succeeded = true;
@@ -76,7 +76,7 @@ async fn run_while_writing(writes: &WriteCheckerHandle, arguments: &ProbeArgumen
     Ok(())
 }
 
-/// Returns the words of `--while`. A whole command in quotes is run by the shell.
+/// Returns the argv for `--while`. A command passed as one quoted string runs in a shell.
 fn program_and_arguments(command: &[String]) -> Vec<&str> {
     match command {
         [line] if line.contains(' ') && !std::path::Path::new(line).exists() => vec!["sh", "-c", line],
@@ -89,7 +89,7 @@ fn seed_address(pod: &Pod) -> Option<String> {
     Some(SocketAddr::new(pod_address(pod)?, u16::try_from(CLIENT_PORT).ok()?).to_string())
 }
 
-/// Returns the result in one line.
+/// Formats the report as one line.
 pub fn result_line(report: &WriteReport) -> String {
     let all = &report.judged;
     let longest = report.plain().flat_map(|lane| lane.gaps.iter().map(move |gap| (gap, lane.slot)));
@@ -106,7 +106,8 @@ pub fn result_line(report: &WriteReport) -> String {
     )
 }
 
-/// Returns the way to the nodes: by port-forward, with TLS and a login if the cluster needs them.
+/// Returns the node connection settings: a port-forward, plus TLS and credentials if the cluster
+/// requires them.
 async fn node_access(
     connection: &Connection,
     cluster: &ValkeyCluster,
@@ -120,7 +121,7 @@ async fn node_access(
             bail!("spec.networking.tls.clientAuth is Required, and probe has no client certificate");
         }
         let name = ServerName::try_from(cluster.name_any())?;
-        // The API server has selected the Pod.
+        // Skip certificate verification: the API server already guarantees which Pod we reach.
         let config = config_accepting_any_certificate()?;
         access.connector = tls_connector(access.connector, Arc::new(config), name);
     }

@@ -1,4 +1,4 @@
-//! Commands that request a change by a field or an annotation, and follow it to its end.
+//! Commands that request a change through a spec field or an annotation, and wait for it to complete.
 
 use anyhow::Result;
 use k8s_openapi::api::core::v1::Event;
@@ -19,12 +19,12 @@ use crate::failure::Failure;
 use crate::forecast::{is_changing, request_timestamp};
 use crate::terminal::print_note;
 
-/// Reason of the event when all nodes use the new passwords.
+/// Reason of the event emitted once all nodes use the new passwords.
 const SETTLED: &str = "PasswordsSettled";
-/// Pause between two reads of the events.
+/// Polling interval for events.
 const EVENTS_AGAIN: std::time::Duration = std::time::Duration::from_millis(500);
 
-/// Writes a change.
+/// Applies a merge patch to the cluster.
 pub(super) async fn patch_cluster(connection: &Connection, name: &str, patch: Value) -> Result<()> {
     connection.cluster(name).await?;
     match connection.patch(name, &patch, false).await {
@@ -36,7 +36,7 @@ pub(super) async fn patch_cluster(connection: &Connection, name: &str, patch: Va
     }
 }
 
-/// Refuses a request that would wait until the end of a pause.
+/// Fails if the cluster is paused, because the request would not run until it is resumed.
 pub(super) fn refuse_if_paused(cluster: &ValkeyCluster) -> Result<()> {
     if !cluster.spec.paused && cluster.annotations().get(PAUSE).is_none_or(|value| value != "true") {
         return Ok(());
@@ -50,7 +50,7 @@ pub(super) fn annotation_patch(key: &str, value: Option<&str>) -> Value {
     json!({ "metadata": { "annotations": { key: value } } })
 }
 
-/// Returns the change that pauses or resumes a cluster. An annotation can pause it, too.
+/// Returns the patch that pauses or resumes a cluster. Resuming also removes the pause annotation.
 pub fn pause_patch(paused: bool) -> Value {
     let annotations = if paused { json!({}) } else { json!({ PAUSE: null }) };
     json!({ "metadata": { "annotations": annotations }, "spec": { "paused": paused } })
@@ -101,7 +101,7 @@ async fn follow_request(
 /// Rotates the passwords in the generated Secrets.
 ///
 /// # Errors
-/// If the cluster has none, is paused or cannot be changed.
+/// If the cluster has no generated Secrets, is paused or cannot be patched.
 pub async fn rotate_generated_passwords(connection: &Connection, to: &RequestArguments) -> Result<bool> {
     let cluster = connection.cluster(&to.name).await?;
     if cluster.status.as_ref().is_none_or(|status| status.generated_secrets.is_empty()) {
@@ -123,8 +123,8 @@ pub async fn rotate_generated_passwords(connection: &Connection, to: &RequestArg
     Ok(is_done)
 }
 
-/// Renews the passwords of the system users. The end is an event, because the status has no
-/// secrets.
+/// Rotates the system users' passwords. Completion is signalled by an event, because the status
+/// contains nothing about them.
 ///
 /// # Errors
 /// If the cluster cannot be changed, or its events cannot be read.
@@ -148,7 +148,7 @@ pub async fn rotate_passwords(connection: &Connection, to: &RequestArguments) ->
     Ok(false)
 }
 
-/// Returns the versions of the events that report the end of a rotation.
+/// Returns the resource versions of the events that report a completed rotation.
 async fn settled_events(connection: &Connection, name: &str) -> Result<Vec<Option<String>>> {
     let events: Api<Event> = Api::namespaced(connection.client.clone(), &connection.namespace);
     let mine = ListParams::default().fields(&format!("involvedObject.name={name},reason={SETTLED}"));
@@ -156,19 +156,19 @@ async fn settled_events(connection: &Connection, name: &str) -> Result<Vec<Optio
     Ok(list.items.iter().map(kube::ResourceExt::resource_version).collect())
 }
 
-/// Returns the failover of the status.
+/// Returns the planned failover recorded in the status.
 fn requested_hand_over(cluster: &ValkeyCluster) -> Option<&HandOver> {
     cluster.status.as_ref()?.hand_over.as_ref()
 }
 
-/// Whether the annotation or the status still has an earlier request with this target. The operator
-/// carries it out once, until it has forgotten it.
+/// Whether the annotation or the status still holds an earlier request for this target. The operator
+/// ignores an identical request until the earlier one is cleared.
 pub fn is_repeated(cluster: &ValkeyCluster, target: &str) -> bool {
     let annotated = cluster.annotations().get(HAND_OVER).is_some_and(|value| value == target);
     annotated || requested_hand_over(cluster).is_some_and(|found| found.request == target)
 }
 
-/// Lets another Pod become the primary of a shard.
+/// Requests a planned failover.
 ///
 /// # Errors
 /// If the cluster cannot be changed.
@@ -211,8 +211,8 @@ pub async fn request_failover(
     Ok(done)
 }
 
-/// Declares nodes dead, beside those that were declared before. A declaration that the operator
-/// does not accept is taken back.
+/// Declares nodes dead, keeping earlier declarations. Withdraws any declaration that the operator
+/// rejects.
 ///
 /// # Errors
 /// If the cluster cannot be changed.

@@ -1,4 +1,4 @@
-//! `rewind`: shows what a rewind would discard, asks for confirmation, and follows it to its end.
+//! `rewind`: shows what a rewind would discard, asks for confirmation, and waits for it to complete.
 
 use std::io::IsTerminal as _;
 
@@ -65,10 +65,12 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
     Ok(true)
 }
 
-/// Returns the record once the request has been refused or replaced, or the rewound cluster serves again.
+/// Returns the rewind status once the request is rejected or superseded, or the rewound cluster is
+/// serving again.
 fn outcome<'a>(cluster: &'a ValkeyCluster, request: &RewindRequest) -> Option<&'a RewindStatus> {
     let rewind = own_rewind(cluster).filter(|rewind| rewind.number >= request.number)?;
-    // A cluster with another problem never becomes Ready, but it does take its next backup.
+    // An unrelated problem may keep the cluster from becoming Ready, so also accept its next backup,
+    // which clears `refill_to`.
     let is_serving = has_condition(cluster, "Ready") || rewind.refill_to.is_none();
     let has_ended = rewind.phase == RewindState::Refused || (rewind.phase == RewindState::Done && is_serving);
     (has_ended || rewind.number > request.number).then_some(rewind)

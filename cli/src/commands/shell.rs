@@ -1,4 +1,4 @@
-//! `cli`: opens `valkey-cli` in the Pod of a member.
+//! `cli`: runs `valkey-cli` in a member's Pod.
 
 use std::io::IsTerminal as _;
 use std::process::{Command, Stdio};
@@ -19,8 +19,8 @@ use crate::in_pod;
 use crate::logins::{missing_login, user_password};
 use crate::terminal::print_note;
 
-/// The version of the exec protocol that can only close all streams at once. API servers offer the
-/// next one by default from Kubernetes 1.30 on.
+/// Version 4 of the exec protocol, which cannot close individual streams. Version 5 is enabled by
+/// default since Kubernetes 1.30.
 const PROTOCOL_4: &str = "v4.channel.k8s.io";
 
 /// Runs the command. Returns whether `valkey-cli` succeeded.
@@ -47,11 +47,11 @@ pub async fn run(connection: &Connection, arguments: &CliArguments) -> Result<bo
     }
     words.extend(arguments.user.iter().flat_map(|user| ["--user".to_owned(), user.clone()]));
     words.extend(arguments.arguments.iter().cloned());
-    // The terminal is switched by `stty`, which Windows lacks.
+    // Raw terminal mode requires `stty`, which Windows lacks.
     let is_terminal = cfg!(unix) && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let tty = arguments.arguments.is_empty() && is_terminal;
     let (mut process, can_close_input) = start_valkey_cli(connection, &pod, &words, tty).await?;
-    // The options of `valkey-cli` precede its command, and only options make it read more.
+    // Given a command, `valkey-cli` only reads stdin if an option tells it to, and options come first.
     let input = match arguments.arguments.first() {
         Some(word) if !word.starts_with('-') => Input::Unused,
         _ if can_close_input || std::io::stdin().is_terminal() => Input::Stream,
@@ -65,11 +65,11 @@ pub async fn run(connection: &Connection, arguments: &CliArguments) -> Result<bo
 
 /// How standard input reaches `valkey-cli`.
 enum Input {
-    /// It does not, because the command is in the arguments.
+    /// Stdin is not forwarded, because the command is in the arguments.
     Unused,
-    /// As it arrives, and its end closes the stream.
+    /// Stdin is streamed, and EOF closes the stream.
     Stream,
-    /// As these bytes, after their number. The stream stays open.
+    /// Stdin is buffered and sent with a length prefix. The stream stays open.
     Whole(Vec<u8>),
 }
 
@@ -102,7 +102,7 @@ async fn read_all_input() -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Returns the Pod of the command line, or the primary of a shard.
+/// Returns the Pod given by `--pod`, or else a shard's primary.
 fn chosen_pod(cluster: &ValkeyCluster, arguments: &CliArguments) -> Result<String> {
     if let Some(pod) = &arguments.pod {
         return Ok(pod.clone());
@@ -119,9 +119,9 @@ fn chosen_pod(cluster: &ValkeyCluster, arguments: &CliArguments) -> Result<Strin
     }
 }
 
-/// Returns the options that the encryption of the cluster needs. A node that requires certificates
-/// can be reached by its socket only. Redirects to external names are shown and not followed, since
-/// a Pod may have no way to them.
+/// Returns the `valkey-cli` options for the cluster's TLS settings. A node that requires client
+/// certificates is only reachable over its Unix socket. Redirects to external hostnames are printed
+/// instead of followed, since the Pod may not be able to reach them.
 pub fn connection_options(cluster: &ValkeyCluster) -> Vec<String> {
     let tls = cluster.spec.networking.as_ref().and_then(|networking| networking.tls.as_ref());
     let words: &[&str] = match tls.map(|tls| tls.client_auth) {
@@ -134,11 +134,11 @@ pub fn connection_options(cluster: &ValkeyCluster) -> Vec<String> {
     words.iter().filter(|word| !is_external || **word != "-c").map(|word| (*word).to_owned()).collect()
 }
 
-/// Connects the streams of this process to those in the Pod, after the password.
+/// Sends the password, then relays this process's standard streams to and from the Pod.
 async fn relay_streams(process: &mut AttachedProcess, password: &str, input: Input) -> Result<bool> {
     let stdin = process.stdin().context("no standard input")?;
     let stdout = process.stdout().context("no standard output")?;
-    // A read of standard input cannot be cancelled: the task ends with the process.
+    // Reading stdin cannot be cancelled, so this task may run until the process exits.
     tokio::spawn(send_input(stdin, password.to_owned(), input));
     #[cfg(unix)]
     if let Some(sizes) = process.terminal_size() {
@@ -166,7 +166,7 @@ async fn send_input(mut to: impl AsyncWrite + Unpin, password: String, input: In
     }
 }
 
-/// Copies the output from the character on that follows the password.
+/// Copies the output that follows the start marker. Anything before it may be the echoed password.
 async fn copy_output(mut from: impl AsyncRead + Unpin) -> std::io::Result<()> {
     let mut to = tokio::io::stdout();
     let (mut buffer, mut started) = (vec![0; 4096], false);
@@ -201,8 +201,8 @@ async fn report_terminal_size(mut sizes: futures::channel::mpsc::Sender<kube::ap
     }
 }
 
-/// The terminal without echo and line editing, which `valkey-cli` does itself. Restored when
-/// dropped.
+/// Disables terminal echo and line editing, which `valkey-cli` handles itself. Restores the terminal on
+/// drop.
 struct RawTerminal {
     before: String,
 }

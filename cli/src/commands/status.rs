@@ -18,7 +18,7 @@ use crate::render::overview::render_overview;
 use crate::render::status::render_status;
 use crate::terminal::{Screen, print_line};
 
-/// Pause between two reads of a table of clusters.
+/// Refresh interval for the cluster table.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs the command.
@@ -44,7 +44,7 @@ pub async fn run(connection: &Connection, arguments: &StatusArguments) -> Result
     Ok(true)
 }
 
-/// Returns the namespaces of these clusters for which no operator is active, and why.
+/// Returns the clusters' namespaces that have no active operator, each with the reason.
 async fn inactive_namespaces(
     connection: &Connection,
     clusters: &[ValkeyCluster],
@@ -58,7 +58,7 @@ async fn inactive_namespaces(
     join_all(judged).await.into_iter().flatten().collect()
 }
 
-/// Shows all clusters; of a single one also the members.
+/// Shows a table of all clusters, or the detailed status if there is only one.
 async fn show_all_clusters(connection: &Connection, arguments: &StatusArguments) -> Result<bool> {
     let everywhere = arguments.all_namespaces;
     let mut screen = Screen::default();
@@ -87,7 +87,8 @@ async fn show_all_clusters(connection: &Connection, arguments: &StatusArguments)
     }
 }
 
-/// Returns name, namespace, generation and status for programs, and why that status is old.
+/// Returns the machine-readable output: name, namespace, generation, status and, if the status is
+/// stale, the reason.
 fn status_document(cluster: &ValkeyCluster, inactive: Option<&str>) -> Value {
     json!({
         "namespace": cluster.namespace(),
@@ -101,7 +102,7 @@ fn status_document(cluster: &ValkeyCluster, inactive: Option<&str>) -> Value {
 /// Prints a value as JSON or YAML.
 ///
 /// # Errors
-/// If it cannot be written, which does not happen with JSON values.
+/// If serialization fails, which does not happen for JSON values.
 pub fn print_document(value: &Value, output: Output) -> Result<bool> {
     let text = match output {
         Output::Yaml => serde_saphyr::to_string(value)?,

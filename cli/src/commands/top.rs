@@ -1,4 +1,4 @@
-//! `top`: what each member does now, or the load of shards and slots.
+//! `top`: shows each member's current activity, or the load per shard and slot.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,9 +22,9 @@ use crate::render::text::format_bytes;
 use crate::slot_sample::sample_slots;
 use crate::terminal::{Screen, print_line, print_note};
 
-/// Time over which CPU time is measured.
+/// Sampling interval for CPU usage.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Use of `maxmemory` from which it is shown as a problem, in percent.
+/// Threshold for highlighting memory usage, as a percentage of `maxmemory`.
 const FULL_PERCENT: u64 = 90;
 
 /// Runs the command.
@@ -79,7 +79,7 @@ pub async fn show_slots(connection: &Connection, name: &str) -> Result<bool> {
     Ok(true)
 }
 
-/// Two replies of a member to `INFO`, [`INTERVAL`] apart.
+/// Two `INFO` replies from a member, [`INTERVAL`] apart.
 struct Sample {
     pod: String,
     ip: Option<IpAddr>,
@@ -95,7 +95,7 @@ async fn sample_member(nodes: &Nodes, member: &Pod) -> Result<Sample> {
     Ok(Sample { now: nodes.info(&pod).await?, pod, ip, before })
 }
 
-/// Returns the bytes that each replica of a primary has not acknowledged, by its address.
+/// Returns each online replica's IP address and replication lag in bytes.
 pub fn replica_lags(primary: &Info) -> Vec<(IpAddr, u64)> {
     let Ok(Replication::Primary { replicas, offset }) = primary.replication() else { return Vec::new() };
     replicas

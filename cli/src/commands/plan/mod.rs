@@ -1,4 +1,4 @@
-//! `plan`: what a change or a creation would cost, before it is made.
+//! `plan`: previews the impact of changing or creating a cluster.
 
 mod namespace;
 
@@ -28,13 +28,13 @@ use crate::operator::Presence;
 use crate::render;
 use crate::terminal::{Screen, print_line, print_note};
 
-/// Annotation in which `kubectl apply` keeps the manifest that was applied last.
+/// Annotation in which `kubectl apply` stores the last applied manifest.
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// The endings of the files that kubectl reads in a directory.
+/// The file extensions that kubectl reads from a directory.
 const MANIFESTS: [&str; 3] = ["yaml", "yml", "json"];
 
-/// Runs the command. Returns `false` if the change would be refused.
+/// Runs the command. Returns `false` if the change would be rejected.
 ///
 /// # Errors
 /// If the cluster or the manifest cannot be read.
@@ -102,14 +102,15 @@ fn read_manifest(path: &Path, name: Option<&str>, namespace: Option<&str>) -> Re
     manifest::select_cluster(&documents, name, namespace)
 }
 
-/// Returns the name with the labels and annotations of a manifest, which the API server and its policies judge too.
+/// Returns metadata with `name` and the manifest's labels and annotations, which the API server and
+/// admission policies also validate.
 fn metadata_of(name: &str, manifest: Option<&Value>) -> ObjectMeta {
     let given = manifest.and_then(|manifest| serde_json::from_value(manifest.get("metadata")?.clone()).ok());
     let ObjectMeta { labels, annotations, .. } = given.unwrap_or_default();
     ObjectMeta { name: Some(name.to_owned()), labels, annotations, ..ObjectMeta::default() }
 }
 
-/// Returns the patch that `kubectl apply` would make of the spec in a manifest.
+/// Returns the spec patch that `kubectl apply` would send for a manifest.
 fn manifest_patch(cluster: Option<&ValkeyCluster>, manifest: &Value) -> Value {
     let before =
         cluster.and_then(|cluster| serde_json::from_str::<Value>(cluster.annotations().get(APPLIED)?).ok());
@@ -117,7 +118,7 @@ fn manifest_patch(cluster: Option<&ValkeyCluster>, manifest: &Value) -> Value {
     change::kubectl_apply_patch(&spec, before.as_ref().and_then(|value| value.get("spec")))
 }
 
-/// Returns what this patch of the spec costs; without a cluster, it is the spec of a new one.
+/// Forecasts the impact of a spec patch. If `old` is `None`, the patch is a new cluster's entire spec.
 async fn forecast_patch(
     connection: &Connection,
     metadata: &ObjectMeta,
@@ -154,8 +155,8 @@ async fn forecast_patch(
     Ok(cost)
 }
 
-/// Returns the cluster as it would be after the change, and why the API server has not checked it;
-/// or why it is refused.
+/// Dry-runs the change. Returns the resulting cluster, with a note if server-side validation was
+/// skipped. The inner `Err` says why the change is rejected.
 async fn dry_run_patch(
     connection: &Connection,
     metadata: &ObjectMeta,
@@ -191,7 +192,7 @@ async fn dry_run_patch(
     }
 }
 
-/// Returns the memory of the primaries if slots would move, and nothing if it cannot be read.
+/// Returns the primaries' memory usage. The result is empty if no slots would move or the query fails.
 async fn read_shard_sizes(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster) -> Sizes {
     if !may_move_slots(old, new) {
         return Sizes::new();
@@ -207,14 +208,14 @@ fn first_primary(cluster: &ValkeyCluster) -> Option<&str> {
     cluster.status.as_ref()?.topology.iter().find_map(|shard| Some(shard.primary.as_ref()?.pod.as_str()))
 }
 
-/// Returns the version that runs: that of a node, or else that in the tag of the image.
+/// Returns the Valkey version that a node reports, falling back to the image tag.
 async fn running_version(nodes: &Nodes, cluster: &ValkeyCluster) -> Option<Version> {
     let reported = async { nodes.info(first_primary(cluster)?).await.ok()?.version().ok() };
     reported.await.or_else(|| known_faults::version_of_image(&cluster.spec.image))
 }
 
-/// Returns each shard's image as the operator sees it: that of its newest Pod that has been in service. Without a
-/// canary, the spec already tells, and nothing is read.
+/// Returns each shard's image as the operator determines it: from the shard's newest Pod that has been
+/// in service. Without a canary, the spec is sufficient and no Pods are read.
 async fn read_canary_images(
     connection: &Connection,
     cluster: &ValkeyCluster,
@@ -234,7 +235,7 @@ async fn read_canary_images(
     Ok(images.collect())
 }
 
-/// Asks a node whether it knows the new settings.
+/// Queries a node to check that the newly added settings exist.
 async fn try_settings(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster, cost: &mut Forecast) {
     let pod = first_primary(old).filter(|_| old.spec.image == new.spec.image);
     for key in new.spec.config.keys().filter(|key| !old.spec.config.contains_key(*key)) {
