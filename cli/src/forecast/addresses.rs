@@ -1,15 +1,15 @@
-//! What a spec or a change means for the addresses that clients are given. Pure.
+//! Forecasts how a change affects the addresses announced to clients. Does no I/O.
 
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::addresses::Addresses;
 
-/// Returns the note about the Services of a new cluster.
+/// Returns a note on how many Services a new cluster needs.
 pub(super) fn in_creation(new: &Desired) -> Option<String> {
     (new.access.addresses != Some(Addresses::Pod)).then(|| needed_services(new))
 }
 
-/// Returns the notes about a change of the addresses, or of the number of their Services.
+/// Returns notes on changes to the addresses or the number of Services.
 pub(super) fn in_change(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<String> {
     let recorded = old.status.as_ref().and_then(|status| status.addresses).map(Addresses::from);
     let was = before.access.addresses.or(recorded).unwrap_or(Addresses::Pod);

@@ -1,4 +1,4 @@
-//! Changes of a spec: `path=value`, a manifest, and the differences between two specs. Pure.
+//! Builds spec patches from `path=value` assignments or a manifest, and diffs two specs. Does no I/O.
 
 use serde_json::{Map, Value};
 
@@ -12,7 +12,7 @@ pub struct Assignment {
 impl std::str::FromStr for Assignment {
     type Err = String;
 
-    /// Parses `path=value`. The value is JSON, or else a text; `null` removes the field.
+    /// Parses `path=value`. The value is JSON or a plain string; `null` removes the field.
     fn from_str(text: &str) -> Result<Self, String> {
         let (path, value) = text.split_once('=').ok_or("expected path=value, such as shards=5")?;
         let path = path.trim().trim_start_matches("spec.");
@@ -25,14 +25,14 @@ impl std::str::FromStr for Assignment {
     }
 }
 
-/// The assignments of one `--set`, as in `--set shards=5,replicas=2`.
+/// The assignments in one `--set` option, such as `--set shards=5,replicas=2`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignments(pub Vec<Assignment>);
 
 impl std::str::FromStr for Assignments {
     type Err = String;
 
-    /// Splits at each comma before another `path=`, unless that is within a JSON value.
+    /// Splits at each comma that is followed by `path=`, except inside JSON values.
     fn from_str(text: &str) -> Result<Self, String> {
         let is_path = |path: &str| path.chars().all(|c| c.is_ascii_alphanumeric() || r"._-/\".contains(c));
         let is_complete = |part: &str| {
@@ -58,8 +58,8 @@ pub fn add_assignments(patch: &mut Value, assignments: &[Assignment]) {
     }
 }
 
-/// Returns the merge patch that `kubectl apply` makes of a manifest: its fields, and a null for
-/// each field that only the manifest applied before had.
+/// Returns the merge patch that `kubectl apply` would send: the manifest's fields, plus a null for each
+/// field removed since the last apply.
 pub fn kubectl_apply_patch(manifest: &Value, applied_before: Option<&Value>) -> Value {
     let (Value::Object(fields), Some(Value::Object(before))) = (manifest, applied_before) else {
         return manifest.clone();
@@ -70,8 +70,8 @@ pub fn kubectl_apply_patch(manifest: &Value, applied_before: Option<&Value>) -> 
     kept.chain(removed).collect()
 }
 
-/// Returns the patch with the values as `typed` has them: numbers where the schema wants numbers,
-/// and texts where it wants texts.
+/// Replaces the patch's values with their counterparts in `typed`, so that numbers and strings have the
+/// types that the schema expects.
 pub fn with_types(patch: &Value, typed: &Value) -> Value {
     match patch {
         Value::Object(fields) => {

@@ -1,4 +1,4 @@
-//! What a spec or a change means for the loss of a worker. Pure.
+//! Forecasts how a change affects failover when a worker is lost. Does no I/O.
 
 use valkey_cluster_core::model::Desired;
 

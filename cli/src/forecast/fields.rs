@@ -1,4 +1,4 @@
-//! Finds fields that the spec does not have. The API server would drop them without a word. Pure.
+//! Finds unknown spec fields, which the API server would silently drop. Does no I/O.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray,
@@ -8,7 +8,7 @@ use valkey_cluster_core::api::crd;
 
 use crate::connection::nearest_names;
 
-/// Returns a sentence for each unknown field of a spec, or of a patch of it.
+/// Returns an error message for each unknown field in a spec or spec patch.
 pub fn unknown_fields(spec: &Value) -> Vec<String> {
     let version = crd().spec.versions.into_iter().next();
     let schema = version.and_then(|version| version.schema?.open_api_v3_schema?.properties?.remove("spec"));

@@ -1,11 +1,11 @@
-//! What a spec or a change means for the continuous backup. Pure.
+//! Forecasts how a change affects continuous backup. Does no I/O.
 
 use valkey_cluster_core::model::transfer::BackupSettings;
 use valkey_cluster_core::model::transfer::journal::REPLAY_SINCE;
 use valkey_cluster_core::model::{Desired, known_faults};
 use valkey_cluster_core::resources::valkey_conf::memory_limit;
 
-/// The seconds of 30 days.
+/// 30 days in seconds.
 const MONTH_S: u32 = 2_592_000;
 
 fn journal_of(desired: &Desired) -> Option<(&BackupSettings, u32)> {

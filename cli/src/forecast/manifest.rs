@@ -1,4 +1,4 @@
-//! Reads a file as kubectl does, and finds the manifest of a cluster in it. Pure.
+//! Parses a file as kubectl does, and finds a cluster's manifest in it. Does no I/O.
 
 use anyhow::{Result, anyhow, bail, ensure};
 use encoding_rs::UTF_8;
@@ -8,23 +8,23 @@ use serde_saphyr::{DuplicateKeyPolicy, UserMessageFormatter};
 
 use super::wrong_types;
 
-/// Objects that the message about a file lists.
+/// Maximum number of objects to list in an error message.
 const LISTED: usize = 5;
 
 /// The only version of the API.
 const API_VERSION: &str = "valkey.io/v1alpha1";
-/// The fields at the top of a manifest.
+/// The valid top-level fields of a manifest.
 const TOP_FIELDS: [&str; 5] = ["apiVersion", "kind", "metadata", "spec", "status"];
 
-/// Returns the documents of a file in YAML or JSON.
+/// Parses the documents in a YAML or JSON file.
 ///
-/// Like kubectl, it reads UTF-16 after a byte order mark, as Windows PowerShell writes it. It also
-/// follows YAML 1.1, in which `yes` is a truth value and `010` is 8, and takes the last of two equal keys.
+/// Like kubectl, it accepts UTF-16 with a byte order mark, which Windows PowerShell writes. It also
+/// follows YAML 1.1, where `yes` is a boolean and `010` is 8. The last duplicate key wins.
 ///
 /// # Errors
-/// A sentence with the line and the column of a mistake.
+/// If the file is invalid. Syntax errors include the line and column.
 pub fn parse_documents(bytes: &[u8]) -> Result<Vec<Value>> {
-    // As in kubectl, a byte of another encoding becomes U+FFFD, which does no harm in a comment.
+    // As in kubectl, invalid bytes become U+FFFD, which is harmless inside a comment.
     let (text, ..) = UTF_8.decode(bytes);
     ensure!(!text.contains('\0'), "not UTF-8 or UTF-16 text; save it as UTF-8");
     let mut documents = parse_text(&text)?;
@@ -32,7 +32,7 @@ pub fn parse_documents(bytes: &[u8]) -> Result<Vec<Value>> {
     Ok(documents)
 }
 
-/// kubectl sends `2.0` as `2`.
+/// Converts whole floats to integers, because kubectl sends `2.0` as `2`.
 fn make_whole_numbers(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(make_whole_numbers),
@@ -59,7 +59,7 @@ fn parse_text(text: &str) -> Result<Vec<Value>> {
         .map_err(|error| anyhow!("invalid YAML: {}", error.render_with_formatter(&UserMessageFormatter)))
 }
 
-/// Returns why `kubectl apply` would refuse a manifest before any rule of the API is checked.
+/// Returns the errors that `kubectl apply` would report before the CRD's validation rules run.
 pub fn refusals_of_kubectl(manifest: &Value) -> Vec<String> {
     let mut all = Vec::new();
     if text_at(manifest, "/apiVersion") != Some(API_VERSION) {
@@ -96,11 +96,12 @@ fn unknown_metadata(given: &Value) -> Vec<String> {
     all
 }
 
-/// Returns the manifest of the cluster among others, also within a list. `kubectl apply` refuses
-/// another namespace than that of the manifest, too.
+/// Finds the cluster's manifest in the documents, including inside a `List`. Like `kubectl apply`,
+/// rejects a namespace that conflicts with the manifest's.
 ///
 /// # Errors
-/// If there is no such manifest, with what the file has; or if there are several.
+/// If several manifests match, or none does. In the latter case, the error lists the objects in the
+/// file.
 pub fn select_cluster(documents: &[Value], name: Option<&str>, namespace: Option<&str>) -> Result<Value> {
     let objects: Vec<&Value> = documents.iter().flat_map(contained_objects).collect();
     let is_wanted = |object: &&&Value| {
@@ -124,7 +125,7 @@ pub fn select_cluster(documents: &[Value], name: Option<&str>, namespace: Option
     Ok(only.clone())
 }
 
-/// Returns the objects of a list, as `kubectl get -o yaml` prints it, or the document itself.
+/// Returns the items of a `List`, as printed by `kubectl get -o yaml`, or else the document itself.
 fn contained_objects(document: &Value) -> Vec<&Value> {
     match document.get("items").and_then(Value::as_array) {
         Some(items) => items.iter().collect(),
@@ -132,7 +133,7 @@ fn contained_objects(document: &Value) -> Vec<&Value> {
     }
 }
 
-/// Returns the text at a JSON pointer. To Kubernetes, an empty one is the same as none.
+/// Returns the string at a JSON pointer. Like Kubernetes, treats an empty string as unset.
 pub(crate) fn text_at<'a>(object: &'a Value, path: &str) -> Option<&'a str> {
     object.pointer(path)?.as_str().filter(|text| !text.is_empty())
 }

@@ -1,4 +1,4 @@
-//! What would keep a spec from working although the API server accepts it. Pure.
+//! Finds problems in a spec that the API server accepts but that would not work. Does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use super::journal;
 /// The oldest version that the operator supports.
 const OLDEST: Version = Version::new(8, 0, 0);
 
-/// Returns the mistakes that the spec alone shows.
+/// Returns the problems that can be detected from the spec alone.
 pub fn spec_obstacles(desired: &Desired) -> Vec<String> {
     let image = &desired.template.image;
     let is_too_old = known_faults::version_of_image(image).is_some_and(|version| version < OLDEST);
@@ -61,7 +61,7 @@ fn maxmemory_obstacle(desired: &Desired) -> Option<String> {
     ))
 }
 
-/// Returns why the operator would refuse the certificate in this Secret.
+/// Returns why the operator would reject the certificate in this Secret.
 pub fn certificate_obstacle(desired: &Desired, secret: &Secret, now: Timestamp) -> Option<String> {
     let (host_domain, now) = (labels::host_domain(desired), Moment(now.as_millisecond()));
     let (store, trust) = match read_wanted_certificates(secret, host_domain.as_deref(), now) {
@@ -72,7 +72,7 @@ pub fn certificate_obstacle(desired: &Desired, secret: &Secret, now: Timestamp) 
     Some(format!("the Secret {} cannot be used: {why}", secret.metadata.name.as_deref().unwrap_or_default()))
 }
 
-/// Returns why these workers could not run the members even if they were empty.
+/// Returns why the member Pods would be unschedulable even if these workers were empty.
 pub fn worker_obstacle(desired: &Desired, nodes: &[Node]) -> Option<String> {
     let linux = nodes.iter().filter(|node| worker::runs_linux(node));
     let workers: Vec<Worker> = linux.map(|node| worker::worker_from_node(node, &desired.template)).collect();

@@ -1,4 +1,4 @@
-//! What a change means for the running Pods: which are replaced, resized in place or held by a canary. Pure.
+//! Forecasts which Pods a change replaces, resizes in place or holds back for a canary. Does no I/O.
 
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::valkey_config::{DATABASES, is_live_on};
@@ -26,7 +26,7 @@ pub(super) fn pod_changes(
     running: Option<Version>,
 ) -> PodChanges {
     let stable = old.status.as_ref().and_then(|status| status.image.as_deref());
-    // The spec does not show which shards were updated before the limit was lowered.
+    // The spec does not show which shards were updated before `canaryShards` was lowered.
     let observed = measured.images.iter().map(|(shard, image)| (*shard, image.as_str())).collect();
     let was_held = held_images(before, &observed, stable);
     let stable = if was_held.is_empty() { Some(before.template.image.as_str()) } else { stable };

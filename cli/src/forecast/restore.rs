@@ -1,5 +1,5 @@
-//! What a restore, a refill or an import means for a change. The Pod that loads the data chooses the
-//! slot layout, so only that Pod knows whether the data fits. Pure.
+//! Forecasts how a restore, refill or import affects a change. The restore Pod chooses the slot layout,
+//! so only it knows whether the data fits. Does no I/O.
 
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::transfer_status::RestoreCause;
@@ -19,18 +19,18 @@ const NEW_LAYOUT: &str = "shards are waiting for their data: the slot layout dep
 const UNLOADED: &str = "whether the data still to be loaded fits";
 const IGNORED: &str = "spec.restore has no effect: it only applies when a cluster is created";
 
-/// What the loading of data adds to a forecast.
+/// The restore-related part of a forecast.
 #[derive(Default)]
 pub(super) struct RestoreForecast {
-    /// What to know before the change.
+    /// A note for the user.
     pub(super) note: Option<String>,
-    /// What only the Pod that loads the data can check.
+    /// What only the restore Pod can check.
     pub(super) unchecked: Option<String>,
-    /// Whether shards are still empty, so that their measured sizes say nothing.
+    /// Whether shards are still empty, which makes their measured sizes meaningless.
     pub(super) hides_sizes: bool,
 }
 
-/// Returns what `spec.restore` means for a new cluster.
+/// Forecasts the effect of `spec.restore` on a new cluster.
 pub(super) fn in_creation(after: &Desired) -> RestoreForecast {
     let Some(restore) = &after.restore else { return RestoreForecast::default() };
     let note = if restore.follow == Follow::On { FOLLOWS } else { CLOSED };
@@ -47,7 +47,8 @@ pub(super) fn unprotected_data(after: &Desired) -> Option<String> {
     })
 }
 
-/// Returns what closed shards, or a `spec.restore` that comes too late, mean for a change of `old`.
+/// Forecasts a change that is made while data is loading, or that adds `spec.restore` to an already
+/// formed cluster.
 pub(super) fn in_change(old: &ValkeyCluster, (before, after): (&Desired, &Desired)) -> RestoreForecast {
     let Some(status) = &old.status else { return RestoreForecast::default() };
     if status.restore.is_some() && before.shards != after.shards {
@@ -65,7 +66,7 @@ pub(super) fn in_change(old: &ValkeyCluster, (before, after): (&Desired, &Desire
     RestoreForecast { note: is_ignored.then(|| IGNORED.to_owned()), ..RestoreForecast::default() }
 }
 
-/// Returns what a change of `spec.restore` does to a cluster that is being loaded.
+/// Describes the effect of changing `spec.restore` while a restore is in progress.
 fn change_of_load(before: &Desired, after: &Desired) -> Option<&'static str> {
     let before = before.restore.as_ref()?;
     let Some(after) = &after.restore else { return Some(STOPS) };

@@ -1,4 +1,4 @@
-//! What a rewind would discard. Pure.
+//! Describes what a rewind would discard. Does no I/O.
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -11,10 +11,10 @@ use crate::render::journal::Journal;
 use crate::render::status::cluster_arguments;
 use crate::render::text::format_age;
 
-/// Returns what to tell a user before a rewind to this time.
+/// Returns the warnings to show before rewinding to `to`.
 ///
 /// # Errors
-/// Why the operator would refuse it, as far as the status shows.
+/// If the status shows that the operator would reject the rewind.
 pub fn describe_discarded(
     cluster: &ValkeyCluster,
     to: Timestamp,
@@ -50,7 +50,7 @@ pub fn describe_discarded(
     Ok(sentences)
 }
 
-/// Returns a note if a manifest sets the annotation.
+/// Returns a note if a manifest sets the rewind annotation.
 pub(super) fn in_change(old: &ValkeyCluster, new: &ValkeyCluster) -> Option<String> {
     let last = old.status.as_ref().and_then(|status| recorded_state(status).rewind);
     match new_request(new.annotations().get(REWIND)?, &old.uid()?, last.as_ref()) {

@@ -1,5 +1,5 @@
-//! The slots that a change moves, and whether their data fits. The check is that of the operator.
-//! With `spec.balance` the slots follow the load, and their sizes are known beforehand. Pure.
+//! Forecasts which slots a change moves and whether their data fits, using the operator's own check.
+//! With `spec.balance`, slots are assigned by load and their sizes are known in advance. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -13,36 +13,36 @@ use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, balancing_move
 
 use crate::layouts::{recorded_layout, slots_by_shard};
 
-/// What is unchecked if slots of equal size would fit, and others might not.
+/// Caveat for when the data fits only if slots are similar in size.
 const UNEVEN_SLOTS: &str =
     "whether slots of very different sizes fit; the operator measures them before it moves any";
 
-/// Memory of the primary of each shard, as far as it is known.
+/// Memory usage of each shard's primary, where known.
 pub type Sizes = BTreeMap<Shard, Memory>;
 
-/// What was read from the nodes and the operator.
+/// Measurements from the nodes and the operator.
 #[derive(Clone, Debug, Default)]
 pub struct Measured {
-    /// Memory of the primaries.
+    /// The primaries' memory usage.
     pub sizes: Sizes,
-    /// The load, or why it is not known; `None` if nobody was asked for it.
+    /// The load, or why it is unknown; `None` if it was not queried.
     pub load: Option<Result<LoadFacts, String>>,
     /// The image of each shard, which is only read while a canary is set.
     pub images: BTreeMap<Shard, String>,
 }
 
-/// What a change means for the slots.
+/// The slot-related part of a forecast.
 #[derive(Default)]
 pub(super) struct SlotForecast {
-    /// Slots that move.
+    /// Number of slots to move.
     pub(super) count: u16,
-    /// Bytes in these slots and in all slots, if they are known.
+    /// Bytes to move and total bytes, if known.
     pub(super) bytes: Option<(u64, u64)>,
     /// A shard that could not hold its part of the data.
     pub(super) shortage: Option<Shortage>,
-    /// Why the slots move as they do, and what that costs.
+    /// Notes on how the slots were chosen, and on side effects.
     pub(super) notes: Vec<String>,
-    /// What the operator would go by, and is not known here.
+    /// An input that the operator would use but the plugin does not have.
     pub(super) unchecked: Option<String>,
 }
 
@@ -51,7 +51,7 @@ pub fn may_move_slots(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
     old.spec.shards != new.spec.shards || (old.spec.balance.is_some() && new.spec.balance.is_none())
 }
 
-/// Whether the forecast of the change is better with the load and the sizes of the slots.
+/// Whether per-slot load and sizes would improve the forecast.
 pub fn needs_load(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
     old.spec.balance.is_some() && may_move_slots(old, new)
 }
@@ -72,7 +72,7 @@ pub(super) fn forecast_slots(
         Some(layout) => moves_between(&owners, layout),
         None => balancing_moves(&owners, after.shards),
     };
-    // With `Report`, the operator makes a new layout only to replace a recorded one.
+    // In `Report` mode, the operator only computes a layout to replace a recorded one.
     let makes_layout = after.balance.is_some_and(|settings| match &recorded {
         Some(layout) => !is_recorded(&layout),
         None => settings.is_automatic,
@@ -88,7 +88,7 @@ pub(super) fn forecast_slots(
     };
     let room = room_after(old, (before, after), sizes);
     let shortage_of = |moves: &[SlotMove]| room.shortage(moves, bytes_of).filter(|_| !drops_keys);
-    // The operator takes the first that fits: the layout by load, even numbers, or one by the sizes.
+    // The operator uses the first layout that fits: balanced by load, by slot count, or by data size.
     let weighted = by_load.map(|facts| moves_between(&facts.owners, &scaled_layout(facts, after.shards)));
     let weighted = weighted.filter(|moves| shortage_of(moves).is_none());
     let fitted = slot_bytes.filter(|_| makes_layout && shortage_of(&first).is_some());
@@ -120,8 +120,8 @@ pub(super) fn forecast_slots(
     }
 }
 
-/// Returns the room of the cluster after the change. New shards are empty, and as large as the
-/// smallest present one.
+/// Returns the cluster's memory capacity after the change. New shards are assumed to be empty and as
+/// large as the smallest existing shard.
 fn room_after(old: &ValkeyCluster, (before, after): (&Desired, &Desired), sizes: &Sizes) -> Room {
     let mut memory = sizes.clone();
     if let Some(like) = sizes.values().min_by_key(|memory| memory.limit) {
@@ -134,7 +134,7 @@ fn room_after(old: &ValkeyCluster, (before, after): (&Desired, &Desired), sizes:
     Room { memory, shards: after.shards, is_scale_in: after.shards < before.shards, ends_balance }
 }
 
-/// Returns the load if it is of the measure that the new spec has, or else why there is none.
+/// Returns the load if it was measured with the new spec's metric, or else why it is unavailable.
 fn usable_load<'a>(after: &Desired, measured: &'a Measured) -> Result<&'a LoadFacts, &'a str> {
     match &measured.load {
         Some(Ok(facts)) if after.balance.is_some_and(|settings| settings.by == facts.load.by) => Ok(facts),
@@ -143,14 +143,14 @@ fn usable_load<'a>(after: &Desired, measured: &'a Measured) -> Result<&'a LoadFa
     }
 }
 
-/// Returns the part of the data of its source that a move has by the measured sizes.
+/// Estimates how many bytes a move transfers, based on the measured slot sizes.
 fn measured_bytes(bytes: Option<&PerSlot>, m: &SlotMove, owners: &Layout, source: &Memory) -> Option<u64> {
     let all = bytes?.sum(owners.get(&m.from)?);
     (all > 0).then_some(part_of(source.data, bytes?.sum(&m.slots), all))
 }
 
-/// Returns the bytes that move and those of the whole cluster. Without measured sizes, each slot
-/// counts as the average one of its shard.
+/// Returns the bytes to move and the cluster's total bytes. Without measured sizes, assumes that all of
+/// a shard's slots are the same size.
 fn moved_and_total_bytes(
     owners: &Layout,
     moves: &[SlotMove],

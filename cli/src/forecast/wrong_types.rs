@@ -1,15 +1,15 @@
-//! Says in plain words what to write in a field of the spec that cannot be read. Pure.
+//! Explains type errors in a spec in plain language. Does no I/O.
 
 use serde_json::Value;
 use valkey_cluster_core::api::lenient::Lenient;
 use valkey_cluster_core::api::{ValkeyClusterSpec, crd};
 
-/// A value that does not fit the schema.
+/// A value that does not match the schema.
 struct Mismatch {
     path: String,
     /// The value; `None` if a required field is missing.
     found: Option<Value>,
-    /// What to write instead.
+    /// A description of the expected value.
     expected: String,
 }
 
@@ -23,17 +23,17 @@ impl Mismatch {
     }
 }
 
-/// Returns what the schema expects where this spec cannot be read; `None` if the spec can be read,
-/// or if the schema does not describe that place.
+/// Explains why a spec fails to deserialize. Returns `None` if it deserializes, or if the schema does
+/// not describe the failing field.
 pub(super) fn explain_unreadable(spec: &Value) -> Option<String> {
     let unreadable = ValkeyClusterSpec::deserialize(Lenient(spec)).err()?.within("spec").path;
-    // Elsewhere a value of another type may be fine: `--set` converts a number into a text.
+    // Ignore mismatches in other fields, which may be fine: `--set` converts numbers to strings.
     let mut found = mismatches("spec", spec, &spec_schema()?).into_iter();
     found.find(|mismatch| mismatch.path.starts_with(&unreadable)).map(Mismatch::describe)
 }
 
-/// Returns a sentence for each value of a manifest that the API server refuses for its type. kubectl
-/// converts none. A missing field may be in the cluster already.
+/// Returns a message for each manifest value that has the wrong type, since kubectl does not convert
+/// types. Ignores missing fields, which the existing cluster may already have.
 pub(super) fn explain_wrong_types(spec: &Value) -> Vec<String> {
     let found = spec_schema().map(|schema| mismatches("spec", spec, &schema)).unwrap_or_default();
     let wrong = found.into_iter().filter(|mismatch| mismatch.found.is_some());
@@ -45,7 +45,7 @@ fn spec_schema() -> Option<Value> {
     Some(crd.pointer_mut("/spec/versions/0/schema/openAPIV3Schema/properties/spec")?.take())
 }
 
-/// Returns the path of each value that does not fit its schema, and what to write there.
+/// Recursively finds the values that do not match their schema.
 fn mismatches(path: &str, value: &Value, schema: &Value) -> Vec<Mismatch> {
     if !is_of_type(value, schema) {
         return vec![Mismatch {
@@ -87,7 +87,7 @@ fn is_of_type(value: &Value, schema: &Value) -> bool {
         Some("object") => value.is_object(),
         _ if schema["x-kubernetes-int-or-string"] == true => value.is_string() || value.is_i64(),
         _ if schema["x-kubernetes-preserve-unknown-fields"] == true && schema["properties"].is_null() => true,
-        // A field with a mode takes that word alone, too.
+        // An object with a `mode` field can be abbreviated to just the mode string.
         _ => value.is_object() || schema.is_null() || is_of_type(value, field_schema(schema, "mode")),
     }
 }
@@ -113,7 +113,7 @@ fn expected_value(schema: &Value) -> String {
     }
 }
 
-/// Returns the schema of a field of an object, or of a value of a map; null if there is none.
+/// Returns the schema of an object field or map value; null if there is none.
 fn field_schema<'a>(schema: &'a Value, name: &str) -> &'a Value {
     schema["properties"].get(name).unwrap_or(&schema["additionalProperties"])
 }
