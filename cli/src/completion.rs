@@ -1,10 +1,10 @@
-//! Completion of `kubectl valkey` in the shell.
+//! Shell completion for `kubectl valkey`.
 //!
-//! kubectl calls the program `kubectl_complete-valkey` with the words after `valkey`, the last of
-//! which is not complete yet, and reads one proposal a line: the word, a tab, and its description.
-//! The last line is a directive of cobra. That program is a link to this one.
+//! kubectl runs `kubectl_complete-valkey`, a link to this binary, with the arguments after `valkey`.
+//! The last argument is the one being completed. kubectl expects one candidate per line (the word, a
+//! tab and a description), followed by a Cobra directive.
 
-// On Windows, a symbolic link needs the permissions of an administrator.
+// On Windows, creating a symlink requires administrator privileges.
 #[cfg(not(unix))]
 use std::fs::hard_link as make_link;
 #[cfg(unix)]
@@ -20,21 +20,21 @@ use crate::connection::Connection;
 use crate::kube_selection::KubeSelection;
 use crate::terminal::print_line;
 
-/// Name under which kubectl asks for proposals.
+/// The executable that kubectl runs to get completions.
 const PROGRAM: &str = "kubectl_complete-valkey";
-/// Directive of cobra: do not propose files.
+/// The Cobra directive that disables file completion.
 const NO_FILES: &str = ":4";
-/// Longest time to ask for names of clusters. The user is waiting.
+/// Timeout for listing cluster names. It is short because the user is waiting.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// Returns the words to complete, if this program was called for its proposals.
+/// Returns the arguments if this binary was invoked for completion.
 pub fn words_to_complete() -> Option<Vec<String>> {
     let mut words = std::env::args();
     let program = words.next()?;
     (Path::new(&program).file_stem()? == PROGRAM).then(|| words.collect())
 }
 
-/// Returns the lines for kubectl.
+/// Returns the completion output for kubectl.
 pub async fn completion_lines(words: &[String]) -> Vec<String> {
     let mut lines = command_proposals(words);
     if lines.is_empty() {
@@ -46,7 +46,8 @@ pub async fn completion_lines(words: &[String]) -> Vec<String> {
     lines
 }
 
-/// Returns the commands or options that begin with the last word; none where a name is expected.
+/// Returns the subcommands or options that start with the last word; empty where a cluster name is
+/// expected.
 pub fn command_proposals(words: &[String]) -> Vec<String> {
     let Some((last, before)) = words.split_last() else { return Vec::new() };
     let mut all = Arguments::command();
@@ -65,7 +66,7 @@ pub fn command_proposals(words: &[String]) -> Vec<String> {
     proposals.into_iter().filter(|proposal| proposal.starts_with(last.as_str())).collect()
 }
 
-/// Returns the names of the clusters in the namespace of the command line.
+/// Returns the cluster names in the namespace that the command line selects.
 async fn cluster_names(words: &[String]) -> Vec<String> {
     let line = std::iter::once(PROGRAM).chain(words.iter().map(String::as_str));
     let Ok(found) = Arguments::command().ignore_errors(true).try_get_matches_from(line) else {
@@ -78,7 +79,7 @@ async fn cluster_names(words: &[String]) -> Vec<String> {
     clusters.iter().map(kube::ResourceExt::name_any).collect()
 }
 
-/// Links this program under the name that kubectl calls, in the directory in which kubectl found it.
+/// Creates the completion link to this binary, in the directory where kubectl found it.
 ///
 /// # Errors
 /// If the link cannot be written.

@@ -1,4 +1,4 @@
-//! The connection to Kubernetes: reads `ValkeyCluster`s, and explains what cannot be read.
+//! The Kubernetes connection. Reads `ValkeyCluster`s and turns API errors into helpful messages.
 
 use std::time::Duration;
 
@@ -22,26 +22,26 @@ use crate::access::open_client;
 use crate::failure::Failure;
 use crate::kube_selection::KubeSelection;
 
-/// Pause between two reads if the cluster cannot be watched.
+/// Polling interval if the cluster cannot be watched.
 const POLL: Duration = Duration::from_millis(500);
-/// Names that are proposed for a misspelled one.
+/// Maximum number of suggestions for a misspelled name.
 const PROPOSED: usize = 3;
-/// Similarity from which a name is proposed: 1 is the same name.
+/// Minimum similarity for suggesting a name, where 1 means identical.
 const SIMILAR: f64 = 0.5;
 
-/// A connection with the selected namespace.
+/// Kubernetes clients and the selected namespace.
 #[derive(Clone)]
 pub struct Connection {
-    /// The client.
+    /// The default client, which retries while the API server is overloaded.
     pub client: Client,
-    /// A client for which the code 429 is an answer, as it is for an eviction.
+    /// A client for requests where HTTP 429 is a meaningful answer, such as evictions.
     pub without_retries: Client,
     /// The selected namespace.
     pub namespace: String,
 }
 
 impl Connection {
-    /// Opens the selected cluster.
+    /// Connects to the selected Kubernetes cluster.
     ///
     /// # Errors
     /// If the kubeconfig cannot be used.
@@ -59,12 +59,12 @@ impl Connection {
         Api::namespaced_with(self.client.clone(), &self.namespace, &ApiResource::erase::<ValkeyCluster>(&()))
     }
 
-    /// Returns the API of the Pods.
+    /// Returns the Pod API for the selected namespace.
     pub fn pods(&self) -> Api<Pod> {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// Returns the Pods of a cluster by shard and index.
+    /// Returns a cluster's Pods, sorted by shard and index.
     ///
     /// # Errors
     /// If they cannot be listed.
@@ -91,7 +91,7 @@ impl Connection {
         Ok(known(workers, "list nodes")?.items)
     }
 
-    /// Counts the ready endpoints of a Service; with a `port`, only those that have it.
+    /// Counts a Service's ready endpoints, optionally only those that expose `port`.
     pub(crate) async fn count_ready_endpoints(
         &self,
         namespace: &str,
@@ -111,8 +111,8 @@ impl Connection {
     /// Returns a cluster.
     ///
     /// # Errors
-    /// If there is none of this name, with similar names; if it belongs to another operator; or if
-    /// a permission is missing.
+    /// If the cluster does not exist (the error suggests similar names), it belongs to another
+    /// operator, or a permission is missing.
     pub async fn cluster(&self, name: &str) -> Result<ValkeyCluster> {
         check_name("ValkeyCluster", name)?;
         match self.api().get(name).await {
@@ -124,15 +124,15 @@ impl Connection {
         }
     }
 
-    /// Whether the API server says that there is no cluster of this name.
+    /// Whether the API server confirms that the cluster does not exist.
     pub async fn lacks_cluster(&self, name: &str) -> bool {
         matches!(self.api().get_opt(name).await, Ok(None))
     }
 
-    /// Returns a new cluster as the API server would store it, by a dry run.
+    /// Dry-runs the creation of a cluster, and returns the object as the API server would store it.
     ///
     /// # Errors
-    /// If the API server refuses it, with its sentence.
+    /// If the API server rejects the cluster.
     pub async fn try_to_create(
         &self,
         metadata: ObjectMeta,
@@ -145,16 +145,16 @@ impl Connection {
         Ok(ValkeyCluster::salvage(metadata, &data).0)
     }
 
-    /// Returns the object of a cluster as the API server has it.
+    /// Returns the cluster as a raw, unparsed object.
     ///
     /// # Errors
-    /// As [`Connection::cluster`].
+    /// See [`Connection::cluster`].
     pub async fn object(&self, name: &str) -> Result<DynamicObject> {
         self.cluster(name).await?;
         Ok(self.api().get(name).await?)
     }
 
-    /// Returns all clusters of the namespace, or of all namespaces.
+    /// Lists the clusters in the selected namespace or in all namespaces.
     ///
     /// # Errors
     /// If they cannot be listed.
@@ -171,7 +171,7 @@ impl Connection {
     /// result.
     ///
     /// # Errors
-    /// If the API server refuses it, with its sentence.
+    /// If the API server rejects the patch.
     pub async fn patch(
         &self,
         name: &str,
@@ -185,7 +185,7 @@ impl Connection {
         Ok(ValkeyCluster::salvage(metadata, &data).0)
     }
 
-    /// Returns the changes of a cluster from this version on.
+    /// Watches a cluster, starting from its current resource version.
     pub fn changes(&self, cluster: &ValkeyCluster) -> Changes {
         let version = cluster.resource_version().unwrap_or_default();
         Changes {
@@ -197,7 +197,7 @@ impl Connection {
         }
     }
 
-    /// Explains an error of the API server. `permission` is the permission that the request needs.
+    /// Explains an API error. `permission` is the permission that the request needs.
     pub fn explain_error(&self, error: &kube::Error, permission: &str) -> anyhow::Error {
         match error {
             kube::Error::Api(status) if lacks_permission(status) => anyhow!(
@@ -212,7 +212,7 @@ impl Connection {
         }
     }
 
-    /// Returns an error with the names that are similar to an unknown one.
+    /// Returns a not-found error that suggests similar names or another namespace.
     async fn unknown_cluster_error(&self, name: &str) -> anyhow::Error {
         let sentence = format!("there is no ValkeyCluster {name} in namespace {}", self.namespace);
         let Ok(here) = self.clusters(false).await else { return anyhow!(sentence) };
@@ -232,10 +232,10 @@ impl Connection {
     }
 }
 
-/// Checks that a name can be part of the path of a request.
+/// Checks that a name is safe to use in a URL path.
 ///
 /// # Errors
-/// [`Failure::Usage`] with what such a name looks like.
+/// [`Failure::Usage`], which lists the allowed characters.
 pub fn check_name(kind: &str, name: &str) -> Result<(), Failure> {
     if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
         return Err(Failure::Usage(format!(
@@ -245,15 +245,14 @@ pub fn check_name(kind: &str, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether a permission is missing: `User "app" cannot patch resource "valkeyclusters" …`. Policies and
-/// webhooks refuse with the same code.
+/// Whether this is an RBAC denial: `User "app" cannot patch resource "valkeyclusters" …`. The status
+/// code is not enough, because admission policies and webhooks also return 403.
 pub fn lacks_permission(status: &Status) -> bool {
     let action = status.message.split_once(" cannot ").and_then(|(_, action)| action.split_once(' '));
     status.is_forbidden() && action.is_some_and(|(_, object)| object.starts_with("resource "))
 }
 
-/// Returns an error of the API server as a short sentence: the permission that is missing, or its
-/// message.
+/// Summarizes an API error, naming the missing permission if that is the cause.
 pub fn describe_error(error: &kube::Error, permission: &str) -> String {
     match error {
         kube::Error::Api(status) if lacks_permission(status) => {
@@ -268,13 +267,13 @@ pub fn describe_error(error: &kube::Error, permission: &str) -> String {
     }
 }
 
-/// A fact, or why it is not known.
+/// A value, or the reason why it is unknown.
 pub type Known<T> = Result<T, String>;
 
-/// Returns the result of a request.
+/// Converts an API result into a [`Known`].
 ///
 /// # Errors
-/// The permission that the request needs, or why else it has failed.
+/// If the request failed. The message names the missing permission or other cause.
 pub fn known<T>(result: kube::Result<T>, permission: &str) -> Known<T> {
     result.map_err(|error| describe_error(&error, permission))
 }
@@ -288,8 +287,8 @@ pub fn nearest_names<'a>(name: &str, known: &'a [String]) -> Vec<&'a str> {
     scored.into_iter().take(PROPOSED).map(|(_, name)| name).collect()
 }
 
-/// Reads an object, and refuses that of another operator. Fields of the status that only a newer
-/// operator knows are left out.
+/// Parses a cluster object. Drops status fields that cannot be parsed, which a newer operator may have
+/// written.
 ///
 /// # Errors
 /// If it belongs to another operator.
@@ -305,7 +304,7 @@ pub fn parse_cluster(object: DynamicObject) -> Result<ValkeyCluster> {
     Ok(ValkeyCluster::salvage(metadata, &data).0)
 }
 
-/// Returns the manager of the status if it is not this operator.
+/// Returns the status's field manager, unless this operator manages the status.
 fn foreign_manager(object: &DynamicObject) -> Option<String> {
     let fields = object.metadata.managed_fields.as_deref().unwrap_or_default();
     let of_status = || fields.iter().filter(|f| f.subresource.as_deref() == Some("status"));
@@ -314,18 +313,18 @@ fn foreign_manager(object: &DynamicObject) -> Option<String> {
     managers().next().filter(|_| !ours).map(str::to_owned)
 }
 
-/// The changes of one cluster.
+/// A stream of updates to one cluster.
 pub struct Changes {
     connection: Connection,
     name: String,
     version: String,
     events: Option<BoxStream<'static, kube::Result<WatchEvent<DynamicObject>>>>,
-    /// Whether the cluster cannot be watched; it is then read again and again.
+    /// Whether the watch could not be started, in which case the cluster is polled.
     is_watch_denied: bool,
 }
 
 impl Changes {
-    /// Waits for the next change. Can be cancelled at any time.
+    /// Waits for the next change. Cancel-safe.
     ///
     /// # Errors
     /// If the cluster was deleted, or cannot be read any more.
@@ -350,7 +349,7 @@ impl Changes {
                 }
                 Ok(Some(WatchEvent::Deleted(_))) => bail!("the ValkeyCluster {} was deleted", self.name),
                 Ok(Some(WatchEvent::Bookmark(_))) => {}
-                // The watch has ended, or its version is too old.
+                // The watch ended, or its resource version is too old.
                 Ok(Some(WatchEvent::Error(_)) | None) | Err(_) => {
                     self.events = None;
                     "0".clone_into(&mut self.version);

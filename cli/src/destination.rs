@@ -1,4 +1,4 @@
-//! The host and the port to which the Pod of a backup, a restore or an import connects. Pure.
+//! The host and port that a backup, restore or import Pod connects to. Does no I/O.
 
 use std::net::IpAddr;
 
@@ -8,7 +8,7 @@ use valkey_cluster_core::model::transfer::{Place, Work};
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 
-/// Where a Pod connects to. Without a host, it is the public endpoint of a cloud.
+/// A transfer Pod's destination. `host` is `None` for a cloud provider's public endpoint.
 pub(crate) struct Destination {
     pub(crate) host: Option<String>,
     pub(crate) port: u16,
@@ -43,7 +43,7 @@ impl Destination {
         self.host.as_ref()?.trim_matches(['[', ']']).parse().ok()
     }
 
-    /// Returns the Service that the host may stand for, if it has the form `NAME`, `NAME.NAMESPACE` or
+    /// Returns the Service that the host may refer to, if it has the form `NAME`, `NAME.NAMESPACE` or
     /// `NAME.NAMESPACE.svc`.
     pub(crate) fn service(&self) -> Option<ServiceName<'_>> {
         if self.ip().is_some() {
@@ -62,8 +62,8 @@ impl Destination {
 
 pub(crate) struct ServiceName<'a> {
     pub(crate) name: &'a str,
-    /// `None` for the namespace of the cluster.
+    /// `None` means the cluster's own namespace.
     pub(crate) namespace: Option<&'a str>,
-    /// Whether it can as well be a domain, such as `example.com`.
+    /// Whether the host could also be a public domain, such as `example.com`.
     pub(crate) may_be_public: bool,
 }

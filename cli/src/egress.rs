@@ -1,5 +1,5 @@
-//! Judges whether the network policies of a namespace let the Pod of a backup, a restore or an import
-//! reach its storage or its server. Pure.
+//! Checks whether network policies let a backup, restore or import Pod reach its storage or source
+//! server. Does no I/O.
 
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyPort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -11,8 +11,8 @@ use valkey_cluster_core::resources::network_policy::{is_dns_port, is_own_peer};
 use crate::destination::Destination;
 use crate::network_policies::{contains, covers_port, restricting};
 
-/// Returns the problem and the next step if policies restrict the egress of this Pod, and none of their
-/// rules can be meant for its destination. Host names are not resolved, so any `ipBlock` may contain one.
+/// Returns advice if policies restrict this Pod's egress and no rule could match its destination.
+/// Hostnames are not resolved, so any `ipBlock` is assumed to match them.
 pub fn egress_obstacle(policies: &[NetworkPolicy], needed: &NeededPod) -> Option<Advice> {
     let destination = Destination::of(needed.work.as_ref()?)?;
     let mut names = Vec::new();
@@ -40,7 +40,7 @@ fn may_allow(rule: &NetworkPolicyEgressRule, destination: &Destination) -> bool 
     let has_port = ports.is_empty() || ports.iter().any(|port| covers_port(port, destination.port.into()));
     let peers = rule.to.as_deref().unwrap_or_default();
     if destination.service().is_some() {
-        // A rule names the port of the Pod, which may differ from that of its Service.
+        // Rules refer to the Pod's port, which may differ from the Service port.
         let has_other_port = has_port || !ports.iter().all(is_for_dns);
         return has_other_port && (peers.is_empty() || !peers.iter().all(is_own_peer));
     }

@@ -1,16 +1,16 @@
-//! Exit codes. An error without a type of this file means that the cluster could not be read.
+//! Exit codes. Any error other than a [`Failure`] means that the cluster could not be read.
 
 use anyhow::Result;
 
 /// Exit code if the cluster could not be read: no connection, no permission, or no such cluster.
 const UNREADABLE: i32 = 3;
 
-/// An error with an exit code of its own.
+/// An error with a specific exit code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// A change is refused, or has failed: 1.
+    /// A change was rejected or failed (exit code 1).
     Refused(String),
-    /// The command line, or a file that it names, is wrong: 2.
+    /// The arguments or an input file are invalid (exit code 2).
     Usage(String),
 }
 

@@ -1,5 +1,5 @@
-//! Runs `valkey-cli` in the Pod of a member. A password travels as the first line of standard
-//! input, never as an argument, which other processes could read.
+//! Runs `valkey-cli` in a member's Pod. The password is sent as the first line of stdin, never as an
+//! argument, which other processes could read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,8 +23,8 @@ use valkey_cluster_core::resources::valkey_conf::SOCKET;
 use crate::connection::{Connection, describe_error};
 use crate::logins::{Login, spec_users};
 
-/// Script that reads the lines of [`first_lines`], reports by a control character that it has read
-/// them, and starts `valkey-cli`. What a terminal echoes before that character is not shown.
+/// Wrapper script that reads the header from [`first_lines`], prints a start marker and runs
+/// `valkey-cli`. The plugin hides anything that the terminal echoes before the marker.
 const SCRIPT: &str = r#"IFS= read -r VALKEYCLI_AUTH; read -r length
 if [ -n "$VALKEYCLI_AUTH" ]; then REDISCLI_AUTH=$VALKEYCLI_AUTH; export VALKEYCLI_AUTH REDISCLI_AUTH
 else unset VALKEYCLI_AUTH; fi
@@ -32,25 +32,25 @@ printf '\036'
 if [ -z "$length" ]; then exec valkey-cli "$@"; fi
 head -c "$length" | valkey-cli "$@""#;
 
-/// The character that the script writes after it has read the password.
+/// The control character that the script prints once it has read the password.
 pub const STARTED: u8 = 0x1e;
 
-/// Usual limit for a command whose output is read.
+/// Default timeout for a non-interactive command.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// Time for the last output of a command whose connection has broken.
+/// How long to wait for remaining output after the connection breaks.
 const LAST_OUTPUT: Duration = Duration::from_millis(200);
 
-/// Returns the beginning of standard input: the password, and the number of bytes after which the
-/// input of `valkey-cli` ends. Without a number, it ends with the stream.
+/// Returns the header to send on stdin: the password, and the input length in bytes. Without a length,
+/// `valkey-cli` reads until EOF.
 pub fn first_lines(password: &str, length: Option<usize>) -> String {
     format!("{password}\n{}\n", length.map(|bytes| bytes.to_string()).unwrap_or_default())
 }
 
-/// Waits for the end of a command and of its `output`. Returns whether its exit code is 0.
+/// Waits for the command to exit and for `output` to complete. Returns whether the exit code is 0.
 ///
 /// # Errors
-/// If the command could not be started, or the connection ends without its status.
+/// If the command could not be started, or the connection closes without an exit status.
 pub async fn wait_for_exit(
     process: &mut AttachedProcess,
     output: impl Future<Output = std::io::Result<()>>,
@@ -58,7 +58,7 @@ pub async fn wait_for_exit(
     let status = process.take_status().context("no exit status")?;
     let exit = async {
         let Some(status) = status.await else {
-            // kube does not end the output if the connection breaks.
+            // The `kube` crate does not close the output streams if the connection breaks.
             tokio::time::sleep(LAST_OUTPUT).await;
             bail!("the connection to the Pod closed without a result; the command may have run");
         };
@@ -78,39 +78,39 @@ pub fn valkey_cli_command(arguments: &[String]) -> Vec<String> {
     start.into_iter().chain(arguments.iter().cloned()).collect()
 }
 
-/// Returns how to attach to the server's container.
+/// Returns the parameters for attaching to the server container.
 pub fn attach_params(tty: bool) -> AttachParams {
-    // A terminal has one stream for both outputs.
+    // A TTY merges stderr into stdout.
     AttachParams::default().container(SERVER).stdin(true).stdout(true).stderr(!tty).tty(tty)
 }
 
-/// The nodes of a cluster, and the user that may ask them.
+/// Runs commands on a cluster's nodes, logging in if necessary.
 #[derive(Clone)]
 pub struct Nodes {
     pods: Api<Pod>,
-    /// Whether the spec names the user `default`, which then may not do everything.
+    /// Whether the spec defines the `default` user, which restricts its permissions.
     is_restricted: bool,
     /// A system user, if one is needed and its password can be read.
     login: Login,
-    /// Limit for one command.
+    /// Timeout per command.
     limit: Duration,
 }
 
-/// What `valkey-cli` has printed.
+/// The output of `valkey-cli`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Printed {
-    /// The replies of the server, including its errors.
+    /// Stdout: the server's replies, including error replies.
     pub replies: String,
-    /// Why it could not connect or log in.
+    /// Stderr: connection and login errors.
     pub errors: String,
 }
 
-/// Why a node has not replied.
+/// Why a node did not reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoReply {
     /// The user lacks this permission.
     Denied(String),
-    /// This time limit has passed.
+    /// The command timed out after this duration.
     TimedOut(Duration),
     /// The command could not be run, for this reason.
     Failed(String),
@@ -147,13 +147,13 @@ impl From<kube::Error> for NoReply {
 }
 
 impl Nodes {
-    /// Selects the user: `default`, or that of the exporter if the spec restricts `default`. For
-    /// that one the Secret of the system users must be readable.
+    /// Uses the `default` user, or the exporter user if the spec restricts `default`. The latter
+    /// requires read access to the system users' Secret.
     pub async fn of(connection: &Connection, cluster: &ValkeyCluster) -> Self {
         Self::with_system_user(connection, cluster, |known| Login::new(EXPORTER_USER, known.exporter)).await
     }
 
-    /// Like [`Nodes::of`], with the user of the operator, which may also read the statistics of slots.
+    /// Like [`Nodes::of`], but uses the operator user, which can also read slot statistics.
     pub async fn as_operator(connection: &Connection, cluster: &ValkeyCluster) -> Self {
         Self::with_system_user(connection, cluster, |known| Login::new(OPERATOR_USER, known.operator)).await
     }
@@ -174,7 +174,7 @@ impl Nodes {
         Self { pods: connection.pods(), is_restricted, login, limit: LIMIT }
     }
 
-    /// Returns the same nodes with another time limit for a command.
+    /// Returns a copy with a different command timeout.
     #[must_use]
     pub fn with_limit(&self, limit: Duration) -> Self {
         Self { limit, ..self.clone() }
@@ -185,10 +185,10 @@ impl Nodes {
         self.is_restricted
     }
 
-    /// Runs a command on the node of a Pod, and returns its reply, which may be an error.
+    /// Runs a command on the node in `pod` and returns its reply, which may be an error reply.
     ///
     /// # Errors
-    /// If the permission is missing, or the node does not reply in time.
+    /// If the exec permission is missing, or the node does not reply in time.
     pub async fn reply(&self, pod: &str, words: &[&str]) -> Result<String, NoReply> {
         Ok(self.run(pod, &self.login, &[&["-s", SOCKET], words].concat()).await?.replies)
     }
@@ -196,7 +196,7 @@ impl Nodes {
     /// Runs `valkey-cli` with these arguments in a Pod.
     ///
     /// # Errors
-    /// If the permission is missing, or the program does not end in time.
+    /// If the exec permission is missing, or `valkey-cli` times out.
     pub async fn run(&self, pod: &str, login: &Login, arguments: &[&str]) -> Result<Printed, NoReply> {
         let user = login.user.iter().flat_map(|user| ["--user", user]);
         let arguments: Vec<String> = user.chain(arguments.iter().copied()).map(str::to_owned).collect();
@@ -218,10 +218,10 @@ impl Nodes {
         tokio::time::timeout(self.limit, answer).await.unwrap_or(Err(NoReply::TimedOut(self.limit)))
     }
 
-    /// Runs a command on the node of a Pod, and returns its reply.
+    /// Like [`Nodes::reply`], but treats a rejected command as an error.
     ///
     /// # Errors
-    /// As [`Nodes::reply`], or if the node refuses the command.
+    /// If [`Nodes::reply`] fails, or the node rejects the command.
     pub async fn ask(&self, pod: &str, words: &[&str]) -> Result<String> {
         let reply = self.reply(pod, words).await.with_context(|| pod.to_owned())?;
         if ["NOAUTH", "NOPERM", "ERR", "WRONGPASS"].iter().any(|error| reply.starts_with(error)) {
@@ -238,18 +238,18 @@ impl Nodes {
         Ok(reply)
     }
 
-    /// Returns the `INFO` of a node.
+    /// Returns a node's parsed `INFO` output.
     ///
     /// # Errors
-    /// As [`Nodes::ask`].
+    /// See [`Nodes::ask`].
     pub async fn info(&self, pod: &str) -> Result<Info> {
         Ok(Info::parse(&self.ask(pod, &["info"]).await?)?)
     }
 
-    /// Returns the memory of each primary, by Pod.
+    /// Returns each primary's memory usage, keyed by Pod name.
     ///
     /// # Errors
-    /// As [`Nodes::ask`].
+    /// See [`Nodes::ask`].
     pub async fn memory(&self, cluster: &ValkeyCluster) -> Result<BTreeMap<String, Memory>> {
         let topology = cluster.status.iter().flat_map(|status| &status.topology);
         let primaries = topology.filter_map(|shard| Some(shard.primary.as_ref()?.pod.clone()));

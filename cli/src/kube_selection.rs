@@ -56,18 +56,18 @@ pub struct KubeSelection {
 }
 
 impl KubeSelection {
-    /// Returns the namespace of the command line.
+    /// Returns the namespace given on the command line.
     pub fn named_namespace(&self) -> Option<&str> {
         non_empty(self.namespace.as_ref())
     }
 
-    /// Returns the time limit of a request, if there is one.
+    /// Returns the request timeout, if any.
     pub fn request_limit(&self) -> Option<Duration> {
         Some(self.request_timeout).filter(|limit| !limit.is_zero())
     }
 }
 
-/// Returns a value unless it is empty. For kubectl, an empty value is no value.
+/// Treats an empty value as unset, as kubectl does.
 pub(crate) fn non_empty(value: Option<&String>) -> Option<&str> {
     value.map(String::as_str).filter(|value| !value.is_empty())
 }

@@ -1,4 +1,4 @@
-//! The owners of the slots as the status has them: the present ones, and the wanted ones. Pure.
+//! Reads the current and desired slot layouts from the status. Does no I/O.
 
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::Shard;
@@ -11,17 +11,17 @@ pub fn slots_by_shard(cluster: &ValkeyCluster) -> Layout {
     topology.filter_map(|t| Some((Shard(u16::try_from(t.shard).ok()?), t.slots.parse().ok()?))).collect()
 }
 
-/// Returns `status.balance`, if the operator follows it.
+/// Returns `status.balance` if `spec.balance` is set. Otherwise the operator ignores it.
 fn followed_record(cluster: &ValkeyCluster) -> Option<BalanceRecord> {
     cluster.spec.balance.and_then(|_| recorded_state(cluster.status.as_ref()?).balance)
 }
 
-/// Returns the layout of `status.balance`, if the operator follows it.
+/// Returns the target layout from `status.balance`, if `spec.balance` is set.
 pub fn recorded_layout(cluster: &ValkeyCluster) -> Option<Layout> {
     followed_record(cluster).map(|record| record.layout)
 }
 
-/// Whether a round of `spec.balance` has begun and not ended.
+/// Whether a rebalancing round is in progress.
 pub fn is_in_round(cluster: &ValkeyCluster) -> bool {
     followed_record(cluster).is_some_and(|record| record.is_running_round())
 }

@@ -1,7 +1,8 @@
-//! `kubectl valkey`: shows what a Valkey cluster does and waits for, and what a change would cost.
+//! `kubectl valkey`: shows what a Valkey cluster is doing or waiting for, and previews the impact of
+//! changes.
 //!
-//! `render`, `forecast`, the judges of `checks` and `permissions` are pure: they turn objects into
-//! lines, so that their outputs are tested as files. `commands` has the effects.
+//! `render`, `forecast`, `permissions` and the evaluation code in `checks` are pure functions from
+//! objects to text, so they can be tested against golden files. Side effects belong in `commands`.
 
 pub mod access;
 pub mod advice;

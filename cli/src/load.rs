@@ -1,5 +1,5 @@
-//! Reads the load of a cluster from the operator, by a port-forward to each of its Pods. Only the
-//! leader knows it. Asking all of them needs no permission to read the Lease.
+//! Fetches a cluster's load from the operator over a port-forward. Only the leader has the data, but
+//! querying every operator Pod avoids needing permission to read the Lease.
 
 use std::time::Duration;
 
@@ -20,32 +20,33 @@ use valkey_cluster_core::model::balance::LoadFacts;
 use crate::connection::{Connection, Known, describe_error};
 use crate::operator;
 
-/// Limit for the page of one Pod.
+/// Timeout for querying one operator Pod.
 const ANSWER: Duration = Duration::from_secs(10);
-/// The most bytes that are read of a reply. A page has less than 2 MB.
+/// Maximum response size in bytes. Real responses are under 2 MB.
 const LONGEST: usize = 16 << 20;
 /// The permission that a port-forward needs.
 const FORWARD: &str = "create and get pods/portforward in the operator's namespace";
-/// How an operator begins its answer for a page that it does not have.
+/// The start of the operator's response body for an unknown URL path.
 const NO_SUCH_PAGE: &[u8] = b"not found";
-/// The reason of the condition `Unbalanced` if the load cannot be measured.
+/// The `Unbalanced` condition's reason when the load cannot be measured.
 const NO_STATISTICS: &str = "NoStatistics";
 
-/// Why a Pod of the operator has not told the load. Of several reasons, the first one here is shown.
+/// Why an operator Pod did not return the load. If the Pods give different reasons, the earliest
+/// variant is reported.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unread {
-    /// The user may not forward a port.
+    /// The user lacks permission to port-forward.
     Denied,
-    /// The operator has no such page.
+    /// The operator does not serve the load endpoint.
     OlderOperator,
-    /// The Pod, which may be the leader, could not be asked.
+    /// The query failed, and this Pod may be the leader.
     Failed(String),
-    /// The Pod does not lead, or has not measured the load yet.
+    /// The Pod is not the leader, or has not measured the load yet.
     NotMeasured,
 }
 
 impl Unread {
-    /// Returns the reason, with what to do.
+    /// Returns the error message, including the fix.
     fn sentence(self) -> String {
         match self {
             Self::Denied => format!("requires permission to {FORWARD}; see kubectl valkey rights top"),
@@ -66,7 +67,7 @@ impl Unread {
 /// Returns the load of a cluster.
 ///
 /// # Errors
-/// Why it is not known, with what to do.
+/// If the load is unavailable. The message includes the fix.
 pub async fn read_load(connection: &Connection, cluster: &ValkeyCluster) -> Known<LoadFacts> {
     if let Some(why) = why_not_measured(cluster) {
         return Err(why);
@@ -76,7 +77,7 @@ pub async fn read_load(connection: &Connection, cluster: &ValkeyCluster) -> Know
     best_answer(join_all(names.iter().map(|name| ask_pod(&pods, name, &path))).await)
 }
 
-/// Returns why no operator measures the load of a cluster, if its object shows that.
+/// Returns why the cluster's load is not being measured, if its spec or status shows a reason.
 pub fn why_not_measured(cluster: &ValkeyCluster) -> Option<String> {
     if cluster.spec.balance.is_none() {
         return Some(format!(
@@ -93,10 +94,10 @@ pub fn why_not_measured(cluster: &ValkeyCluster) -> Option<String> {
     found.map(|condition| condition.message.clone())
 }
 
-/// Returns the load that one of the Pods has told.
+/// Returns the load from whichever Pod reported it.
 ///
 /// # Errors
-/// The most helpful of their reasons, if none has.
+/// The most helpful error, if no Pod reported the load.
 pub fn best_answer(answers: Vec<Result<LoadFacts, Unread>>) -> Known<LoadFacts> {
     let best = answers.into_iter().min_by_key(|answer| answer.as_ref().err().cloned());
     best.unwrap_or(Err(Unread::NotMeasured)).map_err(Unread::sentence)
@@ -120,11 +121,10 @@ async fn ask_pod(pods: &Api<Pod>, name: &str, path: &str) -> Result<LoadFacts, U
     tokio::time::timeout(ANSWER, exchange).await.unwrap_or_else(|_| Err(failed("it is not responding")))
 }
 
-/// Requests the page with the load by HTTP. It does not wait for the end of the stream, which a
-/// port-forward need not pass on.
+/// Fetches the load over HTTP. Does not wait for EOF, which a port-forward may not propagate.
 ///
 /// # Errors
-/// If the reply is not that page.
+/// If the request fails, or the response is not a load report.
 pub async fn fetch_page(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     path: &str,
@@ -140,7 +140,7 @@ pub async fn fetch_page(
     }
 }
 
-/// Returns code and body of a page.
+/// Sends a GET request, and returns the status code and body.
 async fn request_page(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     path: &str,
@@ -152,7 +152,7 @@ async fn request_page(
         let body = Limited::new(body, LONGEST).collect().await.map_err(anyhow::Error::from_boxed)?;
         Ok((head.status, body.to_bytes()))
     };
-    // An error of the connection also reaches the request.
+    // Connection errors can be ignored here, because they also fail the request.
     let driven = connection.then(|_| std::future::pending());
     tokio::select! {
         reply = read => reply,

@@ -14,7 +14,7 @@ use valkey_cluster_core::resources::generated_secret::PASSWORD;
 use crate::connection::{Connection, Known, describe_error};
 use crate::namespace_cache::NamespaceCache;
 
-/// How `valkey-cli` logs in. The default is no login.
+/// Credentials for `valkey-cli`. The default value does not log in.
 #[derive(Clone, Default)]
 pub struct Login {
     /// The user; `None` for `default` without a password.
@@ -24,30 +24,31 @@ pub struct Login {
 }
 
 impl Login {
-    /// Returns the login of this user.
+    /// Creates credentials for `user`.
     pub fn new(user: &str, password: String) -> Self {
         Self { user: Some(user.to_owned()), password }
     }
 }
 
-/// A user with which an application could log in.
+/// A user that an application could log in as.
 pub struct AppUser {
     /// Its name.
     pub name: String,
-    /// Its login, or why the password is not known.
+    /// Its credentials, or why the password is unknown.
     pub login: Known<Login>,
-    /// How the keys begin that it may read and write; `None` if it has no such pattern.
+    /// The prefix of the keys that it can read and write; `None` if it has no simple prefix pattern.
     pub key_prefix: Option<String>,
 }
 
 impl AppUser {
-    /// Returns a key in this slot that the user may touch, and that no application has.
+    /// Returns a key in `slot` that the user can access and that no application uses.
     pub fn unused_key(&self, slot: u16) -> Option<String> {
         Some(format!("{}kubectl-valkey:check:{{{}}}", self.key_prefix.as_ref()?, tag_for(slot)))
     }
 }
 
-/// Returns the users that can log in without a certificate. Those that are best for a trial come first.
+/// Returns the users that can log in without a certificate. Users with a known password and key prefix
+/// come first.
 pub async fn app_users(cache: &NamespaceCache, desired: &Desired) -> Vec<AppUser> {
     let mut all = Vec::new();
     if !desired.users.contains_key("default") {
@@ -60,7 +61,7 @@ pub async fn app_users(cache: &NamespaceCache, desired: &Desired) -> Vec<AppUser
     for (name, user) in &desired.users {
         let password = match &user.passwords {
             Passwords::None => continue,
-            // Without any password, `valkey-cli` would not log in.
+            // `valkey-cli` only authenticates if it is given some password.
             Passwords::Any => Ok("any".to_owned()),
             Passwords::Generated { secret } => read_password(cache, secret, PASSWORD, "get secrets").await,
             Passwords::In { secret, keys } => {
@@ -74,7 +75,8 @@ pub async fn app_users(cache: &NamespaceCache, desired: &Desired) -> Vec<AppUser
     all
 }
 
-/// Returns the text before the `*` of a pattern such as `shop:*`. A brace would decide the slot.
+/// Returns the prefix of a key pattern such as `shop:*`. Skips prefixes that contain `{`, since a hash
+/// tag would determine the slot.
 fn key_prefix(user: &User) -> Option<String> {
     user.rules.iter().find_map(|rule| {
         let pattern =
@@ -84,13 +86,13 @@ fn key_prefix(user: &User) -> Option<String> {
     })
 }
 
-/// Returns the users of the spec, in either notation; none if they contradict each other, which the
-/// operator refuses.
+/// Returns the users from `spec.users` or `spec.acl`. Empty if the two conflict, which the operator
+/// rejects.
 pub fn spec_users(cluster: &ValkeyCluster) -> Cow<'_, [UserSpec]> {
     valkey_io::users(&cluster.spec.users, cluster.spec.acl.as_ref()).unwrap_or_default()
 }
 
-/// Returns the sentence for a command without `--user`, if the cluster needs a login.
+/// Returns the error message for a missing `--user`, if the cluster requires authentication.
 pub fn missing_login(cluster: &ValkeyCluster) -> Option<String> {
     let users = desired(&in_effect(cluster)).ok()?.users;
     let default = users.get("default")?;
@@ -107,10 +109,10 @@ pub fn missing_login(cluster: &ValkeyCluster) -> Option<String> {
     Some(format!("this cluster requires authentication; add {choice}"))
 }
 
-/// Returns the password of a user: that of the environment, or the first one in the user's Secret.
+/// Returns a user's password from `VALKEYCLI_AUTH`, or else the first password in the user's Secret.
 ///
 /// # Errors
-/// If there is no such user, or its Secret has no password in plain text.
+/// If the user does not exist, or its Secret has no plaintext password.
 pub async fn user_password(connection: &Connection, cluster: &ValkeyCluster, user: &str) -> Result<String> {
     if let Ok(password) = std::env::var("VALKEYCLI_AUTH") {
         return Ok(password);

@@ -1,11 +1,11 @@
-//! The program `kubectl-valkey`, which kubectl runs as `kubectl valkey`.
+//! The `kubectl-valkey` binary, which kubectl runs as `kubectl valkey`.
 
 use clap::Parser as _;
 use kubectl_valkey::{args::Arguments, commands, completion, failure, terminal};
 
 #[tokio::main(worker_threads = 2)]
 async fn main() {
-    // Fails only if there is one already.
+    // Fails only if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     if let Some(words) = completion::words_to_complete() {
         completion::completion_lines(&words).await.iter().for_each(|line| println!("{line}"));
@@ -15,6 +15,6 @@ async fn main() {
     if let Err(error) = &result {
         terminal::print_note(format_args!("error: {error:#}"));
     }
-    // A return would wait for the next line of standard input, if a task reads it.
+    // Exit directly: returning would block until any pending read from stdin completes.
     std::process::exit(failure::exit_code(&result));
 }

@@ -1,6 +1,6 @@
-//! Finds the address behind a host name that a node announces. Only the DNS server of the cluster
-//! knows such a name, but it begins with the name of a stable address, or else of the Pod. The
-//! announced port may be that of a gateway or Service, so it is not used.
+//! Resolves the hostnames that nodes announce without using cluster DNS, which is unavailable from
+//! outside. A hostname's first label names either a stable address's Service or a Pod. The announced
+//! port is ignored, because it may belong to a gateway or Service.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -20,15 +20,15 @@ use valkey_cluster_core::resources::labels;
 use crate::connection::Connection;
 use crate::port_forward::cluster_ip;
 
-/// The least time between two lists of the Pods. It adds to a gap if a new Pod has just become a
-/// primary.
+/// Minimum interval between Pod list requests. It adds to the measured write gap when a new Pod has
+/// just become primary.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Returns the addresses for what the nodes of a cluster announce. The Pods and Services are listed
-/// again only while host names are asked for, and until the map is dropped.
+/// Returns a map from announced endpoints to socket addresses. Hostname lookups trigger a background
+/// refresh of the Pods and Services, until the map is dropped.
 ///
 /// # Errors
-/// If they cannot be listed now.
+/// If the initial list request fails.
 pub async fn member_addresses(connection: &Connection, cluster: &ValkeyCluster) -> Result<AddressMap> {
     let is_stable =
         cluster.status.as_ref().and_then(|status| status.addresses) == Some(AddressesSpec::Service);
@@ -45,7 +45,7 @@ pub async fn member_addresses(connection: &Connection, cluster: &ValkeyCluster) 
     });
     Ok(Arc::new(move |endpoint| {
         let by_name = || {
-            // Fails if a list is due already.
+            // Fails if a refresh is already pending.
             let _ = ask.try_send(());
             known.borrow().get(endpoint.host.split('.').next()?).copied()
         };
@@ -53,13 +53,13 @@ pub async fn member_addresses(connection: &Connection, cluster: &ValkeyCluster) 
     }))
 }
 
-/// Returns the first address of a Pod, at which its node listens for the operator.
+/// Returns a Pod's primary IP address, which the operator also connects to.
 pub fn pod_address(pod: &Pod) -> Option<IpAddr> {
     pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()
 }
 
-/// Lists the Pods and the Services. Only a cluster with stable addresses needs the permission for
-/// the Services; any other may be switched to them meanwhile.
+/// Lists the Pods and Services. Permission to list Services is only required with stable addresses.
+/// Other clusters still try, in case stable addresses are enabled during the run.
 async fn read_addresses(
     connection: &Connection,
     cluster: &str,
@@ -70,7 +70,7 @@ async fn read_addresses(
     Ok(addresses_by_name(&pods?, &services))
 }
 
-/// Returns the address for the first label of each host name.
+/// Maps each hostname's first label to its IP address.
 fn addresses_by_name(pods: &[Pod], services: &[Service]) -> BTreeMap<String, IpAddr> {
     let mut all = BTreeMap::new();
     for pod in pods {

@@ -1,4 +1,4 @@
-//! Reads the objects that several checks need only once per command.
+//! Caches objects that several checks need, so that each is read only once per command.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -16,7 +16,7 @@ use valkey_cluster_core::resources::PodIds;
 
 use crate::connection::{Connection, Known, known};
 
-/// Objects in the selected namespace. Each is read on first use, and a failure is remembered too.
+/// Objects in the selected namespace. Each is read on first use, and errors are cached too.
 pub struct NamespaceCache {
     /// The connection, for requests that are not cached.
     pub connection: Connection,

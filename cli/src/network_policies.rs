@@ -1,4 +1,4 @@
-//! Finds out whom the network policies of a namespace admit to the client port of a cluster.
+//! Determines which peers a namespace's network policies allow to reach a cluster's client port.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -23,12 +23,12 @@ use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 use crate::connection::{Connection, Known, known};
 use crate::namespace_cache::NamespaceCache;
 
-/// What the network policies say about the members.
+/// How network policies affect the member Pods.
 #[derive(Default)]
 pub struct PolicyFacts {
-    /// The peers that may connect as clients; `None` if all may.
+    /// The peers allowed to connect as clients; `None` if unrestricted.
     pub clients: Option<Vec<Admitted>>,
-    /// The policies of others that restrict the connections which the members open.
+    /// Names of third-party policies that restrict the members' egress.
     pub egress_policies: Vec<String>,
 }
 
@@ -40,13 +40,13 @@ pub struct Admitted {
     pub is_matched: Known<bool>,
 }
 
-/// Returns the peers that the spec admits; `None` if it names none.
+/// Returns the spec's `allowedClients`; `None` if the list is empty.
 pub fn clients_of_spec(desired: &Desired) -> Option<&[NetworkPolicyPeer]> {
     Some(desired.allowed_clients.as_slice()).filter(|clients| !clients.is_empty())
 }
 
-/// Evaluates the policies of the namespace. They add up, and only they show a default of the operator.
-/// If they are not known, the spec stands in.
+/// Evaluates all policies in the namespace, since policies are additive and operator-level defaults do
+/// not appear in the spec. Falls back to the spec if they cannot be listed.
 pub async fn read_policy_facts(cache: &NamespaceCache, desired: &Desired, needs: &Needs) -> PolicyFacts {
     let member = needs.pods.iter().find(|needed| needed.purpose == Purpose::Member);
     let (peers, egress_policies) = match (cache.network_policies().await, member) {
@@ -74,7 +74,7 @@ pub(crate) fn restricting<'a>(
     (selects && spec.policy_types.iter().flatten().any(|kind| kind == direction)).then_some(spec)
 }
 
-/// Returns the applications that these policies admit to the client port; `None` if all may connect.
+/// Returns the application peers that these policies allow on the client port; `None` if unrestricted.
 pub fn admitted_peers(
     policies: &[NetworkPolicy],
     member: &BTreeMap<String, String>,
@@ -94,7 +94,7 @@ pub fn admitted_peers(
     Some(peers)
 }
 
-/// Whether a port of a rule includes this TCP port.
+/// Whether a rule's port entry covers this TCP port.
 pub(crate) fn covers_port(port: &NetworkPolicyPort, number: i32) -> bool {
     let has_number = match &port.port {
         None => true,
@@ -118,7 +118,7 @@ fn foreign_egress_policies(policies: &[NetworkPolicy], member: &BTreeMap<String,
         .collect()
 }
 
-/// Looks for the applications of each peer.
+/// Checks whether each peer matches any application Pod.
 pub async fn match_peers(connection: &Connection, peers: &[NetworkPolicyPeer]) -> Vec<Admitted> {
     let one = async |peer: &NetworkPolicyPeer| Admitted {
         peer: peer.clone(),
@@ -149,7 +149,7 @@ async fn has_pods(connection: &Connection, peer: &NetworkPolicyPeer) -> Known<bo
         .any(|pod| is_application(pod) && is_selected(pod.namespace())))
 }
 
-/// Returns the selectors of a peer as `kubectl get -l` takes them.
+/// Formats a peer's selectors in `kubectl get -l` syntax.
 pub(crate) fn describe_peer(peer: &NetworkPolicyPeer) -> String {
     let mut parts = Vec::new();
     for (field, given) in

@@ -1,5 +1,5 @@
-//! Finds the operator that manages a namespace. One operator manages all namespaces, or each of
-//! several manages some.
+//! Finds the operator that manages a namespace. There is either one cluster-wide operator, or several
+//! namespace-scoped ones.
 
 use anyhow::{Result, anyhow, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -15,25 +15,25 @@ use valkey_cluster_core::resources::labels;
 use crate::connection::{Connection, Known, describe_error, known};
 use crate::render::text::format_age;
 
-/// Variable of the operator with the namespaces that it manages, separated by commas. Without it,
-/// the operator manages all.
+/// Environment variable with the operator's comma-separated watched namespaces. If unset, it watches
+/// all namespaces.
 const NAMESPACES: &str = "VALKEY_OPERATOR_NAMESPACES";
 
-/// Seconds for which a Lease without a duration is valid.
+/// Lease duration to assume if the Lease does not specify one, in seconds.
 const USUAL_LEASE_S: i32 = 15;
 
-/// What shows whether an operator works for a namespace.
+/// The objects that show whether a namespace has an active operator.
 pub struct Presence {
     /// The namespace.
     pub namespace: String,
-    /// Deployments of operators of this kind.
+    /// All Deployments of this operator, in any namespace.
     pub deployments: Known<Vec<Deployment>>,
-    /// The Lease of its operator, if there is one.
+    /// The leader election Lease of the namespace's operator, if any.
     pub lease: Known<Option<LeaseSpec>>,
 }
 
 impl Presence {
-    /// Reads it for the selected namespace.
+    /// Reads the Deployments and the Lease for the selected namespace.
     pub async fn read(connection: &Connection) -> Self {
         let deployments =
             known(list_deployments(connection.client.clone()).await, "list deployments in all namespaces");
@@ -49,13 +49,14 @@ impl Presence {
         operator_namespace(self.deployments.as_deref().unwrap_or_default(), &self.namespace)
     }
 
-    /// Returns the image of the operator, if the permissions show it.
+    /// Returns the operator's image, if its Deployment is readable.
     pub fn image(&self) -> Option<String> {
         let deployment = *managing_deployments(self.deployments.as_ref().ok()?, &self.namespace).first()?;
         deployment.spec.as_ref()?.template.spec.as_ref()?.containers.first()?.image.clone()
     }
 
-    /// Returns why no operator is active; `None` if one is, or the permissions do not show it.
+    /// Returns why no operator is active; `None` if one is active or the user lacks the permissions to
+    /// tell.
     pub fn inactivity(&self, now: Timestamp) -> Option<String> {
         let absent = self
             .deployments
@@ -71,7 +72,7 @@ impl Presence {
 /// Returns the holder of a valid Lease.
 ///
 /// # Errors
-/// Why there is none.
+/// If the Lease has no holder or has expired.
 pub fn lease_holder(lease: Option<&LeaseSpec>, now: Timestamp) -> Result<&str, String> {
     let holder = lease.and_then(|lease| lease.holder_identity.as_deref()).filter(|holder| !holder.is_empty());
     let renewed = lease.and_then(|lease| lease.renew_time.as_ref());
@@ -83,7 +84,7 @@ pub fn lease_holder(lease: Option<&LeaseSpec>, now: Timestamp) -> Result<&str, S
     Ok(holder)
 }
 
-/// Returns why no Pod of these operators works for the namespace, if none does.
+/// Returns why no operator Pod is available for the namespace; `None` if one is.
 pub fn absence_reason(deployments: &[Deployment], namespace: &str) -> Option<String> {
     let is_available =
         |d: &&Deployment| d.status.as_ref().and_then(|s| s.available_replicas).unwrap_or(0) > 0;
@@ -95,7 +96,7 @@ pub fn absence_reason(deployments: &[Deployment], namespace: &str) -> Option<Str
     }
 }
 
-/// Returns namespace and name of a Deployment.
+/// Formats a Deployment as `namespace/name`.
 pub fn qualified_name(deployment: &Deployment) -> String {
     format!("{}/{}", deployment.namespace().unwrap_or_default(), deployment.name_any())
 }
@@ -105,8 +106,8 @@ pub fn pod_selector() -> String {
     labels::operator_selector().into_iter().collect::<Selector>().to_string()
 }
 
-/// Returns the Deployments of operators in all namespaces. The first release has no label of its
-/// own.
+/// Lists the operator Deployments in all namespaces. Falls back to a second selector for the first
+/// release, which lacks the dedicated operator label.
 ///
 /// # Errors
 /// If they cannot be listed.
@@ -137,20 +138,20 @@ pub fn managing_deployments<'a>(deployments: &'a [Deployment], namespace: &str) 
     deployments.iter().filter(manages).collect()
 }
 
-/// Returns the namespace in which the operator of another namespace runs; if it is not known, the
-/// one of the manifests.
+/// Returns the namespace of the operator that manages `namespace`, falling back to the default install
+/// namespace.
 pub fn operator_namespace(deployments: &[Deployment], namespace: &str) -> String {
     let found =
         managing_deployments(deployments, namespace).first().and_then(|deployment| deployment.namespace());
     found.unwrap_or_else(|| NAMESPACE.to_owned())
 }
 
-/// Returns the Pods of the operator that manages the selected namespace, and their API.
+/// Returns the Pod API and Pod names of the operator that manages the selected namespace.
 ///
 /// # Errors
 /// If they cannot be listed, or there are none.
 pub async fn list_pods(connection: &Connection) -> Result<(Api<Pod>, Vec<String>)> {
-    // This needs a permission for all namespaces, which few users have.
+    // This needs a cluster-wide permission that few users have, so errors are ignored.
     let deployments = list_deployments(connection.client.clone()).await.unwrap_or_default();
     let home = operator_namespace(&deployments, &connection.namespace);
     let pods: Api<Pod> = Api::namespaced(connection.client.clone(), &home);

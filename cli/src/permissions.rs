@@ -1,4 +1,4 @@
-//! The permissions that each command needs, and those that it can use. Pure.
+//! The required and optional RBAC permissions for each command. Does no I/O.
 
 use std::fmt::Write as _;
 
@@ -30,9 +30,9 @@ pub struct CommandPermissions {
     /// Name of the command.
     pub command: &'static str,
     required: &'static [Permission],
-    /// Further permissions in the namespace, and what they are for.
+    /// Optional permissions in the namespace, each with its purpose.
     optional: &'static [(Permission, &'static str)],
-    /// Further permissions outside of the namespace, as a sentence.
+    /// A description of the optional permissions outside the namespace.
     outside: &'static str,
 }
 
@@ -126,8 +126,8 @@ pub const COMMANDS: &[CommandPermissions] = &[
     },
 ];
 
-/// Returns the manifest of the Role that a command needs, or of one for all commands. What else the
-/// command can use follows as comments.
+/// Returns a Role manifest for one command or for all commands. Optional permissions are appended as
+/// comments.
 pub fn role_manifest(command: Option<&str>, namespace: &str) -> String {
     let selected: Vec<&CommandPermissions> =
         COMMANDS.iter().filter(|c| command.is_none_or(|name| name == c.command)).collect();

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use ledger::resp::{Connector, plain_socket};
 use valkey_cluster_core::resources::labels;
 
-/// Returns a connector to the Pods of a namespace, by their own or their stable addresses.
+/// Returns a connector that reaches a namespace's Pods by Pod IP or stable address.
 pub fn pod_connector(client: Client, namespace: &str) -> Connector {
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let services: Api<Service> = Api::namespaced(client, namespace);
@@ -46,15 +46,15 @@ async fn open_port_forward(pods: &Api<Pod>, services: &Api<Service>, addr: Socke
     near.set_nodelay(true)?;
     passed.set_nodelay(true)?;
     tokio::spawn(async move {
-        // The end of one side ends the other. If the Pod refuses the connection, the stream ends
-        // without a byte.
+        // Closing either side closes the other. If the Pod refuses the connection, the stream ends
+        // without any data.
         let _ = tokio::io::copy_bidirectional(&mut passed, &mut far).await;
         drop(forwarder);
     });
     Ok(near)
 }
 
-/// Returns the Pod that has this address now.
+/// Returns the Pod that currently has this IP address.
 async fn pod_at(pods: &Api<Pod>, ip: IpAddr) -> Result<Option<String>> {
     let here = ListParams::default().fields(&format!("status.podIP={ip}"));
     let found = pods.list(&here).await?.items;
@@ -65,7 +65,7 @@ async fn pod_at(pods: &Api<Pod>, ip: IpAddr) -> Result<Option<String>> {
     Ok(found.iter().find(|pod| alive(pod)).map(ResourceExt::name_any))
 }
 
-/// Returns the Pod that a stable address leads to now.
+/// Returns the Pod that a stable address currently routes to.
 async fn pod_behind(services: &Api<Service>, ip: IpAddr) -> Result<String> {
     let of_clusters = ListParams::default().labels(labels::CLUSTER);
     let all = services.list(&of_clusters).await.with_context(|| format!("no Pod has the address {ip}"))?;

@@ -1,4 +1,4 @@
-//! Compares what a change adds with the room in the quotas of the namespace. Pure.
+//! Checks whether a change fits within the namespace's resource quotas. Does no I/O.
 
 use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::ResourceExt as _;
@@ -6,7 +6,7 @@ use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::resources::needs::{Needs, Purpose, Usage};
 use valkey_cluster_core::resources::quantity::{format_binary, parse_thousandths};
 
-/// What a cluster takes of a quota. The default is a cluster that does not exist.
+/// A cluster's quota usage. The default is zero, for a cluster that does not exist yet.
 #[derive(Default)]
 pub struct Footprint {
     at_rest: Usage,
@@ -14,7 +14,7 @@ pub struct Footprint {
 }
 
 impl Footprint {
-    /// Returns that of a cluster with these needs.
+    /// Computes a cluster's quota usage.
     pub fn of(desired: &Desired, needs: &Needs) -> Self {
         let mut member = Usage::default();
         for needed in needs.pods.iter().filter(|needed| needed.purpose == Purpose::Member) {
@@ -24,19 +24,19 @@ impl Footprint {
     }
 }
 
-/// What the quotas mean for a change.
+/// The result of the quota check.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct QuotaVerdict {
     /// Why the change cannot be completed.
     pub refused: Vec<String>,
-    /// Where no room is left for the replacement of a member afterwards.
+    /// Warnings about quotas that would have no room left for a replacement Pod.
     pub notes: Vec<String>,
 }
 
-/// Judges a change. If it `replaces` Pods, each new one starts before an old one ends.
+/// Checks a change against the quotas. If it `replaces` Pods, each new Pod starts before the old one
+/// stops.
 ///
-/// Quotas with scopes are left out, and so are the defaults of a `LimitRange`. The dry run of a Pod
-/// knows both.
+/// Ignores scoped quotas and `LimitRange` defaults. The Pod dry run covers both.
 pub fn judge_quotas(
     quotas: &[ResourceQuota],
     before: &Footprint,
@@ -72,7 +72,7 @@ fn has_scopes(quota: &ResourceQuota) -> bool {
     spec.scope_selector.is_some() || spec.scopes.as_ref().is_some_and(|scopes| !scopes.is_empty())
 }
 
-/// Returns the thousandths that are left of each resource.
+/// Returns the remaining quota for each resource, in milli-units.
 fn free_amounts(quota: &ResourceQuota) -> Vec<(&str, i128)> {
     let used = quota.status.as_ref().and_then(|status| status.used.as_ref());
     let mut all = Vec::new();

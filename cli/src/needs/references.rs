@@ -1,4 +1,4 @@
-//! Reads an object that a cluster refers to, and judges whether it can be used.
+//! Checks that an object referenced by a cluster exists and is usable.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -60,7 +60,7 @@ fn failed_read(reference: &Reference, error: &kube::Error, permission: &str) -> 
     Trial::NotTried(format!("the {} {}: {why}", reference.kind, reference.name))
 }
 
-/// Returns when a Secret was created, or last changed by somebody who manages its data.
+/// Returns when a Secret was created, or last updated by a field manager that owns its data.
 pub(super) async fn secret_written_at(cache: &NamespaceCache, name: &str) -> Option<Timestamp> {
     let secret = cache.secret(name).await.ok()?;
     let mut newest = secret.creation_timestamp()?.0;
@@ -105,7 +105,7 @@ fn is_usable(name: &str, claim: &PersistentVolumeClaim) -> Trial<Advice> {
             format!("the PersistentVolumeClaim {name} has lost its volume"),
             "restore the volume, or use another claim",
         )),
-        // A storage class may wait for the first Pod.
+        // Only a warning: the storage class may use `WaitForFirstConsumer`.
         Some("Pending") => {
             let class = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
             let class =

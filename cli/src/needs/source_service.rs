@@ -1,4 +1,4 @@
-//! Tries the Service of a storage or an imported server that runs in the same Kubernetes cluster.
+//! Checks the Service of a storage backend or import source that runs in the same Kubernetes cluster.
 
 use k8s_openapi::api::core::v1::{Service, ServiceSpec};
 use kube::Api;
@@ -48,7 +48,7 @@ pub(super) async fn try_source_service(connection: &Connection, needed: &NeededP
     }
 }
 
-/// The name of a headless Service leads to every port of its Pods.
+/// Whether the Service exposes `port`. A headless Service resolves to Pod IPs, so any port works.
 fn has_port(spec: &ServiceSpec, port: u16) -> bool {
     spec.cluster_ip.as_deref() == Some("None")
         || spec.ports.iter().flatten().any(|own| own.port == i32::from(port))
