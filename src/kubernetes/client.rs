@@ -1,11 +1,11 @@
-//! Clients of the API server, with their timeouts, retries and rate limits.
+//! Kubernetes API clients, with their timeouts, retries and rate limits.
 //!
-//! kube's default client retries a refused eviction (429) for minutes and waits forever for a
-//! missing reply. This is right for watches only, so there is one client for each kind of request.
+//! kube's default client retries a rejected eviction (429) for minutes and waits forever for a
+//! response. That only suits watches, so each kind of request has its own client.
 //!
-//! A busy API server refuses requests and says after which time to repeat them (`Retry-After`).
-//! Watches and the `api` client wait for that time. The lease does not need to: its attempts are 2
-//! s apart, and a priority level of its own keeps it from being refused.
+//! An overloaded API server rejects requests with a `Retry-After` header, which the `watch` and `api`
+//! clients honour. The `lease` client does not need to: its attempts are 2 s apart, and a dedicated
+//! priority level keeps them from being rejected.
 
 use std::convert::Infallible;
 use std::num::NonZeroU32;
@@ -26,40 +26,39 @@ use valkey_cluster_core::proxy::proxy_for;
 
 use super::urgency::current_pass_is_urgent;
 
-/// Time to establish a connection.
+/// Default connect timeout.
 const CONNECT: Duration = Duration::from_secs(5);
-/// Time that the API server has to reply.
+/// Default response timeout.
 const ANSWER: Duration = Duration::from_secs(15);
-/// Duration after which the API server ends each watch; the watch then continues where it ended. It
-/// limits how long a dead connection goes unnoticed (kube's own limit is 295 s).
+/// Server-side timeout for each watch request, after which the watch resumes where it left off. It
+/// limits how long a dead connection goes unnoticed (kube's default is 295 s).
 pub const WATCH_ROUND: Duration = Duration::from_mins(1);
-/// Time beyond [`WATCH_ROUND`] after which a watch without data loses its connection.
+/// Extra time after [`WATCH_ROUND`] before the client drops an idle watch connection.
 const WATCH_GRACE: Duration = Duration::from_secs(15);
-/// Total time that a request waits for a busy API server, which usually asks for 1 s. After that
-/// the refusal is an error like any other: a pass must not stand still for long.
+/// Maximum total `Retry-After` delay per request. The API server usually asks for 1 s. Beyond this
+/// budget the error is returned, so that a pass does not stall.
 const BUSY: Duration = Duration::from_secs(5);
-/// Requests that can wait for the rate limit. More than that wait before they are queued.
+/// Capacity of the rate limiter's queue. When it is full, callers wait for space.
 const QUEUE: usize = 1024;
 
 /// One client for each kind of request to the API server. Cheap to clone.
 #[derive(Clone)]
 pub struct Clients {
-    /// For watches: with the retries of kube, without a rate limit.
+    /// For watches. Uses kube's default retries and has no rate limit.
     pub watch: Client,
-    /// For all other requests: a reply within 15 s or an error, with a rate limit. A request is
-    /// only repeated if the API server was too busy for it.
+    /// For all other requests. Rate-limited, with a 15 s timeout. Only retries when the API server is
+    /// overloaded.
     pub api: Client,
-    /// For the lease only, so that its renewal never waits behind the requests of a hundred
-    /// clusters.
+    /// For the Lease only, so that renewals never queue behind reconciliation requests.
     pub lease: Client,
 }
 
-/// Timeouts of the `api` and `lease` clients.
+/// Timeouts for the `api` and `lease` clients.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// Time to establish the connection.
+    /// Connect timeout.
     pub connect: Duration,
-    /// Time until the reply starts, and between its parts.
+    /// Read timeout, which applies to the start of the response and to each later read.
     pub answer: Duration,
 }
 
@@ -69,11 +68,11 @@ impl Default for Timeouts {
     }
 }
 
-/// Finds the API server: by the kubeconfig (`KUBECONFIG`, `~/.kube/config`) outside a cluster, by
-/// the service account inside. Only a kubeconfig leads through a proxy.
+/// Loads the client configuration from the kubeconfig (`KUBECONFIG` or `~/.kube/config`), falling back
+/// to the in-cluster service account. Proxies are only used with a kubeconfig.
 ///
 /// # Errors
-/// A message about the places that were searched, or about the proxy.
+/// Fails if no configuration is found or the proxy is invalid.
 pub async fn infer_config() -> anyhow::Result<Config> {
     let mut config = match read_kubeconfig().await {
         Ok((mut config, proxy)) => {
@@ -91,7 +90,7 @@ pub async fn infer_config() -> anyhow::Result<Config> {
     Ok(config)
 }
 
-/// Returns the configuration of the current context, and the proxy that the file itself names.
+/// Returns the current context's configuration, and the kubeconfig's `proxy-url` if it has one.
 async fn read_kubeconfig() -> Result<(Config, Option<String>), KubeconfigError> {
     let file = Kubeconfig::read()?;
     let proxy = current_cluster(file.clone()).and_then(|cluster| cluster.proxy_url);
@@ -108,7 +107,7 @@ fn current_cluster(file: Kubeconfig) -> Option<Cluster> {
 /// Creates the clients. `qps` limits the requests per second of the `api` client.
 ///
 /// # Errors
-/// If the certificates or credentials of the configuration cannot be used.
+/// Fails if the configured certificates or credentials are unusable.
 pub fn create_clients(config: Config, qps: NonZeroU32, timeouts: Timeouts) -> anyhow::Result<Clients> {
     let config = with_user_agent(config)?;
     let mut watch = config.clone();
@@ -132,17 +131,17 @@ pub fn create_clients(config: Config, qps: NonZeroU32, timeouts: Timeouts) -> an
 }
 
 impl Clients {
-    /// Uses the same client for everything, for an API server inside a test.
+    /// Uses one client for all requests, for tests with a fake API server.
     pub fn all(client: &Client) -> Self {
         Self { watch: client.clone(), api: client.clone(), lease: client.clone() }
     }
 }
 
-/// Allows at most `qps` requests in a period of one second that begins with a request. Further
-/// requests wait for the next period, unless their pass is or becomes urgent.
+/// Allows at most `qps` requests per one-second window, which starts with its first request. Excess
+/// requests wait for the next window, unless their pass is or becomes urgent.
 ///
-/// The period is not shorter, so that the dozen requests that create a cluster go out together,
-/// while the requests of two hundred clusters queue up.
+/// A full second lets the dozen requests that create a cluster go out in one burst, while requests for
+/// two hundred clusters are still throttled.
 pub fn rate_limited<S>(inner: S, qps: NonZeroU32) -> BoxCloneService<Request<Body>, S::Response, S::Error>
 where
     S: Service<Request<Body>, Future: Send> + Clone + Send + 'static,
@@ -151,14 +150,15 @@ where
         .buffer(QUEUE)
         .rate_limit(u64::from(qps.get()), Duration::from_secs(1))
         .service_fn(|()| std::future::ready(Ok::<(), Infallible>(())));
-    // The task of the caller polls this future, so that the signal is that of its pass.
+    // This future runs in the caller's task, so it sees the task-local urgency signal of the caller's
+    // pass.
     BoxCloneService::new(service_fn(move |request| {
         let (turn, inner) = (turns.clone().oneshot(()), inner.clone());
         async move {
             tokio::select! {
                 biased;
                 () = current_pass_is_urgent() => {}
-                // It fails only when the runtime ends.
+                // This only fails when the runtime shuts down.
                 _ = turn => {}
             }
             inner.oneshot(request).await
@@ -166,8 +166,8 @@ where
     }))
 }
 
-/// Repeats a request that a busy API server has refused, after the time that it asks for. Such a
-/// request has had no effect.
+/// Retries a request that an overloaded API server rejected, after its `Retry-After` delay. This is
+/// safe because a rejected request has no effect.
 #[derive(Clone, Debug)]
 struct WhenBusy {
     /// How much longer this request may wait.
@@ -183,7 +183,7 @@ impl<B> Policy<Request<Body>, Response<B>, BoxError> for WhenBusy {
         result: &mut Result<Response<B>, BoxError>,
     ) -> Option<Self::Future> {
         let refusal = result.as_ref().ok().filter(|r| r.status() == StatusCode::TOO_MANY_REQUESTS)?;
-        // A disruption budget refuses an eviction with the same code. That is an answer.
+        // A disruption budget also rejects evictions with 429, which the caller must see.
         if request.uri().path().ends_with("/eviction") {
             return None;
         }
@@ -225,8 +225,8 @@ mod tests {
     const BUSY_FOR_A_SECOND: &str =
         "HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n";
 
-    /// Starts a server that sends these replies in turn, then repeats the last one, and counts
-    /// requests. Without replies it is silent.
+    /// Starts a server that counts requests and sends these responses in order, repeating the last.
+    /// With an empty list, it never responds.
     async fn server(
         answers: &'static [&'static str],
     ) -> (Clients, Arc<AtomicUsize>, Arc<std::sync::Mutex<String>>) {

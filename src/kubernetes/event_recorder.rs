@@ -1,9 +1,10 @@
-//! Publishes Kubernetes events: one event per text about an object. Equal events are counted.
+//! Publishes Kubernetes events, one per object and distinct message. Duplicates increment the event's
+//! count.
 //!
-//! kube's own recorder counts by object and reason alone, so that the second lost shard would only
-//! increase the count of the first.
+//! kube's recorder deduplicates by object and reason only, so a second lost shard would just increment
+//! the first shard's event.
 //!
-//! Events wait in a bounded queue, so that no pass waits for them.
+//! Events are written from a bounded queue, so they never block reconciliation.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -23,19 +24,19 @@ use crate::model::event::EventNote;
 use crate::resources::labels::OPERATOR;
 use crate::util::mutex::lock;
 
-/// Maximum length of a note in bytes (`NoteLengthLimit` in `pkg/apis/core/validation/events.go` of
-/// Kubernetes).
+/// Maximum length of a note in bytes (`NoteLengthLimit` in Kubernetes'
+/// `pkg/apis/core/validation/events.go`).
 pub const LONGEST: usize = 1024;
-/// An equal event increases the count for this long after the last write.
+/// How long after an event's last write a duplicate still increments its count.
 const COUNTING_TIME: SignedDuration = SignedDuration::from_mins(6);
-/// Maximum number of events with the same reason about one object in that time. A change of a large
-/// cluster has one text per member; further texts are counted on the last event.
+/// Maximum number of distinct events per object and reason within that window. Changing a large cluster
+/// produces one message per member, and excess messages increment the last event's count.
 const MAX_KEPT: usize = 50;
 
-/// Events that are written at the same time.
+/// Maximum number of concurrent event writes.
 const LANES: u64 = 8;
-/// Number of waiting events from which further ones are dropped. Warnings have twice the room. The
-/// creation of a small cluster has about ten events.
+/// Queue length at which new events are dropped. The limit for warnings is twice as high. For scale,
+/// creating a small cluster produces about ten events.
 pub const QUEUED: usize = 2000;
 
 /// Publishes events.
@@ -43,13 +44,14 @@ pub struct Recorder {
     client: Client,
     instance: String,
     written: Arc<Mutex<Written>>,
-    /// An event always takes the same lane, so that its count follows its creation.
+    /// Each lane writes one event at a time. An event always hashes to the same lane, so it is created
+    /// before its count is updated.
     lanes: Mutex<BTreeMap<u64, Arc<Semaphore>>>,
     queue: TaskTracker,
 }
 
 impl Recorder {
-    /// Creates a recorder that reports as this replica of the operator.
+    /// Creates a recorder. `instance` identifies this operator replica.
     pub fn new(client: Client, instance: String) -> Self {
         Self { client, instance, written: Arc::default(), lanes: Mutex::default(), queue: TaskTracker::new() }
     }
@@ -60,8 +62,8 @@ impl Recorder {
         self.queue.wait().await;
     }
 
-    /// Queues an event about an object, with the object that it is related to. The event is lost if
-    /// the queue is full or the API server refuses it.
+    /// Queues an event about an object, with an optional related object. The event is dropped if the
+    /// queue is full or the API server rejects it.
     pub fn publish(&self, note: &EventNote, regarding: &ObjectReference, related: Option<&ObjectReference>) {
         if self.queue.len() >= if note.warning { 2 * QUEUED } else { QUEUED } {
             tracing::debug!(reason = note.reason, "event queue is full, dropped an event");
@@ -86,7 +88,7 @@ impl Recorder {
         let (lane, written) = (self.lane_of(&event), Arc::clone(&self.written));
         self.queue.spawn(async move {
             let _turn = lane.acquire().await;
-            // Boxed, so that a waiting event does not take the memory of a request.
+            // Box the request future, so that queued events do not each reserve memory for it.
             if let Err(error) = Box::pin(write_event(&api, &event)).await {
                 tracing::debug!(%error, reason = event.reason, "failed to write an event");
                 lock(&written).forget(&event.name_any());
@@ -100,12 +102,12 @@ impl Recorder {
     }
 }
 
-/// Creates the event, or raises its count.
+/// Creates the event, or updates its count.
 async fn write_event(api: &Api<Event>, event: &Event) -> kube::Result<Event> {
     if let Some(series) = &event.series {
         let more = json!({ "series": series });
         match api.patch(&event.name_any(), &PatchParams::default(), &Patch::Merge(&more)).await {
-            // The event was deleted meanwhile, or its creation has failed.
+            // The event has been deleted or was never created.
             Err(kube::Error::Api(s)) if s.is_not_found() => {}
             done => return done,
         }
@@ -113,7 +115,7 @@ async fn write_event(api: &Api<Event>, event: &Event) -> kube::Result<Event> {
     api.create(&PostParams::default(), &Event { series: None, ..event.clone() }).await
 }
 
-/// Events of the last minutes, by UID of the object and reason.
+/// Recent events, keyed by object UID and reason.
 #[derive(Default)]
 struct Written {
     events: BTreeMap<(String, String), Vec<Event>>,
@@ -121,7 +123,8 @@ struct Written {
 }
 
 impl Written {
-    /// Returns the event to write: a new one, or an earlier one with a higher count.
+    /// Returns the event to write: either a new event, or an earlier duplicate with an incremented
+    /// count.
     fn take(&mut self, event: Event, now: Timestamp) -> Event {
         self.events.retain(|_, all| {
             all.retain(|e| last_write_time(e).is_some_and(|at| at + COUNTING_TIME > now));
@@ -137,7 +140,7 @@ impl Written {
             earlier.series = Some(EventSeries { count, last_observed_time: MicroTime(now) });
             return earlier.clone();
         }
-        // Events of the same moment need different names.
+        // Events with the same timestamp still need unique names.
         self.last = now.as_nanosecond().max(self.last + 1);
         let of = event.regarding.as_ref().and_then(|r| r.name.as_deref()).unwrap_or(OPERATOR);
         let name = Some(format!("{of}.{:x}", self.last));

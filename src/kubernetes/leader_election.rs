@@ -1,13 +1,13 @@
 //! Leader election: decides whether this process may act, by compare-and-swap on one Lease.
 //!
-//! The algorithm is that of client-go (<https://pkg.go.dev/k8s.io/client-go/tools/leaderelection>).
-//! Every write contains the resourceVersion that was read. A record counts as expired when this
-//! process has seen it unchanged for its whole duration by its own monotonic clock; the timestamps
-//! of other machines are never compared.
+//! Uses client-go's algorithm (<https://pkg.go.dev/k8s.io/client-go/tools/leaderelection>). Every write
+//! is conditional on the `resourceVersion` that was read. A Lease has expired once this process has
+//! seen it unchanged for its full duration on the local monotonic clock. Other machines' timestamps are
+//! never used for timing.
 //!
-//! It differs in one point: an unreachable API server ends the right to act, not the process. The
-//! process keeps its connections to the Valkey nodes and continues as soon as it holds the lease
-//! again. It ends only when it sees another holder.
+//! Unlike with client-go, the process does not exit when the API server is unreachable. It stops making
+//! changes, keeps its connections to the Valkey nodes, and resumes as soon as it holds the Lease again.
+//! It only exits when it sees another holder.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -29,20 +29,20 @@ use crate::util::mutex::lock;
 pub struct LeaseSettings {
     /// Name of the Lease.
     pub name: String,
-    /// Name of this process in the election. With the same name after a restart, it is the same
-    /// candidate.
+    /// This process's holder identity. A process that restarts with the same identity counts as the
+    /// same candidate.
     pub identity: String,
     /// Other processes take over after this time without a renewal.
     pub duration: Duration,
-    /// This process stops acting after this time without a successful renewal. It is shorter than
-    /// `duration`: the difference is the time that a running effect has to end.
+    /// This process stops making changes after this long without a successful renewal. It is shorter
+    /// than `duration`, which gives in-flight changes time to finish.
     pub renew_deadline: Duration,
-    /// Time between two attempts. One attempt may take at most twice as long.
+    /// Interval between attempts. An attempt times out after twice this interval.
     pub retry: Duration,
 }
 
 impl LeaseSettings {
-    /// Uses the default timing: a duration of 15 s, a renewal within 10 s, an attempt every 2 s.
+    /// Uses the default timing: a 15 s lease duration, a 10 s renew deadline and a 2 s retry interval.
     pub fn new(name: impl Into<String>, identity: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -54,45 +54,45 @@ impl LeaseSettings {
     }
 }
 
-/// Until when this process may act. Cheap to clone; every guard checks it directly before its
-/// effect.
+/// A handle that reports whether this process may make changes. Every guard checks it immediately
+/// before a change. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Leadership {
     validity: watch::Receiver<Validity>,
     contact: Arc<ApiContact>,
 }
 
-/// When the API server last answered about the Lease. That tells a process on which side of a cut
-/// it is.
+/// Tracks when a Lease request last succeeded, which tells the process whether it is on the API
+/// server's side of a network partition.
 #[derive(Debug, Default)]
 struct ApiContact {
-    /// The start of the last attempt that has renewed the Lease, or has found its holder.
+    /// Start time of the last attempt that renewed the Lease or read its holder.
     last: Mutex<Option<Instant>>,
     /// Starts the next attempt early.
     is_wanted: Notify,
 }
 
-/// Shortest time between two attempts.
+/// Minimum interval between attempts.
 const EARLY_RETRY: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug)]
 enum Validity {
     /// Never held.
     Standby,
-    /// Held, and to be renewed before this moment.
+    /// Held until this deadline, unless renewed.
     Until(Instant),
     /// No election, for development.
     Always,
 }
 
 impl Leadership {
-    /// Returns a leadership without an election, which is always valid, for development and tests.
+    /// Returns a handle that is always the leader, for development and tests.
     pub fn always() -> Self {
         // The sender can be dropped: a receiver keeps the last value.
         Self { validity: watch::channel(Validity::Always).1, contact: Arc::default() }
     }
 
-    /// Returns whether an effect may be started now.
+    /// Returns whether this process may start a change now.
     pub fn holds_lease(&self) -> bool {
         self.state() == LeadershipState::Leader
     }
@@ -107,8 +107,8 @@ impl Leadership {
         }
     }
 
-    /// Returns the time since the start of the last attempt that the API server has answered. Without
-    /// an election there is no other side, and it is zero.
+    /// Returns the time since the start of the last attempt that reached the API server. Returns zero
+    /// if leader election is disabled, because there is no competing operator.
     pub fn api_silence(&self) -> Duration {
         if matches!(*self.validity.borrow(), Validity::Always) {
             return Duration::ZERO;
@@ -121,11 +121,12 @@ impl Leadership {
         self.contact.is_wanted.notify_one();
     }
 
-    /// Waits until the lease is held for the first time. This takes forever while another process
-    /// holds it, so the caller has to limit it.
+    /// Waits until the Lease is first acquired. Blocks for as long as another process holds it, so the
+    /// caller must be able to cancel the wait.
     pub async fn acquired(&mut self) {
         if self.validity.wait_for(|v| !matches!(v, Validity::Standby)).await.is_err() {
-            // The election ended without success. Another branch of the caller reports the reason.
+            // The election ended without acquiring the Lease. Another branch of the caller's `select!`
+            // reports why.
             std::future::pending::<()>().await;
         }
     }
@@ -141,13 +142,13 @@ pub enum Ended {
         /// Name of the other process.
         holder: String,
     },
-    /// The API server has refused the credentials of this process for [`REFUSED_FOR_GOOD`].
+    /// The API server has rejected this process's credentials for [`REFUSED_FOR_GOOD`].
     Unauthorized,
 }
 
-/// How long the API server must have replied only with 401 until the credentials count as invalid.
-/// The token of a Pod stays invalid if its `ServiceAccount` was deleted, even if that is created
-/// again.
+/// How long the API server must keep returning 401 before the credentials are considered permanently
+/// invalid. A Pod's token stays invalid after its `ServiceAccount` is deleted, even if the account is
+/// recreated.
 pub const REFUSED_FOR_GOOD: Duration = Duration::from_secs(30);
 
 /// Result of one attempt.
@@ -169,7 +170,7 @@ pub struct Election {
     seen: Seen,
 }
 
-/// Last change of the record, and when it was seen by the monotonic clock of this process.
+/// The Lease's last observed holder and renew time, and when they changed on the local monotonic clock.
 #[derive(Default)]
 struct Seen {
     record: Option<(Option<String>, Option<MicroTime>)>,
@@ -185,11 +186,11 @@ impl Election {
         (Self { api, settings, metrics, validity, contact, seen: Seen::default() }, leadership)
     }
 
-    /// Takes part in the election until `stop`, until the lease is lost, or until the credentials
-    /// are refused for good.
+    /// Runs the election until `stop` is cancelled, the Lease is lost, or the credentials are
+    /// permanently rejected.
     ///
-    /// Cancel `stop` only after everything that acts has ended: the lease is then released, and the
-    /// next holder starts at its next attempt.
+    /// Only cancel `stop` after all tasks that make changes have finished. Cancelling releases the
+    /// Lease, and the standby takes over on its next attempt.
     pub async fn run(mut self, stop: CancellationToken) -> Ended {
         let (mut logged_holder, mut refused_since) = (None, None);
         loop {
@@ -241,7 +242,7 @@ impl Election {
             tracing::info!(lease = %self.settings.name, identity = %self.settings.identity, "became leader");
         }
         *lock(&self.contact.last) = Some(began);
-        // Count from before the write: the record cannot be older than that.
+        // Measure from the start of the attempt, because the renewal cannot have happened earlier.
         self.validity.send_replace(Validity::Until(began + self.settings.renew_deadline));
         self.metrics.set_leader(true);
     }
@@ -259,7 +260,7 @@ impl Election {
         }
     }
 
-    /// Makes one read and at most one write.
+    /// Tries to acquire or renew the Lease, with one read and at most one write.
     async fn attempt(&mut self) -> kube::Result<Attempt> {
         let Some(mut lease) = self.api.get_opt(&self.settings.name).await? else {
             return self.create().await;
@@ -356,8 +357,8 @@ impl Seen {
         }
     }
 
-    /// Returns whether the record was unchanged for its whole duration (`usual` if it contains
-    /// none).
+    /// Returns whether the Lease has been unchanged for its full duration, or for `default_duration` if
+    /// it specifies none.
     fn expired(&self, spec: &LeaseSpec, usual: Duration) -> bool {
         let stated = spec.lease_duration_seconds.and_then(|s| u64::try_from(s).ok()).filter(|s| *s > 0);
         let duration = stated.map_or(usual, Duration::from_secs);

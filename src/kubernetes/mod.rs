@@ -1,4 +1,4 @@
-//! The client of the API server: connection, leader election, watches and events.
+//! Kubernetes API access: clients, leader election, watches and events.
 
 pub mod client;
 pub mod event_recorder;

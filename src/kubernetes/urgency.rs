@@ -1,5 +1,5 @@
-//! Marks the clusters that may need a forced failover. Their passes wait neither for ordinary
-//! passes nor for the rate limit of the API client.
+//! Marks clusters that may need a forced failover as urgent. Their reconcile passes skip the queue and
+//! bypass the API client's rate limit.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -9,11 +9,11 @@ use tokio_util::sync::CancellationToken;
 use crate::util::mutex::lock;
 
 tokio::task_local! {
-    /// The signal of the pass that the current task runs.
+    /// The urgency signal of the pass running in the current task.
     static OF_PASS: Signal;
 }
 
-/// Tells a pass that it is urgent, from its start or from some moment on.
+/// Marks a pass as urgent, either before it starts or while it runs.
 #[derive(Clone, Debug, Default)]
 pub struct Signal(CancellationToken);
 
@@ -23,13 +23,13 @@ impl Signal {
         self.0.cancelled().await;
     }
 
-    /// Runs a pass, whose requests see this signal.
+    /// Runs a pass with this signal in scope for its API requests.
     pub async fn scope<T>(self, pass: impl Future<Output = T>) -> T {
         OF_PASS.scope(self, pass).await
     }
 }
 
-/// Waits until the pass of the current task is urgent; forever outside of a pass.
+/// Waits until the current task's pass is urgent. Never returns outside a pass.
 pub(super) async fn current_pass_is_urgent() {
     OF_PASS.try_with(Signal::clone).unwrap_or_default().raised().await;
 }
@@ -39,7 +39,7 @@ pub(super) async fn current_pass_is_urgent() {
 pub struct Urgency(Mutex<BTreeMap<String, Signal>>);
 
 impl Urgency {
-    /// Makes the running pass over this cluster urgent, and the next one.
+    /// Marks this cluster's current and next pass as urgent.
     pub fn raise(&self, uid: &str) {
         if let Some(signal) = lock(&self.0).get(uid) {
             signal.0.cancel();
@@ -51,8 +51,8 @@ impl Urgency {
         lock(&self.0).entry(uid.to_owned()).or_default().clone()
     }
 
-    /// Records that a pass begins. It observes the cause, so that the one after it is not urgent
-    /// for the same cause.
+    /// Resets the signal when a pass begins. This pass will observe the cause, so the following pass
+    /// need not be urgent.
     pub fn begin_pass(&self, uid: &str) {
         if let Some(signal) = lock(&self.0).get_mut(uid).filter(|signal| signal.0.is_cancelled()) {
             *signal = Signal::default();

@@ -1,4 +1,4 @@
-//! The gauges that show the state of each cluster. Each pass replaces those of the previous one.
+//! Per-cluster gauges, which every reconcile pass replaces.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use super::naming::{cluster_label_names, cluster_labels, metric_opts};
 use crate::model::Shard;
 use crate::util::mutex::lock;
 
-// Help texts, which docs/reference/metrics.md shows, too.
+// These help texts also appear in docs/reference/metrics.md.
 const CONDITION_HELP: &str = "1 if the condition in `status.conditions` is true, otherwise 0. Every \
     managed cluster has `Ready`. Some others, such as `Paused`, exist only while true.";
 const SPREAD_HELP: &str = "Difference between the highest and lowest number of primaries per worker node.";
@@ -33,30 +33,30 @@ const JOURNAL_LAG_HELP: &str = "Age of the oldest write that continuous backup c
     shard is not being recorded, or after a gap until the next backup, this is the time since the last \
     recovery point.";
 
-/// Gauges of one cluster after a pass. They replace those of the previous pass.
+/// A cluster's gauge values after a pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterGauges {
-    /// Refused steps by code. A code that is missing here is no longer blocked.
+    /// Number of blocked steps by reason code. Series for absent codes are removed.
     pub blocked: BTreeMap<String, i64>,
     /// Shards by state.
     pub shards: BTreeMap<String, i64>,
     /// Members by state.
     pub members: BTreeMap<String, i64>,
-    /// Primaries on the worker with the most of them minus primaries on the worker with the fewest.
+    /// Difference between the highest and lowest number of primaries per worker.
     pub worker_spread: i64,
-    /// Expiry of the certificate in seconds since 1970; `None` without TLS.
+    /// Certificate expiry in Unix seconds, or `None` without TLS.
     pub certificate_expires: Option<i64>,
-    /// When the newest backup was complete, in seconds since 1970; `None` without one.
+    /// Completion time of the latest backup in Unix seconds, or `None` if there is no backup.
     pub last_backup: Option<i64>,
-    /// Whether a backup should exist that does not; `None` without `spec.backup`.
+    /// Whether a scheduled or requested backup is outstanding, or `None` without `spec.backup`.
     pub is_backup_due: Option<bool>,
-    /// The age in seconds of the oldest write that is not stored; `None` without a journal.
+    /// Age in seconds of the oldest write that is not stored yet, or `None` without a journal.
     pub journal_lag: Option<i64>,
-    /// The load; `None` without `spec.balance`, and while it is not known.
+    /// The load ratios, or `None` if they are unknown or `spec.balance` is unset.
     pub load: Option<LoadRatios>,
 }
 
-/// The families of these gauges. Clones share their values.
+/// The metric families for these gauges. Clones share their values.
 #[derive(Clone)]
 pub(super) struct GaugeFamilies {
     conditions: IntGaugeVec,
@@ -70,12 +70,13 @@ pub(super) struct GaugeFamilies {
     backup_due: IntGaugeVec,
     journal_lag: IntGaugeVec,
     load: LoadMetrics,
-    /// By namespace and name. A panic during an update leaves incomplete gauges only until the next
-    /// pass writes them again.
+    /// The exported series, keyed by namespace and cluster name. If an update panics, the next pass
+    /// repairs the gauges.
     shown: Arc<Mutex<BTreeMap<(String, String), Shown>>>,
 }
 
-/// Last label values of the current series of a cluster, so that each series can be removed.
+/// The values of the extra label in a cluster's exported series, tracked so that stale series can be
+/// removed.
 #[derive(Default)]
 struct Shown {
     conditions: BTreeSet<String>,
@@ -112,12 +113,12 @@ impl GaugeFamilies {
         all.map(|gauge| Box::new(gauge.clone()) as Box<dyn Collector>).chain(self.load.collectors())
     }
 
-    /// Returns the gauges of which a cluster has at most one series.
+    /// Returns the gauges that have at most one series per cluster.
     fn single_gauges(&self) -> [&IntGaugeVec; 5] {
         [&self.spread, &self.expires, &self.last_backup, &self.backup_due, &self.journal_lag]
     }
 
-    /// Replaces the series of a cluster, except for those of its conditions.
+    /// Replaces a cluster's series, except for its conditions.
     pub(super) fn show(&self, namespace: &str, cluster: &str, gauges: &ClusterGauges) {
         let mut shown = lock(&self.shown);
         let old = shown.entry((namespace.to_owned(), cluster.to_owned())).or_default();
@@ -138,7 +139,7 @@ impl GaugeFamilies {
         }
     }
 
-    /// Replaces the series of the conditions of a cluster.
+    /// Replaces a cluster's condition series.
     pub(super) fn show_conditions(&self, namespace: &str, cluster: &str, conditions: &[Condition]) {
         let now = conditions.iter().map(|c| (c.type_.clone(), i64::from(c.status == "True"))).collect();
         let mut shown = lock(&self.shown);
@@ -175,7 +176,8 @@ fn set_or_remove(gauge: &IntGaugeVec, labels: &[&str], value: Option<i64>) {
     }
 }
 
-/// Replaces the series of a cluster in a family with one more label. `shown` has its values.
+/// Replaces a cluster's series in a family that has one extra label. `shown` tracks that label's
+/// exported values.
 fn replace(
     family: &IntGaugeVec,
     namespace: &str,

@@ -1,5 +1,5 @@
-//! Marks deleted clusters for a while. Without a mark, Prometheus could not tell a deleted cluster
-//! from one that is no longer managed: the series of both just end.
+//! Exports a temporary marker series for each deleted cluster. Without it, Prometheus could not tell a
+//! deleted cluster from an unmanaged one, because the other series disappear in both cases.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,13 +12,13 @@ use tokio::time::Instant;
 use super::naming::{cluster_label_names, cluster_labels, metric_opts};
 use crate::util::mutex::lock;
 
-/// How long a mark stays: also a Prometheus that restarts meanwhile has to read it.
+/// How long a marker is exported. Long enough to be scraped even if Prometheus restarts.
 const MARKED: Duration = Duration::from_mins(15);
 
 const HELP: &str = "1 for 15 minutes after a cluster is deleted; its other series disappear immediately. \
     Standbys also report it.";
 
-/// The marks. Clones share them.
+/// The deletion markers. Clones share them.
 #[derive(Clone)]
 pub(super) struct Deletions {
     gauge: IntGaugeVec,
@@ -36,21 +36,21 @@ impl Deletions {
         Box::new(self.gauge.clone())
     }
 
-    /// Marks a cluster.
+    /// Marks a cluster as deleted.
     pub(super) fn mark(&self, namespace: &str, cluster: &str) {
-        // Without scrapes, nothing else would remove them.
+        // Prune here too, or expired markers would accumulate when nothing scrapes the metrics.
         self.remove_old_marks();
         let mut since = lock(&self.since);
         since.insert((namespace.to_owned(), cluster.to_owned()), Instant::now());
         self.gauge.with_label_values(&cluster_labels(namespace, cluster, &[])).set(1);
     }
 
-    /// Removes the mark of a cluster that exists again.
+    /// Removes the marker for a recreated cluster.
     pub(super) fn unmark(&self, namespace: &str, cluster: &str) {
         self.remove_where(|name, _| name == (namespace, cluster));
     }
 
-    /// Removes the marks whose time is over.
+    /// Removes expired markers.
     pub(super) fn remove_old_marks(&self) {
         self.remove_where(|_, since| since.elapsed() >= MARKED);
     }

@@ -1,7 +1,7 @@
-//! HTTP server for `/metrics`, `/livez` and `/readyz`, and for the [`Pages`] of higher layers.
+//! HTTP server for `/metrics`, `/livez` and `/readyz`, and for [`Pages`] that other modules register.
 //!
-//! Every replica serves from its start, leader or not. A standby is alive, and it is ready once its
-//! caches are filled.
+//! Every replica serves these endpoints from startup. A standby reports live, and ready once its caches
+//! have synced.
 
 use std::convert::Infallible;
 use std::io;
@@ -24,27 +24,27 @@ use tokio_util::task::TaskTracker;
 
 use super::Metrics;
 
-/// Time that a client has to send the request head. It also limits idle connections.
+/// Timeout for reading request headers. Also acts as the idle timeout.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time that open connections have to end after the server stops.
+/// Grace period for open connections at shutdown.
 const DRAIN: Duration = Duration::from_secs(3);
-/// Longest time that a connection is used. Clients open a new one then.
+/// Maximum lifetime of a connection, after which the client must reconnect.
 const LIFETIME: Duration = Duration::from_mins(1);
-/// Time that the last response of a connection has after its lifetime. A client that does not read
-/// would otherwise keep the response in memory.
+/// Timeout for sending the last response after the connection's lifetime. Without it, a client that
+/// stops reading would pin the response in memory.
 const LAST_RESPONSE: Duration = Duration::from_secs(10);
 
-/// Whether the caches are filled. Once set, it stays set.
+/// Whether the caches have synced. Once set, it stays set.
 #[derive(Clone, Debug, Default)]
 pub struct Readiness(Arc<AtomicBool>);
 
 impl Readiness {
-    /// Marks the caches as filled.
+    /// Marks the caches as synced.
     pub fn set_ready(&self) {
         self.0.store(true, Ordering::Release);
     }
 
-    /// Returns whether the caches are filled.
+    /// Returns whether the caches have synced.
     pub fn is_ready(&self) -> bool {
         self.0.load(Ordering::Acquire)
     }
@@ -62,7 +62,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// Returns a page with a sentence.
+    /// Returns a plain text page.
     pub fn sentence(status: StatusCode, body: impl Into<Bytes>) -> Self {
         Self { status, media_type: "text/plain; charset=utf-8", body: body.into() }
     }
@@ -73,14 +73,14 @@ impl Page {
     }
 }
 
-/// Pages of a server.
+/// A set of HTTP endpoints.
 pub trait Pages: Send + Sync {
-    /// Returns the page for a GET request; `None` if there is none at this path. `host` is the
-    /// address that the client has used, as in the header of this name.
+    /// Returns the page for a GET request, or `None` for an unknown path. `host` is the request's
+    /// `Host` header.
     fn page<'a>(&'a self, path: &'a str, host: &'a str) -> BoxFuture<'a, Option<Page>>;
 }
 
-/// Pages of a higher layer, which starts after the server.
+/// Endpoints that are registered after the server has started.
 #[derive(Clone, Default)]
 pub struct LaterPages(Arc<OnceLock<Arc<dyn Pages>>>);
 
@@ -91,7 +91,7 @@ impl LaterPages {
     }
 }
 
-/// Pages of every operator process.
+/// The endpoints that every operator process serves.
 struct OwnPages {
     metrics: Metrics,
     ready: Readiness,
@@ -118,20 +118,20 @@ impl Pages for OwnPages {
     }
 }
 
-/// Binds `address`, which a flag of the operator contains.
+/// Binds the address given by `--listen`.
 ///
 /// # Errors
-/// The error of the system, with the address in the message.
+/// Returns the OS error, with the address added to the message.
 pub async fn bind_flag_address(address: SocketAddr) -> anyhow::Result<TcpListener> {
     bind_any_family(address)
         .await
         .map_err(|e| anyhow::anyhow!("cannot listen on {address}: {e}; choose another address with --listen"))
 }
 
-/// Binds `address`. On a machine without IPv6, the unspecified IPv6 address means the IPv4 one.
+/// Binds `address`. On a machine without IPv6, `[::]` falls back to `0.0.0.0`.
 ///
 /// # Errors
-/// The error of the system.
+/// Returns the OS error.
 pub async fn bind_any_family(address: SocketAddr) -> io::Result<TcpListener> {
     match TcpListener::bind(address).await {
         Err(e)
@@ -143,12 +143,12 @@ pub async fn bind_any_family(address: SocketAddr) -> io::Result<TcpListener> {
     }
 }
 
-/// Serves the pages of every operator process until `stop`.
+/// Serves the built-in endpoints until `stop` is cancelled.
 pub async fn serve(listener: TcpListener, metrics: Metrics, ready: Readiness, stop: CancellationToken) {
     serve_with(listener, metrics, ready, LaterPages::default(), stop).await;
 }
 
-/// Serves these pages, too.
+/// Like [`serve`], with additional endpoints.
 pub async fn serve_with(
     listener: TcpListener,
     metrics: Metrics,
@@ -172,8 +172,8 @@ pub async fn serve_pages(listener: TcpListener, pages: Arc<dyn Pages>, stop: Can
                 connections.spawn(serve_connection(stream, Arc::clone(&pages), stop.clone()));
             }
             Err(error) => {
-                // Usually there are no free file descriptors: accepting again at once would loop
-                // without a pause.
+                // This usually means that file descriptors are exhausted. Back off to avoid a busy
+                // loop.
                 tracing::warn!(%error, "failed to accept an HTTP connection");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }

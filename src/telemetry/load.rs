@@ -1,4 +1,4 @@
-//! Metrics of the load of clusters with `spec.balance`.
+//! Load metrics for clusters with `spec.balance`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ const HOTTEST_RATIO_HELP: &str = "Load of the hottest slot divided by the mean s
     cannot bring the busiest shard below this.";
 const HOTTEST_HELP: &str = "The hottest slot's number, from 0 to 16383.";
 
-/// The load of one cluster, in thousandths of the mean of its shards.
+/// A cluster's load distribution, in thousandths of the mean shard load.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoadRatios {
     shards: BTreeMap<Shard, u32>,
@@ -24,7 +24,7 @@ pub struct LoadRatios {
 }
 
 impl LoadRatios {
-    /// Returns the ratios; `None` while the looks are not of the present owners.
+    /// Returns the ratios, or `None` if the samples do not reflect the current slot owners.
     pub fn of(facts: &LoadFacts) -> Option<Self> {
         let weights = facts.is_current().then_some(&facts.load.weights)?;
         let mean = facts.load.mean(facts.owners.len());
@@ -59,7 +59,7 @@ impl LoadMetrics {
         [Box::new(self.shards.clone()), Box::new(self.hottest.clone()), Box::new(self.hottest_slot.clone())]
     }
 
-    /// Replaces the series of a cluster. `shown` has the shards that have one.
+    /// Replaces a cluster's series. `shown` tracks the shards that are currently exported.
     pub(super) fn show(
         &self,
         namespace: &str,
@@ -105,7 +105,7 @@ mod tests {
         LoadRatios::of(&load_facts(&cluster_view(&snapshot)).unwrap())
     }
 
-    /// Returns the series of the load without their prefix and the labels of the cluster.
+    /// Returns the load series, without the metric prefix and cluster labels.
     fn series(metrics: &Metrics) -> Vec<String> {
         let text = metrics.encode().unwrap().replace(r#",valkey_cluster="a",valkey_namespace="ns""#, "");
         let text = text.replace(r#"cluster="a",namespace="ns""#, "");

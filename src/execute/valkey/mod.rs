@@ -1,8 +1,8 @@
-//! Executes steps on Valkey nodes: first checks the identity, then the guard, then runs one effect.
-//! Never waits for its completion.
+//! Executes steps on Valkey nodes. Each step verifies the node's identity, checks its guard, and then
+//! applies one change, without waiting for the cluster to converge.
 //!
-//! All steps of a pass share one connection per node. It is bound to one process, so that no
-//! command reaches another node that gets the address in between.
+//! All steps in a pass share one connection per node. A connection is tied to one process, so a command
+//! never reaches a different node that has taken over the address.
 
 mod addresses;
 mod epochs;
@@ -43,32 +43,32 @@ use failover_guard::FailoverRequest;
 use guard::NodeFacts;
 
 pub use crate::model::acl::AppliedValues;
-/// Nodes of one step that are read or changed at the same time.
+/// Maximum number of nodes that a step reads or changes concurrently.
 pub(super) const PARALLEL: usize = 16;
 
 /// The setting that excludes a replica from elections.
 const RETIRED: &str = "cluster-replica-no-failover";
 
-/// What a [`ValkeyExecutor`] needs for one pass.
+/// The configuration of a [`ValkeyExecutor`] for one pass.
 pub struct ExecutorOptions {
     /// Opens connections to the nodes.
     pub connector: Arc<dyn Connector>,
-    /// The credentials, the encryption and the time limits of these connections.
+    /// Credentials, TLS settings and timeouts for node connections.
     pub access: ConnectOptions,
     /// The ports on which the nodes listen.
     pub ports: Ports,
-    /// Settings and users that were set, with what the nodes then showed. The executor adds those
-    /// of this pass.
+    /// Previously applied settings and users, with the values that the nodes reported back. The
+    /// executor adds this pass's changes.
     pub applied: Arc<Mutex<AppliedValues>>,
-    /// The password with which replicas log in to their primaries.
+    /// The password that replicas use to authenticate with their primaries.
     pub replication_password: Option<String>,
-    /// Connections that earlier passes have opened for key-by-key migrations. Those of this pass
-    /// are added.
+    /// Connections for key-by-key migrations, reused across passes.
     pub migration_pool: ConnectionPool,
-    /// Whether something more urgent has happened. Work that can wait is then left to the next
-    /// pass.
+    /// Reports whether an urgent event has occurred, in which case non-urgent work is deferred to the
+    /// next pass.
     pub interrupt: Interrupt,
-    /// How long a large key may block the nodes of its migration, if their node timeout allows it.
+    /// How long migrating a large key may block the source and target. The node timeout limits this
+    /// further.
     pub large_key_limit: Duration,
 }
 
@@ -93,16 +93,17 @@ pub struct ValkeyExecutor {
 /// The connection to one address. The lock makes two lanes share one attempt to connect.
 type SharedConnection = tokio::sync::Mutex<Option<Arc<dyn Connection>>>;
 
-/// The connections on which key-by-key migrations open and close the slots of one node.
+/// The connections that key-by-key migrations use to open and close a node's slots.
 type Lanes = tokio::sync::Mutex<Vec<Box<dyn Connection>>>;
 
-/// The connection to a node whose identity was checked, with the facts that it reports.
+/// A connection to a node with a verified identity, and the node's current state.
 pub(super) type Asked = Result<(Arc<dyn Connection>, NodeFacts), StepError>;
 
 impl ValkeyExecutor {
     /// Creates an executor for one pass.
     pub fn new(options: ExecutorOptions) -> Self {
-        // A node that has just replied does so again at once, or not at all.
+        // Use a short connect timeout: a node that has just replied either accepts immediately or is
+        // down.
         let limits = CommandTimeouts { connect: CommandTimeouts::brief().connect, ..options.access.limits };
         Self {
             shared_connector: Arc::clone(&options.connector),
@@ -121,19 +122,19 @@ impl ValkeyExecutor {
         }
     }
 
-    /// Returns the executor with the guards that earlier passes have started.
+    /// Sets the fork guards started by earlier passes.
     #[must_use]
     pub fn with_guards(self, guards: ForkGuards) -> Self {
         Self { guards, ..self }
     }
 
-    /// Returns the executor with another source for the connections that its steps share.
+    /// Sets the connector for the connections that steps share.
     #[must_use]
     pub fn with_shared_connector(self, shared_connector: Arc<dyn Connector>) -> Self {
         Self { shared_connector, ..self }
     }
 
-    /// Returns the executor for nodes that announce stable addresses instead of these.
+    /// Sets the mapping from the stable addresses that nodes announce to their Pod IPs.
     #[must_use]
     pub fn with_pod_addresses(self, pod_addresses: PodAddresses) -> Self {
         Self { pod_addresses, ..self }
@@ -195,8 +196,7 @@ impl ValkeyExecutor {
         done.map_or_else(Outcome::from, |()| Outcome::Done)
     }
 
-    /// Drops the keys of these primaries. Checks the identity of all of them before it changes the
-    /// first.
+    /// Deletes all keys on these primaries. Verifies every node's identity before changing any of them.
     pub async fn drop_keys(&self, on: &[Target]) -> Outcome {
         let asked =
             parallel::join_limited(on.iter().map(|t| self.facts(t).boxed()).collect(), PARALLEL).await;
@@ -246,7 +246,7 @@ impl ValkeyExecutor {
         }
     }
 
-    /// Reads the facts of several nodes in parallel.
+    /// Queries several nodes concurrently.
     pub(super) async fn facts_of<'t>(&self, targets: &'t [Target]) -> Vec<(&'t Target, Asked)> {
         let mut reads: Vec<BoxFuture<'_, Asked>> = Vec::with_capacity(targets.len());
         for target in targets {
@@ -255,8 +255,8 @@ impl ValkeyExecutor {
         targets.iter().zip(parallel::join_limited(reads, PARALLEL).await).collect()
     }
 
-    /// Checks that the node does not run at this address any more. A running node must never be
-    /// forgotten: Valkey 8.1 and newer introduce it again every few seconds.
+    /// Checks that the node is no longer running at this address. A running node must never be
+    /// forgotten, because Valkey 8.1 and later reintroduce it every few seconds.
     pub(super) async fn is_gone(&self, id: &NodeId, ip: IpAddr) -> Done {
         let answer = match self.node(ip).await {
             Ok(node) => commands::my_id(node.as_ref()).await,
@@ -268,7 +268,8 @@ impl ValkeyExecutor {
             Err(ValkeyError::Loading | ValkeyError::Busy) => {
                 Err(StepError::Stale(format!("a server at {ip} is loading or busy and may be node {id}")))
             }
-            // No process, or one with other passwords, which is not a node of this cluster.
+            // Either nothing is listening, or the process has different passwords and so is not part of
+            // this cluster.
             Err(_) => Ok(()),
         }
     }
@@ -280,7 +281,7 @@ impl ValkeyExecutor {
         Ok((node, facts))
     }
 
-    /// Reads the facts of a node, with the addresses of Pods in place of announced ones.
+    /// Reads a node's state, translating announced addresses to Pod IPs.
     async fn read_facts(&self, node: &dyn Connection) -> Result<NodeFacts, ValkeyError> {
         let mut facts = NodeFacts::read(node).await?;
         for line in facts.others.iter_mut().chain([&mut facts.own]) {
@@ -295,8 +296,7 @@ impl ValkeyExecutor {
         is_itself(on, &id).map(|()| node)
     }
 
-    /// Returns the connection of this pass to an address. Opens it when it is first needed, and
-    /// again if it has failed.
+    /// Returns this pass's connection to an address. Connects lazily, and reconnects after a failure.
     pub(super) async fn node(&self, ip: IpAddr) -> Result<Arc<dyn Connection>, ValkeyError> {
         let slot = {
             let mut open = lock(&self.open);
@@ -313,7 +313,7 @@ impl ValkeyExecutor {
     }
 }
 
-/// Checks that the node with this id is the target of the step.
+/// Checks that `id` is the node that the step targets.
 fn is_itself(on: &Target, id: &NodeId) -> Done {
     if *id == on.node {
         return Ok(());

@@ -25,7 +25,7 @@ impl ValkeyExecutor {
         commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))
     }
 
-    /// Writes the value for which the `preStop` hook waits.
+    /// Sets the value that the `preStop` hook is waiting for.
     pub(super) async fn allow_termination(&self, on: &Target, only_if: Option<DeletionPrecondition>) -> Done {
         let node = self.identified(on).await?;
         if let Some(only_if) = only_if {
@@ -86,7 +86,7 @@ impl ValkeyExecutor {
     }
 }
 
-/// Whether a process runs at the address in spite of this error.
+/// Whether the error shows that a process is still running at the address.
 fn is_alive(e: &ValkeyError) -> bool {
     !matches!(e, ValkeyError::Refused | ValkeyError::Unreachable | ValkeyError::Timeout | ValkeyError::Reset)
 }

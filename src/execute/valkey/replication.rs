@@ -1,5 +1,5 @@
-//! Executes the replication steps: attaches replicas, guards forks, marks and accepts stale copies,
-//! and shuts down podless nodes.
+//! Executes the replication steps: attaches replicas, guards forks, marks and accepts stale copies, and
+//! shuts down nodes whose Pod is gone.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -17,8 +17,8 @@ use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection};
 use crate::valkey::fork_guard::{Order, Primary, Refusal};
 use crate::valkey::protocol::error::ValkeyError;
 
-/// Time limit for a reply to a guard. A node does not reply while it forks, which takes seconds for
-/// the largest ones.
+/// Reply timeout for a fork guard's commands. A node is unresponsive while it forks, which takes
+/// seconds on the largest nodes.
 const GUARD_REPLY: Duration = Duration::from_secs(10);
 
 impl ValkeyExecutor {
@@ -49,14 +49,15 @@ impl ValkeyExecutor {
             return Ok(());
         }
         if facts.keys == 0 {
-            // Until its first sync it would say that existing keys do not exist.
+            // Reject reads until the first sync, because the empty replica would report existing keys
+            // as missing.
             let settings = BTreeMap::from([(SERVE_STALE_DATA.to_owned(), "no".to_owned())]);
             commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))?;
         }
         commands::cluster_replicate(node.as_ref(), primary).await.map_err(|e| refusal_error(on, &e))
     }
 
-    /// Gives the order to the guard of this primary, and starts one if none runs.
+    /// Sends the order to this primary's fork guard, starting the guard if necessary.
     pub(super) async fn guard_fork(&self, on: &Target, order: Order) -> Done {
         let mut taken = self.guards.renew(&on.uid, order.clone()).await;
         if taken == Err(Refusal::Ended) {
@@ -75,7 +76,7 @@ impl ValkeyExecutor {
         })
     }
 
-    /// Marks a replica as stale, and closes the connection on which it waits for a fork.
+    /// Marks a replica as stale, and disconnects it if it is waiting for a full sync.
     pub(super) async fn mark_stale(&self, on: &Target, primary: &Target, deposed: bool) -> Done {
         // Read the replica first: if it had keys before the primary lists it as waiting, they come
         // from an earlier sync.
@@ -95,7 +96,7 @@ impl ValkeyExecutor {
         Ok(())
     }
 
-    /// Removes the mark from a stale copy that owns slots.
+    /// Clears the stale mark on a node that now owns slots.
     pub(super) async fn accept_stale(&self, on: &Target) -> Done {
         let (node, facts) = self.facts(on).await?;
         if facts.own.slots.is_empty() {
@@ -106,7 +107,7 @@ impl ValkeyExecutor {
             .map_err(|e| refusal_error(on, &e))
     }
 
-    /// Ends the process of the node with this id, unless it has a claim to slots that may be valid.
+    /// Shuts down the node with this ID, unless it may legitimately own slots.
     pub(super) async fn shut_down(&self, id: &NodeId, at: IpAddr) -> Done {
         let silent = |e: ValkeyError| StepError::Stale(format!("node {id} could not be queried: {e}"));
         let node = self.node(at).await.map_err(silent)?;
@@ -119,7 +120,7 @@ impl ValkeyExecutor {
     }
 }
 
-/// Returns the settings that say whether a replica is stale.
+/// Returns the settings that set or clear a replica's stale mark.
 fn stale_settings(user: &str, retired: &str) -> BTreeMap<String, String> {
     [(PRIMARY_USER, user), (RETIRED, retired)].map(|(key, value)| (key.to_owned(), value.to_owned())).into()
 }

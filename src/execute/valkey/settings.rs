@@ -11,8 +11,8 @@ use crate::valkey::commands;
 use crate::valkey::protocol::error::ValkeyError;
 
 impl ValkeyExecutor {
-    /// Sets all settings or none, and records what the node reports afterwards. A setting that is
-    /// refused alone is recorded too, so that it is not tried again and again.
+    /// Applies the settings atomically, and records the values that the node reports back. If the step
+    /// has a single setting, a rejection is recorded too, to avoid endless retries.
     pub(super) async fn configure(
         &self,
         on: &Target,

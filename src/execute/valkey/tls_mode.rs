@@ -1,5 +1,5 @@
-//! Switches nodes between plain text and TLS. Checks the identity of all of them before it changes
-//! the first.
+//! Switches nodes between plaintext and TLS. Verifies every node's identity before changing any of
+//! them.
 
 use std::sync::Arc;
 

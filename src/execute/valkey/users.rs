@@ -1,4 +1,4 @@
-//! Changes the users of a node, and the password with which it logs in to its primary.
+//! Changes a node's ACL users and its replication password.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use crate::valkey::commands;
 use crate::valkey::protocol::error::ValkeyError;
 
 impl ValkeyExecutor {
-    /// Sets all rules or none, and records what the node reports afterwards. Refused rules are
-    /// recorded too, so that they are not tried again and again.
+    /// Applies the ACL rules atomically, and records what the node reports back. Rejected rules are
+    /// recorded too, to avoid endless retries.
     pub(super) async fn set_user(&self, on: &Target, user: &str, rules: &[String]) -> Done {
         let node = self.identified(on).await?;
         let words: Vec<&str> = rules.iter().map(String::as_str).collect();
@@ -40,8 +40,7 @@ impl ValkeyExecutor {
         commands::acl_deluser(node.as_ref(), user).await.map_err(|e| refusal_error(on, &e))
     }
 
-    /// Sets the password for the primary. It takes effect when the replication link is opened the
-    /// next time.
+    /// Sets `primaryauth`, which takes effect the next time the replica connects to its primary.
     pub(super) async fn update_replication_password(&self, on: &Target) -> Done {
         let Some(password) = &self.replication_password else {
             return Err(StepError::Stale("the replication password is not known yet".to_owned()));

@@ -1,12 +1,11 @@
-//! Cache of the objects of one kind, which reports what each watch event changes.
+//! A cache for one kind of object that reports the change made by each watch event.
 //!
 //! kube's own reflector also keeps such a store, but loses changes that matter here. A shared
 //! stream never reports deletions, a predicate on the generation drops them, and objects that
 //! disappear while a watch is interrupted are removed without an event.
 //!
-//! This cache compares the old with the new state, also after a new list. It fills one store from
-//! several watches (one per namespace), and the list of one watch does not remove the objects of
-//! the others.
+//! This cache diffs the old and new state, even after a relist. It fills one store from several watches
+//! (one per namespace), and relisting one namespace leaves the others untouched.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -19,7 +18,7 @@ use kube::runtime::reflector::{ObjectRef, Store, store};
 use kube::runtime::watcher::{self, Event};
 use kube::{Resource, ResourceExt};
 
-/// Change of one object.
+/// A change to one object.
 #[derive(Clone, Debug)]
 pub enum ObjectChange<K> {
     /// The object is new or has changed.
@@ -33,10 +32,10 @@ pub enum ObjectChange<K> {
     Gone(Arc<K>),
 }
 
-/// Objects that one watch covers: one namespace, or everything.
+/// The namespace that a watch covers, or `None` for all namespaces.
 pub type Scope = Option<String>;
 
-/// Watch of a scope, as `kube::runtime::watcher` returns it.
+/// A scope and its event stream from `kube::runtime::watcher`.
 pub type Watch<K> = (Scope, BoxStream<'static, watcher::Result<Event<K>>>);
 
 /// Namespace (empty for a cluster-scoped object) and name.
@@ -47,7 +46,7 @@ pub struct Cache<K: Resource<DynamicType = ()> + Clone + 'static> {
     writer: Writer<K>,
     reader: Store<K>,
     scopes: Vec<ScopeState<K>>,
-    /// Objects of the scopes that are already listed, until every scope is listed.
+    /// Buffers objects until every scope has completed its initial list.
     waiting: Option<BTreeMap<Place, K>>,
 }
 
@@ -75,8 +74,8 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
         self.reader.clone()
     }
 
-    /// Follows the watches without end and reports each change. Expects one watch per scope, in the
-    /// same order.
+    /// Consumes the watches forever and reports each change. Expects one watch per scope, in the same
+    /// order.
     pub async fn follow(mut self, watches: Vec<Watch<K>>, mut report: impl FnMut(ObjectChange<K>)) {
         let tagged = watches
             .into_iter()
@@ -92,8 +91,8 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
                 }
                 Err(error) => {
                     let (text, kind) = (error.to_string(), K::kind(&()));
-                    // An API server that is not reachable causes an error every few seconds. Log it
-                    // once, until an event arrives.
+                    // An unreachable API server causes an error every few seconds. Only warn once until
+                    // the next event arrives.
                     if last_error == text {
                         tracing::debug!(%kind, error = text, "watch failed again");
                     } else {
@@ -105,7 +104,7 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
         }
     }
 
-    /// Applies one event of the scope with this index.
+    /// Applies an event from the scope with this index.
     fn take(&mut self, at: usize, event: Event<K>) -> Vec<ObjectChange<K>> {
         let Some(scope) = self.scopes.get_mut(at) else { return Vec::new() };
         match event {
@@ -170,7 +169,7 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
             return Vec::new();
         }
         let mut changes = Vec::new();
-        // Another object with the same name: the deletion of the previous one was missed.
+        // The object was recreated under the same name, and the watch missed the deletion.
         if let Some(before) = old.take_if(|old| old.uid() != object.uid()) {
             changes.push(ObjectChange::Gone(before));
         }

@@ -1,6 +1,6 @@
 //! Caches of Kubernetes objects. They are filled only by watches.
 //!
-//! Every replica watches, leader or not, so that a standby takes over with full caches.
+//! Every operator replica runs the watches, so that a standby takes over with warm caches.
 
 pub mod cache;
 mod object_index;
@@ -42,18 +42,17 @@ pub use triggers::ReconcileTriggers;
 /// Secret without its contents.
 pub type SecretMeta = PartialObjectMeta<Secret>;
 
-/// Metadata of a namespace: that it exists, or that it is being deleted.
+/// A namespace's metadata, which shows whether it is being deleted.
 pub type NamespaceMeta = PartialObjectMeta<Namespace>;
 
-/// Maximum delay before a failed watch starts again, so that the caches are current soon after the
-/// API server is reachable again.
+/// Maximum backoff for a failed watch, so that the caches catch up soon after the API server recovers.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
-/// Caches of all watched kinds. Cheap to clone. Each store may lag behind the API server, even for
-/// writes of this process.
+/// Caches for all watched kinds. Cheap to clone. Each store may lag behind the API server, even for
+/// this process's own writes.
 #[derive(Clone)]
 pub struct Stores {
-    /// Every `ValkeyCluster` of the watched namespaces.
+    /// Every `ValkeyCluster` in the watched namespaces.
     pub clusters: Store<ValkeyCluster>,
     /// Every Pod that this operator created, without managed fields.
     pub pods: Store<Pod>,
@@ -65,8 +64,8 @@ pub struct Stores {
     pub services: Store<Service>,
     /// The same Services by cluster.
     pub cluster_services: ClusterIndex<Service>,
-    /// Every `EndpointSlice` that this operator created. Nothing waits until this store is filled:
-    /// the role of an earlier release does not allow it, and clusters need repairs all the same.
+    /// Every `EndpointSlice` that this operator created. Startup does not wait for this store, because
+    /// an older release's RBAC role lacks the permission, and clusters must still be repaired.
     pub endpoint_slices: ClusterIndex<EndpointSlice>,
     /// Every `ConfigMap` that this operator created.
     pub config_maps: Store<ConfigMap>,
@@ -74,27 +73,26 @@ pub struct Stores {
     pub budgets: Store<PodDisruptionBudget>,
     /// Every `NetworkPolicy` that this operator created.
     pub policies: Store<NetworkPolicy>,
-    /// Every Secret of the watched namespaces, without contents: those of this operator, and those
-    /// that specs name. Specs may name any Secret, and these have no label of the operator.
+    /// Metadata for every Secret in the watched namespaces. There is no label selector, because a spec
+    /// may reference any Secret.
     pub secrets: Store<SecretMeta>,
-    /// Every namespace. Nothing requires this store to be filled: an operator with access to some
-    /// namespaces only may not list them.
+    /// Every namespace. Startup does not wait for this store, because a namespace-scoped operator is
+    /// not allowed to list namespaces.
     pub namespaces: Store<NamespaceMeta>,
     full: CancellationToken,
 }
 
 impl Stores {
-    /// Waits until each store is filled once. This takes forever while the API server refuses; the
-    /// warnings of the watches contain the reason.
+    /// Waits for the initial sync of all required stores. Blocks for as long as the API server rejects
+    /// a watch, in which case the watch logs the reason.
     pub async fn filled(&self) {
         self.full.cancelled().await;
     }
 
-    /// Waits for the stores. Only one task may do this: of several, kube wakes only the last
-    /// (kube-runtime 5.0, `delayed_init`: a oneshot receiver keeps one waker), and the others would
-    /// wait forever.
+    /// Waits for the stores. Only one task may call this, because kube only wakes the last waiter and
+    /// the others would hang (kube-runtime 5.0, `delayed_init`: a oneshot receiver keeps one waker).
     async fn wait(&self) {
-        // A store whose writer is dropped never fills. The process is then about to end.
+        // An error means that the store's writer was dropped, which only happens at shutdown.
         let _ = self.clusters.wait_until_ready().await;
         let _ = self.pods.wait_until_ready().await;
         let _ = self.workers.wait_until_ready().await;
@@ -107,7 +105,7 @@ impl Stores {
     }
 }
 
-/// Creates the watches. They run only while the returned future is polled; it never ends.
+/// Creates the watches. They are driven by the returned future, which never completes.
 pub fn start_watches(
     client: &Client,
     namespaces: &Namespaces,
@@ -181,7 +179,7 @@ pub fn start_watches(
 }
 
 fn watcher_config() -> watcher::Config {
-    // Far below `u32::MAX`.
+    // The timeout is far below `u32::MAX`, so the conversion cannot fail.
     watcher::Config::default().timeout(u32::try_from(WATCH_ROUND.as_secs()).unwrap_or(u32::MAX))
 }
 
@@ -248,7 +246,7 @@ impl<K> Watched for K where
 /// Keeps the whole object.
 fn keep_whole<K>(_: &mut K) {}
 
-/// Keeps only name, UID and version of a Secret that this operator does not manage. There may be
+/// Strips an unmanaged Secret down to its name, namespace, UID and version, because there may be
 /// thousands.
 fn lean_secret(secret: &mut SecretMeta) {
     if !labels::is_managed(secret) {
@@ -263,8 +261,8 @@ fn lean_secret(secret: &mut SecretMeta) {
     }
 }
 
-/// Keeps only the conditions and the allocatable resources of a worker's status, which also lists
-/// all its images.
+/// Strips a worker's status down to its conditions and allocatable resources. The full status is large
+/// because it lists every image.
 fn lean_worker(worker: &mut Node) {
     worker.status = worker.status.take().map(|s| NodeStatus {
         conditions: s.conditions,
@@ -273,7 +271,7 @@ fn lean_worker(worker: &mut Node) {
     });
 }
 
-/// kube's default delays, limited to [`LONGEST_PAUSE`].
+/// kube's default backoff, capped at [`LONGEST_PAUSE`].
 #[derive(Default)]
 struct CappedBackoff(DefaultBackoff);
 
@@ -296,6 +294,6 @@ impl Backoff for CappedBackoff {
 pub enum Namespaces {
     /// All namespaces.
     All,
-    /// Only these namespaces, each once and sorted.
+    /// Only these namespaces, sorted and deduplicated.
     Only(Vec<String>),
 }

@@ -1,4 +1,5 @@
-//! Finds the objects of a cluster or worker without scanning all of them, which would make the cost quadratic.
+//! Indexes cached objects by cluster or worker. Scanning the whole cache for each lookup would have
+//! quadratic cost.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
@@ -44,7 +45,7 @@ impl Default for WorkerIndex {
 }
 
 impl<K: Resource> ClusterIndex<K> {
-    /// Returns the objects that are labelled as this cluster's.
+    /// Returns the objects labelled with this cluster's UID.
     pub fn of(&self, cluster: &ClusterKey) -> Vec<Arc<K>> {
         self.group(&(cluster.namespace.clone(), cluster.uid.clone()))
     }

@@ -1,6 +1,8 @@
-//! Decides which clusters and Secrets a change triggers. Uses only the channels to the controllers.
+//! Maps watch events to the clusters and Secrets that need reconciling, and sends them to the
+//! controllers.
 //!
-//! A trigger without a receiver is dropped: a controller starts with every existing object.
+//! Triggers are dropped while there is no receiver, because a controller reconciles every object at
+//! startup anyway.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
@@ -28,7 +30,7 @@ pub struct ReconcileTriggers {
 }
 
 impl ReconcileTriggers {
-    /// Triggers a pass over one cluster. It starts at once, or directly after the running one.
+    /// Triggers a pass over one cluster. It starts immediately, or as soon as the current pass ends.
     pub fn cluster(&self, cluster: ObjectRef<ValkeyCluster>) {
         self.clusters.send(cluster);
     }
@@ -38,23 +40,23 @@ impl ReconcileTriggers {
         self.cluster(ObjectRef::new(name).within(namespace));
     }
 
-    /// Returns the clusters that are triggered from now on.
+    /// Subscribes to cluster triggers.
     pub fn woken_clusters(&self) -> UnboundedReceiver<ObjectRef<ValkeyCluster>> {
         self.clusters.open()
     }
 
-    /// Returns the Secrets of clusters to clean up that are triggered from now on.
+    /// Subscribes to Secret triggers, which drive the cleanup of deleted clusters.
     pub fn woken_secrets(&self) -> UnboundedReceiver<ObjectRef<SecretMeta>> {
         self.secrets.open()
     }
 
-    /// Returns the clusters that are deleted from now on.
+    /// Subscribes to cluster deletions.
     pub fn gone_clusters(&self) -> UnboundedReceiver<ClusterKey> {
         self.gone.open()
     }
 
-    /// Handles a change of a `ValkeyCluster`. The operator writes its status, so a change of the
-    /// status alone triggers nothing.
+    /// Handles a `ValkeyCluster` change. Ignores status-only changes, because the operator writes the
+    /// status itself.
     pub fn on_cluster(&self, change: &ObjectChange<ValkeyCluster>, secrets: &Store<SecretMeta>) {
         match change {
             ObjectChange::Set { old: Some(old), new } if same_request(old, new) => {}
@@ -65,7 +67,8 @@ impl ReconcileTriggers {
                 }
             }
             ObjectChange::Gone(last) => {
-                // Trigger the deleted cluster, too: this removes what a running pass leaves behind.
+                // Also trigger the deleted cluster, to clean up any state that an in-flight pass leaves
+                // behind.
                 self.cluster(ObjectRef::from_obj(&**last));
                 if let Some(key) = key_of(last) {
                     self.secrets_of(&key.namespace, &key.name, secrets);
@@ -75,8 +78,8 @@ impl ReconcileTriggers {
         }
     }
 
-    /// Handles a change of a Pod of this operator. Triggers its owner, and the cleanup if the owner
-    /// is deleted or terminating.
+    /// Handles a change to a managed Pod. Triggers its owner, and also the cleanup if the owner is
+    /// deleted or terminating.
     pub fn on_pod(
         &self,
         change: &ObjectChange<Pod>,
@@ -84,7 +87,8 @@ impl ReconcileTriggers {
         secrets: &Store<SecretMeta>,
     ) {
         let pod = changed_object(change);
-        // By name, not by UID: another cluster of this name may wait for the name of this Pod.
+        // Trigger by name rather than UID, because a recreated cluster may be waiting for this Pod's
+        // name to become free.
         self.owner_of(&**pod);
         let labelled = || pod.labels().get(labels::CLUSTER_UID).cloned();
         let Some(uid) = owning_cluster(&**pod).map(|owner| owner.uid.clone()).or_else(labelled) else {
@@ -101,12 +105,12 @@ impl ReconcileTriggers {
         }
     }
 
-    /// Handles a change of another object of this operator. The pass over its owner corrects it.
+    /// Handles a change to any other managed object by triggering its owner, which corrects the drift.
     pub fn on_owned<K: Resource<DynamicType = ()>>(&self, change: &ObjectChange<K>) {
         self.owner_of(&**changed_object(change));
     }
 
-    /// Handles a change of a Secret: one of this operator, or one that the specs of clusters name.
+    /// Handles a change to a Secret that the operator manages or that a cluster's spec references.
     pub fn on_secret(&self, change: &ObjectChange<SecretMeta>, clusters: &Store<ValkeyCluster>) {
         let secret = changed_object(change);
         if labels::is_managed(&**secret) {
@@ -123,8 +127,8 @@ impl ReconcileTriggers {
         }
     }
 
-    /// Handles a change of a worker. Heartbeats trigger nothing, and other changes trigger the
-    /// clusters that they concern. For all others the change can wait until their next pass.
+    /// Handles a worker change. Ignores heartbeats and only triggers the affected clusters. Other
+    /// clusters see the change in their next pass.
     pub fn on_worker(
         &self,
         change: &ObjectChange<Node>,
@@ -151,7 +155,7 @@ impl ReconcileTriggers {
         }
     }
 
-    /// Handles a change of a namespace. Only its deletion matters.
+    /// Handles a namespace change. Only deletion is relevant.
     pub fn on_namespace(&self, change: &ObjectChange<NamespaceMeta>, clusters: &Store<ValkeyCluster>) {
         let ObjectChange::Set { new, .. } = change else { return };
         if new.metadata.deletion_timestamp.is_none() {
@@ -200,8 +204,8 @@ fn changed_object<K>(change: &ObjectChange<K>) -> &Arc<K> {
     }
 }
 
-/// Whether both versions ask for the same. The generation alone is not enough: a new finalizer or
-/// annotation does not change it, and a deletion changes only that of the deleted object itself.
+/// Whether both versions describe the same desired state. Comparing generations is not enough, because
+/// metadata changes such as a new finalizer or annotation do not bump the generation.
 fn same_request(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
     let (old, new) = (old.meta(), new.meta());
     old.generation == new.generation

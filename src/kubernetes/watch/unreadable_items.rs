@@ -1,5 +1,5 @@
-//! Reads the objects of a list or a watch one by one, so that one unreadable object does not hide
-//! the others.
+//! Deserializes list and watch items individually, so that one malformed object does not hide the
+//! others.
 //!
 //! An unreadable object stays in the cache with its metadata. Otherwise it would count as missing.
 
@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 use crate::api::{Salvage, lenient};
 use crate::telemetry::Metrics;
 
-/// Object as far as it was read, and the error if something is missing.
+/// A possibly partial object, with the deserialization error if there was one.
 #[derive(Clone, Debug)]
 pub struct Item<K> {
     object: K,
@@ -40,7 +40,7 @@ impl<'de, K: DeserializeOwned + Salvage> Deserialize<'de> for Item<K> {
     }
 }
 
-/// Returns the fields of the metadata that can be read.
+/// Returns the metadata fields that deserialize successfully.
 fn readable_metadata(object: &Value) -> ObjectMeta {
     let alone = |name: &str, value: &Value| Value::Object(Map::from_iter([(name.to_owned(), value.clone())]));
     let fields = object.get("metadata").and_then(Value::as_object).into_iter().flatten();
@@ -82,7 +82,7 @@ impl<K: Resource> Resource for Item<K> {
     }
 }
 
-/// Takes the objects out of the events of one watch, and reports each unreadable object once.
+/// Unwraps the items in a watch's events, and reports each unreadable object once.
 pub struct Reader {
     /// Reported errors by UID.
     reported: BTreeMap<String, String>,
@@ -95,7 +95,7 @@ impl Reader {
         Self { reported: BTreeMap::new(), metrics }
     }
 
-    /// Returns the event with the object itself.
+    /// Replaces the event's [`Item`] with the object that it wraps.
     pub fn open<K: Resource<DynamicType = ()>>(&mut self, event: Event<Item<K>>) -> Event<K> {
         match event {
             Event::Init => Event::Init,
@@ -143,7 +143,7 @@ mod tests {
     fn an_object_that_cannot_be_read_is_there_with_its_metadata() {
         let metadata = json!({
             "name": "a", "namespace": "ns", "uid": "u", "labels": {"k": "v"},
-            // The latest time of Go, which jiff cannot represent.
+            // Go's maximum timestamp, which jiff cannot represent.
             "managedFields": [{"time": "9999-12-31T23:59:59Z"}], "creationTimestamp": "9999-12-31T23:59:59Z"
         });
         let (pod, why) = read::<Pod>(json!({"metadata": metadata, "spec": {"containers": "none"}}));

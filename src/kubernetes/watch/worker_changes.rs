@@ -1,4 +1,4 @@
-//! Decides which clusters a change of a worker concerns.
+//! Determines which clusters a worker change affects.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,19 +14,20 @@ use crate::model::{Desired, Template};
 use crate::resources::labels;
 use crate::resources::worker::{ready_condition, runs_linux, worker_from_node};
 
-/// The clusters that a change concerns.
+/// The clusters that a change affects.
 pub(super) enum Concerned {
     /// Every cluster.
     All,
-    /// The clusters of these Pods.
+    /// The clusters that own these Pods.
     OwnersOf(Vec<Arc<Pod>>),
 }
 
-/// Returns the clusters with a Pod on this worker or on none. A worker that is new or has another
-/// state also concerns those with two Pods on one worker, since one of them might move there.
+/// Returns the clusters that have a Pod on this worker or an unscheduled Pod. If the worker is new or
+/// its state has changed, also includes clusters with two Pods on the same worker, since a Pod might
+/// move here.
 ///
-/// The return or removal of a lost worker concerns all clusters: nodes whose Pods were deleted may
-/// still run there.
+/// When a lost worker returns or is removed, all clusters are affected, because it may still run nodes
+/// whose Pods were deleted.
 pub(super) fn concerned_clusters(
     change: &ObjectChange<Node>,
     pods: &Store<Pod>,
@@ -56,7 +57,7 @@ pub(super) fn concerned_clusters(
     Concerned::OwnersOf(concerned)
 }
 
-/// Whether this cluster can tell the difference. Most labels mean nothing to it.
+/// Whether the change is relevant to this cluster. Most label changes are not.
 pub(super) fn matters_to(change: &ObjectChange<Node>, cluster: &ValkeyCluster) -> bool {
     let ObjectChange::Set { old: Some(old), new } = change else { return true };
     let differs = |desired: Desired| {

@@ -1,5 +1,4 @@
-//! Tests settings with real servers: which values they accept, how they report them, and how they
-//! refuse others.
+//! Tests how real servers accept, report and reject setting values.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +13,7 @@ use crate::model::{Memory, NodeReport, NodeStep, Outcome, Slots, Version};
 use crate::observe::valkey::read_report;
 use crate::valkey::{Connector, FredConnector};
 
-/// Values as users write them.
+/// Valid values, spelled as users would write them.
 const TAKEN: &[(&str, &[&str])] = &[
     ("maxmemory", &["100mb", "100MB", "1gb", "104857600", "100m", "0"]),
     ("maxmemory-policy", &["allkeys-lru", "ALLKEYS-LFU", "noeviction"]),
@@ -32,7 +31,7 @@ const TAKEN: &[(&str, &[&str])] = &[
     ("slowlog-log-slower-than", &["-1", "10000"]),
 ];
 
-/// Values that every version refuses, with words of the reply.
+/// Values that every version rejects, with a substring of the error.
 const REFUSED: &[(&str, &str, &str)] = &[
     ("maxmemory", "100Mi", "must be a memory value"),
     ("maxmemory", "1.5gb", "must be a memory value"),
@@ -52,7 +51,7 @@ async fn settings_are_compared_as_real_servers_do() {
         for (key, value) in TAKEN.iter().flat_map(|(key, values)| values.iter().map(move |v| (*key, *v))) {
             assert_eq!(set(&w, key, value).await, Outcome::Done, "{key} {value:?}");
             let node = shown(&w, &[key]).await;
-            // Recorded values are lost when the operator restarts.
+            // Compare without recorded values, because they are lost when the operator restarts.
             let is_set = is_in_effect(&node, key, value, &AppliedValues::new());
             assert!(is_set, "{}: {key} {value:?} is shown as {:?}", node.version, node.config[key]);
         }
@@ -83,7 +82,7 @@ async fn shown(w: &World, keys: &[&str]) -> NodeReport {
     read_report(node.as_ref(), &asked).await.unwrap()
 }
 
-/// Sets each live setting of the table to its current value in capitals.
+/// Sets each live setting in the golden table to its current value in uppercase.
 async fn check_values_in_capitals(w: &World) {
     let table = include_str!("../../../../core/tests/golden/config-set.txt");
     let names = table.lines().filter(|l| !l.starts_with('#')).filter_map(|l| l.split_whitespace().next());

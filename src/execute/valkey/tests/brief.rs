@@ -9,8 +9,7 @@ use crate::observe::sampled::{ProbeContext, ProbeOptions, observe_sampled};
 use crate::state::sampling::{ReportSampler, Sampling, ShardMembership};
 use crate::valkey::ConnectionPool;
 
-/// Returns what must be equal in both: everything but clocks, offsets and values that change all
-/// the time.
+/// Clears a report's volatile fields (offset, uptime and memory), so that reports can be compared.
 fn comparable(n: &NodeReport) -> NodeReport {
     let role = match &n.role {
         Role::Replica { of, link } => {

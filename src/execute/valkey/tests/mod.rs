@@ -58,8 +58,8 @@ impl World {
         }
     }
 
-    /// Starts a cluster of two primaries with one replica each, with further settings as `--name
-    /// value`. Returns it with its version.
+    /// Starts a cluster of two primaries with one replica each, and returns it with its Valkey version.
+    /// `settings` are extra `--name value` arguments.
     pub(in crate::execute) async fn formed(program: &str, settings: &[&str]) -> (Self, Version) {
         let mut w = Self::new(program);
         w.add_with(4, settings);
@@ -74,7 +74,7 @@ impl World {
         self.add_with(nodes, &[]);
     }
 
-    /// Adds nodes with further settings, as `--name value`.
+    /// Adds nodes with extra `--name value` arguments.
     pub(in crate::execute) fn add_with(&mut self, nodes: u8, settings: &[&str]) {
         for _ in 0..nodes {
             self.servers.push(start_server(&self.program, &mut self.subnet, &self.credentials, settings));
@@ -96,8 +96,8 @@ impl World {
         (0..probes.len()).map(|i| seen[&uid(i)].clone()).collect()
     }
 
-    /// Observes until every running server replies and the condition is true, and returns the
-    /// reports. Without one of the replies, the others would have wrong positions in the list.
+    /// Polls until every running server replies and the condition holds, then returns the reports. All
+    /// replies are required because callers index the reports by position.
     pub(in crate::execute) async fn until(
         &self,
         what: &str,
@@ -161,8 +161,7 @@ async fn cluster_lifecycle_on_real_servers() {
         let nodes = w.until("four answer", |n| n.len() == 4).await;
         w.ids = nodes.iter().map(|n| n.id.clone()).collect();
         assert!(nodes.iter().all(|n| !n.replication_enabled && n.is_isolated() && n.keys == 0));
-        // A primary that is younger than 2 s never reports the cluster as ok (a fixed limit of
-        // Valkey).
+        // A primary never reports the cluster as ok during its first 2 s (hard-coded in Valkey).
         w.until("all are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
         form(&w, 2).await;
         brief::shows_what_a_whole_one_does(&w).await;
@@ -171,8 +170,8 @@ async fn cluster_lifecycle_on_real_servers() {
     }
 }
 
-/// Forms a cluster of primaries with one replica each, as the rules would propose it. Runs every
-/// step twice.
+/// Forms a cluster with one replica per primary, using the steps that the planner would propose. Runs
+/// every step twice to test idempotence.
 pub(in crate::execute) async fn form(w: &World, primaries: usize) {
     let (all, of) = (2 * primaries, u16::try_from(primaries).unwrap());
     let shares: Vec<Slots> = (0..of).map(|i| Slots::share(i, of)).collect();
@@ -202,7 +201,8 @@ pub(in crate::execute) async fn form(w: &World, primaries: usize) {
     }
     let in_sync = |n: &NodeReport| matches!(n.role, Role::Replica { link, .. } if link.in_sync());
     let listed = |n: &NodeReport| n.peers.values().fold(n.slots().clone(), |all, peer| all.or(&peer.slots));
-    // A primary replicates `CLUSTER SETSLOT` only once the cluster bus has told it of a replica.
+    // A primary only replicates `CLUSTER SETSLOT` after it has learned of its replica over the cluster
+    // bus.
     let knows_roles = |n: &NodeReport| {
         let is_replica =
             |id: &NodeId| n.id == *id || n.peers.get(id).is_some_and(|peer| peer.replica_of.is_some());
@@ -266,7 +266,7 @@ async fn refuses_wrong_steps(w: &mut World) {
     );
     assert!(w.executor.check_removable(w.servers[0].ip, DeletionPrecondition::NotRunning).await.is_err());
 
-    // A node that was in another cluster before: it owns slots and holds a key.
+    // Simulate a node from another cluster, which owns slots and holds a key.
     w.add(1);
     let nodes = w.until("five answer", |n| n.len() == 5).await;
     w.ids.push(nodes[4].id.clone());
@@ -298,7 +298,7 @@ async fn loses_a_replica(w: &mut World) {
     w.done(NodeStep::CancelRetirement { on: w.on(2) }).await;
     w.until("it is taken back", |n| !n[2].is_retiring()).await;
 
-    // A hand-over, after which the former primary is the node that fails.
+    // Run a planned failover, and then kill the old primary.
     let node = w.executor.node(w.servers[2].ip).await.unwrap();
     commands::cluster_failover(node.as_ref(), Failover::Planned).await.unwrap();
     w.until("handed over", |n| !n[2].slots().is_empty() && matches!(n[0].role, Role::Replica { .. })).await;
