@@ -27,9 +27,9 @@ use valkey_cluster_core::proxy::proxy_for;
 use super::urgency::current_pass_is_urgent;
 
 /// Default connect timeout.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Default response timeout.
-const ANSWER: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Server-side timeout for each watch request, after which the watch resumes where it left off. It
 /// limits how long a dead connection goes unnoticed (kube's default is 295 s).
 pub const WATCH_ROUND: Duration = Duration::from_mins(1);
@@ -37,9 +37,9 @@ pub const WATCH_ROUND: Duration = Duration::from_mins(1);
 const WATCH_GRACE: Duration = Duration::from_secs(15);
 /// Maximum total `Retry-After` delay per request. The API server usually asks for 1 s. Beyond this
 /// budget the error is returned, so that a pass does not stall.
-const BUSY: Duration = Duration::from_secs(5);
+const RETRY_BUDGET: Duration = Duration::from_secs(5);
 /// Capacity of the rate limiter's queue. When it is full, callers wait for space.
-const QUEUE: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 
 /// One client for each kind of request to the API server. Cheap to clone.
 #[derive(Clone)]
@@ -64,7 +64,7 @@ pub struct Timeouts {
 
 impl Default for Timeouts {
     fn default() -> Self {
-        Self { connect: CONNECT, answer: ANSWER }
+        Self { connect: CONNECT_TIMEOUT, answer: RESPONSE_TIMEOUT }
     }
 }
 
@@ -122,9 +122,9 @@ pub fn create_clients(config: Config, qps: NonZeroU32, timeouts: Timeouts) -> an
     Ok(Clients {
         watch: Client::try_from(watch)?,
         api: ClientBuilder::try_from(calls.clone())?
-            .with_layer(&BufferLayer::new(QUEUE))
+            .with_layer(&BufferLayer::new(QUEUE_CAPACITY))
             .with_layer(&layer_fn(|inner| rate_limited(inner, qps)))
-            .with_layer(&RetryLayer::new(WhenBusy { patience: BUSY }))
+            .with_layer(&RetryLayer::new(RetryAfterPolicy { budget: RETRY_BUDGET }))
             .build(),
         lease: Client::try_from(calls)?,
     })
@@ -147,7 +147,7 @@ where
     S: Service<Request<Body>, Future: Send> + Clone + Send + 'static,
 {
     let turns = ServiceBuilder::new()
-        .buffer(QUEUE)
+        .buffer(QUEUE_CAPACITY)
         .rate_limit(u64::from(qps.get()), Duration::from_secs(1))
         .service_fn(|()| std::future::ready(Ok::<(), Infallible>(())));
     // This future runs in the caller's task, so it sees the task-local urgency signal of the caller's
@@ -169,12 +169,12 @@ where
 /// Retries a request that an overloaded API server rejected, after its `Retry-After` delay. This is
 /// safe because a rejected request has no effect.
 #[derive(Clone, Debug)]
-struct WhenBusy {
+struct RetryAfterPolicy {
     /// How much longer this request may wait.
-    patience: Duration,
+    budget: Duration,
 }
 
-impl<B> Policy<Request<Body>, Response<B>, BoxError> for WhenBusy {
+impl<B> Policy<Request<Body>, Response<B>, BoxError> for RetryAfterPolicy {
     type Future = tokio::time::Sleep;
 
     fn retry(
@@ -189,7 +189,7 @@ impl<B> Policy<Request<Body>, Response<B>, BoxError> for WhenBusy {
         }
         let seconds: u64 = refusal.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
         let pause = Duration::from_secs(seconds.max(1));
-        self.patience = self.patience.checked_sub(pause)?;
+        self.budget = self.budget.checked_sub(pause)?;
         Some(tokio::time::sleep(pause))
     }
 
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refused_eviction_is_an_answer_and_not_tried_again() {
+    async fn does_not_retry_rejected_eviction() {
         let (clients, count, head) = server(&[BUSY_FOR_A_SECOND]).await;
         let began = Instant::now();
         let pods: Api<Pod> = Api::namespaced(clients.api, "ns");
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_busy_server_is_asked_again_when_it_says() {
+    async fn honours_retry_after() {
         const POD: &str = "HTTP/1.1 200 OK\r\nContent-Length: 46\r\n\r\n\
             {\"apiVersion\":\"v1\",\"kind\":\"Pod\",\"metadata\":{}}";
         let (clients, count, _) = server(&[BUSY_FOR_A_SECOND, POD]).await;
@@ -279,19 +279,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_server_that_stays_busy_is_an_error() {
-        let mut policy = WhenBusy { patience: BUSY };
-        let mut ask = |after: &str| {
+    async fn stops_retrying_when_budget_is_spent() {
+        let mut policy = RetryAfterPolicy { budget: RETRY_BUDGET };
+        let mut retries = |after: &str| {
             let refusal = Response::builder().status(429).header(RETRY_AFTER, after).body(()).unwrap();
             policy.retry(&mut Request::new(Body::empty()), &mut Ok(refusal)).is_some()
         };
-        assert!(!ask("6") && !ask("soon"), "longer than a pass may wait, and no number");
-        assert!(ask("3") && ask("0") && ask("1"), "5 s in total");
-        assert!(!ask("1"));
+        assert!(!retries("6") && !retries("soon"), "longer than a pass may wait, and no number");
+        assert!(retries("3") && retries("0") && retries("1"), "5 s in total");
+        assert!(!retries("1"));
     }
 
     #[tokio::test]
-    async fn a_silent_server_is_an_error_within_the_bound() {
+    async fn times_out_on_unresponsive_server() {
         let (clients, _, _) = server(&[]).await;
         for client in [clients.api, clients.lease] {
             let pods: Api<Pod> = Api::namespaced(client, "ns");
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_rate_is_bounded_from_the_first_second_on() {
+    async fn rate_limit_applies_from_first_second() {
         let inner =
             tower::service_fn(|_: http::Request<Body>| async { Ok::<_, std::convert::Infallible>(()) });
         let mut service = rate_limited(inner, NonZeroU32::new(50).unwrap());

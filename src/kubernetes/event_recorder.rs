@@ -28,7 +28,7 @@ use crate::util::mutex::lock;
 /// `pkg/apis/core/validation/events.go`).
 pub const LONGEST: usize = 1024;
 /// How long after an event's last write a duplicate still increments its count.
-const COUNTING_TIME: SignedDuration = SignedDuration::from_mins(6);
+const DEDUP_WINDOW: SignedDuration = SignedDuration::from_mins(6);
 /// Maximum number of distinct events per object and reason within that window. Changing a large cluster
 /// produces one message per member, and excess messages increment the last event's count.
 const MAX_KEPT: usize = 50;
@@ -43,7 +43,7 @@ pub const QUEUED: usize = 2000;
 pub struct Recorder {
     client: Client,
     instance: String,
-    written: Arc<Mutex<Written>>,
+    written: Arc<Mutex<RecentEvents>>,
     /// Each lane writes one event at a time. An event always hashes to the same lane, so it is created
     /// before its count is updated.
     lanes: Mutex<BTreeMap<u64, Arc<Semaphore>>>,
@@ -82,7 +82,7 @@ impl Recorder {
             metadata: ObjectMeta { namespace: regarding.namespace.clone(), ..ObjectMeta::default() },
             ..Event::default()
         };
-        let event = lock(&self.written).take(event, Timestamp::now());
+        let event = lock(&self.written).deduplicate(event, Timestamp::now());
         let namespace = regarding.namespace.as_deref().unwrap_or("default");
         let api: Api<Event> = Api::namespaced(self.client.clone(), namespace);
         let (lane, written) = (self.lane_of(&event), Arc::clone(&self.written));
@@ -117,17 +117,17 @@ async fn write_event(api: &Api<Event>, event: &Event) -> kube::Result<Event> {
 
 /// Recent events, keyed by object UID and reason.
 #[derive(Default)]
-struct Written {
+struct RecentEvents {
     events: BTreeMap<(String, String), Vec<Event>>,
     last: i128,
 }
 
-impl Written {
+impl RecentEvents {
     /// Returns the event to write: either a new event, or an earlier duplicate with an incremented
     /// count.
-    fn take(&mut self, event: Event, now: Timestamp) -> Event {
+    fn deduplicate(&mut self, event: Event, now: Timestamp) -> Event {
         self.events.retain(|_, all| {
-            all.retain(|e| last_write_time(e).is_some_and(|at| at + COUNTING_TIME > now));
+            all.retain(|e| last_write_time(e).is_some_and(|at| at + DEDUP_WINDOW > now));
             !all.is_empty()
         });
         let uid = event.regarding.as_ref().and_then(|r| r.uid.clone()).unwrap_or_default();
@@ -142,8 +142,8 @@ impl Written {
         }
         // Events with the same timestamp still need unique names.
         self.last = now.as_nanosecond().max(self.last + 1);
-        let of = event.regarding.as_ref().and_then(|r| r.name.as_deref()).unwrap_or(OPERATOR);
-        let name = Some(format!("{of}.{:x}", self.last));
+        let object_name = event.regarding.as_ref().and_then(|r| r.name.as_deref()).unwrap_or(OPERATOR);
+        let name = Some(format!("{object_name}.{:x}", self.last));
         let metadata = ObjectMeta { name, ..event.metadata.clone() };
         let event = Event { metadata, event_time: Some(MicroTime(now)), ..event };
         all.push(event.clone());
@@ -187,27 +187,27 @@ mod tests {
     }
 
     #[test]
-    fn another_text_is_another_event_and_the_same_text_is_counted() {
-        let (mut written, now) = (Written::default(), Timestamp::UNIX_EPOCH);
-        let first = written.take(event("u", "shard 0"), now);
-        let second = written.take(event("u", "shard 1"), now);
+    fn deduplicates_events_by_message() {
+        let (mut written, now) = (RecentEvents::default(), Timestamp::UNIX_EPOCH);
+        let first = written.deduplicate(event("u", "shard 0"), now);
+        let second = written.deduplicate(event("u", "shard 1"), now);
         assert_ne!(first.metadata.name, second.metadata.name, "at one moment, too");
         assert_eq!((count(&first), count(&second)), (1, 1));
-        let again = written.take(event("u", "shard 0"), now + SignedDuration::from_mins(5));
+        let again = written.deduplicate(event("u", "shard 0"), now + SignedDuration::from_mins(5));
         assert_eq!((&again.metadata.name, count(&again)), (&first.metadata.name, 2));
-        let other = written.take(event("v", "shard 0"), now);
+        let other = written.deduplicate(event("v", "shard 0"), now);
         assert_eq!(count(&other), 1, "of another object");
-        let late = written.take(event("u", "shard 1"), now + SignedDuration::from_mins(7));
+        let late = written.deduplicate(event("u", "shard 1"), now + SignedDuration::from_mins(7));
         assert_eq!(count(&late), 1, "the first may be gone by then");
         written.forget(&late.name_any());
-        assert_eq!(count(&written.take(event("u", "shard 1"), now + SignedDuration::from_mins(7))), 1);
+        assert_eq!(count(&written.deduplicate(event("u", "shard 1"), now + SignedDuration::from_mins(7))), 1);
     }
 
     #[test]
-    fn a_flood_ends_in_a_count() {
-        let (mut written, now) = (Written::default(), Timestamp::UNIX_EPOCH);
+    fn caps_distinct_events_per_reason() {
+        let (mut written, now) = (RecentEvents::default(), Timestamp::UNIX_EPOCH);
         let all: Vec<Event> =
-            (0..3 * MAX_KEPT).map(|n| written.take(event("u", &format!("shard {n}")), now)).collect();
+            (0..3 * MAX_KEPT).map(|n| written.deduplicate(event("u", &format!("shard {n}")), now)).collect();
         assert_eq!(all.iter().filter(|e| e.series.is_none()).count(), MAX_KEPT);
         assert_eq!(all.last().map(count), i32::try_from(2 * MAX_KEPT + 1).ok());
     }

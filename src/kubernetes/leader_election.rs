@@ -69,7 +69,7 @@ struct ApiContact {
     /// Start time of the last attempt that renewed the Lease or read its holder.
     last: Mutex<Option<Instant>>,
     /// Starts the next attempt early.
-    is_wanted: Notify,
+    retry_now: Notify,
 }
 
 /// Minimum interval between attempts.
@@ -118,7 +118,7 @@ impl Leadership {
 
     /// Renews or reads the Lease now instead of at the next attempt.
     pub fn ask_api_now(&self) {
-        self.contact.is_wanted.notify_one();
+        self.contact.retry_now.notify_one();
     }
 
     /// Waits until the Lease is first acquired. Blocks for as long as another process holds it, so the
@@ -167,12 +167,12 @@ pub struct Election {
     metrics: Metrics,
     validity: watch::Sender<Validity>,
     contact: Arc<ApiContact>,
-    seen: Seen,
+    seen: ObservedLease,
 }
 
 /// The Lease's last observed holder and renew time, and when they changed on the local monotonic clock.
 #[derive(Default)]
-struct Seen {
+struct ObservedLease {
     record: Option<(Option<String>, Option<MicroTime>)>,
     at: Option<Instant>,
 }
@@ -183,7 +183,7 @@ impl Election {
         let (validity, receiver) = watch::channel(Validity::Standby);
         let contact = Arc::<ApiContact>::default();
         let leadership = Leadership { validity: receiver, contact: Arc::clone(&contact) };
-        (Self { api, settings, metrics, validity, contact, seen: Seen::default() }, leadership)
+        (Self { api, settings, metrics, validity, contact, seen: ObservedLease::default() }, leadership)
     }
 
     /// Runs the election until `stop` is cancelled, the Lease is lost, or the credentials are
@@ -219,13 +219,13 @@ impl Election {
                 Ok(Err(error)) => self.failed(&error.to_string()),
                 Err(_) => self.failed("the API server did not respond in time"),
             }
-            let wanted_early = async {
+            let early_retry = async {
                 tokio::time::sleep_until(began + EARLY_RETRY).await;
-                self.contact.is_wanted.notified().await;
+                self.contact.retry_now.notified().await;
             };
             tokio::select! {
                 () = tokio::time::sleep_until(began + self.settings.retry) => {}
-                () = wanted_early => {}
+                () = early_retry => {}
                 () = stop.cancelled() => break,
             }
         }
@@ -266,15 +266,15 @@ impl Election {
             return self.create().await;
         };
         let mut spec = lease.spec.take().unwrap_or_default();
-        self.seen.look(&spec);
-        let ours = spec.holder_identity.as_deref() == Some(self.settings.identity.as_str());
-        if let Some(holder) = spec.holder_identity.as_ref().filter(|h| !ours && !h.is_empty())
+        self.seen.observe(&spec);
+        let is_holder = spec.holder_identity.as_deref() == Some(self.settings.identity.as_str());
+        if let Some(holder) = spec.holder_identity.as_ref().filter(|h| !is_holder && !h.is_empty())
             && !self.seen.expired(&spec, self.settings.duration)
         {
             return Ok(Attempt::HeldBy(holder.clone()));
         }
         let now = MicroTime(jiff::Timestamp::now());
-        if !ours {
+        if !is_holder {
             spec.acquire_time = Some(now.clone());
             spec.lease_transitions = Some(spec.lease_transitions.unwrap_or(0).saturating_add(1));
             spec.holder_identity = Some(self.settings.identity.clone());
@@ -285,7 +285,7 @@ impl Election {
         // The object contains the resourceVersion that was read: this is the compare-and-swap.
         match self.api.replace(&self.settings.name, &PostParams::default(), &lease).await {
             Ok(written) => {
-                self.seen.look(&written.spec.unwrap_or_default());
+                self.seen.observe(&written.spec.unwrap_or_default());
                 Ok(Attempt::Held)
             }
             Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => {
@@ -322,7 +322,7 @@ impl Election {
         }
         self.validity.send_replace(Validity::Standby);
         self.metrics.set_leader(false);
-        match timeout(self.settings.retry * 2, self.give_back()).await {
+        match timeout(self.settings.retry * 2, self.clear_holder()).await {
             Ok(Ok(())) => tracing::info!(lease = %self.settings.name, "released the lease"),
             Ok(Err(error)) => {
                 tracing::warn!(%error, lease = %self.settings.name, "failed to release the lease, it will expire");
@@ -334,7 +334,7 @@ impl Election {
         }
     }
 
-    async fn give_back(&self) -> kube::Result<()> {
+    async fn clear_holder(&self) -> kube::Result<()> {
         let mut lease = self.api.get(&self.settings.name).await?;
         match lease.spec.as_mut() {
             Some(spec) if spec.holder_identity.as_deref() == Some(self.settings.identity.as_str()) => {
@@ -348,8 +348,8 @@ impl Election {
     }
 }
 
-impl Seen {
-    fn look(&mut self, spec: &LeaseSpec) {
+impl ObservedLease {
+    fn observe(&mut self, spec: &LeaseSpec) {
         let record = (spec.holder_identity.clone(), spec.renew_time.clone());
         if self.record.as_ref() != Some(&record) {
             self.record = Some(record);
@@ -359,9 +359,9 @@ impl Seen {
 
     /// Returns whether the Lease has been unchanged for its full duration, or for `default_duration` if
     /// it specifies none.
-    fn expired(&self, spec: &LeaseSpec, usual: Duration) -> bool {
+    fn expired(&self, spec: &LeaseSpec, default_duration: Duration) -> bool {
         let stated = spec.lease_duration_seconds.and_then(|s| u64::try_from(s).ok()).filter(|s| *s > 0);
-        let duration = stated.map_or(usual, Duration::from_secs);
+        let duration = stated.map_or(default_duration, Duration::from_secs);
         self.at.is_some_and(|at| at.elapsed() > duration)
     }
 }

@@ -10,7 +10,7 @@ use crate::util::mutex::lock;
 
 tokio::task_local! {
     /// The urgency signal of the pass running in the current task.
-    static OF_PASS: Signal;
+    static CURRENT_SIGNAL: Signal;
 }
 
 /// Marks a pass as urgent, either before it starts or while it runs.
@@ -25,13 +25,13 @@ impl Signal {
 
     /// Runs a pass with this signal in scope for its API requests.
     pub async fn scope<T>(self, pass: impl Future<Output = T>) -> T {
-        OF_PASS.scope(self, pass).await
+        CURRENT_SIGNAL.scope(self, pass).await
     }
 }
 
 /// Waits until the current task's pass is urgent. Never returns outside a pass.
 pub(super) async fn current_pass_is_urgent() {
-    OF_PASS.try_with(Signal::clone).unwrap_or_default().raised().await;
+    CURRENT_SIGNAL.try_with(Signal::clone).unwrap_or_default().raised().await;
 }
 
 /// The signals of all clusters, by UID.

@@ -13,7 +13,7 @@ use super::naming::{cluster_label_names, cluster_labels, metric_opts};
 use crate::util::mutex::lock;
 
 /// How long a marker is exported. Long enough to be scraped even if Prometheus restarts.
-const MARKED: Duration = Duration::from_mins(15);
+const MARKER_TTL: Duration = Duration::from_mins(15);
 
 const HELP: &str = "1 for 15 minutes after a cluster is deleted; its other series disappear immediately. \
     Standbys also report it.";
@@ -52,16 +52,16 @@ impl Deletions {
 
     /// Removes expired markers.
     pub(super) fn remove_old_marks(&self) {
-        self.remove_where(|_, since| since.elapsed() >= MARKED);
+        self.remove_where(|_, since| since.elapsed() >= MARKER_TTL);
     }
 
-    fn remove_where(&self, is_over: impl Fn((&str, &str), Instant) -> bool) {
+    fn remove_where(&self, should_remove: impl Fn((&str, &str), Instant) -> bool) {
         lock(&self.since).retain(|(namespace, cluster), since| {
-            let is_over = is_over((namespace, cluster), *since);
-            if is_over {
+            let should_remove = should_remove((namespace, cluster), *since);
+            if should_remove {
                 let _ = self.gauge.remove_label_values(&cluster_labels(namespace, cluster, &[]));
             }
-            !is_over
+            !should_remove
         });
     }
 }

@@ -27,12 +27,12 @@ use super::Metrics;
 /// Timeout for reading request headers. Also acts as the idle timeout.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Grace period for open connections at shutdown.
-const DRAIN: Duration = Duration::from_secs(3);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum lifetime of a connection, after which the client must reconnect.
 const LIFETIME: Duration = Duration::from_mins(1);
 /// Timeout for sending the last response after the connection's lifetime. Without it, a client that
 /// stops reading would pin the response in memory.
-const LAST_RESPONSE: Duration = Duration::from_secs(10);
+const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether the caches have synced. Once set, it stays set.
 #[derive(Clone, Debug, Default)]
@@ -92,13 +92,13 @@ impl LaterPages {
 }
 
 /// The endpoints that every operator process serves.
-struct OwnPages {
+struct BuiltInPages {
     metrics: Metrics,
     ready: Readiness,
     more: LaterPages,
 }
 
-impl Pages for OwnPages {
+impl Pages for BuiltInPages {
     fn page<'a>(&'a self, path: &'a str, host: &'a str) -> BoxFuture<'a, Option<Page>> {
         Box::pin(async move {
             let page = match path {
@@ -156,7 +156,7 @@ pub async fn serve_with(
     more: LaterPages,
     stop: CancellationToken,
 ) {
-    serve_pages(listener, Arc::new(OwnPages { metrics, ready, more }), stop).await;
+    serve_pages(listener, Arc::new(BuiltInPages { metrics, ready, more }), stop).await;
 }
 
 /// Serves until `stop`, then waits up to 3 s for open requests.
@@ -181,8 +181,8 @@ pub async fn serve_pages(listener: TcpListener, pages: Arc<dyn Pages>, stop: Can
     }
     drop(listener);
     connections.close();
-    if tokio::time::timeout(DRAIN, connections.wait()).await.is_err() {
-        tracing::debug!(timeout = ?DRAIN, "HTTP connections still open after the server stopped");
+    if tokio::time::timeout(DRAIN_TIMEOUT, connections.wait()).await.is_err() {
+        tracing::debug!(timeout = ?DRAIN_TIMEOUT, "HTTP connections still open after the server stopped");
     }
 }
 
@@ -200,7 +200,7 @@ async fn serve_connection(stream: TcpStream, pages: Arc<dyn Pages>, stop: Cancel
         ended = served.as_mut() => Some(ended),
         _ = tokio::time::timeout(LIFETIME, stop.cancelled()) => {
             served.as_mut().graceful_shutdown();
-            tokio::time::timeout(LAST_RESPONSE, served).await.ok()
+            tokio::time::timeout(LAST_RESPONSE_TIMEOUT, served).await.ok()
         }
     };
     match ended {

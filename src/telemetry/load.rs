@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_series_follow_the_shards_and_end_with_the_load() {
+    fn series_track_current_shards() {
         let metrics = Metrics::new().unwrap();
         let three = ratios(3, &["load weights 7=1000 8=500 6000=1250 12000=250"]);
         let expected = [
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn only_looks_at_the_present_owners_are_shown() {
+    fn ignores_outdated_samples() {
         let load = "load weights 0-16383=10";
         assert!(ratios(2, &[load, "load looks 1"]).is_some());
         assert_eq!(ratios(2, &[load, "load looks 0"]), None);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_load_has_ratios_of_zero() {
+    fn idle_cluster_has_zero_ratios() {
         let idle = ratios(2, &["load weights 0-16383=0"]).unwrap();
         assert_eq!((idle.shards.into_values().collect(), idle.hottest), (vec![0, 0], 0));
     }

@@ -198,11 +198,11 @@ impl ValkeyExecutor {
 
     /// Deletes all keys on these primaries. Verifies every node's identity before changing any of them.
     pub async fn drop_keys(&self, on: &[Target]) -> Outcome {
-        let asked =
+        let queried =
             parallel::join_limited(on.iter().map(|t| self.facts(t).boxed()).collect(), PARALLEL).await;
         let mut nodes = Vec::with_capacity(on.len());
-        for (target, asked) in on.iter().zip(asked) {
-            let (node, facts) = match asked {
+        for (target, queried) in on.iter().zip(queried) {
+            let (node, facts) = match queried {
                 Ok(reply) => reply,
                 Err(error) => return error.into(),
             };

@@ -19,7 +19,7 @@ use crate::valkey::protocol::error::ValkeyError;
 
 /// Reply timeout for a fork guard's commands. A node is unresponsive while it forks, which takes
 /// seconds on the largest nodes.
-const GUARD_REPLY: Duration = Duration::from_secs(10);
+const FORK_GUARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ValkeyExecutor {
     pub(super) async fn enable_replication(&self, on: &Target) -> Done {
@@ -59,18 +59,21 @@ impl ValkeyExecutor {
 
     /// Sends the order to this primary's fork guard, starting the guard if necessary.
     pub(super) async fn guard_fork(&self, on: &Target, order: Order) -> Done {
-        let mut taken = self.guards.renew(&on.uid, order.clone()).await;
-        if taken == Err(Refusal::Ended) {
-            let limits =
-                CommandTimeouts { reply: GUARD_REPLY, long_reply: GUARD_REPLY, ..self.access.limits };
+        let mut accepted = self.guards.renew(&on.uid, order.clone()).await;
+        if accepted == Err(Refusal::Ended) {
+            let limits = CommandTimeouts {
+                reply: FORK_GUARD_TIMEOUT,
+                long_reply: FORK_GUARD_TIMEOUT,
+                ..self.access.limits
+            };
             let access = ConnectOptions { limits, ..self.access.clone() };
             let addr = SocketAddr::new(on.ip, self.ports.client);
             let node = self.connector.connect(addr, &access).await.map_err(|e| unreachable_error(on, &e))?;
             is_itself(on, &commands::my_id(node.as_ref()).await.map_err(|e| unreachable_error(on, &e))?)?;
             let primary = Primary { node, connector: Arc::clone(&self.connector), addr, access };
-            taken = self.guards.start(on, primary, order).await;
+            accepted = self.guards.start(on, primary, order).await;
         }
-        taken.map_err(|refusal| match refusal {
+        accepted.map_err(|refusal| match refusal {
             Refusal::Failed(why) => StepError::Failed(format!("cannot start a fork on {}: {why}", on.pod)),
             Refusal::Ended => stale_error(on, "it is no longer a primary, or did not accept the fork guard"),
         })
@@ -109,9 +112,9 @@ impl ValkeyExecutor {
 
     /// Shuts down the node with this ID, unless it may legitimately own slots.
     pub(super) async fn shut_down(&self, id: &NodeId, at: IpAddr) -> Done {
-        let silent = |e: ValkeyError| StepError::Stale(format!("node {id} could not be queried: {e}"));
-        let node = self.node(at).await.map_err(silent)?;
-        let facts = self.read_facts(node.as_ref()).await.map_err(silent)?;
+        let query_failed = |e: ValkeyError| StepError::Stale(format!("node {id} could not be queried: {e}"));
+        let node = self.node(at).await.map_err(query_failed)?;
+        let facts = self.read_facts(node.as_ref()).await.map_err(query_failed)?;
         guard::check_shutdown(&facts, id).map_err(StepError::Stale)?;
         let user = self.access.user();
         commands::shut_down(node.as_ref(), user)

@@ -26,21 +26,26 @@ impl ValkeyExecutor {
         }
         if let Err(error) = commands::config_set(node.as_ref(), settings).await {
             if let (ValkeyError::Server(why), 1) = (&error, settings.len()) {
-                self.note(on, settings, |_| Some(not_taken(why)));
+                self.record_applied(on, settings, |_| Some(not_taken(why)));
             }
             return Err(refusal_error(on, &error));
         }
         let keys: Vec<&str> = settings.keys().map(String::as_str).collect();
         let shown = commands::config_get(node.as_ref(), &keys).await.map_err(|e| refusal_error(on, &e))?;
-        self.note(on, settings, |key| shown.get(key).cloned());
+        self.record_applied(on, settings, |key| shown.get(key).cloned());
         Ok(())
     }
 
-    fn note(&self, on: &Target, settings: &BTreeMap<String, String>, said: impl Fn(&str) -> Option<String>) {
+    fn record_applied(
+        &self,
+        on: &Target,
+        settings: &BTreeMap<String, String>,
+        reported: impl Fn(&str) -> Option<String>,
+    ) {
         let mut applied = lock(&self.applied);
         for (key, text) in settings {
-            if let Some(said) = said(key) {
-                applied.insert((on.node.clone(), key.clone()), (text.clone(), said));
+            if let Some(reported) = reported(key) {
+                applied.insert((on.node.clone(), key.clone()), (text.clone(), reported));
             }
         }
     }

@@ -14,10 +14,10 @@ use crate::valkey::connection::Connection;
 
 impl ValkeyExecutor {
     pub(super) async fn switch_tls_mode(&self, on: &[Target], to: TlsMode) -> Done {
-        let asked: Vec<Asked> = self.facts_of(on).await.into_iter().map(|(_, asked)| asked).collect();
+        let queried: Vec<Asked> = self.facts_of(on).await.into_iter().map(|(_, queried)| queried).collect();
         let mut nodes: Vec<(&Target, Arc<dyn Connection>)> = Vec::with_capacity(on.len());
-        for (target, asked) in on.iter().zip(asked) {
-            nodes.push((target, asked?.0));
+        for (target, queried) in on.iter().zip(queried) {
+            nodes.push((target, queried?.0));
         }
         let switch_node = |(target, node): (&Target, Arc<dyn Connection>)| {
             let target = target.clone();

@@ -39,7 +39,7 @@ pub type Scope = Option<String>;
 pub type Watch<K> = (Scope, BoxStream<'static, watcher::Result<Event<K>>>);
 
 /// Namespace (empty for a cluster-scoped object) and name.
-type Place = (String, String);
+type ObjectKey = (String, String);
 
 /// Fills one store from the watches of one or more scopes.
 pub struct Cache<K: Resource<DynamicType = ()> + Clone + 'static> {
@@ -47,13 +47,13 @@ pub struct Cache<K: Resource<DynamicType = ()> + Clone + 'static> {
     reader: Store<K>,
     scopes: Vec<ScopeState<K>>,
     /// Buffers objects until every scope has completed its initial list.
-    waiting: Option<BTreeMap<Place, K>>,
+    waiting: Option<BTreeMap<ObjectKey, K>>,
 }
 
 struct ScopeState<K> {
     namespace: Scope,
     listed: bool,
-    listing: BTreeMap<Place, K>,
+    listing: BTreeMap<ObjectKey, K>,
 }
 
 impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cache<K> {
@@ -110,7 +110,7 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
         match event {
             Event::Init => scope.listing.clear(),
             Event::InitApply(object) => {
-                scope.listing.insert(place_of(&object), object);
+                scope.listing.insert(key_of(&object), object);
             }
             Event::InitDone => {
                 scope.listed = true;
@@ -119,20 +119,20 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
                 return self.listed(namespace.as_deref(), listing);
             }
             Event::Apply(object) => match &mut self.waiting {
-                Some(waiting) => drop(waiting.insert(place_of(&object), object)),
+                Some(waiting) => drop(waiting.insert(key_of(&object), object)),
                 None => return self.set(object),
             },
             Event::Delete(object) => match &mut self.waiting {
-                Some(waiting) => drop(waiting.remove(&place_of(&object))),
+                Some(waiting) => drop(waiting.remove(&key_of(&object))),
                 None => return self.gone(object),
             },
         }
         Vec::new()
     }
 
-    fn listed(&mut self, namespace: Option<&str>, listing: BTreeMap<Place, K>) -> Vec<ObjectChange<K>> {
+    fn listed(&mut self, namespace: Option<&str>, listing: BTreeMap<ObjectKey, K>) -> Vec<ObjectChange<K>> {
         let Some(waiting) = &mut self.waiting else { return self.relisted(namespace, listing) };
-        waiting.retain(|place, _| namespace.is_some_and(|n| n != place.0));
+        waiting.retain(|key, _| namespace.is_some_and(|n| n != key.0));
         waiting.extend(listing);
         if !self.scopes.iter().all(|scope| scope.listed) {
             return Vec::new();
@@ -145,10 +145,11 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
         self.reader.state().into_iter().map(|new| ObjectChange::Set { old: None, new }).collect()
     }
 
-    fn relisted(&mut self, namespace: Option<&str>, listing: BTreeMap<Place, K>) -> Vec<ObjectChange<K>> {
+    fn relisted(&mut self, namespace: Option<&str>, listing: BTreeMap<ObjectKey, K>) -> Vec<ObjectChange<K>> {
         let missing = self.reader.state_filter(|object| {
-            let (of, name) = place_of(object);
-            namespace.is_none_or(|n| n == of) && !listing.contains_key(&(of, name))
+            let (object_namespace, name) = key_of(object);
+            namespace.is_none_or(|n| n == object_namespace)
+                && !listing.contains_key(&(object_namespace, name))
         });
         let mut changes = Vec::new();
         for object in missing {
@@ -186,7 +187,7 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
     }
 }
 
-fn place_of<K: Resource>(object: &K) -> Place {
+fn key_of<K: Resource>(object: &K) -> ObjectKey {
     (object.namespace().unwrap_or_default(), object.name_any())
 }
 
@@ -238,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn deletions_while_the_watch_was_down_are_reported() {
+    fn relist_reports_missed_deletions() {
         let mut cache = Cache::new([None]);
         let first = [object("n", "a", "1", 1), object("n", "b", "2", 2), object("n", "c", "3", 3)];
         assert_eq!(list(&mut cache, 0, &first), ["new a:1", "new b:2", "new c:3"]);
@@ -249,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_list_of_one_namespace_keeps_the_others() {
+    fn relist_keeps_other_namespaces() {
         let mut cache = Cache::new([Some("n".into()), Some("m".into())]);
         assert!(list(&mut cache, 0, &[object("n", "a", "1", 1)]).is_empty(), "the other was not listed yet");
         assert!(cache.take(0, Event::Apply(object("n", "late", "2", 2))).is_empty());
@@ -260,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_deletions_and_repeats() {
+    fn ignores_duplicate_events() {
         let mut cache = Cache::new([None]);
         list(&mut cache, 0, &[object("n", "a", "1", 1)]);
         assert_eq!(text(cache.take(0, Event::Apply(object("n", "a", "1", 2)))), ["a:1 1->2"]);
@@ -270,7 +271,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_store_is_ready_only_when_every_scope_was_listed() {
+    async fn store_waits_for_all_scopes() {
         let mut cache = Cache::<ConfigMap>::new([Some("n".into()), Some("m".into())]);
         let reader = cache.reader();
         list(&mut cache, 1, &[]);

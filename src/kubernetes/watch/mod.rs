@@ -46,7 +46,7 @@ pub type SecretMeta = PartialObjectMeta<Secret>;
 pub type NamespaceMeta = PartialObjectMeta<Namespace>;
 
 /// Maximum backoff for a failed watch, so that the caches catch up soon after the API server recovers.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Caches for all watched kinds. Cheap to clone. Each store may lag behind the API server, even for
 /// this process's own writes.
@@ -143,11 +143,11 @@ pub fn start_watches(
         namespaces: namespaces.reader(),
         full: CancellationToken::new(),
     };
-    let wakes = ReconcileTriggers::default();
-    let (s, w) = (stores.clone(), wakes.clone());
+    let triggers = ReconcileTriggers::default();
+    let (s, w) = (stores.clone(), triggers.clone());
     let from = Source { client: client.clone(), metrics: metrics.clone() };
     let drive = async move {
-        let nodes = vec![from.watch(None, Api::all(from.client.clone()), watcher_config(), lean_worker)];
+        let nodes = vec![from.watch(None, Api::all(from.client.clone()), watcher_config(), strip_worker)];
         let all =
             everywhere.then(|| from.watch(None, Api::all(from.client.clone()), watcher_config(), keep_whole));
         tokio::join!(
@@ -170,12 +170,12 @@ pub fn start_watches(
             config_maps.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
             budgets.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
             policies.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
-            secrets.follow(from.watches(&scopes, &watcher_config(), lean_secret), |c| w
+            secrets.follow(from.watches(&scopes, &watcher_config(), strip_secret), |c| w
                 .on_secret(&c, &s.clusters)),
             namespaces.follow(all.into_iter().collect(), |c| w.on_namespace(&c, &s.clusters)),
         );
     };
-    (stores, wakes, Box::pin(drive))
+    (stores, triggers, Box::pin(drive))
 }
 
 fn watcher_config() -> watcher::Config {
@@ -190,7 +190,7 @@ struct Source {
 }
 
 impl Source {
-    fn watches<K>(&self, scopes: &[Scope], config: &watcher::Config, lean: fn(&mut K)) -> Vec<Watch<K>>
+    fn watches<K>(&self, scopes: &[Scope], config: &watcher::Config, strip: fn(&mut K)) -> Vec<Watch<K>>
     where
         K: Watched + Resource<Scope = NamespaceResourceScope>,
     {
@@ -199,7 +199,7 @@ impl Source {
                 Some(namespace) => Api::namespaced(self.client.clone(), namespace),
                 None => Api::all(self.client.clone()),
             };
-            self.watch(scope.clone(), api, config.clone(), lean)
+            self.watch(scope.clone(), api, config.clone(), strip)
         };
         scopes.iter().map(one).collect()
     }
@@ -209,11 +209,11 @@ impl Source {
         scope: Scope,
         api: Api<Item<K>>,
         config: watcher::Config,
-        lean: fn(&mut K),
+        strip: fn(&mut K),
     ) -> Watch<K> {
         let mut reader = Reader::new(self.metrics.clone());
         let items = watch_objects(api, config).backoff(CappedBackoff::default());
-        (scope, items.map_ok(move |event| reader.open(event)).modify(lean).boxed())
+        (scope, items.map_ok(move |event| reader.open(event)).modify(strip).boxed())
     }
 }
 
@@ -248,14 +248,14 @@ fn keep_whole<K>(_: &mut K) {}
 
 /// Strips an unmanaged Secret down to its name, namespace, UID and version, because there may be
 /// thousands.
-fn lean_secret(secret: &mut SecretMeta) {
+fn strip_secret(secret: &mut SecretMeta) {
     if !labels::is_managed(secret) {
-        let of = std::mem::take(&mut secret.metadata);
+        let original = std::mem::take(&mut secret.metadata);
         secret.metadata = ObjectMeta {
-            name: of.name,
-            namespace: of.namespace,
-            uid: of.uid,
-            resource_version: of.resource_version,
+            name: original.name,
+            namespace: original.namespace,
+            uid: original.uid,
+            resource_version: original.resource_version,
             ..ObjectMeta::default()
         };
     }
@@ -263,7 +263,7 @@ fn lean_secret(secret: &mut SecretMeta) {
 
 /// Strips a worker's status down to its conditions and allocatable resources. The full status is large
 /// because it lists every image.
-fn lean_worker(worker: &mut Node) {
+fn strip_worker(worker: &mut Node) {
     worker.status = worker.status.take().map(|s| NodeStatus {
         conditions: s.conditions,
         allocatable: s.allocatable,
@@ -271,7 +271,7 @@ fn lean_worker(worker: &mut Node) {
     });
 }
 
-/// kube's default backoff, capped at [`LONGEST_PAUSE`].
+/// kube's default backoff, capped at [`MAX_BACKOFF`].
 #[derive(Default)]
 struct CappedBackoff(DefaultBackoff);
 
@@ -279,7 +279,7 @@ impl Iterator for CappedBackoff {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
-        self.0.next().map(|pause| pause.min(LONGEST_PAUSE))
+        self.0.next().map(|pause| pause.min(MAX_BACKOFF))
     }
 }
 

@@ -14,7 +14,7 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt};
 
 use super::object_index::WorkerIndex;
-use super::worker_changes::{Concerned, concerned_clusters, matters_to};
+use super::worker_changes::{Affected, affected_clusters, matters_to};
 use super::{NamespaceMeta, ObjectChange, SecretMeta};
 use crate::api::ValkeyCluster;
 use crate::model::ClusterKey;
@@ -59,7 +59,7 @@ impl ReconcileTriggers {
     /// status itself.
     pub fn on_cluster(&self, change: &ObjectChange<ValkeyCluster>, secrets: &Store<SecretMeta>) {
         match change {
-            ObjectChange::Set { old: Some(old), new } if same_request(old, new) => {}
+            ObjectChange::Set { old: Some(old), new } if same_desired_state(old, new) => {}
             ObjectChange::Set { new, .. } => {
                 self.cluster(ObjectRef::from_obj(&**new));
                 if new.metadata.deletion_timestamp.is_some() {
@@ -136,13 +136,13 @@ impl ReconcileTriggers {
         pods: &Store<Pod>,
         by_worker: &WorkerIndex,
     ) {
-        match concerned_clusters(change, pods, by_worker) {
-            Concerned::All => {
+        match affected_clusters(change, pods, by_worker) {
+            Affected::All => {
                 for cluster in clusters.state() {
                     self.cluster(ObjectRef::from_obj(&*cluster));
                 }
             }
-            Concerned::OwnersOf(pods) => {
+            Affected::OwnersOf(pods) => {
                 let owner = |pod: &Arc<Pod>| {
                     Some(ObjectRef::new(&owning_cluster(&**pod)?.name).within(&pod.namespace()?))
                 };
@@ -206,7 +206,7 @@ fn changed_object<K>(change: &ObjectChange<K>) -> &Arc<K> {
 
 /// Whether both versions describe the same desired state. Comparing generations is not enough, because
 /// metadata changes such as a new finalizer or annotation do not bump the generation.
-fn same_request(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
+fn same_desired_state(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
     let (old, new) = (old.meta(), new.meta());
     old.generation == new.generation
         && old.deletion_timestamp == new.deletion_timestamp
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_channel_without_a_receiver_keeps_nothing() {
+    fn drops_triggers_without_receiver() {
         let channel = TriggerChannel::default();
         channel.send(1);
         let mut receiver = channel.open();
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_controller_of_our_kind_is_an_owner() {
+    fn owner_must_be_controlling_valkey_cluster() {
         let pod = |api: &str, kind: &str, controller: bool| -> Pod {
             let reference =
                 json!({ "apiVersion": api, "kind": kind, "name": "c", "uid": "u", "controller": controller });

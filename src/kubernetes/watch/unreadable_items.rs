@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_that_cannot_be_read_is_there_with_its_metadata() {
+    fn unreadable_object_keeps_metadata() {
         let metadata = json!({
             "name": "a", "namespace": "ns", "uid": "u", "labels": {"k": "v"},
             // Go's maximum timestamp, which jiff cannot represent.
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn spec_and_status_of_a_cluster_are_read_each_for_itself() {
+    fn parses_spec_and_status_independently() {
         let object =
             |spec: Value, status: Value| json!({"metadata": {"name": "c"}, "spec": spec, "status": status});
         let (cluster, why) =

@@ -15,7 +15,7 @@ use crate::resources::labels;
 use crate::resources::worker::{ready_condition, runs_linux, worker_from_node};
 
 /// The clusters that a change affects.
-pub(super) enum Concerned {
+pub(super) enum Affected {
     /// Every cluster.
     All,
     /// The clusters that own these Pods.
@@ -28,33 +28,33 @@ pub(super) enum Concerned {
 ///
 /// When a lost worker returns or is removed, all clusters are affected, because it may still run nodes
 /// whose Pods were deleted.
-pub(super) fn concerned_clusters(
+pub(super) fn affected_clusters(
     change: &ObjectChange<Node>,
     pods: &Store<Pod>,
     by_worker: &WorkerIndex,
-) -> Concerned {
+) -> Affected {
     let is_lost = |node: &Node| worker_from_node(node, &Template::default()).is_given_up();
-    let (worker, may_have_opened) = match change {
-        ObjectChange::Gone(last) if is_lost(last) => return Concerned::All,
+    let (worker, may_be_newly_schedulable) = match change {
+        ObjectChange::Gone(last) if is_lost(last) => return Affected::All,
         ObjectChange::Gone(last) => (last, false),
         ObjectChange::Set { old: None, new } => (new, true),
         ObjectChange::Set { old: Some(old), new } if same_worker(old, new) => {
-            return Concerned::OwnersOf(Vec::new());
+            return Affected::OwnersOf(Vec::new());
         }
-        ObjectChange::Set { old: Some(old), new } if is_lost(old) && !is_lost(new) => return Concerned::All,
+        ObjectChange::Set { old: Some(old), new } if is_lost(old) && !is_lost(new) => return Affected::All,
         ObjectChange::Set { old: Some(old), new } => (new, !same_state(old, new)),
     };
-    let mut concerned = [by_worker.group(&worker.metadata.name), by_worker.group(&None)].concat();
-    if may_have_opened {
+    let mut affected = [by_worker.group(&worker.metadata.name), by_worker.group(&None)].concat();
+    if may_be_newly_schedulable {
         let (all, mut taken) = (pods.state(), BTreeSet::new());
         for pod in &all {
             let place = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
             if !taken.insert((pod.labels().get(labels::CLUSTER_UID), place)) {
-                concerned.push(Arc::clone(pod));
+                affected.push(Arc::clone(pod));
             }
         }
     }
-    Concerned::OwnersOf(concerned)
+    Affected::OwnersOf(affected)
 }
 
 /// Whether the change is relevant to this cluster. Most label changes are not.
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_is_no_change_and_a_cordon_is_one() {
+    fn ignores_heartbeats_but_detects_changes() {
         let old = node(&json!({}));
         let beat = json!({ "status": { "conditions": [{ "type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T00:05:00Z" }] } });
         assert!(same_worker(&old, &node(&beat)));

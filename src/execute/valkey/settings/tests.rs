@@ -14,7 +14,7 @@ use crate::observe::valkey::read_report;
 use crate::valkey::{Connector, FredConnector};
 
 /// Valid values, spelled as users would write them.
-const TAKEN: &[(&str, &[&str])] = &[
+const ACCEPTED: &[(&str, &[&str])] = &[
     ("maxmemory", &["100mb", "100MB", "1gb", "104857600", "100m", "0"]),
     ("maxmemory-policy", &["allkeys-lru", "ALLKEYS-LFU", "noeviction"]),
     ("maxmemory-clients", &["5%", "10mb", "0"]),
@@ -32,7 +32,7 @@ const TAKEN: &[(&str, &[&str])] = &[
 ];
 
 /// Values that every version rejects, with a substring of the error.
-const REFUSED: &[(&str, &str, &str)] = &[
+const REJECTED: &[(&str, &str, &str)] = &[
     ("maxmemory", "100Mi", "must be a memory value"),
     ("maxmemory", "1.5gb", "must be a memory value"),
     ("maxmemory", "60%", "must be a memory value"),
@@ -43,30 +43,30 @@ const REFUSED: &[(&str, &str, &str)] = &[
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn settings_are_compared_as_real_servers_do() {
+async fn setting_comparison_matches_real_servers() {
     for program in real_programs() {
         let mut w = World::new(&program);
         w.add(1);
         w.ids = w.until("it answers", |n| n.len() == 1).await.iter().map(|n| n.id.clone()).collect();
-        for (key, value) in TAKEN.iter().flat_map(|(key, values)| values.iter().map(move |v| (*key, *v))) {
+        for (key, value) in ACCEPTED.iter().flat_map(|(key, values)| values.iter().map(move |v| (*key, *v))) {
             assert_eq!(set(&w, key, value).await, Outcome::Done, "{key} {value:?}");
-            let node = shown(&w, &[key]).await;
+            let node = report_with(&w, &[key]).await;
             // Compare without recorded values, because they are lost when the operator restarts.
             let is_set = is_in_effect(&node, key, value, &AppliedValues::new());
             assert!(is_set, "{}: {key} {value:?} is shown as {:?}", node.version, node.config[key]);
         }
-        for (key, value, words) in REFUSED {
+        for (key, value, words) in REJECTED {
             let outcome = set(&w, key, value).await;
             assert!(matches!(outcome, Outcome::Failed(_)), "{key} {value:?}: {outcome:?}");
-            let (node, applied) = (shown(&w, &[key]).await, w.executor.applied.lock().unwrap().clone());
+            let (node, applied) = (report_with(&w, &[key]).await, w.executor.applied.lock().unwrap().clone());
             let why = stored_refusal(&node, key, value, &applied).unwrap_or_default();
             assert!(
                 why.contains(words) && !is_in_effect(&node, key, value, &applied),
                 "{key} {value:?}: {why}"
             );
         }
-        check_values_in_capitals(&w).await;
-        check_settings_read_once(&w).await;
+        check_uppercase_values(&w).await;
+        check_startup_only_settings(&w).await;
         check_full_server(&w).await;
     }
 }
@@ -76,23 +76,23 @@ async fn set(w: &World, key: &str, value: &str) -> Outcome {
     w.executor.run(&NodeStep::Configure { on: w.on(0), settings, only_empty: false }).await
 }
 
-async fn shown(w: &World, keys: &[&str]) -> NodeReport {
+async fn report_with(w: &World, keys: &[&str]) -> NodeReport {
     let asked: Vec<String> = keys.iter().map(|k| (*k).to_owned()).collect();
     let node = w.executor.node(w.servers[0].ip).await.unwrap();
     read_report(node.as_ref(), &asked).await.unwrap()
 }
 
 /// Sets each live setting in the golden table to its current value in uppercase.
-async fn check_values_in_capitals(w: &World) {
+async fn check_uppercase_values(w: &World) {
     let table = include_str!("../../../../core/tests/golden/config-set.txt");
     let names = table.lines().filter(|l| !l.starts_with('#')).filter_map(|l| l.split_whitespace().next());
     let mut seen = 0;
     for key in names
         .filter(|key| matches!(crate::api::config_keys::owner(key), crate::api::config_keys::Owner::Live))
     {
-        let Some(now) = shown(w, &[key]).await.config.remove(key) else { continue };
+        let Some(now) = report_with(w, &[key]).await.config.remove(key) else { continue };
         if set(w, key, &now.to_uppercase()).await == Outcome::Done {
-            let node = shown(w, &[key]).await;
+            let node = report_with(w, &[key]).await;
             assert_eq!(
                 is_in_effect(&node, key, &now, &AppliedValues::new()),
                 node.config[key] == now || now.to_uppercase() == now,
@@ -106,10 +106,10 @@ async fn check_values_in_capitals(w: &World) {
     assert!(seen > 50, "{seen}");
 }
 
-async fn check_settings_read_once(w: &World) {
+async fn check_startup_only_settings(w: &World) {
     for (key, value) in [("databases", "4"), ("io-threads", "2"), (CLUSTER_DATABASES, "4")] {
         let outcome = set(w, key, value).await;
-        let (node, applied) = (shown(w, &[key]).await, w.executor.applied.lock().unwrap().clone());
+        let (node, applied) = (report_with(w, &[key]).await, w.executor.applied.lock().unwrap().clone());
         assert_eq!(outcome == Outcome::Done, is_live_on(key, node.version), "{key}: {outcome:?}");
         let is_known = key != CLUSTER_DATABASES || node.version >= Version::new(9, 0, 0);
         assert_eq!(node.config.contains_key(key), is_known, "{key}");
@@ -120,7 +120,7 @@ async fn check_settings_read_once(w: &World) {
 }
 
 async fn check_full_server(w: &World) {
-    let memory = async || shown(w, &[]).await.memory.unwrap();
+    let memory = async || report_with(w, &[]).await.memory.unwrap();
     w.done(NodeStep::AssignSlots { on: w.on(0), slots: Slots::all() }).await;
     w.until("it serves", |n| n[0].state_ok).await;
     let room = memory().await.used + (2 << 20);

@@ -21,7 +21,7 @@ fn comparable(n: &NodeReport) -> NodeReport {
     NodeReport { role, peers, uptime_ms: 0, memory: None, ..n.clone() }
 }
 
-pub(super) async fn shows_what_a_whole_one_does(w: &World) {
+pub(super) async fn assert_sampled_matches_full(w: &World) {
     let uid = |i: usize| PodUid::new(i.to_string());
     let probes: Vec<Probe> = w
         .servers
@@ -29,8 +29,8 @@ pub(super) async fn shows_what_a_whole_one_does(w: &World) {
         .enumerate()
         .map(|(i, s)| Probe { uid: uid(i), addr: s.addr(), silent: false })
         .collect();
-    let (mut looks, kept) = (ReportSampler::default(), ConnectionPool::default());
-    let asking = ProbeOptions {
+    let (mut sampler, kept) = (ReportSampler::default(), ConnectionPool::default());
+    let options = ProbeOptions {
         pod_addresses: &PodAddresses::default(),
         settings: &["cluster-node-timeout".to_owned(), RETIRED.to_owned()],
         access: &w.executor.access,
@@ -39,21 +39,21 @@ pub(super) async fn shows_what_a_whole_one_does(w: &World) {
         bounds: ProbeLimits::default(),
         sampling: Sampling { above: 1, owners: 1, others: 0 },
     };
-    let around =
+    let context =
         ProbeContext { now: Moment(0), shards: &ShardMembership::default(), long_silent: &BTreeSet::new() };
     let begun = Instant::now();
     loop {
-        let seen = observe_sampled(&probes, &mut looks, &around, &asking).await;
+        let seen = observe_sampled(&probes, &mut sampler, &context, &options).await;
         let brief: Vec<NodeReport> = seen.into_values().filter_map(|s| s.reported().cloned()).collect();
-        let whole = w.until("all answer", |n| n.len() == probes.len()).await;
+        let full = w.until("all answer", |n| n.len() == probes.len()).await;
         let inferred = brief.iter().filter(|n| n.peers.is_inferred()).count();
-        let same = brief.iter().map(comparable).eq(whole.iter().map(comparable));
+        let same = brief.iter().map(comparable).eq(full.iter().map(comparable));
         if inferred + 1 == probes.len() && same {
             assert_eq!(kept.len(), probes.len());
             return;
         }
         // Gossip may still be in transit.
-        assert!(begun.elapsed() < Duration::from_secs(20), "{inferred} inferred, {brief:#?} {whole:#?}");
+        assert!(begun.elapsed() < Duration::from_secs(20), "{inferred} inferred, {brief:#?} {full:#?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

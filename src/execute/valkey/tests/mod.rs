@@ -81,7 +81,7 @@ impl World {
         }
     }
 
-    async fn see(&self) -> Vec<Observed<NodeReport>> {
+    async fn observe(&self) -> Vec<Observed<NodeReport>> {
         let uid = |i: usize| PodUid::new(i.to_string());
         let probes: Vec<Probe> = self
             .servers
@@ -101,13 +101,13 @@ impl World {
     pub(in crate::execute) async fn until(
         &self,
         what: &str,
-        is_so: impl Fn(&[NodeReport]) -> bool,
+        condition: impl Fn(&[NodeReport]) -> bool,
     ) -> Vec<NodeReport> {
         let begun = Instant::now();
         loop {
-            let seen = self.see().await;
+            let seen = self.observe().await;
             let now: Vec<NodeReport> = seen.iter().filter_map(Observed::reported).cloned().collect();
-            if now.len() == self.servers.iter().filter(|s| !s.has_ended()).count() && is_so(&now) {
+            if now.len() == self.servers.iter().filter(|s| !s.has_ended()).count() && condition(&now) {
                 return now;
             }
             assert!(begun.elapsed() < Duration::from_secs(20), "{what} is not so after 20 s: {seen:#?}");
@@ -164,9 +164,9 @@ async fn cluster_lifecycle_on_real_servers() {
         // A primary never reports the cluster as ok during its first 2 s (hard-coded in Valkey).
         w.until("all are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
         form(&w, 2).await;
-        brief::shows_what_a_whole_one_does(&w).await;
-        refuses_wrong_steps(&mut w).await;
-        loses_a_replica(&mut w).await;
+        brief::assert_sampled_matches_full(&w).await;
+        check_rejects_unsafe_steps(&mut w).await;
+        check_replica_loss(&mut w).await;
     }
 }
 
@@ -226,7 +226,7 @@ pub(in crate::execute) async fn form(w: &World, primaries: usize) {
     assert_eq!(shown, ("2000".to_owned(), "2000".to_owned()));
 }
 
-async fn refuses_wrong_steps(w: &mut World) {
+async fn check_rejects_unsafe_steps(w: &mut World) {
     w.write(0, 10).await;
     w.until("the replica has the keys", |n| n[2].keys == 10).await;
     let mut wrong_id = w.on(0);
@@ -241,7 +241,7 @@ async fn refuses_wrong_steps(w: &mut World) {
     w.stale(NodeStep::Retire { on: w.on(0) }, "has become a primary").await;
     w.stale(NodeStep::Forget { id: w.ids[2].clone(), on: [w.on(0), w.on(1), w.on(3)].into() }, "it is alive")
         .await;
-    let against_a_running_primary = NodeStep::ForceFailover {
+    let failover_from_live_primary = NodeStep::ForceFailover {
         on: w.on(2),
         dead: w.ids[0].clone(),
         at: Some(w.servers[0].ip),
@@ -249,7 +249,7 @@ async fn refuses_wrong_steps(w: &mut World) {
         offset: 0,
         witnesses: vec![w.on(1)],
     };
-    w.stale(against_a_running_primary, "it is alive").await;
+    w.stale(failover_from_live_primary, "it is alive").await;
     let bad = BTreeMap::from([("maxmemory".to_owned(), "plenty".to_owned())]);
     let outcome =
         w.executor.run(&NodeStep::Configure { on: w.on(0), settings: bad, only_empty: false }).await;
@@ -284,7 +284,7 @@ async fn refuses_wrong_steps(w: &mut World) {
     w.ids.pop();
 }
 
-async fn loses_a_replica(w: &mut World) {
+async fn check_replica_loss(w: &mut World) {
     let retired = async |w: &World| {
         w.executor.check_removable(w.servers[2].ip, DeletionPrecondition::Retired { others: 0 }).await
     };
