@@ -1,5 +1,4 @@
-//! Measures the load of the slots on the primaries themselves, for a team that may not reach the
-//! operator.
+//! Samples slot load directly from the primaries, for users without access to the operator.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -27,17 +26,17 @@ pub struct SlotLoad {
     pub cpu: u64,
     /// Its traffic in both directions, in bytes per second.
     pub traffic: u64,
-    /// The number of its keys.
+    /// Its key count.
     pub keys: u64,
 }
 
-/// The counters of each slot by their names, as `CLUSTER SLOT-STATS` has them.
+/// The `CLUSTER SLOT-STATS` counters, keyed by slot and counter name.
 type Counters = BTreeMap<u16, BTreeMap<String, u64>>;
 
 /// Returns the load of all slots.
 ///
 /// # Errors
-/// If a primary cannot be asked.
+/// If a primary cannot be queried.
 pub async fn sample_slots(connection: &Connection, cluster: &ValkeyCluster) -> Result<Vec<SlotLoad>> {
     let nodes = &Nodes::as_operator(connection, cluster).await;
     let topology = cluster.status.iter().flat_map(|status| &status.topology);
@@ -64,7 +63,7 @@ async fn sample_primary(nodes: &Nodes, shard: Shard, pod: &str) -> Result<Vec<Sl
     })
 }
 
-/// Returns the load between two replies in JSON; `None` if one is an error.
+/// Computes the load from two `CLUSTER SLOT-STATS` replies in JSON; `None` if either is an error.
 pub fn load_between(shard: Shard, (before, after): (&str, &str), elapsed: Duration) -> Option<Vec<SlotLoad>> {
     let (before, after) = (parse_counters(before)?, parse_counters(after)?);
     let ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).max(1);

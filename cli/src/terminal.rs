@@ -1,4 +1,4 @@
-//! The terminal: its size, its colours, and lines that are drawn again.
+//! Terminal output: size and colour detection, and in-place redrawing.
 
 use std::io::{IsTerminal as _, Write as _};
 
@@ -11,7 +11,7 @@ use crate::render::text::wrap_sentence;
 /// Standard output.
 pub struct Screen {
     terminal: Option<Term>,
-    /// Lines of the last drawing.
+    /// Number of terminal rows that the previous frame used.
     drawn: usize,
     /// The last lines that were written to a file or a pipe.
     written: Vec<String>,
@@ -30,7 +30,7 @@ impl Screen {
         self.terminal.is_some()
     }
 
-    /// Returns how lines are written now.
+    /// Returns the output style for the current terminal size and time.
     pub fn style(&self) -> Style {
         let plain = Style::plain(Timestamp::now());
         let Some(terminal) = &self.terminal else { return plain };
@@ -40,8 +40,7 @@ impl Screen {
         Style { color: !set("NO_COLOR") && !dumb, width, ..plain }
     }
 
-    /// Replaces the lines of the last drawing. Without a terminal, new lines are added if they
-    /// differ.
+    /// Redraws the screen in place. Without a terminal, appends the lines if they have changed.
     pub fn draw(&mut self, lines: &[String]) {
         let Some(terminal) = &self.terminal else {
             if self.written != lines {
@@ -58,30 +57,30 @@ impl Screen {
         self.drawn = 0;
         for line in lines {
             let rows = measure_text_width(line).div_ceil(usize::from(width).max(1)).max(1);
-            // What has left the screen could not be replaced.
+            // Stop at the screen height, because lines that scroll off cannot be redrawn.
             if self.drawn + rows >= usize::from(height) {
                 break;
             }
             self.drawn += rows;
             text.extend([line.as_str(), "\n"]);
         }
-        // A terminal that is gone ends the program by its signal.
+        // Ignore errors: if the terminal has closed, SIGHUP ends the process.
         let _ = std::io::stdout().write_all(text.as_bytes());
     }
 }
 
-/// Writes a line to standard output. The reader of a pipe may have ended: the rest is not wanted
-/// then.
+/// Writes a line to stdout. Ignores errors, because a closed pipe means that the reader wants no more
+/// output.
 pub fn print_line(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
-/// Writes a sentence to standard output, as it fits the terminal.
+/// Writes text to stdout, wrapped to the terminal width.
 pub fn print_sentence(sentence: &str) {
     print_line(&wrap_sentence(&Screen::default().style(), sentence).join("\n"));
 }
 
-/// Writes an error, or a line about the progress or a missing permission, to standard error.
+/// Writes an error, warning or progress message to stderr.
 pub fn print_note(note: impl std::fmt::Display) {
     let style =
         Screen { terminal: std::io::stderr().is_terminal().then(Term::stderr), ..Screen::default() }.style();

@@ -1,5 +1,4 @@
-//! Tries what a cluster depends on, and changes nothing: an eviction as a dry run, and a write that
-//! has no effect.
+//! Tests a cluster without changing it, using a dry-run eviction and a no-op write.
 
 use anyhow::Result;
 use k8s_openapi::api::core::v1::Pod;
@@ -15,19 +14,19 @@ use crate::connection::{Connection, describe_error, lacks_permission};
 use crate::in_pod::{NoReply, Nodes, Printed};
 use crate::logins::AppUser;
 
-/// Remaining time above which a pause is not one of the operator, in milliseconds.
+/// A client pause with more time remaining than this was not started by the operator. In milliseconds.
 const FOREIGN_PAUSE_MS: u64 = valkey_cluster_core::model::pacing::LONGEST_PAUSE_MS;
 
 /// The result of a dry run. `Why` is the API server's message, or a problem with its fix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trial<Why = String> {
-    /// The API server would do it.
+    /// The request would succeed.
     Allowed,
-    /// It would not, as it says.
+    /// The request would be rejected.
     Refused(Why),
-    /// It may work in spite of this.
+    /// There is a potential problem, but the request may still succeed.
     Doubtful(Why),
-    /// It was not asked, for this reason.
+    /// The check was skipped, for the given reason.
     NotTried(String),
 }
 
@@ -53,21 +52,22 @@ pub(crate) fn dry_run() -> PostParams {
     PostParams { dry_run: true, field_manager: None }
 }
 
-/// The result of an eviction as a dry run.
+/// The result of a dry-run eviction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum EvictionTrial {
     /// The API server would evict the Pod.
     Allowed,
-    /// The disruption budget of the cluster itself holds it back for now, in these words.
+    /// The cluster's own disruption budget currently blocks the eviction. Contains the API server's
+    /// message.
     WaitsForOwnBudget(String),
-    /// Something else prevents it, in these words.
+    /// Something else blocks the eviction. Contains the API server's message.
     Refused(String),
-    /// The API server was not asked, for this reason.
+    /// The check was skipped, for the given reason.
     NotTried(String),
 }
 
 impl EvictionTrial {
-    /// Classifies the answer of the API server to the eviction of a member of this cluster.
+    /// Classifies the API server's response to evicting one of this cluster's Pods.
     pub fn of(result: kube::Result<Value>, cluster: &str) -> Self {
         let waits =
             matches!(&result, Err(kube::Error::Api(status)) if is_held_by_own_budget(status, cluster));
@@ -80,8 +80,8 @@ impl EvictionTrial {
     }
 }
 
-/// Whether the budget of the cluster is a cause of the refusal. The API server has no field for the
-/// name of the budget: it is a word of the message.
+/// Whether the cluster's own disruption budget blocked the eviction. The budget's name only appears in
+/// the message text.
 fn is_held_by_own_budget(status: &Status, cluster: &str) -> bool {
     let budget = labels::common_name(cluster);
     let mut causes = status.details.iter().flat_map(|details| &details.causes);
@@ -90,7 +90,7 @@ fn is_held_by_own_budget(status: &Status, cluster: &str) -> bool {
     })
 }
 
-/// Asks whether this member of a cluster could be evicted now.
+/// Checks whether this Pod could be evicted now.
 pub async fn try_eviction(connection: &Connection, cluster: &str, pod: &str) -> EvictionTrial {
     let eviction = json!({ "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "name": pod },
         "deleteOptions": { "dryRun": ["All"] } });
@@ -101,19 +101,19 @@ pub async fn try_eviction(connection: &Connection, cluster: &str, pod: &str) -> 
 /// The result of a write to a primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteTrial {
-    /// It was executed.
+    /// The write succeeded.
     Accepted,
-    /// The server has refused it, in these words.
+    /// The server rejected the write with this error.
     Refused(String),
-    /// The server replies to reads, and holds the write.
+    /// The server serves reads, but writes are paused.
     Paused,
     /// The server could not be reached, for this reason.
     Silent(String),
-    /// Nothing is known, for this reason.
+    /// The write could not be tested, for the given reason.
     NotTried(String),
 }
 
-/// Reads the `INFO` of a primary, and deletes a key of this slot that does not exist.
+/// Reads a primary's `INFO`, then tests writing by deleting a nonexistent key in `slot`.
 pub async fn try_write(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -> (Option<Info>, WriteTrial) {
     let info = match nodes.reply(pod, &["info"]).await {
         Ok(text) if text.starts_with('#') => Info::parse(&text).ok(),
@@ -127,7 +127,8 @@ pub async fn try_write(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -
         }
         other => return (None, classify_write_reply(&other)),
     };
-    // The pause that guards a copy is long too, but admits writes.
+    // Ignore pauses during a full sync: the fork guard's pause is also long, but it lets writes
+    // through.
     let is_paused = |info: &Info| {
         let syncs = info.full_syncs();
         info.write_state().paused_ms > FOREIGN_PAUSE_MS && !syncs.is_forked && syncs.receivers.is_empty()
@@ -140,7 +141,7 @@ pub async fn try_write(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -
     (info, trial)
 }
 
-/// Writes as the first user that may.
+/// Deletes the test key as the first user that has permission.
 async fn delete_unused_key(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -> WriteTrial {
     for user in users {
         let (Ok(login), Some(key)) = (&user.login, user.unused_key(slot)) else { continue };
@@ -152,7 +153,7 @@ async fn delete_unused_key(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u1
     WriteTrial::NotTried("no user with a readable password is allowed to delete a test key".to_owned())
 }
 
-/// Returns `None` if the next user should try.
+/// Classifies the `DEL` reply. Returns `None` if the next user should be tried.
 fn classify_deletion(printed: Result<Printed, NoReply>, is_named_user: bool) -> Option<WriteTrial> {
     match printed {
         // The login check reports a rejected password.

@@ -1,4 +1,4 @@
-//! The backups of a cluster, and its last restore.
+//! Renders a cluster's backups and its last restore.
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -10,10 +10,10 @@ use super::table::{Cell, render_table};
 use super::text::{Entry, format_age, format_bytes, format_count, format_duration, format_time};
 use super::{Style, Tone};
 
-/// Columns of the backups.
+/// Column headers of the backup table.
 const BACKUPS: [&str; 7] = ["NAME", "AGE", "KEYS", "SIZE", "FINISHED", "CLUSTER", "KEPT"];
 
-/// Returns the newest backups and the held ones, each once.
+/// Returns the recent and held backups, without duplicates.
 pub fn listed_backups(status: &BackupStatus) -> Vec<RecentBackup> {
     let older = status.held.iter().filter(|held| status.recent.iter().all(|recent| recent.name != held.name));
     let older = older.cloned().map(|HeldBackup { name, finished_at, keys, bytes, cluster, .. }| {
@@ -51,7 +51,7 @@ pub fn render_backups(cluster: &ValkeyCluster, status: &BackupStatus, style: &St
             kept(&backup.name),
         ]);
     }
-    // The status knows nothing else about a pinned backup that is older than those.
+    // The status has no details about older pinned backups.
     for name in pinned.iter().filter(|name| listed.iter().all(|backup| backup.name != **name)) {
         let none = || "-".to_owned();
         rows.push([name.clone(), none(), none(), none(), none(), none(), kept(name)]);
@@ -63,7 +63,7 @@ pub fn render_backups(cluster: &ValkeyCluster, status: &BackupStatus, style: &St
     )
 }
 
-/// The name of a backup ends with the beginning of the UID of its cluster.
+/// Names the cluster that took a backup. Backup names end with a prefix of that cluster's UID.
 fn maker_of(backup: &RecentBackup, cluster: &ValkeyCluster) -> String {
     let is_own = backup
         .name
@@ -79,7 +79,7 @@ fn maker_of(backup: &RecentBackup, cluster: &ValkeyCluster) -> String {
     }
 }
 
-/// Returns name, keys and size of a backup.
+/// Formats a backup's name, key count and size.
 pub fn describe_backup(backup: &RecentBackup) -> String {
     let keys = format_count(usize::try_from(backup.keys).unwrap_or(0), "key");
     format!("{} has {keys} ({})", backup.name, size_of(backup))
@@ -89,7 +89,7 @@ fn size_of(backup: &RecentBackup) -> String {
     format_bytes(u64::try_from(backup.bytes).unwrap_or(0))
 }
 
-/// Returns the age, name, keys and size of the newest backup.
+/// Formats the newest backup's age, name, key count and size.
 pub fn describe_last_backup(status: &BackupStatus, now: Timestamp) -> String {
     match status.recent.first() {
         Some(newest) => format!("{} ago: {}", format_age(newest.finished_at.0, now), describe_backup(newest)),
@@ -97,7 +97,7 @@ pub fn describe_last_backup(status: &BackupStatus, now: Timestamp) -> String {
     }
 }
 
-/// Returns when the next backup is made, with the time of day if that is known.
+/// Describes when the next backup is due, including the time of day if known.
 pub fn describe_next_backup(status: &BackupStatus, now: Timestamp) -> String {
     match status.next_at.as_ref().filter(|_| status.running.is_none()) {
         Some(at) => format!("{} ({})", time_to_next_backup(status, now), format_time(at.0)),
@@ -114,20 +114,20 @@ fn time_to_next_backup(status: &BackupStatus, now: Timestamp) -> String {
     }
 }
 
-/// Returns when the last restore has ended, what it has loaded, and its warning.
+/// Describes the last restore: when it finished, what it loaded, and any warning.
 pub fn describe_restore(restore: &LastRestore, now: Timestamp) -> String {
     let loaded = (!restore.source.is_empty()).then(|| restore.summary());
     let parts: Vec<String> = loaded.into_iter().chain(restore.warning.clone()).collect();
     format!("{} ago: {}", format_age(restore.finished_at.0, now), parts.join("; "))
 }
 
-/// Returns why backups fail, if they do.
+/// Returns the error message if backups are failing.
 pub fn failure_of_backups(status: &ValkeyClusterStatus) -> Option<&str> {
     let ready = status.conditions.iter().find(|condition| condition.type_ == "BackupReady")?;
     (ready.reason == StatusReason::BackupFailed.as_str()).then_some(ready.message.as_str())
 }
 
-/// Returns the lines of `status` about the last restore, the last backup and the next one.
+/// Returns the `status` entries for the last restore and the last and next backups.
 pub(super) fn backup_entries(status: &ValkeyClusterStatus, now: Timestamp) -> Vec<Entry> {
     let mut all = Vec::new();
     if let Some(restore) = &status.last_restore {
@@ -149,7 +149,7 @@ pub(super) fn backup_entries(status: &ValkeyClusterStatus, now: Timestamp) -> Ve
     all
 }
 
-/// Returns the cells for the last backup, the next one and the last restore in the list of all clusters.
+/// Returns the overview table's cells for the last backup, next backup and last restore.
 pub(super) fn backup_cells(status: &ValkeyClusterStatus, now: Timestamp) -> [Cell; 3] {
     let ago = |time: Timestamp| format!("{} ago", format_age(time, now));
     let last = status.backup.as_ref().map(|backups| {

@@ -1,4 +1,4 @@
-//! The result of the checks.
+//! Renders the check results.
 
 use std::cmp::Reverse;
 
@@ -6,7 +6,7 @@ use super::text::{format_count, wrap_line};
 use super::{Style, Tone};
 use crate::checks::{Finding, Level};
 
-/// Space before the text of a finding: the longest level and two blanks.
+/// Indentation of a finding's text: the longest level name plus two spaces on each side.
 const INDENT: usize = 13;
 
 /// Returns the lines that `kubectl valkey check` prints, worst first. Checks that passed are only counted, unless

@@ -1,4 +1,4 @@
-//! The cost of a change, in a few lines.
+//! Renders the forecast of a change.
 
 use super::text::{Entry, format_bytes, format_count, render_entries};
 use super::{Style, Tone};

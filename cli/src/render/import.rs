@@ -1,4 +1,4 @@
-//! The state of an import that follows its source.
+//! Renders the state of an import that is following its source.
 
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::ValkeyCluster;
@@ -8,7 +8,7 @@ use valkey_cluster_core::api::transfer_status::RestoreStatus;
 use super::Tone;
 use super::text::{Entry, format_bytes, format_count};
 
-/// What to do about the writes in a [`ReadinessReport`].
+/// The fix for the cluster-incompatible writes in a [`ReadinessReport`].
 pub const READINESS_REMEDY: &str = "use the same hash tag for all keys in a command or transaction, and \
                                     replace commands that Valkey does not support";
 
@@ -27,12 +27,12 @@ pub fn describe_readiness(report: &ReadinessReport) -> Option<String> {
         .then(|| format!("the application has sent writes that will fail on a cluster: {}", found.join(", ")))
 }
 
-/// Returns the bytes that an import has not applied yet, if one follows a source that replies.
+/// Returns the import's lag in bytes; `None` unless it is following a responsive source.
 fn import_lag(restore: &RestoreStatus) -> Option<u64> {
     u64::try_from(restore.lag_bytes?).ok()
 }
 
-/// Returns the lines of `status` about an import.
+/// Returns the `status` entries for an import.
 pub(super) fn import_entries(restore: &RestoreStatus) -> Vec<Entry> {
     let mut all = Vec::new();
     if let Some(lag) = import_lag(restore) {
@@ -42,7 +42,7 @@ pub(super) fn import_entries(restore: &RestoreStatus) -> Vec<Entry> {
     if let Some(problem) = &import.source_problem {
         all.push(Entry::new(Tone::Bad, "Import", problem.as_str()));
     }
-    // While the import is failing, a condition has that error.
+    // Skip the error while the import is still failing, because a condition already reports it.
     let last_error = restore.last_error.as_ref().filter(|_| restore.lag_bytes.is_some());
     if let Some(why) = import.last_restart.as_ref().or(last_error) {
         all.push(Entry::new(Tone::Busy, "Import", format!("a previous attempt stopped: {why}")));
@@ -57,7 +57,7 @@ pub(super) fn import_entries(restore: &RestoreStatus) -> Vec<Entry> {
     all
 }
 
-/// Returns what a user has to do next for an import that follows.
+/// Returns the user's next step for an import that is following its source.
 pub(super) fn import_action(cluster: &ValkeyCluster) -> Option<Entry> {
     let (server, restore) =
         (cluster.spec.restore.as_ref()?.server.as_ref()?, cluster.status.as_ref()?.restore.as_ref()?);

@@ -1,4 +1,4 @@
-//! The continuous backup of a cluster.
+//! Renders a cluster's continuous backup status.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -9,7 +9,7 @@ use super::Style;
 use super::table::{Cell, render_table};
 use super::text::format_count;
 
-/// The journal in the status of a cluster.
+/// A view of the continuous backup status.
 pub struct Journal<'a> {
     status: &'a ContinuousStatus,
     /// Whether all writes are being stored.
@@ -24,7 +24,7 @@ impl<'a> Journal<'a> {
         Some(Self { status: cluster.backup.as_ref()?.continuous.as_ref()?, is_recording })
     }
 
-    /// Returns the first and the last time of each window.
+    /// Returns the start and end of each recovery window.
     fn windows(&self) -> Vec<[String; 2]> {
         let all = self.status.windows().into_iter();
         let mut all: Vec<_> = all.map(|(from, until)| [from.0.to_string(), until.0.to_string()]).collect();
@@ -35,7 +35,8 @@ impl<'a> Journal<'a> {
         all
     }
 
-    /// Whether this time is known to be outside the windows, which the status rounds inwards to whole seconds.
+    /// Whether `time` is definitely outside the recovery windows. Allows for the status rounding the
+    /// windows inwards to whole seconds.
     pub fn excludes(&self, time: Timestamp) -> bool {
         let is_before = |start: &Time| time.as_second() < start.0.as_second() - 1;
         self.status.first_restorable_time.as_ref().is_some_and(is_before)
@@ -51,7 +52,7 @@ impl<'a> Journal<'a> {
         &self.status.flushes
     }
 
-    /// Returns one line about the times that can be restored.
+    /// Summarizes the restorable time range in one line.
     pub fn describe(&self) -> String {
         let windows = self.windows();
         let (Some([from, _]), Some([_, until])) = (windows.first(), windows.last()) else {

@@ -1,4 +1,4 @@
-//! Turns objects into lines. Pure: no client, no clock and no terminal.
+//! Renders objects as lines of text, without accessing the API server, the clock or the terminal.
 
 pub mod backups;
 pub mod checks;
@@ -16,27 +16,26 @@ pub mod text;
 
 use k8s_openapi::jiff::Timestamp;
 
-/// How lines are written.
+/// Output formatting options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Style {
     /// Whether to use colours.
     pub color: bool,
-    /// Width of the terminal in characters; `None` for a file or a pipe, whose lines have any
-    /// length.
+    /// Terminal width in characters; `None` for a file or pipe, where lines are not wrapped.
     pub width: Option<usize>,
-    /// The present time, for ages.
+    /// The current time, for computing ages.
     pub now: Timestamp,
 }
 
-/// Meaning of a text, shown as its colour.
+/// A semantic colour for text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Tone {
     /// No colour.
     #[default]
     Plain,
-    /// As it should be.
+    /// Healthy.
     Good,
-    /// Under way.
+    /// In progress, or a warning.
     Busy,
     /// A problem.
     Bad,
@@ -45,12 +44,12 @@ pub enum Tone {
 }
 
 impl Style {
-    /// Returns lines without colours and of any length.
+    /// Returns a style without colours or line wrapping.
     pub fn plain(now: Timestamp) -> Self {
         Self { color: false, width: None, now }
     }
 
-    /// Returns the text in the colour of its meaning.
+    /// Colours the text, if colours are enabled.
     pub fn paint(&self, tone: Tone, text: &str) -> String {
         let code = match tone {
             Tone::Plain => return text.to_owned(),

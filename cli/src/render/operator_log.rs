@@ -1,11 +1,11 @@
-//! Lines of the operator's log, which is JSON unless it was asked for text.
+//! Filters and formats the operator's log lines, which are JSON by default but can be plain text.
 
 use serde_json::{Map, Value};
 
-/// Fields that are shown first, or not at all.
+/// Fields that are either printed first or omitted, instead of being printed as `key=value`.
 const KNOWN: [&str; 5] = ["timestamp", "level", "message", "target", "span"];
 
-/// Returns the line as text, which begins with its time, if it is about this cluster.
+/// Formats a log line as text, timestamp first. Returns `None` if it is not about this cluster.
 pub fn line_about_cluster(line: &str, name: &str, namespace: &str) -> Option<String> {
     let Ok(fields) = serde_json::from_str::<Map<String, Value>>(line) else {
         let words = || line.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');

@@ -1,4 +1,4 @@
-//! One line for each cluster.
+//! Renders the overview table, with one row per cluster.
 
 use std::collections::BTreeMap;
 
@@ -22,11 +22,11 @@ const HEAD: [&str; 10] = [
     "NEXT BACKUP",
     "LAST RESTORE",
 ];
-/// The number of the columns that are shown if no cluster has backups or a restore.
+/// Number of columns to show if no cluster has backups or a restore.
 const WITHOUT_BACKUPS: usize = 7;
 
-/// Returns a table of clusters. The namespace is a column if there may be several. `inactive` has
-/// the namespaces for which no operator is active.
+/// Renders a table of clusters, with a namespace column when listing all namespaces. `inactive`
+/// contains the namespaces without an active operator.
 pub fn render_overview(
     clusters: &[ValkeyCluster],
     everywhere: bool,

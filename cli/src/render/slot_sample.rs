@@ -1,4 +1,5 @@
-//! The load of shards and slots as the plugin has measured it, with the verdict of the status.
+//! Renders the shard and slot load that the plugin sampled itself, along with the verdict from the
+//! status.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,10 +15,11 @@ use super::text::{Entry, render_entries};
 use super::{Style, Tone};
 use crate::slot_sample::{INTERVAL, SlotLoad};
 
-/// The most slots that are listed.
+/// Maximum number of slots to list.
 const LISTED: usize = 10;
 
-/// Returns the lines that `kubectl valkey top NAME --slots` prints without the operator.
+/// Returns the lines that `kubectl valkey top NAME --slots` prints when the operator's measurements are
+/// unavailable.
 pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style) -> Vec<String> {
     let weight = |load: &SlotLoad| match cluster.spec.balance.map(|balance| balance.by) {
         Some(MeasureSpec::Traffic) => load.traffic,

@@ -1,5 +1,5 @@
-//! The status of one cluster: what is wrong, what the operator does, what it waits for, what a user
-//! has to do, and the members.
+//! Renders a cluster's status: problems, the current operation, waiting steps, required user actions
+//! and members.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
@@ -32,15 +32,16 @@ use crate::layouts::is_in_round;
 use crate::network_policies::clients_of_spec;
 use crate::problems::{problem_conditions, problems_of, remedy_for};
 
-/// Number of shards up to which all members are listed. Of more, only incomplete shards are.
+/// Maximum number of shards to list in full. Larger clusters only list shards with a missing or
+/// out-of-sync member.
 const LISTED: usize = 20;
 /// Width of the progress bar, in characters.
 const BAR: i64 = 20;
-/// Columns of the members.
+/// Column headers of the member table.
 const MEMBERS: [&str; 6] = ["SHARD", "SLOTS", "MEMBER", "ROLE", "IN SYNC", "WORKER"];
 
-/// Returns the lines that `kubectl valkey status NAME` prints. `inactive` says why no operator is
-/// active, if none is.
+/// Returns the lines that `kubectl valkey status NAME` prints. If no operator is active, `inactive`
+/// gives the reason.
 pub fn render_status(cluster: &ValkeyCluster, inactive: Option<&str>, style: &Style) -> Vec<String> {
     let mut lines = wrap_sentence(style, &header_line(cluster, inactive.is_some(), style));
     lines.extend(render_summary(cluster, inactive, style));
@@ -60,7 +61,7 @@ pub fn render_status(cluster: &ValkeyCluster, inactive: Option<&str>, style: &St
     lines
 }
 
-/// Returns what clients inside Kubernetes are given.
+/// Describes where in-cluster clients connect, and which kind of address is announced to them.
 fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
     let kind = match cluster.status.as_ref()?.addresses? {
         AddressesSpec::Service => "stable addresses",
@@ -160,7 +161,8 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     render_entries(style, &all)
 }
 
-/// A step that is only delayed needs nobody.
+/// Returns the label for a refused step. A mere delay needs no user action, so it is shown as
+/// "Waiting".
 fn refusal_label(step: &DelayedStep) -> &'static str {
     match StatusReason::from(step.reason.as_str()) {
         StatusReason::Paused => "Paused",
@@ -179,8 +181,8 @@ fn problem_entries(is_failure: bool, advice: &Advice) -> Vec<Entry> {
     entries
 }
 
-/// Returns the refused steps that no problem describes. One cause usually refuses the same step for many objects, so
-/// each reason appears once.
+/// Returns the refused steps that are not already shown as a problem. Deduplicates by reason, because
+/// one cause usually blocks the same step for many objects.
 fn other_refusals(status: &ValkeyClusterStatus) -> Vec<&DelayedStep> {
     let mut all: Vec<&DelayedStep> = Vec::new();
     for step in &status.refused {
@@ -201,7 +203,7 @@ fn describe_round(cluster: &ValkeyCluster) -> String {
     )
 }
 
-/// Returns time, slots and cause of a loss of data, and the backup to restore.
+/// Describes a data loss: its time, slots and cause, and the backup to restore.
 pub fn describe_loss(loss: &DataLoss, now: Timestamp) -> String {
     let backup =
         loss.backup.as_ref().map(|name| format!("; the last backup before it is {name}")).unwrap_or_default();
@@ -214,7 +216,7 @@ pub fn describe_loss(loss: &DataLoss, now: Timestamp) -> String {
     )
 }
 
-/// Returns name and namespace as arguments of a command.
+/// Returns `NAME -n NAMESPACE` for use in suggested commands.
 pub(crate) fn cluster_arguments(cluster: &ValkeyCluster) -> String {
     format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default())
 }
@@ -247,10 +249,10 @@ fn header_line(cluster: &ValkeyCluster, is_old: bool, style: &Style) -> String {
     parts.into_iter().chain(tls).collect::<Vec<_>>().join("  ")
 }
 
-/// Returns the number of replicas of each shard, in either notation of the spec.
+/// Returns the replica count per shard, from either `replicas` or `replicasPerShard`.
 fn replicas_per_shard(cluster: &ValkeyCluster) -> usize {
     let spec = &cluster.spec;
-    // Two different numbers are refused by the operator.
+    // The operator rejects a spec in which the two fields conflict.
     let wanted = valkey_io::replicas(spec.replicas, spec.replicas_per_shard).unwrap_or(spec.replicas);
     usize::try_from(wanted).unwrap_or(0)
 }
@@ -264,14 +266,14 @@ pub fn state_tone(state: Option<State>) -> Tone {
     }
 }
 
-/// Returns the condition `Paused` if it is true.
+/// Returns the `Paused` condition if it is true.
 pub(crate) fn pause_condition(status: &ValkeyClusterStatus) -> Option<&Condition> {
     status.conditions.iter().find(|c| c.type_ == "Paused" && c.status == "True")
 }
 
-/// Returns kind, stage, bar, counter, rate and times of an operation.
+/// Formats an operation's kind, stage, progress bar, counter, rate, and remaining and elapsed time.
 fn describe_operation(operation: &Operation, status: &ValkeyClusterStatus, style: &Style) -> String {
-    // The API has no kind of operation for a requested failover.
+    // There is no `OperationKind` for a requested failover.
     let is_requested =
         status.hand_over.as_ref().is_some_and(|request| request.state == HandOverState::Pending);
     let mut parts =
@@ -298,7 +300,7 @@ fn describe_operation(operation: &Operation, status: &ValkeyClusterStatus, style
     parts.join("  ")
 }
 
-/// Returns the message of a step, with its shard if the message does not name it.
+/// Returns a step's message, prefixed with its shard unless the message already names it.
 fn message_with_shard(step: &DelayedStep) -> String {
     let named = |shard: &i32| step.message.to_lowercase().contains(&format!("shard {shard}"));
     match step.shard.filter(|shard| !named(shard)) {
@@ -307,7 +309,7 @@ fn message_with_shard(step: &DelayedStep) -> String {
     }
 }
 
-/// Returns the results of the annotations that request something.
+/// Returns the results of the `failover` and `gone` requests.
 fn request_entries(status: &ValkeyClusterStatus) -> impl Iterator<Item = Entry> {
     let failover = status.hand_over.iter().map(|request| {
         let tone = match request.state {
@@ -352,7 +354,7 @@ fn remaining_actions(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> V
     all
 }
 
-/// Returns the tree of shards and members.
+/// Renders the member table, grouped by shard.
 fn render_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, style: &Style) -> Vec<String> {
     let replicas = replicas_per_shard(cluster);
     let is_complete = |shard: &ShardTopology| {
@@ -393,7 +395,7 @@ fn shard_rows(shard: &ShardTopology) -> Vec<Vec<Cell>> {
     rows.collect()
 }
 
-/// Returns the slots of a shard: its ranges, or their number if there are more than two.
+/// Formats a shard's slot ranges, or just the slot count if there are more than two ranges.
 fn describe_slots(text: &str) -> String {
     match text.parse::<Slots>() {
         Ok(slots) if slots.is_empty() => "none".to_owned(),

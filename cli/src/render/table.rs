@@ -1,4 +1,4 @@
-//! Tables whose right-most columns are cut on a narrow terminal.
+//! Tables that drop their rightmost columns on a narrow terminal.
 
 use super::{Style, Tone};
 
@@ -25,7 +25,7 @@ impl<T: Into<String>> From<T> for Cell {
     }
 }
 
-/// Returns the lines of a table. The first column always stays.
+/// Renders a table. The first column is never dropped.
 pub fn render_table(style: &Style, head: &[&str], rows: &[Vec<Cell>]) -> Vec<String> {
     let width_of = |column: usize, name: &str| {
         let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.text.chars().count());

@@ -1,4 +1,4 @@
-//! Labelled sentences, ages and amounts.
+//! Formats labelled messages, durations and counts.
 
 use console::measure_text_width;
 use k8s_openapi::jiff::Timestamp;
@@ -9,9 +9,9 @@ use super::{Style, Tone};
 
 /// Width of the labels, in characters.
 const LABEL: usize = 11;
-/// Indentation of the further lines of a sentence.
+/// Indentation of continuation lines.
 const HANGING: usize = 2;
-/// Shortest space for a sentence. Narrower terminals break its lines themselves.
+/// Minimum text width for word wrapping. Below this, wrapping is left to the terminal.
 const SHORTEST: usize = 30;
 
 /// A sentence with a label.
@@ -29,8 +29,8 @@ impl Entry {
     }
 }
 
-/// Returns labels with their sentences behind them. A label that is repeated is written once, and
-/// further lines of a sentence are indented.
+/// Renders each entry as a label followed by its text. Consecutive identical labels are printed once,
+/// and continuation lines are indented.
 pub fn render_entries(style: &Style, entries: &[Entry]) -> Vec<String> {
     let (mut lines, mut before) = (Vec::new(), "");
     for Entry { tone, label, sentence } in entries {
@@ -43,7 +43,7 @@ pub fn render_entries(style: &Style, entries: &[Entry]) -> Vec<String> {
     lines
 }
 
-/// Returns a line as it fits the terminal. Further lines begin with `indent` spaces.
+/// Wraps a line to the terminal width, indenting continuation lines by `indent` spaces.
 pub fn wrap_line(style: &Style, start: &str, sentence: &str, indent: usize) -> Vec<String> {
     let room = style.width.and_then(|width| width.checked_sub(indent.max(measure_text_width(start))));
     let Some(room) = room.filter(|room| *room >= SHORTEST) else { return vec![format!("{start}{sentence}")] };
@@ -51,13 +51,12 @@ pub fn wrap_line(style: &Style, start: &str, sentence: &str, indent: usize) -> V
     starts.zip(wrap_lines(sentence, room)).map(|(start, line)| start + line.trim_end()).collect()
 }
 
-/// Returns a sentence without a label as it fits the terminal.
+/// Wraps unlabelled text to the terminal width.
 pub fn wrap_sentence(style: &Style, sentence: &str) -> Vec<String> {
     wrap_line(style, "", sentence, HANGING)
 }
 
-/// Breaks a sentence between words. A word that is too long, such as a command to copy, stays
-/// whole.
+/// Wraps text at word boundaries. Overlong words are never split, so they can still be copied.
 fn wrap_lines(sentence: &str, space: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in sentence.split(' ') {
@@ -73,7 +72,7 @@ fn wrap_lines(sentence: &str, space: usize) -> Vec<String> {
     lines
 }
 
-/// Returns the time since a moment, such as `45 s` or `3 h`. It is 0 if the clock here is behind.
+/// Formats an age, such as `45 s` or `3 h`. Clamps to 0 if the local clock is behind.
 pub fn format_age(since: Timestamp, now: Timestamp) -> String {
     format_duration(now.as_second().saturating_sub(since.as_second()).max(0))
 }
@@ -83,7 +82,7 @@ pub fn format_time(time: Timestamp) -> String {
     Moment(time.as_millisecond()).time_of_day()
 }
 
-/// Returns seconds in the largest unit of which there are at least two.
+/// Formats a duration in the largest unit that gives a value of at least 2.
 pub fn format_duration(seconds: i64) -> String {
     let units = [(86_400, "d"), (3600, "h"), (60, "min")];
     let unit = units.into_iter().find(|(length, _)| seconds >= 2 * length);
