@@ -1,4 +1,5 @@
-//! The program reaches the API server as kubectl does: kubeconfig, options, proxies, credentials.
+//! Tests that the plugin connects to the API server like kubectl: kubeconfig, options, proxies and
+//! credentials.
 
 use std::io::Read as _;
 use std::os::unix::process::CommandExt as _;
@@ -10,14 +11,14 @@ use super::workplace::{
     Workplace, answer_as_usual, certificate, header, http_proxy, outcome, read_head, reply, socks_proxy,
 };
 
-/// A command with several requests.
+/// A command that makes several API requests.
 const STATUS: &str = "status demo";
-/// An ID token that has expired in 1970.
+/// An ID token that expired in 1970.
 const EXPIRED_ID_TOKEN: &str = "e30.eyJleHAiOjF9.";
 /// An ID token that is valid until 2100.
 const VALID_ID_TOKEN: &str = "e30.eyJleHAiOjQxMDI0NDQ4MDB9.";
 
-/// Runs a command that must fail before it reaches the API server, with this text.
+/// Asserts that a command fails with the `expected` message before reaching the API server.
 fn assert_unreadable(place: &Workplace, words: &str, expected: &str) {
     let (code, text) = outcome(&place.command(words).output().unwrap());
     assert!(code == Some(3) && text.contains(expected), "{words}: {code:?} {text}");
@@ -37,7 +38,7 @@ fn the_proxy_of_the_environment_is_used_unless_no_proxy_names_the_server() {
         place.first_request(place.command(STATUS).envs(variables));
         asked.take().pop()
     };
-    // This names the proxy, and ends with an empty entry.
+    // This `NO_PROXY` list contains the proxy's address and an empty entry. Neither matches the server.
     let head = ask("localhost,127.0.0.1,").unwrap();
     assert!(head.starts_with(&format!("CONNECT 0.0.0.0:{} ", place.port)), "{head}");
     assert_eq!(header(&head, "proxy-authorization"), Some("Basic bWU6cEBzcw=="));
@@ -76,7 +77,7 @@ fn an_empty_variable_means_the_file_in_the_home_folder() {
     assert!(place.first_request(place.command(STATUS).env("KUBECONFIG", "")).contains("/namespaces/shop/"));
 }
 
-/// Only the last error comes after a look for the cluster of a Pod.
+/// Only the last case, an empty kubeconfig, may fall back to the in-cluster config.
 #[test]
 fn a_wrong_selection_is_an_error_and_not_another_cluster() {
     let place = Workplace::new();
@@ -171,8 +172,8 @@ fn a_busy_server_is_asked_again() {
     assert!(place.first_request(&mut place.command(STATUS)).contains("/demo "));
 }
 
-/// Gives the user a credential plugin that prints this status. `RUN` becomes the number of its run,
-/// and the file `runs` gets what it was told.
+/// Configures a credential plugin that prints `status`, replacing `RUN` with its invocation count. It
+/// logs its inputs to the file `runs`.
 fn use_credential_plugin(place: &Workplace, status: &Value) {
     place.write("runs", "");
     place.write("credential", &json!({ "kind": "ExecCredential", "status": status }).to_string());

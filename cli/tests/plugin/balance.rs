@@ -1,4 +1,5 @@
-//! Clusters with `spec.balance`: `top --slots`, `plan`, `status`, and the page of the operator.
+//! Tests for clusters with `spec.balance`: `top --slots`, `plan`, `status` and the operator's load
+//! endpoint.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kubectl_valkey::forecast::slots::{Measured, may_move_slots, needs_load};
@@ -14,11 +15,12 @@ use valkey_cluster_core::model::balance::{LOOKS, Load, LoadFacts, PerSlot};
 
 use super::{expect, healthy, planned, sizes, style, titled};
 
-/// A thousandth of a core, in the unit of the weights.
+/// One millicore, in CPU nanoseconds per second.
 const MILLICORE: u64 = 1_000_000;
-/// Slots of shard 0 with their load in thousandths of a core: together, nearly half of all load.
+/// Hot slots in shard 0, with their load in millicores. Together they carry nearly half of the total
+/// load.
 const TENANTS: [(u16, u64); 4] = [(685, 110), (1200, 150), (3300, 90), (4100, 70)];
-/// A layout in which two of them have moved.
+/// A layout in which two of the hot slots have moved.
 const MOVED: [&str; 3] = ["0-684 686-1199 1201-5460", "1200 5461-10921", "685 10922-16383"];
 
 fn balanced_by(by: &str, mode: &str) -> ValkeyCluster {
@@ -51,7 +53,7 @@ fn with_condition(mut cluster: ValkeyCluster, reason: &str, message: &str) -> Va
     cluster
 }
 
-/// Returns the load of a whole window, in which these slots have more than all others.
+/// Returns load facts for a full measurement window, with the given hot slots.
 fn facts(cluster: &ValkeyCluster, hot: &[(u16, u64)]) -> LoadFacts {
     let per_slot = |usual: u64, of_hot: fn(u64) -> u64| -> PerSlot {
         (0..SLOTS)
@@ -192,8 +194,8 @@ fn an_unknown_load_is_explained() {
     expect("load-unknown", &lines);
 }
 
-/// Returns what is read from a server that sends this reply in small pieces. It closes the stream
-/// only if `missing` bytes of the body are left out.
+/// Fetches the load from a mock server that sends its response in small chunks. The server keeps the
+/// stream open, unless it truncates the body by `missing` bytes.
 async fn read_reply(code: &str, body: &str, missing: usize) -> Result<LoadFacts, Unread> {
     let reply = format!("HTTP/1.0 {code}\r\ncontent-length: {}\r\n\r\n{body}", body.len() + missing);
     let (near, mut far) = tokio::io::duplex(1000);

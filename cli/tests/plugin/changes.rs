@@ -1,4 +1,4 @@
-//! Changes of a spec, from the command line and from manifests.
+//! Tests for building spec patches from `--set` and from manifests.
 
 use kubectl_valkey::forecast::change::{
     Assignment, Assignments, add_assignments, differing_paths, kubectl_apply_patch, with_types,

@@ -1,4 +1,4 @@
-//! Each fault that `check` must name.
+//! Tests that `check` reports each kind of fault.
 
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::coordination::v1::LeaseSpec;
@@ -43,7 +43,7 @@ fn lease(age: i64) -> LeaseSpec {
     LeaseSpec { holder_identity: Some("pod-1".to_owned()), renew_time: Some(renewed), ..LeaseSpec::default() }
 }
 
-/// An installation without a problem.
+/// Returns a healthy installation.
 fn healthy() -> Installation {
     Installation {
         operator: Presence {
@@ -58,7 +58,7 @@ fn healthy() -> Installation {
     }
 }
 
-/// The texts of everything that is not as it should be.
+/// Formats all findings that are not `Ok`, one per line.
 fn wrong(findings: Vec<Finding>) -> String {
     let texts =
         findings.into_iter().filter(|f| f.level != Level::Ok).map(|f| format!("{:?}: {}", f.level, f.text));
@@ -401,7 +401,8 @@ fn a_healthy_status_is_not_believed() {
     assert_each_is_named(&cases);
 }
 
-/// Each change of healthy facts has to give one finding, with this text and a next step.
+/// Asserts that each change to a healthy cluster yields exactly one finding, with the expected text and
+/// a next step.
 pub(crate) fn assert_each_is_named(cases: &[(Change, &str)]) {
     for (change, expected) in cases {
         let mut found = facts(&json!([]));

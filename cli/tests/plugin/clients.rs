@@ -1,4 +1,4 @@
-//! Clusters that are Ready, and that clients cannot use.
+//! Tests for clusters that are Ready but unusable for clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +25,8 @@ use valkey_cluster_core::resources::{build_network_policy, labels};
 
 use super::checks::{facts, judged, now};
 
-/// Returns the facts of a healthy cluster with this change of its spec. Each peer has a Pod.
+/// Returns the facts for a healthy cluster with this spec patch applied. Every allowed peer matches a
+/// Pod.
 fn with_spec(patch: &Value) -> ClusterFacts {
     let mut found = facts(&json!([]));
     let mut spec = serde_json::to_value(&found.cluster.spec).unwrap();

@@ -1,4 +1,5 @@
-//! Faults that the status does not show, and lines of `check` that would hide or confuse a fault.
+//! Tests that `check` finds faults that the status does not show, and prints nothing that contradicts a
+//! fault.
 
 use kubectl_valkey::checks::cluster::check_cluster;
 use kubectl_valkey::checks::facts::{Certificate, ClusterFacts};

@@ -1,5 +1,5 @@
-//! Compares the outputs with files: the status of each expected status of the operator, and the
-//! cost of some changes. `UPDATE_EXPECTED=1` rewrites them.
+//! Golden-file tests for the plugin's output: `status` for each of the operator's golden statuses, and
+//! `plan` for sample changes. `UPDATE_EXPECTED=1` rewrites the files.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "a test")]
 
 mod access;
@@ -34,7 +34,7 @@ use serde_json::{Value, json};
 use valkey_cluster_core::api::{Salvage as _, ValkeyCluster};
 use valkey_cluster_core::model::{Memory, Shard, Version};
 
-/// Folders of the expected statuses, from the directory of this crate.
+/// Directories of the operator's golden statuses, relative to this crate.
 const STATUSES: [&str; 2] = ["../core/tests/golden/report", "../tests/golden/report"];
 
 fn style() -> Style {
@@ -45,7 +45,7 @@ fn folder(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-/// Compares the lines with a file.
+/// Compares the lines with a golden file.
 fn expect(name: &str, lines: &[String]) {
     let path = folder("tests/golden").join(format!("{name}.txt"));
     let text = lines.join("\n") + "\n";
@@ -56,8 +56,7 @@ fn expect(name: &str, lines: &[String]) {
     assert!(kept == text, "{name} differs; read it, then set UPDATE_EXPECTED=1\n{text}");
 }
 
-/// Returns the cluster of an expected status. It has as many shards and replicas as the status
-/// shows.
+/// Builds a cluster from a golden status, inferring the shard and replica counts from its topology.
 fn cluster(path: &Path) -> ValkeyCluster {
     let status: Value = serde_saphyr::from_str(&fs::read_to_string(path).unwrap()).unwrap();
     let topology = status["topology"].as_array().cloned().unwrap_or_default();
@@ -116,7 +115,7 @@ fn sizes() -> Sizes {
     (0..3).map(|shard| (Shard(shard), memory)).collect()
 }
 
-/// Returns these assignments, and below them what `plan` prints.
+/// Returns the `plan` output for these assignments, headed by the `--set` options.
 fn planned(old: &ValkeyCluster, change: &[&str], measured: &Measured) -> Vec<String> {
     let mut patch = json!({});
     change::add_assignments(&mut patch, &change.iter().map(|text| text.parse().unwrap()).collect::<Vec<_>>());

@@ -1,4 +1,4 @@
-//! Objects of the API server: whose they are, and what of them may leave the cluster.
+//! Tests for parsing cluster objects, detecting other operators, and redacting secrets.
 
 use k8s_openapi::jiff::Timestamp;
 use kube::api::DynamicObject;
@@ -76,7 +76,7 @@ fn users_and_replicas_are_read_in_both_notations() {
     };
     let names = |spec| spec_users(&cluster(spec)).iter().map(|user| user.name.clone()).collect::<Vec<_>>();
     assert_eq!(names(json!({ "shards": 3, "users": [{ "name": "app" }] })), ["app"]);
-    // With acl, the user default is closed.
+    // With `acl`, the `default` user is added implicitly to lock it down.
     assert_eq!(names(json!({ "shards": 3, "acl": { "users": [{ "name": "app" }] } })), ["app", "default"]);
     let lines = render_status(
         &cluster(json!({ "shards": 3, "replicas": 0, "replicasPerShard": 2 })),

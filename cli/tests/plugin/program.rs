@@ -1,4 +1,4 @@
-//! The program with an API server of this test: exit codes, namespaces, and logs of new Pods.
+//! Runs the binary against a mock API server to test exit codes, namespaces and log streaming.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::{Value, json};
 
-/// Returns code and body for method, path and body.
+/// Maps a request's method, path and body to a status code and response body.
 type Answer = dyn Fn(&str, &str, &str) -> (u16, String) + Send + Sync;
 
-/// A kubeconfig whose API server answers like this. Its namespace is `shop`.
+/// A mock API server, with a kubeconfig that selects the namespace `shop`.
 pub(crate) struct Server {
     kubeconfig: PathBuf,
 }
@@ -52,7 +52,7 @@ impl Server {
         command
     }
 
-    /// Runs the program. Returns its exit code and both outputs.
+    /// Runs the plugin. Returns its exit code and its combined stdout and stderr.
     pub(crate) fn run(&self, words: &[&str]) -> (Option<i32>, String) {
         let Output { status, stdout, stderr } = self.command(words).output().unwrap();
         (status.code(), String::from_utf8([stdout, stderr].concat()).unwrap())

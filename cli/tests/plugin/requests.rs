@@ -1,4 +1,4 @@
-//! Requests: when one is repeated, what they change, and which answers of the API server mean what.
+//! Tests for repeated requests, request patches, API error classification and manifest selection.
 
 use kube::core::Status;
 use kubectl_valkey::commands::request::{is_repeated, pause_patch};

@@ -1,4 +1,5 @@
-//! Exec and port-forward: both versions of the protocol, broken connections, proxies and host names.
+//! Tests for exec and port-forward: protocol versions 4 and 5, broken connections, proxies and
+//! hostnames.
 
 use std::io::{ErrorKind, Write as _};
 use std::path::Path;
@@ -20,11 +21,11 @@ use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec};
 use super::program::demo;
 use super::workplace::{Tls, Workplace, answer_as_usual, header, http_proxy, outcome, reply};
 
-/// A `valkey-cli` that shows its command, or else its input.
+/// A fake `valkey-cli` that handles two fixed commands, and otherwise echoes its input.
 const VALKEY_CLI: &str = r#"shift
 case $1 in ping) echo PONG;; wrong) echo unknown >&2; exit 1;; *) echo "<$(cat)>";; esac"#;
 
-/// Accepts a WebSocket with a version of the protocol `channel.k8s.io`.
+/// Accepts a WebSocket with the given version of the `channel.k8s.io` protocol.
 fn accept(head: &str, mut stream: Tls, version: u8) -> WebSocket<Tls> {
     let key =
         tungstenite::handshake::derive_accept_key(header(head, "sec-websocket-key").unwrap().as_bytes());
@@ -34,12 +35,12 @@ fn accept(head: &str, mut stream: Tls, version: u8) -> WebSocket<Tls> {
     WebSocket::from_raw_socket(stream, Role::Server, None)
 }
 
-/// Returns a message of a channel: 0 to 2 are the standard streams, and 3 has the status.
+/// Builds a message for a channel: 0 to 2 are the standard streams, and 3 carries the exit status.
 fn on_channel(channel: u8, bytes: &[u8]) -> Message {
     Message::binary([&[channel], bytes].concat())
 }
 
-/// Starts the command of a request, with the programs of this directory.
+/// Spawns the command from an exec request, with the given directory first on `PATH`.
 fn start_command(head: &str, folder: &Path) -> Child {
     let decode = |text: &str| {
         let text = text.replace('+', " ");
@@ -56,7 +57,7 @@ fn start_command(head: &str, folder: &Path) -> Child {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-/// Plays the kubelet: passes input to a process, and sends its output and status at its end.
+/// Acts as the kubelet: forwards input to the process, then sends its output and status when it exits.
 fn serve_exec(mut socket: WebSocket<Tls>, mut process: Child) {
     let mut stdin = process.stdin.take();
     let (ended, end) = mpsc::channel();
@@ -82,13 +83,13 @@ fn serve_exec(mut socket: WebSocket<Tls>, mut process: Child) {
     read_to_close(socket);
 }
 
-/// Waits for the client to leave. To close with unread input would reset the connection.
+/// Waits for the client to disconnect. Closing with unread input would reset the connection.
 fn read_to_close(mut socket: WebSocket<Tls>) {
     socket.get_ref().sock.set_read_timeout(None).unwrap();
     while socket.read().is_ok() {}
 }
 
-/// Returns a workplace whose API server passes on each exec, with its request.
+/// Returns a test environment whose API server hands each exec request to `serve`.
 fn with_exec(version: u8, serve: impl Fn(&str, WebSocket<Tls>) + Send + Sync + 'static) -> Workplace {
     Workplace::with(move |head, mut stream| {
         if head.contains("/exec?") {
@@ -125,7 +126,7 @@ fn cli_has_input_output_and_exit_code_over_both_versions_and_through_a_proxy() {
             assert_eq!(outcome(&command.output().unwrap()), (Some(code), expected), "v{version} {words}");
             assert_eq!(tunnels.take().len(), place.requests.take().len());
         }
-        // A command does not wait for an input that stays open.
+        // A command given as arguments must not wait for stdin to close.
         let (input, _open) = std::io::pipe().unwrap();
         let output = place.command("cli demo --pod p ping").stdin(input).output().unwrap();
         assert_eq!(outcome(&output), (Some(0), "PONG\n".to_owned()));
@@ -157,7 +158,7 @@ fn pod_list(name: &str, ip: &str) -> Value {
     json!({ "metadata": {}, "items": [{ "metadata": { "name": name }, "status": status }] })
 }
 
-/// Plays an operator behind a port-forward, which has not measured the load.
+/// Serves a port-forward to a fake operator that has not measured the load yet.
 fn serve_port_forward(mut socket: WebSocket<Tls>) {
     let port = u16::try_from(valkey_cluster_core::installation::HTTP_PORT).unwrap().to_le_bytes();
     for channel in [0, 1] {

@@ -1,4 +1,4 @@
-//! Amounts, sentences and tables.
+//! Tests for number formatting, word wrapping and tables.
 
 use k8s_openapi::jiff::Timestamp;
 use kubectl_valkey::render::table::{Cell, render_table};

@@ -1,4 +1,5 @@
-//! `backup` and `import` with an API server whose operator answers each change at once.
+//! Tests `backup` and `import` against a mock API server whose fake operator reacts immediately to each
+//! patch.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -29,7 +30,8 @@ fn parsed(object: Value) -> ValkeyCluster {
     parse_cluster(serde_json::from_value(stored).unwrap()).unwrap()
 }
 
-/// Serves the object. After a change, `operator` returns the change of its status.
+/// Starts a mock API server for `object`. After each patch, `operator` returns the status patch to
+/// apply.
 fn serve(object: Value, operator: impl Fn(&Value) -> Value + Send + Sync + 'static) -> Server {
     let object = Mutex::new(object);
     Server::with_bodies(move |method, path, body| {
@@ -263,7 +265,7 @@ fn a_refused_cut_over_is_called_off_and_only_force_opens_the_cluster() {
         json!({ "restore": { "import": { "cutOverRefused": refusal } } })
     };
     let server = serve(importing(true), operator);
-    // The second command finds an import that follows again.
+    // The first command turns `follow` back on, so the second can attempt the cutover again.
     expect(
         &server,
         "import cut demo",
@@ -330,7 +332,7 @@ fn remarks(cost: &Forecast) -> String {
     [cost.notes.as_slice(), &cost.unchecked].concat().join("\n")
 }
 
-/// Returns the forecast of a change of a cluster with one nearly empty shard.
+/// Forecasts a spec change for a cluster with one nearly empty shard.
 fn forecast(object: Value, spec: &Value) -> Forecast {
     let topology = json!([{ "shard": 0, "slots": "0-16383" }]);
     let old = merged(object, &json!({ "spec": { "shards": 1 }, "status": { "topology": topology } }));

@@ -1,5 +1,5 @@
-//! What surrounds the program on a user's machine: a directory with a kubeconfig and other programs,
-//! an API server with TLS, and proxies. All servers listen on 127.0.0.1.
+//! A simulated user environment: a directory with a kubeconfig and helper executables, a mock API
+//! server with TLS, and proxies. All servers listen on 127.0.0.1.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -20,7 +20,7 @@ use super::program::demo;
 /// A connection to the API server.
 pub(crate) type Tls = StreamOwned<ServerConnection, TcpStream>;
 
-/// The heads of the requests that a server has got.
+/// The request heads (request line and headers) that a server has received.
 #[derive(Clone, Default)]
 pub(crate) struct Heads(Arc<Mutex<Vec<String>>>);
 
@@ -29,28 +29,28 @@ impl Heads {
         self.0.lock().unwrap().push(head);
     }
 
-    /// Returns those since the last call.
+    /// Returns the requests received since the last call.
     pub(crate) fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().unwrap())
     }
 }
 
-/// A directory whose file `config` is a kubeconfig, and its API server.
+/// A mock API server, and a temporary directory with a kubeconfig named `config`.
 pub(crate) struct Workplace {
     pub(crate) folder: PathBuf,
     pub(crate) port: u16,
     pub(crate) ca: Ca,
-    /// A request with a client certificate ends with the line `certified`.
+    /// The received requests. `certified` is appended to any that came with a client certificate.
     pub(crate) requests: Heads,
 }
 
 impl Workplace {
-    /// Starts an API server that has the cluster `demo`, and empty lists.
+    /// Starts an API server that serves the cluster `demo`, and empty lists for everything else.
     pub(crate) fn new() -> Self {
         Self::with(|head, mut stream| answer_as_usual(head, &mut stream))
     }
 
-    /// Starts an API server that passes on each connection with the head of its request.
+    /// Starts an API server that passes each request head and its connection to `answer`.
     pub(crate) fn with(answer: impl Fn(&str, Tls) + Send + Sync + 'static) -> Self {
         let (ca, requests) = (Ca::new("kubernetes").unwrap(), Heads::default());
         let (tls, heads) = (server_config(&ca), requests.clone());
@@ -68,8 +68,8 @@ impl Workplace {
         place
     }
 
-    /// Writes the kubeconfig, after a change. Its server is 0.0.0.0, which leads to this machine
-    /// and yet is no exception from a proxy, as 127.0.0.1 is.
+    /// Writes the default kubeconfig with `change` applied. The server address is 0.0.0.0, which
+    /// reaches this machine but, unlike 127.0.0.1, does not bypass proxies.
     pub(crate) fn configure(&self, change: impl FnOnce(&mut Value)) {
         let cluster = json!({ "server": format!("https://0.0.0.0:{}", self.port),
             "tls-server-name": "localhost", "certificate-authority": "ca.pem" });
@@ -87,8 +87,8 @@ impl Workplace {
         std::fs::write(self.folder.join(name), text).unwrap();
     }
 
-    /// Puts a shell script on the `PATH`. `cp` writes it, because a file cannot be run while the
-    /// child of another test has inherited it open.
+    /// Puts a shell script on the `PATH`. Uses `cp`, because another test's child process could inherit
+    /// our open file handle, which would make running the script fail with `ETXTBSY`.
     pub(crate) fn install(&self, name: &str, script: &str) {
         self.write("script", &format!("#!/bin/sh\nPATH=/usr/bin:/bin\n{script}\n"));
         assert!(
@@ -97,7 +97,7 @@ impl Workplace {
         std::fs::set_permissions(self.folder.join(name), std::fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Returns the program with these words, and with nothing of this machine's environment.
+    /// Returns a plugin command with these space-separated arguments and a clean environment.
     pub(crate) fn command(&self, words: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kubectl-valkey"));
         command.env_clear().env("KUBECONFIG", "config").env("HOME", &self.folder).env("PATH", &self.folder);
@@ -119,7 +119,7 @@ impl Drop for Workplace {
     }
 }
 
-/// Returns the exit code and both outputs.
+/// Returns the exit code and the combined stdout and stderr.
 pub(crate) fn outcome(Output { status, stdout, stderr }: &Output) -> (Option<i32>, String) {
     (status.code(), String::from_utf8([&stdout[..], stderr].concat()).unwrap())
 }
@@ -130,7 +130,7 @@ pub(crate) fn certificate(ca: &Ca) -> Issued {
 }
 
 fn server_config(ca: &Ca) -> Arc<ServerConfig> {
-    // Fails if another test was first.
+    // Fails if another test has already installed the provider.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let mut roots = RootCertStore::empty();
@@ -158,7 +158,7 @@ fn listen(serve: impl Fn(TcpStream) + Send + Sync + 'static) -> u16 {
     port
 }
 
-/// Reads the head of a request.
+/// Reads the request line and headers.
 pub(crate) fn read_head(stream: &mut impl Read) -> Option<String> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -169,7 +169,7 @@ pub(crate) fn read_head(stream: &mut impl Read) -> Option<String> {
     String::from_utf8(head).ok()
 }
 
-/// Returns the value of a header, whose name is in lower case.
+/// Returns a header's value. `name` must be lowercase.
 pub(crate) fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
     head.lines().filter_map(|line| line.split_once(": ")).find(|(n, _)| n.to_lowercase() == name).map(|h| h.1)
 }
@@ -184,7 +184,7 @@ pub(crate) fn reply(head: &str, stream: &mut Tls, code: u16, body: &Value) {
     stream.write_all(text.as_bytes()).unwrap();
 }
 
-/// Replies with the cluster `demo`, a list with it, or an empty list.
+/// Replies with the cluster `demo`, a list containing it, or an empty list, depending on the path.
 pub(crate) fn answer_as_usual(head: &str, stream: &mut Tls) {
     let body = match head.split([' ', '?']).nth(1).unwrap().rsplit('/').next() {
         Some("demo") => demo(),
@@ -194,7 +194,8 @@ pub(crate) fn answer_as_usual(head: &str, stream: &mut Tls) {
     reply(head, stream, 200, &body);
 }
 
-/// Starts an HTTP proxy that leads to this port whatever is asked. Returns its address.
+/// Starts an HTTP proxy that tunnels every request to the local port `to`. Returns its address and
+/// request log.
 pub(crate) fn http_proxy(to: u16) -> (String, Heads) {
     proxy(to, |socket| {
         let head = read_head(socket).unwrap();
@@ -203,7 +204,7 @@ pub(crate) fn http_proxy(to: u16) -> (String, Heads) {
     })
 }
 
-/// Starts a SOCKS proxy (RFC 1928) for IPv4. The head of a request is its destination.
+/// Starts an IPv4 SOCKS proxy (RFC 1928) that logs each requested destination.
 pub(crate) fn socks_proxy(to: u16) -> (String, Heads) {
     proxy(to, |socket| {
         socket.read_exact(&mut [0; 3]).unwrap();
