@@ -1,4 +1,4 @@
-//! The status of the backups, with its condition, events and gauges.
+//! Builds the backup status, condition, events and gauges.
 
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
 use super::types::{BackupGauges, api_count, api_time, moment_of};
@@ -37,7 +37,8 @@ pub(super) fn backup_status(
     Some(status)
 }
 
-/// Returns the storage in the spec, if it has everything that the previous one had.
+/// Returns the spec's storage as the refill source, once it has all the data that the previous storage
+/// had.
 fn complete_storage(s: &Snapshot, status: &BackupStatus) -> Option<RefillFrom> {
     let storage = &s.desired.backup.as_ref()?.storage;
     let task = s.kubernetes.transfers.active_journal().and_then(|(_, pod)| pod.task.as_ref());
@@ -50,7 +51,7 @@ fn complete_storage(s: &Snapshot, status: &BackupStatus) -> Option<RefillFrom> {
     Some(RefillFrom { storage: serde_json::to_string(storage).ok()?, backup })
 }
 
-/// Reads back where a lost shard is refilled from.
+/// Reads the refill source for lost shards back from the status.
 pub(super) fn recorded_refill_source(status: &BackupStatus) -> Option<RefillSource> {
     let RefillFrom { storage, backup } = status.refill_from.as_ref()?;
     Some(RefillSource { storage: serde_json::from_str(storage).ok()?, backup: backup.clone() })
@@ -63,7 +64,7 @@ fn record_end_of_backup(status: &mut BackupStatus, EndedRun { task, result, run 
     }
     status.request.clone_from(&task.order.request);
     status.last_run = Some(run);
-    // An extra backup would postpone a schedule such as `@every 6h`.
+    // Do not count an extra backup, which would postpone a schedule such as `@every 6h`.
     if status.last_scheduled.is_none() || !task.journal.as_ref().is_some_and(|link| link.is_extra) {
         status.last_scheduled = Some(api_time(task.order.at));
     }
@@ -88,7 +89,7 @@ fn ended_backup<'a>(s: &'a Snapshot, done: &'a [StepResult]) -> Option<EndedRun<
     ended_run(s, done, is_backup, s.recorded.backup.as_ref().map(|last| &last.run))
 }
 
-/// Whether a backup has just completed that was started after the last loss or restore.
+/// Whether a backup started after the last data loss or restore has just completed.
 pub(super) fn has_backed_up_current_data(s: &Snapshot, done: &[StepResult]) -> bool {
     ended_backup(s, done).is_some_and(|ended| {
         matches!(ended.result, TransferResult::BackedUp(_))
@@ -125,13 +126,13 @@ fn held_backup(held: transfer::HeldBackup) -> HeldBackup {
     HeldBackup { name, finished_at, keys, bytes, cluster, reason, message }
 }
 
-/// Returns the name of the newest backup in the present storage.
+/// Returns the name of the newest backup in the current storage.
 pub(super) fn newest_backup<'a>(s: &Snapshot, status: &'a BackupStatus) -> Option<&'a str> {
     let storage = fingerprint_of(&s.desired.backup.as_ref()?.storage).to_string();
     status.recent.first().filter(|_| status.storage == Some(storage)).map(|newest| newest.name.as_str())
 }
 
-/// Reads back the last backup that has ended.
+/// Reads the last finished backup run back from the status.
 pub(super) fn recorded_backup(status: &BackupStatus) -> Option<BackupRecord> {
     Some(BackupRecord {
         storage: Fingerprint::new(status.storage.clone()?),
@@ -143,7 +144,7 @@ pub(super) fn recorded_backup(status: &BackupStatus) -> Option<BackupRecord> {
     })
 }
 
-/// Returns the condition `BackupReady`: whether it holds, its reason and its message.
+/// Returns the `BackupReady` condition's status, reason and message.
 pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, &'static str, String) {
     let settings = s.desired.backup.as_ref();
     let is_of_this_storage =
@@ -179,7 +180,7 @@ fn describe_backup(backup: &RecentBackup) -> String {
     format!("Backup {} contains {} keys ({} bytes)", backup.name, backup.keys, backup.bytes)
 }
 
-/// Returns the events of a backup that has ended.
+/// Returns the events for a backup that has just finished.
 pub(super) fn backup_events(
     s: &Snapshot,
     done: &[StepResult],
@@ -204,11 +205,12 @@ pub(super) fn backup_events(
     }
 }
 
-/// Returns the gauges of a cluster with backups.
+/// Returns the backup gauges; `None` if backups are not configured.
 pub(super) fn backup_gauges(s: &Snapshot, status: Option<&BackupStatus>) -> Option<BackupGauges> {
     let status = status?;
     let (is_ready, ..) = backup_readiness(s, status);
-    // An import may follow for days, and has its data in the source meanwhile.
+    // No backup is due while data is loading. An import may follow its source for days, and the source
+    // still has the data.
     let is_open = s.recorded.restore.is_none();
     Some(BackupGauges {
         last_success: status.recent.first().map(|newest| newest.finished_at.0.as_second()),

@@ -1,4 +1,4 @@
-//! Conditions about backups that succeed, but that a user should look at before a disaster.
+//! Notices about backups that succeed but need attention before they are relied on for a restore.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use crate::model::{Version, known_faults};
 use crate::protocol::rdb::unknown_release_warning;
 use crate::view::ClusterView;
 
-/// How many held backups a message names.
+/// Maximum number of held backups to name in a message.
 const NAMED: usize = 3;
 
-/// Returns the notices of a cluster with backups.
+/// Returns a cluster's backup notices.
 pub(super) fn backup_notices(
     v: &ClusterView<'_>,
     status: &BackupStatus,
@@ -40,13 +40,13 @@ pub(super) fn backup_notices(
     all.into_iter().filter_map(|(reason, message)| Some(Problem::new(reason, message?))).collect()
 }
 
-/// Whether a restore may take this backup without being given its name.
+/// Whether a restore could select this backup automatically, because it is the newest or is held.
 fn is_listed(status: &BackupStatus, name: &str) -> bool {
     status.recent.first().is_some_and(|newest| newest.name == name)
         || status.held.iter().any(|held| held.name == name)
 }
 
-/// Returns a warning if a version runs, or is about to, whose snapshots may not be readable.
+/// Warns if the running or desired Valkey version may write snapshots that the operator cannot read.
 fn unknown_version(v: &ClusterView<'_>) -> Option<String> {
     let wanted = known_faults::oldest_version_of_image(&v.snapshot.desired.template.image);
     let all: BTreeSet<Version> = v.responding().map(|(_, node)| node.version).chain(wanted).collect();

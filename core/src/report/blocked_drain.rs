@@ -10,7 +10,7 @@ use crate::model::Phase;
 use crate::resources::disruption_budgets::min_available;
 use crate::view::{ClusterView, Member};
 
-/// Returns which workers wait for which Pods, and what lets their drain continue.
+/// Returns a message that names the draining workers, the Pods that block them, and the fix.
 pub(super) fn blocked_drain(health: &Health<'_, '_>) -> Option<String> {
     let v = health.view;
     let held: Vec<&Member<'_>> = v.all_members().filter(|m| holds_up_a_drain(v, m)).collect();
@@ -43,7 +43,7 @@ fn is_running(member: &Member<'_>) -> bool {
     member.pod.phase == Phase::Running && !member.pod.terminating
 }
 
-/// Returns what a replacement needs; `None` if nothing keeps it from starting.
+/// Returns how to unblock the replacement Pod; `None` if nothing prevents it from starting.
 fn remedy(health: &Health<'_, '_>) -> Option<String> {
     let s = health.view.snapshot;
     if s.desired.paused {

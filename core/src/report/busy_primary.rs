@@ -1,5 +1,6 @@
-//! Busy primaries. A primary that does not reply for a moment, or that evidently runs, is busy and
-//! not lost: it runs a script, refuses connections, or is out of reach for the operator alone.
+//! Distinguishes busy primaries from lost ones. An unresponsive primary counts as busy if it only just
+//! stopped responding or is known to be alive. It may be running a script, rejecting connections, or
+//! unreachable only from the operator.
 
 use super::lockout::is_locked_out;
 use super::types::short_list;
@@ -18,26 +19,27 @@ pub(super) fn busy_primaries_message(v: &ClusterView<'_>, without_primary: &[Sha
         .then(|| format!("Waiting for a response from the primary of shard {}", short_list(names)))
 }
 
-/// Whether a member of the shard may be its primary, and either runs or has been unreachable only
-/// as long as a busy node is.
+/// Whether the shard's presumed primary is unresponsive, but is either known to be alive or still
+/// within the grace period.
 pub(super) fn is_busy(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.snapshot.recorded.formation_complete
         && silent_primaries(v, shard)
             .any(|m| v.is_alive(m) || is_locked_out(v, m) || is_silent_for_a_moment(v, m))
 }
 
-/// Whether the primary of the shard has only just stopped replying.
+/// Whether the shard's primary has only just stopped responding.
 pub(super) fn is_busy_for_a_moment(v: &ClusterView<'_>, shard: Shard) -> bool {
     silent_primaries(v, shard).any(|m| is_silent_for_a_moment(v, m))
 }
 
-/// Returns the running members of the shard that do not reply and may be its primary.
+/// Returns the shard's running but unresponsive members that could be its primary.
 fn silent_primaries<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> impl Iterator<Item = &'v Member<'a>> {
     let running = v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running && m.node().is_none());
     running.filter(|m| missing_owner_at(v, m).is_some() || v.missing_slot_owners().is_empty())
 }
 
-/// Whether the node has only just stopped replying, and no majority of the slot owners has lost it.
+/// Whether the node has only just stopped responding, and is not flagged as failing by a majority of
+/// the slot owners.
 fn is_silent_for_a_moment(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let lists = v.peer_lists();
     let is_lost = |line: Option<&Peer>| line.is_some_and(|peer| peer.suspected || peer.failed);
@@ -46,7 +48,7 @@ fn is_silent_for_a_moment(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         && missing_owner_at(v, m).is_none_or(|id| lists.count_owners_if(id, is_lost) < lists.voters() / 2 + 1)
 }
 
-/// Returns the missing slot owner that is listed at the address of this member.
+/// Returns the missing slot owner that peers list at this member's IP address.
 fn missing_owner_at<'a>(v: &ClusterView<'a>, m: &Member<'_>) -> Option<&'a NodeId> {
     v.missing_slot_owners().iter().map(|(id, _)| *id).find(|id| v.peer_lists().address(id) == m.pod.ip)
 }
