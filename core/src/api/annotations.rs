@@ -1,11 +1,10 @@
 //! Annotations that users set on a `ValkeyCluster`.
 
-/// Requests a hand-over. The value is the name of the Pod that is to become the primary of its
-/// shard, or the index of a shard whose primary is to move to another of its Pods.
+/// Requests a planned failover. The value is either the name of the Pod to promote, or a shard index,
+/// in which case the operator picks the replica.
 pub const HAND_OVER: &str = "valkey.io/hand-over";
 
-/// Declares nodes dead. The value lists the ids of nodes whose processes have stopped, separated by
-/// commas.
+/// Declares nodes dead. The value is a comma-separated list of the IDs of nodes that have stopped.
 pub const GONE: &str = "valkey.io/gone";
 
 /// Requests new passwords for the system users each time its value changes.
@@ -17,15 +16,15 @@ pub const PAUSE: &str = "valkey.io/pause-reconciliation";
 /// Requests a backup each time its value changes.
 pub const BACKUP: &str = "valkey.io/backup";
 
-/// Requests the verification of a backup each time its value changes. The value is the name of the
-/// backup or `latest`. A space and any text may follow, such as the time.
+/// Requests a backup verification each time its value changes. The value is a backup name or `latest`,
+/// optionally followed by a space and arbitrary text, such as a timestamp.
 pub const VERIFY_BACKUP: &str = "valkey.io/verify-backup";
 
-/// Keeps the data of stale copies, and gives up the writes that they lack. The value lists node ids,
-/// separated by commas.
+/// Keeps the data on stale copies, accepting the loss of the writes they are missing. The value is a
+/// comma-separated list of node IDs.
 pub const ACCEPT_LOSS: &str = "valkey.io/accept-loss";
 
-/// Replaces the data of stale copies with the backup's. The value lists node ids, separated by commas.
+/// Replaces the data on stale copies with the backup. The value is a comma-separated list of node IDs.
 pub const REFILL: &str = "valkey.io/refill";
 
 /// Requests a rewind. The value is `UID NUMBER TIME`: the cluster's UID, a number that is higher than

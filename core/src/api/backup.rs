@@ -1,4 +1,4 @@
-//! `spec.backup`: where backups go, when they are made, and how many stay.
+//! `spec.backup`: backup storage, schedule and retention.
 
 #![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
 

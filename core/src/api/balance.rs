@@ -1,4 +1,4 @@
-//! `spec.balance` and `status.balance`: balancing of the shards by their load.
+//! `spec.balance` and `status.balance`: load-based shard balancing.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
@@ -90,7 +90,7 @@ pub enum PlannedFor {
     Scaling,
 }
 
-/// Returns the settings. Numbers outside the ranges of the schema count as the nearest valid ones.
+/// Converts `spec.balance`, clamping numbers to the ranges that the schema allows.
 pub(super) fn desired_balance(spec: BalanceSpec) -> BalanceSettings {
     BalanceSettings {
         by: match spec.by {

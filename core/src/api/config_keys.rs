@@ -1,22 +1,21 @@
-//! Sorts Valkey settings into managed ones (refused by name), those read at start only, and those
-//! changed live.
+//! Classifies Valkey settings as operator-managed (rejected in `spec.config`), startup-only, or
+//! changeable at runtime.
 //!
-//! Pure. The refused names are listed here. Which of the others a running node does not change is
-//! in [`valkey_config::IMMUTABLE`], so that no setting is in two places or in none.
+//! This module lists the managed settings, and [`valkey_config::IMMUTABLE`] lists the startup-only
+//! settings. All others can be changed at runtime, so each setting is in exactly one class.
 
 use crate::model::valkey_config;
 
-/// A group of settings that the operator manages. `spec.config` refuses all of them with the same
-/// message.
+/// A group of operator-managed settings that are rejected in `spec.config` with the same message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ManagedClass {
-    /// Short name of the group, part of the id of its rule.
+    /// Short group name, used in the ID of the group's validation rule.
     pub name: &'static str,
-    /// Names of the settings, in old and new spelling, because Valkey accepts both.
+    /// Setting names, including the legacy aliases that Valkey still accepts.
     pub keys: &'static [&'static str],
-    /// Every setting whose name starts with one of these belongs to the group, too.
+    /// Name prefixes that also put a setting in this group.
     pub prefixes: &'static [&'static str],
-    /// Reason, and what to write instead. Follows the name of the setting in the message.
+    /// Why the setting is rejected and what to use instead. Follows the setting name in the message.
     pub why: &'static str,
 }
 
@@ -27,10 +26,10 @@ impl ManagedClass {
     }
 }
 
-/// The settings that `spec.config` refuses.
+/// The settings that are rejected in `spec.config`.
 ///
-/// Source of the names: `CONFIG GET *` of Valkey 8.0.1, 8.1.1 and 9.1.2, and the directives that
-/// only a configuration file can contain (user, include, loadmodule, rename-command).
+/// The names come from `CONFIG GET *` on Valkey 8.0.1, 8.1.1 and 9.1.2, plus the directives that are
+/// only valid in a configuration file (`user`, `include`, `loadmodule`, `rename-command`).
 pub const MANAGED: &[ManagedClass] = &[
     ManagedClass {
         name: "network",
@@ -135,19 +134,19 @@ pub const MANAGED: &[ManagedClass] = &[
     },
 ];
 
-/// What controls a setting, and when it takes effect.
+/// Who controls a setting, and when it takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// Managed by the operator and refused in `spec.config`. Contains the name of the group.
+    /// Managed by the operator and rejected in `spec.config`. Holds the group name.
     Managed(&'static str),
-    /// Set by the user and read when a node starts: part of `valkey.conf` and of the revision.
+    /// Set by the user and only read at startup, so it is part of `valkey.conf` and the Pod revision.
     AtStart,
-    /// Set by the user and changed with `CONFIG SET` on a running node. Includes every unknown
-    /// name: the reply of the node shows whether the setting exists.
+    /// Set by the user and applied at runtime with `CONFIG SET`. Unknown names are included, because
+    /// the node's reply shows whether the setting exists.
     Live,
 }
 
-/// Returns what controls the setting. `key` must be in lower case, as admission requires.
+/// Classifies a setting. `key` must be lowercase, which admission enforces.
 pub fn owner(key: &str) -> Owner {
     if let Some(class) = MANAGED.iter().find(|class| class.holds(key)) {
         return Owner::Managed(class.name);
@@ -159,8 +158,8 @@ pub fn owner(key: &str) -> Owner {
 mod tests {
     use super::*;
 
-    /// Replies of real nodes: name of the setting, then one column for each version (ok, immutable,
-    /// protected, absent).
+    /// `CONFIG SET` results recorded from real nodes: the setting name, then one column per version
+    /// (ok, immutable, protected or absent).
     const MEASURED: &str = include_str!("../../tests/golden/config-set.txt");
 
     #[test]

@@ -1,7 +1,8 @@
-//! The `CustomResourceDefinition`: the derived schema, and everything that a derive cannot express.
+//! Builds the `CustomResourceDefinition` from the derived schema, adding what the derive macros cannot
+//! express.
 //!
-//! Pure. Nothing depends on it at run time: `crdgen` prints it, and a test keeps the printed file
-//! current.
+//! It is not needed at runtime: `crdgen` prints it, and a test checks that the generated file is up to
+//! date.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceColumnDefinition, CustomResourceDefinition, CustomResourceSubresourceScale, JSON,
@@ -13,10 +14,10 @@ use serde_json::json;
 use super::spec::ValkeyCluster;
 use super::{unsupported_fields, validation};
 
-/// Label of the CRD and of the operator's Pods.
+/// Label on the CRD and the operator's Pods.
 ///
-/// An installation that finds a CRD without it must not overwrite it: another operator with the
-/// same API group may be using it. Network policies admit Pods with it to the members.
+/// An installation must not overwrite a CRD that lacks this label, because it may belong to another
+/// operator with the same API group. Network policies allow Pods with this label to connect to members.
 pub const OPERATOR_LABEL: (&str, &str) = ("valkey.io/operator", "valkey-cluster-operator");
 
 /// Whether the existing CRD was written by an installation of this operator.
@@ -25,7 +26,7 @@ pub fn is_ours(found: &CustomResourceDefinition) -> bool {
     label.is_some_and(|value| value == OPERATOR_LABEL.1)
 }
 
-/// Columns of `kubectl get`: name, type, path and description. The health of the data comes first.
+/// `kubectl get` columns as (name, type, path, description), starting with the cluster's health.
 const COLUMNS: &[(&str, &str, &str, &str)] = &[
     ("State", "string", ".status.state", "The health of the cluster."),
     ("Reason", "string", ".status.reason", "The reason for the state, in one word."),
@@ -68,8 +69,8 @@ pub fn crd() -> CustomResourceDefinition {
     crd
 }
 
-/// Lets `kubectl scale` and autoscalers count shards. The selector matches one Pod per shard,
-/// because an autoscaler multiplies by the Pods that it finds.
+/// Lets `kubectl scale` and autoscalers set the shard count. The selector matches one Pod per shard,
+/// because an autoscaler multiplies its usage ratio by the number of matching Pods.
 fn scale_subresource() -> CustomResourceSubresourceScale {
     CustomResourceSubresourceScale {
         spec_replicas_path: ".spec.shards".to_owned(),
@@ -94,7 +95,7 @@ fn printer_columns() -> Vec<CustomResourceColumnDefinition> {
     standard.chain(wide).map(definition).collect()
 }
 
-/// Declares the fields that exist only to be refused.
+/// Declares the unsupported fields, so that validation rules can reject them.
 fn refuse_fields(schema: &mut JSONSchemaProps) {
     for field in unsupported_fields::FIELDS {
         if let Some(holder) = schema_at(schema, field.within) {
@@ -103,8 +104,8 @@ fn refuse_fields(schema: &mut JSONSchemaProps) {
     }
 }
 
-/// Removes `nullable` from fields with a default. The API server then replaces a null with the
-/// default; it keeps the null in a nullable field.
+/// Removes `nullable` from fields with a default, so that the API server replaces a null with the
+/// default instead of storing it.
 fn default_for_null(schema: &mut JSONSchemaProps) {
     for property in schema.properties.iter_mut().flatten().map(|(_, property)| property) {
         if property.default.is_some() {
@@ -114,8 +115,8 @@ fn default_for_null(schema: &mut JSONSchemaProps) {
     }
 }
 
-/// Gives a new object the observed generation -1. Tools that wait for a cluster (kstatus, Flux)
-/// would otherwise take it for complete until the operator writes the first status.
+/// Defaults `status.observedGeneration` to -1. Otherwise, tools that wait for a cluster (kstatus, Flux)
+/// would consider it ready before the operator has written any status.
 fn mark_as_unseen(schema: &mut JSONSchemaProps) {
     if let Some(status) = schema_at(schema, &["status"]) {
         status.default = Some(JSON(json!({ "observedGeneration": -1 })));
@@ -141,7 +142,7 @@ fn unwrap_lines(schema: &mut JSONSchemaProps) {
     }
 }
 
-/// Returns the schema at the end of a path of properties, if it exists.
+/// Returns the schema at a property path, if it exists.
 fn schema_at<'a>(schema: &'a mut JSONSchemaProps, path: &[&str]) -> Option<&'a mut JSONSchemaProps> {
     path.iter().try_fold(schema, |at, property| at.properties.as_mut()?.get_mut(*property))
 }

@@ -1,4 +1,4 @@
-//! `spec.podDisruptionBudget`. Pure.
+//! Types for `spec.podDisruptionBudget`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

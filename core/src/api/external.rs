@@ -1,5 +1,5 @@
-//! Access from outside Kubernetes: the schema of `spec.networking.external`, its validation rules
-//! and its conversion. Pure.
+//! Schema, validation rules and conversion for `spec.networking.external`, which exposes a cluster
+//! outside Kubernetes.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use super::schema;
 use crate::model::addresses::external::{External, ExternalMode};
 use crate::model::tls_mode::CLIENT_PORT;
 
-/// Longest domain, in characters: a DNS name has at most 253, and the name of a Pod 63.
+/// Maximum domain length. A DNS name is limited to 253 characters, including a Pod name of up to 63 and
+/// a dot.
 const LONGEST_DOMAIN: usize = 189;
 
 /// How clients outside Kubernetes reach the nodes.
@@ -79,58 +80,59 @@ fn source_ranges_schema(_: &mut SchemaGenerator) -> Schema {
     schema::atomic_list(64, &network)
 }
 
-/// CEL rule at `spec.networking` and its message: clients are referred to names.
+/// CEL rule and message for `spec.networking`: external access requires hostname discovery.
 pub(super) const BY_NAME: (&str, &str) = (
     "!has(self.external) || (has(self.discovery) && has(self.discovery.preferredEndpointType) && self.discovery.preferredEndpointType == 'Hostname')",
     "networking.external requires discovery.preferredEndpointType: Hostname, because external clients cannot \
      reach Pod IPs",
 );
-/// CEL rule at `spec.networking` and its message: only TLS has a server name.
+/// CEL rule and message for `spec.networking`: SNI routing requires TLS.
 pub(super) const SNI_NEEDS_TLS: (&str, &str) = (
     "!has(self.external) || self.external.mode != 'SNI' || has(self.tls)",
     "networking.external: mode SNI requires networking.tls, because the gateway routes by TLS server name; \
      enable TLS or choose another mode",
 );
-/// CEL rule at `spec.networking` and its message: TLS is not switched under external clients.
+/// CEL rule and message for `spec.networking`: TLS cannot be toggled while external access is enabled.
 pub(super) const TLS_STAYS: (&str, &str) = (
     "!has(self.external) || !has(oldSelf.external) || has(self.tls) == has(oldSelf.tls)",
     "networking.tls cannot be added or removed while networking.external is set; remove external in the same \
      update, and add it back afterwards",
 );
-/// CEL rule at `spec.networking.external` and its message.
+/// CEL rule and message for `spec.networking.external`: `port` requires SNI mode.
 pub(super) const PORT: (&str, &str) = (
     "!has(self.port) || self.mode == 'SNI'",
     "networking.external: port applies only to mode SNI, because Kubernetes assigns node ports and load \
      balancers listen on 6379; remove it",
 );
-/// CEL rule at `spec.networking.external` and its message.
+/// CEL rule and message for `spec.networking.external`: SNI mode has no Services to annotate.
 pub(super) const ANNOTATIONS: (&str, &str) = (
     "!has(self.serviceAnnotations) || self.serviceAnnotations.size() == 0 || self.mode != 'SNI'",
     "networking.external: serviceAnnotations apply only to modes NodePort and LoadBalancer; annotate your \
      gateway's Service instead",
 );
-/// CEL rule at `spec.networking.external` and its message.
+/// CEL rule and message for `spec.networking.external`: source ranges require `LoadBalancer` mode.
 pub(super) const SOURCE_RANGES: (&str, &str) = (
     "!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || self.mode == 'LoadBalancer'",
     "networking.external: loadBalancerSourceRanges apply only to mode LoadBalancer and would not restrict \
      access in this mode; remove them",
 );
-/// CEL rule at `spec.networking.external` and its message.
+/// CEL rule and message for `spec.networking.external`: a class requires `LoadBalancer` mode.
 pub(super) const CLASS: (&str, &str) = (
     "!has(self.loadBalancerClass) || self.mode == 'LoadBalancer'",
     "networking.external: loadBalancerClass applies only to mode LoadBalancer; remove it",
 );
-/// CEL rule at `spec.networking.external` and its message: the field of a Service is immutable.
+/// CEL rule and message for `spec.networking.external`: a Service's `loadBalancerClass` is immutable.
 pub(super) const CLASS_STAYS: (&str, &str) = (
     "self.mode != 'LoadBalancer' || oldSelf.mode != 'LoadBalancer' || (has(self.loadBalancerClass) ? has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass : !has(oldSelf.loadBalancerClass))",
     "networking.external: Kubernetes cannot change the loadBalancerClass of a load balancer; remove external, wait until the cluster is Ready, and add it again",
 );
-/// Message about a domain that is none.
+/// Error for an invalid domain.
 pub(super) const DOMAIN: &str = "networking.external.domain must be a lowercase DNS domain (not an IP \
     address) without * or a trailing dot, such as valkey.example.com";
 
-/// CEL rule at `spec` and its message: a cluster without TLS has passwords. With TLS the operator
-/// decides, because CEL cannot read `clientAuth`, which is a word or an object.
+/// CEL rule and message for `spec`: an exposed cluster without TLS must require passwords. With TLS,
+/// the operator does the check, because `clientAuth` is either a string or an object, which CEL cannot
+/// read.
 pub(super) const CLOSED: (&str, &str) = (
     "!has(self.networking) || !has(self.networking.external) || has(self.networking.tls) || (\
      (has(self.acl) || (has(self.users) && self.users.exists(u, u.name == 'default'))) \
@@ -139,15 +141,16 @@ pub(super) const CLOSED: (&str, &str) = (
     OPEN,
 );
 
-/// Message about a cluster that anybody could use.
+/// Error for a cluster that would be exposed without authentication.
 pub const OPEN: &str = "networking.external: the cluster would be exposed without authentication; in \
     spec.users, give the default user a password or enabled: false and remove nopass from all users, or set \
     networking.tls.clientAuth to Required";
 
-/// Returns the external access. `has_tls` and `is_by_name` describe the rest of the spec.
+/// Converts `spec.networking.external`. `has_tls` and `is_by_name` say whether the spec enables TLS and
+/// hostname discovery.
 ///
 /// # Errors
-/// A sentence, for an object that admission has not checked.
+/// Returns a user-facing message for invalid values that were not caught at admission.
 pub(super) fn desired_external(
     given: &ExternalSpec,
     has_tls: bool,

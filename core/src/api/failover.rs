@@ -1,4 +1,4 @@
-//! `spec.failoverPolicy`. Pure.
+//! Schema, validation rules and conversion for `spec.failoverPolicy`.
 
 #![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
 
@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::failover_settings::FailoverSettings;
 
-/// The rule that the safe mode has time to fence a primary, and what to write instead. The number is
-/// [`SAFE_NODE_TIMEOUT_MS`](crate::model::fence::SAFE_NODE_TIMEOUT_MS).
+/// CEL rule and message: `Safe` mode needs a node timeout long enough to fence a primary. The minimum
+/// is [`SAFE_NODE_TIMEOUT_MS`](crate::model::fence::SAFE_NODE_TIMEOUT_MS).
 pub(super) const SAFE_NODE_TIMEOUT: (&str, &str) = (
     "!has(self.failoverPolicy) || !has(self.failoverPolicy.mode) || self.failoverPolicy.mode != 'Safe' || !has(self.config) \
      || !('cluster-node-timeout' in self.config) \
@@ -17,7 +17,7 @@ pub(super) const SAFE_NODE_TIMEOUT: (&str, &str) = (
      replica before its primary is fenced; raise it in config, or omit it",
 );
 
-/// The rule that the safe mode keeps its fences, and what to write instead.
+/// CEL rule and message: fencing cannot be disabled in `Safe` mode.
 pub(super) const SAFE_FENCING: (&str, &str) = (
     "!has(self.failoverPolicy) || !has(self.failoverPolicy.mode) || self.failoverPolicy.mode != 'Safe' \
      || !has(self.failoverPolicy.fencing) || self.failoverPolicy.fencing",
@@ -60,10 +60,11 @@ pub enum FailoverMode {
     Safe,
 }
 
-/// Returns the settings that the field asks for.
+/// Converts `spec.failoverPolicy`.
 ///
 /// # Errors
-/// A sentence for the user, if the time is out of range or `Safe` lacks fencing.
+/// Returns a user-facing message if `giveUpShardAfterSeconds` is out of range, or fencing is disabled
+/// in `Safe` mode.
 pub(super) fn desired_failover(given: FailoverSpec) -> Result<FailoverSettings, String> {
     if let Some(seconds) = given.give_up_shard_after_seconds.filter(|s| !(1..=86_400).contains(s)) {
         return Err(format!(

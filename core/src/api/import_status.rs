@@ -1,4 +1,4 @@
-//! The part of the status about an import that follows its source. Plain data, no decisions.
+//! Status types for an import that follows its source.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The part of the status that records which members may be promoted. Plain data, no decisions.
+//! Types for `status.inSync`, which records the members that may be promoted.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;

@@ -1,4 +1,4 @@
-//! The part of the status about the continuous backup. Plain data, no decisions.
+//! Status types for continuous backup.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::transfer_run::TransferRun;
 
-/// The type of the condition that says whether all writes are being stored.
+/// Condition type that reports whether all writes are being stored.
 pub const CONTINUOUS_BACKUP_READY: &str = "ContinuousBackupReady";
 
 /// State of the continuous backup.
@@ -77,7 +77,7 @@ pub struct Flush {
 }
 
 impl ContinuousStatus {
-    /// Returns the first and the last time of each period that can be restored, the oldest first.
+    /// Returns the start and end of each restorable window, oldest first.
     pub fn windows(&self) -> Vec<(&Time, &Time)> {
         let starts = self.first_restorable_time.iter().chain(self.gaps.iter().map(|gap| &gap.until));
         starts.zip(self.gaps.iter().map(|gap| &gap.from).chain(&self.last_restorable_time)).collect()

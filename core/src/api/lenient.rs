@@ -1,11 +1,11 @@
-//! Deserializes JSON as users write it.
+//! A lenient JSON deserializer for hand-written manifests.
 //!
-//! - A null counts as a missing field.
-//! - A whole number counts as text where text is expected.
-//! - In a map of names a null counts as an empty text, as in Kubernetes: a selector that lost a
-//!   label would match more Pods.
+//! - A null field is treated as missing.
+//! - An integer is accepted where a string is expected.
+//! - A null in a string map becomes an empty string, as in Kubernetes. Dropping the entry would make a
+//!   label selector match more Pods.
 //!
-//! Pure. An error names the field: `networking.allowedClients[0].podSelector: invalid type: …`.
+//! Errors include the field path: `networking.allowedClients[0].podSelector: invalid type: …`.
 
 use std::fmt;
 
@@ -16,26 +16,25 @@ use serde::de::{
 use serde::forward_to_deserialize_any;
 use serde_json::{Number, Value};
 
-/// Reads a value.
+/// Deserializes a value leniently.
 ///
 /// # Errors
-/// The first field that cannot be read, and the reason.
+/// Returns the path of the first invalid field and the reason.
 pub fn read<'de, T: Deserialize<'de>>(value: &'de Value) -> Result<T, Unread> {
     T::deserialize(Lenient(value))
 }
 
-/// A field that cannot be read.
+/// A deserialization error with the path of the invalid field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unread {
-    /// Path of the field from the value that was read, such as `users[0].name`; empty for that
-    /// value itself.
+    /// Field path relative to the root value, such as `users[0].name`. Empty for the root itself.
     pub path: String,
-    /// Why the field cannot be read.
+    /// Why the field is invalid.
     pub why: String,
 }
 
 impl Unread {
-    /// Returns the same error with `name` before the path: the field that contains the value.
+    /// Prefixes the error's path with the parent field `name`.
     #[must_use]
     pub fn within(self, name: &str) -> Self {
         let path = match self.path.as_str() {
@@ -69,8 +68,8 @@ impl serde::de::Error for Unread {
 pub struct Lenient<'de>(pub &'de Value);
 
 impl<'de> Lenient<'de> {
-    /// Reads a text. A whole number becomes its digits. A number with a fraction is refused,
-    /// because YAML may have changed it: `1.10` arrives as `1.1`.
+    /// Deserializes a string, converting integers. Floats are rejected because YAML parsing may have
+    /// changed them: `1.10` arrives as `1.1`.
     fn text<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unread> {
         match self.0 {
             Value::Number(number) if !number.is_f64() => visitor.visit_string(number.to_string()),
@@ -137,7 +136,7 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
         }
     }
 
-    /// Reads an enum. All enums of the API are plain words.
+    /// Deserializes an enum from a string. The API's enums only have unit variants.
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         name: &'static str,
@@ -185,8 +184,8 @@ impl<'de> SeqAccess<'de> for Items<'de> {
     }
 }
 
-/// The fields of an object. Null values are kept if `nulls` is set (maps) and skipped otherwise
-/// (structs).
+/// Iterates over an object's fields. Nulls are kept if `keeps_nulls` is set (maps) and skipped
+/// otherwise (structs).
 struct Fields<'de> {
     keeps_nulls: bool,
     left: serde_json::map::Iter<'de>,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::schema;
 use crate::model::modules::{Module, uses_coordinator};
 
-/// The most modules of a cluster.
+/// Maximum number of modules per cluster.
 const MOST_MODULES: u32 = 16;
 
 /// A module of Valkey.
@@ -23,7 +23,8 @@ pub struct ModuleSpec {
     pub args: Vec<String>,
 }
 
-/// Returns the schema of the list. Its order counts, because a module may use an earlier one.
+/// Returns the schema of `spec.modules`. Order matters, because a module may depend on an earlier
+/// module.
 pub(super) fn modules_schema(generator: &mut SchemaGenerator) -> Schema {
     schema::atomic_list(MOST_MODULES, &ModuleSpec::json_schema(generator))
 }
@@ -38,8 +39,8 @@ fn arguments_schema(_: &mut SchemaGenerator) -> Schema {
     schema::atomic_list(32, &argument)
 }
 
-/// CEL rule at `spec` and its message. The coordinator of valkey-search 1.2 connects to the names and
-/// ports that clients are given.
+/// CEL rule and message for `spec`: the search coordinator is incompatible with external access. In
+/// valkey-search 1.2, it connects to the hostnames and ports that are announced to clients.
 pub(super) const NO_COORDINATOR_OUTSIDE: (&str, &str) = (
     "!has(self.modules) || !has(self.networking) || !has(self.networking.external) || \
      !self.modules.exists(m, has(m.args) && '--use-coordinator' in m.args)",
@@ -47,11 +48,11 @@ pub(super) const NO_COORDINATOR_OUTSIDE: (&str, &str) = (
      other by their external hostnames; remove one of them",
 );
 
-/// Returns the modules of the spec. `is_external` is whether it has `networking.external`.
+/// Converts `spec.modules`. `is_external` says whether `networking.external` is set.
 ///
 /// # Errors
-/// A sentence for the user for an object that admission has not checked. A line break would add a
-/// line to the configuration of the server.
+/// Returns a user-facing message for invalid values that were not caught at admission, such as a
+/// newline, which would inject a line into the server configuration.
 pub(super) fn desired_modules(given: &[ModuleSpec], is_external: bool) -> Result<Vec<Module>, String> {
     let desired = |ModuleSpec { path, args }: &ModuleSpec| {
         if args.iter().chain([path]).any(|text| text.chars().any(|c| c.is_ascii_control())) {

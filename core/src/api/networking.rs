@@ -1,5 +1,4 @@
-//! Network part of the spec: TLS, what clients connect to, and which clients may. Plain data, no
-//! decisions.
+//! Types for `spec.networking`: TLS, announced addresses and network policies.
 
 #![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
 
@@ -83,7 +82,7 @@ pub enum ClientModeSpec {
     Standalone,
 }
 
-/// The rule that standalone clients have a primary Service, and what to write instead.
+/// CEL rule and message: `Standalone` clients require the primary Service.
 pub(super) const STANDALONE_CLIENTS: (&str, &str) = (
     "!has(self.networking) || !has(self.networking.clientMode) || self.networking.clientMode != 'Standalone' \
      || (self.shards == 1 && (!has(self.networking.addresses) || self.networking.addresses != 'Pod'))",
@@ -91,7 +90,7 @@ pub(super) const STANDALONE_CLIENTS: (&str, &str) = (
      clientMode",
 );
 
-/// The highest `minReachableSeconds`.
+/// Maximum value of `minReachableSeconds`.
 pub(super) const LONGEST_REACHABLE_SECONDS: u16 = 120;
 
 /// Addresses announced to clients. `Service` IPs survive Pod replacement, but each shard needs two
@@ -142,7 +141,7 @@ pub struct EgressSpec {
     pub transfers: Vec<NetworkPolicyEgressRule>,
 }
 
-/// Returns the rules for egress if they are enabled.
+/// Returns the egress rules, if they are enabled.
 pub(super) fn desired_egress(given: Option<EgressSpec>) -> Option<Egress> {
     let EgressSpec { mut members, mut transfers, .. } = given.filter(|egress| egress.enabled)?;
     // The API server adds this default, so without it the stored policy would always differ.
@@ -192,7 +191,7 @@ pub struct TlsSpec {
     pub client_certificates: ClientCertificatesSpec,
 }
 
-/// [`TlsSpec`] as it is written.
+/// The serialized form of [`TlsSpec`].
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct WrittenTls {
@@ -241,7 +240,8 @@ fn peers_schema(_: &mut SchemaGenerator) -> Schema {
     schema::atomic_list(32, &peer_schema())
 }
 
-/// Declares only the field that a validation rule reads.
+/// Returns the schema of a network policy peer. It only declares `ipBlock.cidr`, which a validation
+/// rule reads.
 fn peer_schema() -> Schema {
     let cidr =
         json!({ "type": "string", "maxLength": 64, "description": "A CIDR block, such as `192.0.2.0/24`." });
@@ -252,8 +252,8 @@ fn peer_schema() -> Schema {
     peer
 }
 
-/// Returns the schema of rules for egress. Both fields of a rule are required: a missing one means
-/// "all", and the API server drops a misspelt one silently.
+/// Returns the schema of an egress rule list. `to` and `ports` are both required, because omitting
+/// either means "all" and the API server silently drops misspelled fields.
 fn egress_rules_schema(_: &mut SchemaGenerator) -> Schema {
     let list = |description: &str, item: Schema| {
         let mut list = schema::atomic_list(32, &item);

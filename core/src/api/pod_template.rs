@@ -1,5 +1,4 @@
-//! Parts of the Pods besides Valkey: labels, annotations, the exporter and additional containers.
-//! Plain data, no decisions.
+//! Spec fields that customize the Pods: labels, annotations, the exporter and sidecars.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -72,7 +71,7 @@ pub struct ExporterSpec {
 /// Returns the exporter if it is enabled.
 ///
 /// # Errors
-/// A sentence when its security context cannot be read.
+/// Returns a user-facing message if the security context cannot be parsed.
 pub(super) fn desired_exporter(given: Option<&ExporterSpec>) -> Result<Option<Exporter>, String> {
     let Some(e) = given.filter(|e| e.enabled) else { return Ok(None) };
     Ok(Some(Exporter {
@@ -84,10 +83,10 @@ pub(super) fn desired_exporter(given: Option<&ExporterSpec>) -> Result<Option<Ex
     }))
 }
 
-/// Reads `spec.containers`: changes of the operator's containers, and additional containers.
+/// Parses `spec.containers`, which holds sidecars and overrides for the built-in containers.
 ///
 /// # Errors
-/// A sentence that names the container that cannot be read.
+/// Returns a user-facing message that names the invalid container.
 pub(super) fn read_containers(given: &[serde_json::Value]) -> Result<Vec<Container>, String> {
     let one = |value: &serde_json::Value| {
         let name = value.get("name").and_then(serde_json::Value::as_str).unwrap_or_default();
@@ -97,7 +96,7 @@ pub(super) fn read_containers(given: &[serde_json::Value]) -> Result<Vec<Contain
     given.iter().map(one).collect()
 }
 
-/// Reads a part of a Pod that the schema accepts without checking it.
+/// Parses a Pod spec fragment that the CRD schema does not validate.
 pub(super) fn read_pod_part<T: serde::de::DeserializeOwned>(
     what: &str,
     given: Option<&serde_json::Value>,
@@ -106,7 +105,7 @@ pub(super) fn read_pod_part<T: serde::de::DeserializeOwned>(
     read.map_err(|unread: Unread| format!("{}; use the same format as in a Pod spec", unread.within(what)))
 }
 
-/// Returns the labels and annotations; empty ones if the field is missing.
+/// Returns the labels and annotations, which are empty if the field is unset.
 pub(super) fn desired_metadata(given: Option<&MetadataSpec>) -> Metadata {
     let given = given.cloned().unwrap_or_default();
     Metadata { labels: given.labels, annotations: given.annotations }

@@ -1,43 +1,44 @@
-//! The reasons that the status and the Warning events can have, each with its severity, its
-//! meaning and its remedy. Status, events, `kubectl valkey` and the manual use this one list.
+//! All status and Warning event reasons, each with its severity, meaning and remedy. The status,
+//! events, `kubectl valkey` and the manual all use this list.
 
 use std::fmt;
 
-/// How much a reason matters.
+/// How serious a reason is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Clients or copies are affected, or a change cannot go on. The cluster is not Ready.
+    /// Availability or redundancy is affected, or a change is blocked. The cluster is not Ready.
     Failure,
-    /// A mistake that harms no client. It is a reason of `Degraded`, and the cluster stays Ready.
+    /// A problem that does not affect clients. It is reported in `Degraded`, but the cluster stays
+    /// Ready.
     Mistake,
-    /// A risk that blocks nothing. It has a condition of the same name while it lasts.
+    /// A non-blocking risk. It is reported in a condition of the same name while it lasts.
     Notice,
-    /// Data is gone. It is an event, and stays in `status.lastLoss`.
+    /// Data was lost. It is reported as an event and recorded in `status.lastLoss`.
     Loss,
-    /// Something that has happened once. It is only an event.
+    /// A one-off occurrence. It is only reported as an event.
     Incident,
-    /// A step that is not done now, as listed in `status.refused`.
+    /// A step is postponed. It is listed in `status.refused`.
     Delay,
 }
 
-/// Stands in a remedy for the name and the namespace of the cluster.
+/// Placeholder for the cluster's name and namespace in a remedy.
 const CLUSTER: &str = "NAME -n NAMESPACE";
 
 /// Defines [`StatusReason`] from a table. An empty remedy means that there is nothing to do.
 macro_rules! reasons {
     ($($severity:ident { $($name:ident: $meaning:literal, $remedy:literal;)+ })+) => {
-        /// A reason in the status of a `ValkeyCluster`, or of one of its Warning events.
+        /// A reason in a `ValkeyCluster`'s status or Warning events.
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[non_exhaustive]
         pub enum StatusReason {
             $($(#[doc = $meaning] $name,)+)+
-            /// Why Kubernetes does not start a Pod, such as `FailedMount`, or a reason of a later
-            /// release.
+            /// A Kubernetes reason for a Pod not starting, such as `FailedMount`, or a reason added by
+            /// a newer release.
             Other(String),
         }
 
         impl StatusReason {
-            /// All reasons of this release, by severity.
+            /// All reasons known to this release, ordered by severity.
             pub const ALL: &[Self] = &[$($(Self::$name,)+)+];
 
             /// Returns the name, one CamelCase word.
@@ -318,22 +319,22 @@ reasons! {
 }
 
 impl StatusReason {
-    /// Returns how much it matters.
+    /// Returns the reason's severity.
     pub fn severity(&self) -> Severity {
         self.row().0
     }
 
-    /// Whether it says that the backups cannot be relied on.
+    /// Whether this reason means that backups are unreliable.
     pub fn is_backup_failure(&self) -> bool {
         matches!(self, Self::BackupFailed | Self::JournalInterrupted | Self::VerificationFailed)
     }
 
-    /// Returns what it means, as sentences in Markdown.
+    /// Returns the reason's description, in Markdown.
     pub fn meaning(&self) -> &'static str {
         self.row().1
     }
 
-    /// Returns what a user has to do, in Markdown; `None` if the operator continues by itself.
+    /// Returns the action that the user must take, in Markdown, or `None` if no action is needed.
     pub fn remedy(&self) -> Option<&'static str> {
         Some(self.row().2).filter(|remedy| !remedy.is_empty())
     }

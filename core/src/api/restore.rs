@@ -1,4 +1,4 @@
-//! `spec.restore`: where the data of a new cluster comes from.
+//! `spec.restore`: the source of a new cluster's initial data.
 
 #![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
 
@@ -158,9 +158,9 @@ pub struct ServerTlsSpec {
     pub ca_secret_name: Option<String>,
 }
 
-/// The refusal of a restore with no source or with two.
+/// Error for a restore that does not have exactly one source.
 pub(super) const ONE_SOURCE: &str = "restore requires exactly one of backup, rdb and server";
-/// The refusal of a backup that is nowhere.
+/// Error for restoring a backup when no storage is configured.
 pub(super) const NO_STORAGE: &str =
     "restore.backup requires storage: set spec.restore.backup.storage or spec.backup.storage";
 
@@ -214,7 +214,8 @@ fn restore_of_backup(
         Some(own) => desired_storage(own, key).map_err(|why| format!("spec.restore.backup.{why}"))?,
         None => backup.ok_or(format!("spec.{NO_STORAGE}"))?.storage.clone(),
     };
-    // A directory that the spec names only to read it is meant to be that of another cluster.
+    // An explicit path that this cluster does not back up to is assumed to hold another cluster's
+    // backups.
     let has_path = spec.storage.as_ref().is_some_and(|own| own.path.is_some());
     let is_own_folder = backup.is_some_and(|backup| backup.storage.to_string() == storage.to_string());
     let choice = match spec.name.as_str() {

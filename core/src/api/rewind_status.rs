@@ -1,4 +1,4 @@
-//! The part of the status about rewinds.
+//! Types for `status.rewind`.
 
 use std::collections::BTreeMap;
 
@@ -65,12 +65,12 @@ pub enum RewindState {
 }
 
 impl RewindStatus {
-    /// Whether it is done or was refused.
+    /// Whether the rewind has completed or was rejected.
     pub fn has_ended(&self) -> bool {
         matches!(self.phase, RewindState::Done | RewindState::Refused)
     }
 
-    /// Whether `other` must not replace this record, because it was derived from an older one.
+    /// Whether `other` was derived from an older record, and so must not overwrite `self`.
     pub fn supersedes(&self, other: Option<&Self>) -> bool {
         other.is_none_or(|other| self.revision >= other.revision && self != other)
     }

@@ -1,4 +1,4 @@
-//! Reads as much of an object as can be read.
+//! Best-effort deserialization of malformed objects.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
@@ -7,14 +7,14 @@ use serde_json::Value;
 
 use super::{ValkeyCluster, ValkeyClusterSpec, lenient};
 
-/// Partial reading of objects that cannot be read completely.
+/// Recovers the valid parts of an object that fails to deserialize.
 pub trait Salvage: Sized {
-    /// Returns as much of the object as can be read, and the error if that is not everything.
+    /// Returns the valid parts of the object, along with an error if anything was dropped.
     fn salvage(metadata: ObjectMeta, object: &Value) -> (Self, Option<String>);
 }
 
-/// Keeps only the metadata. `observe` detects a Pod without a spec, and a worker without conditions
-/// gets no Pods.
+/// Falls back to the metadata alone. This is safe because `observe` detects a Pod without a spec, and
+/// no Pods are placed on a worker without conditions.
 impl<K: Resource + Default + DeserializeOwned> Salvage for K {
     fn salvage(metadata: ObjectMeta, object: &Value) -> (Self, Option<String>) {
         match lenient::read(object) {
@@ -28,8 +28,8 @@ impl<K: Resource + Default + DeserializeOwned> Salvage for K {
     }
 }
 
-/// Reads spec and status separately, so that a status of another version does not prevent the
-/// operator from reconciling the spec.
+/// Parses the spec and status separately, so that a status written by another operator version does not
+/// block reconciliation.
 impl Salvage for ValkeyCluster {
     fn salvage(metadata: ObjectMeta, object: &Value) -> (Self, Option<String>) {
         let (status, unread) = match object.get("status").map(lenient::read).transpose() {

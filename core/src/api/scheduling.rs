@@ -1,5 +1,4 @@
-//! Scheduling part of the spec: allowed workers, and how the cluster is spread. Plain data, no
-//! decisions.
+//! Types for `spec.scheduling`: eligible workers, and how Pods are spread across workers and zones.
 
 #![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
 
@@ -135,7 +134,8 @@ pub enum SpreadMode {
 /// Returns the scheduling constraints for the planner and the Pods.
 ///
 /// # Errors
-/// A sentence for a part that the schema accepts and that is not as in a Pod.
+/// Returns a user-facing message if the affinity or a spread constraint cannot be parsed. The CRD
+/// schema does not validate them.
 pub(super) fn desired_scheduling(given: SchedulingSpec) -> Result<Scheduling, String> {
     let zone = given.zone.unwrap_or_default();
     let constraint = |value: &serde_json::Value| {

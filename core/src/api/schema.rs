@@ -1,4 +1,4 @@
-//! Parts of the schema that several fields of the spec share.
+//! Schema fragments shared by several spec fields.
 
 use schemars::{Schema, json_schema};
 
@@ -24,8 +24,8 @@ pub(super) fn named_list(most: u32, item: &Schema) -> Schema {
     })
 }
 
-/// Returns the schema of an object whose fields Kubernetes defines. They are checked when the
-/// object is read.
+/// Returns a free-form schema for an embedded Kubernetes type. Its fields are validated when the
+/// operator parses it.
 pub(super) fn open_object(description: &str) -> Schema {
     json_schema!({
         "type": "object",
@@ -34,7 +34,7 @@ pub(super) fn open_object(description: &str) -> Schema {
     })
 }
 
-/// Returns the same schema for a field that has a description of its own.
+/// Like [`open_object`], for a field that already has a description.
 pub(super) fn open_field() -> Schema {
     json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }

@@ -1,4 +1,4 @@
-//! The spec of a `ValkeyCluster`: what users ask for. Plain data, no decisions.
+//! The `ValkeyCluster` spec.
 
 #![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
 
@@ -282,8 +282,8 @@ pub struct ValkeyClusterSpec {
 }
 
 impl ValkeyClusterSpec {
-    /// Whether a cluster with this name and spec reads the Secret `secret`. A change of that Secret
-    /// then counts as a change of the spec.
+    /// Whether the spec references the Secret `secret`, given the cluster's name. A change to that
+    /// Secret is treated like a spec change.
     pub fn names_secret(&self, cluster: &str, secret: &str) -> bool {
         if self.backup.as_ref().is_some_and(|backup| backup.storage.names_secret(secret)) {
             return true;
@@ -298,7 +298,7 @@ impl ValkeyClusterSpec {
 }
 
 impl Default for ValkeyClusterSpec {
-    /// Returns one shard without replicas, with all other fields as the API server fills them in.
+    /// Returns a spec with one shard, no replicas and the schema defaults for all other fields.
     fn default() -> Self {
         Self {
             unreadable: None,
@@ -337,16 +337,16 @@ impl Default for ValkeyClusterSpec {
 }
 
 impl ValkeyCluster {
-    /// Returns a cluster whose spec cannot be read, with the reason. The cluster exists, but what
-    /// its spec asks for is unknown.
+    /// Returns a placeholder for a cluster whose spec failed to parse with the error `why`. The cluster
+    /// exists, but its desired state is unknown.
     pub fn unreadable(metadata: ObjectMeta, status: Option<ValkeyClusterStatus>, why: String) -> Self {
         let spec = ValkeyClusterSpec { unreadable: Some(why), ..ValkeyClusterSpec::default() };
         Self { metadata, spec, status }
     }
 }
 
-/// Reads everything that the schema accepts: an explicit null counts as the default, and a whole
-/// number as text where text is expected.
+/// Accepts everything that the schema does: an explicit null means the default, and an integer is
+/// accepted in place of a string.
 impl<'de> Deserialize<'de> for ValkeyClusterSpec {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let given = Value::deserialize(from)?;
@@ -357,7 +357,7 @@ impl<'de> Deserialize<'de> for ValkeyClusterSpec {
 impl Serialize for ValkeyClusterSpec {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match &self.unreadable {
-            // Otherwise the defaults would overwrite the spec of the user.
+            // Serializing the placeholder would overwrite the user's spec with defaults.
             Some(why) => Err(S::Error::custom(why)),
             None => Self::serialize(self, to),
         }
@@ -372,15 +372,16 @@ fn number_or_percent(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "x-kubernetes-int-or-string": true })
 }
 
-/// Reads a null as an empty map. Server-side apply of an empty map over one with entries leaves a
-/// null (measured with Kubernetes 1.34).
+/// Deserializes null as an empty map. Server-side applying an empty map over a non-empty map leaves a
+/// null (observed on Kubernetes 1.34).
 pub(super) fn null_is_empty<'de, D: Deserializer<'de>>(
     from: D,
 ) -> Result<BTreeMap<String, String>, D::Error> {
     Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
-/// Reads settings as texts, as in valkey.conf. YAML turns yes and no into booleans.
+/// Deserializes setting values as `valkey.conf` strings. YAML parses `yes` and `no` as booleans, so
+/// they are converted back.
 fn deserialize_settings<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
     let text = |(name, value): (String, Value)| match value {
         Value::String(text) => Ok((name, text)),
@@ -400,8 +401,8 @@ fn default_grace() -> i64 {
     DEFAULT_GRACE_SECONDS
 }
 
-/// Returns the schema of the pull secrets. That of Kubernetes leaves `name` optional, which a list
-/// keyed by it does not allow.
+/// Returns the schema of `imagePullSecrets`. The upstream schema makes `name` optional, which is not
+/// allowed for a list map key.
 fn pull_secrets_schema(_: &mut SchemaGenerator) -> Schema {
     let secret = json_schema!({
         "type": "object",
@@ -414,8 +415,8 @@ fn pull_secrets_schema(_: &mut SchemaGenerator) -> Schema {
     schema::named_list(16, &secret)
 }
 
-/// Returns the schema of `spec.config`. Its bounds keep the cost of the rules on this map within
-/// the limit of the API server.
+/// Returns the schema of `spec.config`. Its size limits keep the validation rules within the API
+/// server's CEL cost budget.
 fn config_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
@@ -430,8 +431,8 @@ fn config_schema(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Returns the schema of limits and requests. Claims are missing: they need a Pod that declares
-/// them, which this API does not support.
+/// Returns the schema for resource limits and requests. `claims` is omitted because it requires
+/// Pod-level resource claims, which this API does not support.
 pub(super) fn resources_schema(_: &mut SchemaGenerator) -> Schema {
     let amounts = |description: Cow<'static, str>| {
         json_schema!({

@@ -1,4 +1,4 @@
-//! `storage` of `spec.backup` and `spec.restore`: a bucket or a volume, and how to reach it.
+//! The `storage` field of `spec.backup` and `spec.restore`: a bucket or volume, and how to access it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -210,9 +210,9 @@ pub struct EncryptionSpec {
     pub secret_name: String,
 }
 
-/// The refusal of a storage with no place or with several.
+/// Error for a storage that does not have exactly one backend.
 pub(super) const ONE_PLACE: &str = "storage requires exactly one of s3, gcs, azure and persistentVolumeClaim";
-/// The refusal of a bucket of Google Cloud Storage with no identity or with two.
+/// Error for a GCS bucket that does not have exactly one authentication method.
 pub(super) const ONE_GCS_IDENTITY: &str = "storage.gcs requires either secretName or workloadIdentity: true";
 
 pub(super) fn desired_storage(spec: &StorageSpec, key: &ClusterKey) -> Result<Storage, &'static str> {
@@ -262,7 +262,7 @@ fn desired_bucket(spec: S3Spec) -> Bucket {
 }
 
 impl StorageSpec {
-    /// Whether the storage needs the Secret of this name.
+    /// Whether the storage references the named Secret.
     pub(super) fn names_secret(&self, secret: &str) -> bool {
         let storage = desired_storage(self, &ClusterKey::default());
         storage.is_ok_and(|storage| storage.secrets().iter().any(|need| need.name == secret))

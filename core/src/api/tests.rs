@@ -1,13 +1,12 @@
-//! Tests the statuses against the rules of kstatus (`pkg/kstatus/status` of
-//! kubernetes-sigs/cli-utils), by which Flux and other tools wait for an object.
+//! Tests the status against the kstatus rules (`pkg/kstatus/status` in kubernetes-sigs/cli-utils),
+//! which Flux and other tools use to wait for an object.
 
 use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
 
-/// State of an object with this generation and status: the rules for kinds that kstatus does not
-/// know.
+/// Computes an object's state using the generic rules that kstatus applies to unknown kinds.
 fn state(generation: i64, status: &Value) -> &'static str {
     if status["observedGeneration"].as_i64().is_some_and(|observed| observed != generation) {
         return "InProgress";
@@ -26,7 +25,7 @@ fn state(generation: i64, status: &Value) -> &'static str {
     }
 }
 
-/// Reports that are not in progress.
+/// Expected states for the golden statuses that are not `InProgress`.
 const OTHERS: [(&str, &str); 3] =
     [("13-setting", "Current"), ("16-refused", "Failed"), ("22-slow", "Current")];
 

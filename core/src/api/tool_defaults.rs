@@ -1,43 +1,43 @@
-//! Labels and annotations for tools beside the operator, on every Pod. Entries of the spec have
-//! precedence. Pure.
+//! Default Pod labels and annotations for third-party tools. Values in the spec take precedence.
 
 use crate::model::Metadata;
 use crate::model::ambient_mesh::{DATAPLANE_MODE, OUTSIDE};
 
 /// Default labels.
 const LABELS: [(&str, &str); 3] = [
-    // Istio's ambient mode leaves the Pod out. Its connections would all arrive on port 15008,
-    // where a NetworkPolicy cannot tell the cluster bus from clients.
+    // Opts out of Istio's ambient mode. All connections would arrive on port 15008, so a NetworkPolicy
+    // could not tell cluster bus traffic from client traffic.
     (DATAPLANE_MODE, OUTSIDE),
-    // Istio adds no sidecar. A sidecar that is an ordinary container ends at the start of the
-    // termination, while the node still serves. The label has precedence over the annotation of the
-    // same name (`injectRequired` in istio/istio, `pkg/kube/inject/inject.go`).
+    // Disables Istio sidecar injection. A non-native sidecar exits as soon as the Pod starts
+    // terminating, while the node is still serving. The label takes precedence over the annotation of
+    // the same name (`injectRequired` in istio/istio, `pkg/kube/inject/inject.go`).
     (ISTIO, "false"),
-    // Velero leaves the Pod out of backups. A restored Pod would have no owner and no data
+    // Excludes the Pod from Velero backups. A restored Pod would have no owner and no data
     // (<https://velero.io/docs/main/resource-filtering/>).
     ("velero.io/exclude-from-backup", "true"),
 ];
 
 /// Default annotations.
 const ANNOTATIONS: [(&str, &str); 2] = [
-    // The Cluster Autoscaler may remove the worker. Otherwise it takes Pods of a custom controller
-    // for Pods without replacement (`rules/replicated` and `rules/safetoevict` in
-    // kubernetes/autoscaler, `cluster-autoscaler/simulator/drainability`). An evicted member serves
-    // until a copy is in sync.
+    // Allows the Cluster Autoscaler to remove the worker. By default, it assumes that a custom
+    // controller's Pods are not recreated (`rules/replicated` and `rules/safetoevict` in
+    // kubernetes/autoscaler, `cluster-autoscaler/simulator/drainability`). An evicted member keeps
+    // serving until its replacement is in sync.
     (SAFE_TO_EVICT, "true"),
-    // Linkerd adds no proxy, for the same reason as Istio
+    // Disables Linkerd proxy injection, for the same reason as Istio
     // (<https://linkerd.io/2/features/proxy-injection/>).
     ("linkerd.io/inject", "disabled"),
 ];
 
-/// The Cluster Autoscaler's permission. A shard without replicas does not get it: with its disruption
-/// budget disabled, its only copy is lost if the next one is not in sync within the grace period.
+/// Annotation that lets the Cluster Autoscaler evict a Pod. It is omitted if there are no replicas:
+/// with disruption budgets disabled, a shard would lose its only copy unless the replacement synced
+/// within the grace period.
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
-/// Istio's label for the injection of its sidecar, and its older annotation.
+/// Key of Istio's sidecar injection label, and of the older annotation.
 const ISTIO: &str = "sidecar.istio.io/inject";
 
-/// Adds the defaults to the labels and annotations of the spec. Each shard has so many `replicas`.
+/// Adds the defaults to the spec's labels and annotations. `replicas` is the replica count per shard.
 pub(super) fn with_defaults(mut given: Metadata, replicas: u16) -> Metadata {
     let by_annotation = given.annotations.contains_key(ISTIO);
     for (key, value) in LABELS.into_iter().filter(|(key, _)| *key != ISTIO || !by_annotation) {

@@ -1,4 +1,4 @@
-//! The end of a Pod of a backup, a restore or the journal, as the status records it.
+//! Status type for the outcome of a backup, restore or journal Pod.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;

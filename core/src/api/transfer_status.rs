@@ -1,4 +1,4 @@
-//! The parts of the status about backups and restores. Plain data, no decisions.
+//! Status types for backups and restores.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
@@ -128,7 +128,7 @@ pub struct HeldBackup {
     pub message: String,
 }
 
-/// The reason of a [`HeldBackup`] of another cluster.
+/// [`HeldBackup`] reason for a backup written by another cluster.
 pub const OTHER_CLUSTER: &str = "OtherCluster";
 
 /// Verification of a backup that has ended.
@@ -279,7 +279,7 @@ pub struct LastRestore {
 }
 
 impl LastRestore {
-    /// Whether all data of the source was loaded.
+    /// Whether all source data was loaded.
     pub fn is_complete(&self) -> bool {
         self.complete || self.warning.is_none()
     }

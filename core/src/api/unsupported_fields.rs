@@ -1,38 +1,37 @@
-//! Fields that other operators of the `ValkeyCluster` kind have, or had in earlier versions, and
-//! this one does not.
+//! Unsupported fields from current or past versions of other `ValkeyCluster` operators.
 //!
-//! Pure. They are declared only so that admission can refuse them with an explanation. For clients
-//! that do not validate strictly (Helm, most libraries), the API server drops unknown fields
-//! silently, and a cluster without its users is open to all.
+//! They are declared only so that admission can reject them with an explanation. For clients without
+//! strict validation (Helm, most libraries), the API server silently drops unknown fields, and dropping
+//! a cluster's users would leave it unauthenticated.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray, ValidationRule,
 };
 
-/// A field that is refused.
+/// An unsupported field.
 #[derive(Clone, Copy, Debug)]
 pub struct Refused {
-    /// Properties from the root of the object to the one that would contain the field.
+    /// Property path from the root to the field's parent object.
     pub within: &'static [&'static str],
     /// Name of the field.
     pub field: &'static str,
     /// Type of the field in other operators.
     pub kind: Kind,
-    /// Message for the user: what to do instead.
+    /// Error message that tells the user what to do instead.
     pub sentence: &'static str,
 }
 
-/// Type of a field, as far as the schema needs it.
+/// The schema type of an unsupported field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// An object with any fields.
+    /// A free-form object.
     Object,
-    /// A list of such objects.
+    /// A list of free-form objects.
     List,
-    /// A text.
+    /// A string.
     Text,
-    /// A text with this default, which the other operator has stored in all its objects. The
-    /// default is accepted and has no effect.
+    /// A string with the given default, which the other operator stores in every object. The default is
+    /// accepted but has no effect.
     Default(&'static str),
 }
 
@@ -42,12 +41,12 @@ impl Refused {
         [self.within, &[self.field]].concat().join(".")
     }
 
-    /// Returns the only value that is accepted.
+    /// Returns the only accepted value, if there is one.
     pub(super) fn accepted_value(&self) -> Option<&'static str> {
         if let Kind::Default(value) = self.kind { Some(value) } else { None }
     }
 
-    /// Returns the validation rule for the object that would contain the field.
+    /// Returns the validation rule to attach to the field's parent object.
     pub(super) fn rule(&self) -> ValidationRule {
         let or = self.accepted_value().map(|value| format!(" || self.{} == '{value}'", self.field));
         ValidationRule {
@@ -93,7 +92,7 @@ const fn spec_field(field: &'static str, kind: Kind, sentence: &'static str) -> 
     Refused { within: SPEC, field, kind, sentence }
 }
 
-/// All refused fields.
+/// All unsupported fields.
 pub const FIELDS: &[Refused] = &[
     spec_field(
         "persistence",

@@ -1,8 +1,7 @@
-//! Users of the cluster: the schema and validation rules of `spec.users`, and their conversion to
-//! ACL rules. Pure.
+//! Schema and validation rules for `spec.users`, and its conversion to ACL rules.
 //!
-//! Names and meanings of the fields are those of the other operator of this API group. Each word is
-//! sent to the nodes as a separate argument, so that no value can add a second command or user.
+//! The fields match those of the valkey-io operator, which shares this API group. Each ACL rule is sent
+//! as a separate argument, so a value cannot inject another command or user.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,21 +12,21 @@ use serde_json::{Value, json};
 use super::schema;
 use crate::model::acl::{Passwords, User};
 
-/// Name of the user that Valkey logs every client in as until it authenticates.
+/// The user that Valkey assigns to unauthenticated clients.
 pub(super) const DEFAULT: &str = "default";
 
-/// Largest number of users. With the other bounds it keeps the cost of the validation rules within
-/// the limit of the API server.
+/// Maximum number of users. Together with the limits below, it keeps the validation rules within the
+/// API server's CEL cost budget.
 const MOST_USERS: u32 = 64;
-/// Largest number of words in one list.
+/// Maximum number of entries in a list of commands, patterns or Secret keys.
 const MOST_WORDS: usize = 64;
-/// Largest number of databases that a user lists.
+/// Maximum number of databases listed per user.
 const MOST_DATABASES: usize = 256;
-/// Longest name of a user, in characters. Certificates can contain long ones (SPIFFE).
+/// Maximum username length, in characters. Names from certificates, such as SPIFFE IDs, can be long.
 const LONGEST_NAME: usize = 128;
-/// Longest word of a rule, in characters.
+/// Maximum length of a command, pattern or Secret key, in characters.
 const LONGEST_WORD: usize = 256;
-/// Longest `permissions`, in characters.
+/// Maximum length of `permissions`, in characters.
 const LONGEST_TEXT: usize = 2048;
 
 /// A user of the cluster.
@@ -129,7 +128,7 @@ pub struct PasswordSecretSpec {
 }
 
 impl UserSpec {
-    /// Returns a user with the defaults of all other fields.
+    /// Returns a user with the given name and defaults for all other fields.
     pub(super) fn named(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -145,7 +144,7 @@ impl UserSpec {
         }
     }
 
-    /// Returns the name of the Secret with the passwords, if the user needs one.
+    /// Returns the name of the user's password Secret, if it needs one.
     pub fn secret(&self, cluster: &str) -> Option<String> {
         match desired_user(cluster, self).ok()?.passwords {
             Passwords::In { secret, .. } | Passwords::Generated { secret } => Some(secret),
@@ -168,14 +167,14 @@ fn word_list_schema(description: &str, pattern: &str) -> Schema {
     })
 }
 
-/// Pattern of a command, a subcommand or a category.
+/// Regular expression for a command, subcommand or category.
 const COMMAND: &str = r"^@?[A-Za-z0-9_.-]+(\|[A-Za-z0-9_.:-]+)?$";
-/// Pattern of one word.
+/// Regular expression for a string without whitespace or control characters.
 const WORD: &str = r"^[^\s\x00-\x1f\x7f]+$";
-/// Pattern of a key in a Secret.
+/// Regular expression for a Secret key.
 const KEY: &str = r"^[-._a-zA-Z0-9]+$";
 
-/// Returns the schema of the list of users.
+/// Returns the schema of `spec.users`.
 pub(super) fn users_schema(_: &mut SchemaGenerator) -> Schema {
     let mut password_secret = password_secret_schema();
     if let Some(Value::Object(properties)) = password_secret.get_mut("properties") {
@@ -195,9 +194,10 @@ pub(super) fn users_schema(_: &mut SchemaGenerator) -> Schema {
     }))
 }
 
-/// Returns the schema of a list of users with these fields besides those that all users have. Its
-/// items have no defaults: the API server would write them into the list, which would then differ
-/// from the applied one forever (`kubectl apply` and `GitOps` tools replace a list as a whole).
+/// Returns a user list schema with the common properties plus those in `own`.
+///
+/// The items have no defaults. The API server would write them into the list, causing a permanent diff
+/// for `kubectl apply` and `GitOps` tools, which replace the list as a whole.
 pub(super) fn users_schema_with(own: &Value) -> Schema {
     let mut item = json_schema!({
         "type": "object",
@@ -262,7 +262,7 @@ fn databases_schema() -> Value {
     })
 }
 
-/// Returns the schema of the reference to a Secret with passwords.
+/// Returns the schema of a password Secret reference.
 pub(super) fn password_secret_schema() -> Value {
     json!({
         "type": "object", "description": "Secret containing the user's passwords. Each listed key holds one \
@@ -277,33 +277,34 @@ pub(super) fn password_secret_schema() -> Value {
     })
 }
 
-/// CEL rule and its message: names are valid, and not those of the operator's users.
+/// CEL rule and message: usernames must be valid and not reserved for the operator.
 pub(super) const NAMES: (&str, &str) = (
     "self.all(u, u.name.matches('^[A-Za-z0-9.@+:/-][A-Za-z0-9_.@+:/-]*$'))",
     "users: a name must consist of letters, digits and . _ @ + : / - and must not start with '_', which is \
      reserved for the operator",
 );
-/// CEL rule and its message: no passwords in plain text.
+/// CEL rule and message: `permissions` must not contain passwords.
 pub(super) const PERMISSIONS: (&str, &str) = (
     r"self.all(u, !has(u.permissions) || !u.permissions.matches('(^|\\s)[><#!]|[\\x00-\\x1f\\x7f]'))",
     "users: permissions must be one line of rules without passwords (>…, <…, #…, !…); store passwords in a \
      Secret and reference it in passwordSecret",
 );
-/// CEL rule and its message: the fields of `databases` exclude each other.
+/// CEL rule and message: the `databases` fields are mutually exclusive.
 pub(super) const DATABASES: (&str, &str) = (
     "self.all(u, !has(u.databases) || (has(u.databases.ids) ? 1 : 0) + (has(u.databases.allDbs) && u.databases.allDbs ? 1 : 0) \
      + (has(u.databases.resetDbs) && u.databases.resetDbs ? 1 : 0) <= 1)",
     "users: databases.ids, allDbs and resetDbs are mutually exclusive; keep one of them",
 );
-/// CEL rule and its message: no fields of `acl.users`. They would be dropped silently, and an
-/// account that is meant to be closed would be open.
+/// CEL rule and message: `spec.users` must not use fields specific to `acl.users`. Silently dropping
+/// them could leave a user enabled that was meant to be disabled.
 pub(super) const FOREIGN: (&str, &str) = (
     "self.all(u, !has(u.password) && !has(u.state))",
     "users: password and state are not supported: use passwordSecret with name and keys (or nopass or \
      resetpass), and enabled: false to disable a user",
 );
 
-/// CEL rule and its message: a generated Secret has an explicit name, so that admission policies see it.
+/// CEL rule and message: a generated Secret needs an explicit name, so that admission policies can
+/// check it.
 pub(super) const GENERATED: (&str, &str) = (
     "self.all(u, !has(u.passwordSecret) || !has(u.passwordSecret.generate) || !u.passwordSecret.generate || \
      (has(u.passwordSecret.name) && u.passwordSecret.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$') && \
@@ -311,17 +312,18 @@ pub(super) const GENERATED: (&str, &str) = (
     "users: passwordSecret.generate requires a valid Secret name that does not start with internal-, and no keys",
 );
 
-/// CEL rule and its message: the reverse for `acl.users`.
+/// CEL rule and message: `acl.users` must not use fields specific to `spec.users`.
 pub(super) const FOREIGN_TO_ACL: (&str, &str) = (
     "self.all(u, !has(u.enabled) && !has(u.nopass) && !has(u.resetpass) && !has(u.passwordSecret))",
     "acl.users: enabled, nopass, resetpass and passwordSecret are valid only in spec.users; use state: \
      Disabled, password.type: Any or Disabled, and password.secret",
 );
 
-/// Returns the ACL users that the nodes must have.
+/// Returns the desired ACL users.
 ///
 /// # Errors
-/// A sentence, for an object that was stored before a rule existed.
+/// Returns a user-facing message for invalid users that were not caught at admission, for example
+/// because they predate a rule.
 pub(super) fn desired_users(cluster: &str, given: &[UserSpec]) -> Result<BTreeMap<String, User>, String> {
     for user in given.iter().filter(|user| user.password_secret.generate) {
         let PasswordSecretSpec { name, keys, .. } = &user.password_secret;

@@ -1,9 +1,9 @@
-//! Manifests of the other operator of this group and kind (valkey-io/valkey-operator): the fields
-//! that it calls otherwise, and their conversion to those of this API.
+//! Compatibility with manifests for valkey-io/valkey-operator, which uses the same group and kind.
+//! Converts the fields that it names differently.
 //!
-//! Pure. The manual has a table of them; fields without a counterpart are in
-//! [`unsupported_fields`](super::unsupported_fields). Stored objects of that operator have its
-//! defaults, so each default is accepted, too.
+//! The manual lists these fields. Fields with no equivalent are in
+//! [`unsupported_fields`](super::unsupported_fields). That operator's defaults are all accepted,
+//! because its stored objects contain them.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ pub struct AclSpec {
     pub users: Vec<AclUserSpec>,
 }
 
-/// A user in the notation of the valkey-io operator.
+/// A user in the valkey-io operator's format.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
 pub struct AclUserSpec {
     /// Name of the user.
@@ -42,10 +42,10 @@ pub struct AclUserSpec {
     /// Whether the user may log in.
     #[serde(default)]
     pub state: UserState,
-    /// How the user logs in with a password.
+    /// Password authentication settings.
     #[serde(default)]
     pub password: PasswordSpec,
-    /// Further rules in the syntax of `ACL SETUSER`, applied after all others.
+    /// Additional `ACL SETUSER` rules, applied last.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub permissions: String,
     /// Commands that the user may run.
@@ -72,7 +72,7 @@ pub enum UserState {
     Disabled,
 }
 
-/// How a user logs in with a password.
+/// A user's password authentication settings.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct PasswordSpec {
     /// Which passwords are valid.
@@ -86,12 +86,12 @@ pub struct PasswordSpec {
 /// Which passwords are valid.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PasswordKind {
-    /// Those of a Secret.
+    /// The passwords stored in a Secret.
     #[default]
     Secret,
     /// Any password.
     Any,
-    /// None. The user can log in with a certificate.
+    /// No password. The user can still authenticate with a certificate.
     Disabled,
 }
 
@@ -107,16 +107,16 @@ pub enum ClientAuthSpec {
     Disabled,
 }
 
-/// What client certificates are good for.
+/// How client certificates are verified and mapped to users.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientCertificatesSpec {
-    /// Which part of a certificate names the user that it logs in.
+    /// The certificate field that holds the username.
     pub certificate_user: CertificateUser,
-    /// Further CAs for client certificates.
+    /// Additional CAs for client certificates.
     pub ca: Vec<AuthoritySpec>,
 }
 
-/// `clientAuth` as it is written: one word for the mode, or an object.
+/// The serialized form of `clientAuth`: either a mode string or an object.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields, remote = "Self")]
 pub(super) struct WrittenClientAuth {
@@ -125,7 +125,7 @@ pub(super) struct WrittenClientAuth {
     pub ca: Vec<AuthoritySpec>,
 }
 
-/// Which part of a certificate names a user.
+/// The certificate field that holds the username.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CertificateUser {
     /// None: clients log in with a password.
@@ -133,11 +133,11 @@ pub enum CertificateUser {
     Disabled,
     /// The common name (Valkey 9.0 and later).
     CN,
-    /// A URI of the subject alternative names (Valkey 9.1 and later).
+    /// A URI subject alternative name (Valkey 9.1 and later).
     URI,
 }
 
-/// A Secret or a ConfigMap with certificates of CAs.
+/// A Secret or ConfigMap that holds CA certificates.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct AuthoritySpec {
@@ -164,15 +164,15 @@ impl<'de> Deserialize<'de> for WrittenClientAuth {
 }
 
 impl Serialize for WrittenClientAuth {
-    /// Writes one word if that is enough, as earlier releases read it.
+    /// Uses the string form where possible, so that earlier releases can read it.
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let is_simple = self.certificate_user == CertificateUser::Disabled && self.ca.is_empty();
         if is_simple { self.mode.serialize(to) } else { Self::serialize(self, to) }
     }
 }
 
-/// Reads `spec.podDisruptionBudget`, which was one word (`Managed`, `Disabled`) in earlier versions
-/// of the valkey-io operator.
+/// Deserializes `spec.podDisruptionBudget`, which was a string (`Managed` or `Disabled`) in earlier
+/// versions of the valkey-io operator.
 pub(super) fn deserialize_budget<'de, D: Deserializer<'de>>(
     from: D,
 ) -> Result<DisruptionBudgetSpec, D::Error> {
@@ -185,11 +185,11 @@ pub(super) fn deserialize_budget<'de, D: Deserializer<'de>>(
     }
 }
 
-/// Returns the number of replicas of each shard. The API server writes `replicas: 0` beside
-/// `replicasPerShard`, so 0 counts as absent.
+/// Returns the replica count per shard. `replicas` defaults to 0 even if `replicasPerShard` is set, so
+/// 0 is treated as unset.
 ///
 /// # Errors
-/// A sentence if both fields ask for different numbers.
+/// Returns a user-facing message if the two fields conflict.
 pub fn replicas(replicas: i32, per_shard: Option<i32>) -> Result<i32, String> {
     match (replicas, per_shard) {
         (replicas, None) | (0, Some(replicas)) => Ok(replicas),
@@ -201,11 +201,11 @@ pub fn replicas(replicas: i32, per_shard: Option<i32>) -> Result<i32, String> {
     }
 }
 
-/// Returns the users of `spec.users`, or those of `spec.acl.users`. With `spec.acl` the user
-/// `default` is closed unless it is listed, as under the valkey-io operator.
+/// Returns the users from `spec.users` or `spec.acl.users`. With `spec.acl`, the `default` user is
+/// disabled unless it is listed, as in the valkey-io operator.
 ///
 /// # Errors
-/// A sentence for a user that contradicts itself, and for users in both lists.
+/// Returns a user-facing message if a user has conflicting fields or both lists define users.
 pub fn users<'a>(users: &'a [UserSpec], acl: Option<&AclSpec>) -> Result<Cow<'a, [UserSpec]>, String> {
     let Some(acl) = acl else { return Ok(Cow::Borrowed(users)) };
     if !acl.users.is_empty() && !users.is_empty() {
@@ -252,10 +252,11 @@ pub(super) fn client_auth(given: ClientAuthSpec) -> ClientAuth {
     }
 }
 
-/// Returns what client certificates are good for.
+/// Returns how client certificates are verified and mapped to users.
 ///
 /// # Errors
-/// A sentence for fields without effect, and for a CA without exactly one source.
+/// Returns a user-facing message if a field would have no effect, or a CA does not have exactly one
+/// source.
 pub(super) fn client_certificates(
     mode: ClientAuthSpec,
     given: &ClientCertificatesSpec,
@@ -293,18 +294,18 @@ fn authority_source(given: &AuthoritySpec) -> Result<AuthoritySource, String> {
     Ok(AuthoritySource { name: name.to_owned(), is_config_map, key: key.to_owned() })
 }
 
-/// Whether the annotation pauses the cluster. Only `true` does.
+/// Whether the pause annotation is exactly `true`.
 pub(super) fn is_paused(all: &BTreeMap<String, String>) -> bool {
     all.get(annotations::PAUSE).is_some_and(|value| value == "true")
 }
 
-/// Returns the schema of `replicasPerShard`. A null counts as absent there, as validation rules
-/// expect it.
+/// Returns the schema of `replicasPerShard`. It is not nullable, so the API server drops a null, as the
+/// validation rules expect.
 pub(super) fn replicas_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "integer", "format": "int32", "minimum": 0, "maximum": 5})
 }
 
-/// Returns the schema of `acl`, for the same reason.
+/// Returns the schema of `acl`. As in [`replicas_schema`], it is not nullable.
 pub(super) fn acl_schema(generator: &mut SchemaGenerator) -> Schema {
     AclSpec::json_schema(generator)
 }
@@ -358,7 +359,7 @@ pub(super) fn client_auth_schema(_: &mut SchemaGenerator) -> Schema {
     )
 }
 
-/// Returns the schema of `podDisruptionBudget`: an object, or the word of earlier versions.
+/// Returns the schema of `podDisruptionBudget`: an object or the legacy string form.
 pub(super) fn budget_schema(_: &mut SchemaGenerator) -> Schema {
     word_or_object(
         "^(Managed|Cluster|Disabled)$",
@@ -372,10 +373,11 @@ pub(super) fn budget_schema(_: &mut SchemaGenerator) -> Schema {
     )
 }
 
-/// Returns the schema of a field that is one word or an object. Such a schema has no type, and the
-/// API server would drop the word if it dropped unknown fields. So every property needs a default:
-/// an object with an unknown field then has more fields than there are properties, and is refused.
-/// `not` refuses what is neither a text nor an object.
+/// Returns the schema of a field that is either a string or an object.
+///
+/// Such a schema is untyped and must preserve unknown fields, or the API server would prune the string.
+/// To reject unknown fields anyway, every property must have a default, so that any extra field exceeds
+/// `maxProperties`. The `not` clause rejects all other types.
 fn word_or_object(words: &str, properties: &Value) -> Schema {
     json_schema!({
         "x-kubernetes-preserve-unknown-fields": true,

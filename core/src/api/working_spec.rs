@@ -1,7 +1,9 @@
-//! The last spec that worked, which the operator falls back to so that a mistake blocks only its own change. Pure.
+//! Tracks the last working spec. The operator falls back to it, so a bad spec change does not block
+//! failovers or repairs.
 //!
-//! It is stored as JSON in `status.lastWorkingSpec`. A `ConfigMap` would let anyone who can edit it bypass the
-//! admission policies for specs. Its Pod template lags behind the spec until a Pod with the new one is in service.
+//! It is stored as JSON in `status.lastWorkingSpec`, because anyone who could edit a `ConfigMap` could
+//! otherwise bypass admission policies on the spec. The stored Pod template is only updated once a Pod
+//! with the new template is in service.
 
 use std::borrow::Cow;
 
@@ -9,14 +11,14 @@ use super::{ValkeyCluster, ValkeyClusterSpec, desired};
 use crate::model::spec_source::Proven;
 use crate::model::{Desired, SpecSource};
 
-/// The largest spec that is stored, in bytes. `kubectl apply` has the same limit.
+/// Maximum size of the stored spec, in bytes. `kubectl apply` has the same limit.
 const LARGEST: usize = 256 << 10;
 
 /// Returns the spec to reconcile. `stored` is `status.lastWorkingSpec`, and `needs_previous_template` says that a
 /// repair is waiting for Pods that do not start.
 ///
 /// # Errors
-/// A sentence for the user, if the spec is invalid and there is nothing to fall back to.
+/// Returns a user-facing message if the spec is invalid and there is no fallback.
 pub fn choose(
     cluster: &ValkeyCluster,
     stored: Option<&str>,
@@ -56,7 +58,7 @@ pub fn to_store(
     serde_json::to_string(&spec).ok().filter(|text| text.len() <= LARGEST)
 }
 
-/// Returns the cluster as the operator runs it: with the last spec that worked, if its own is invalid.
+/// Returns the effective cluster, substituting the last working spec if the current spec is invalid.
 pub fn in_effect(cluster: &ValkeyCluster) -> Cow<'_, ValkeyCluster> {
     let stored = parse(cluster.status.as_ref().and_then(|status| status.last_working_spec.as_deref()));
     match stored {
@@ -67,7 +69,8 @@ pub fn in_effect(cluster: &ValkeyCluster) -> Cow<'_, ValkeyCluster> {
     }
 }
 
-/// A user must be able to pause the operator without finding the mistake first.
+/// Copies the current `paused` value into the stored spec, so that a cluster with an invalid spec can
+/// still be paused.
 fn with_current_pause(cluster: &ValkeyCluster, mut stored: ValkeyClusterSpec) -> ValkeyClusterSpec {
     if cluster.spec.unreadable.is_none() {
         stored.paused = cluster.spec.paused;
@@ -89,8 +92,8 @@ fn instead_of_invalid(
     Some(Desired { source: SpecSource::LastWorking(why.to_owned()), ..desired_with(cluster, spec)? })
 }
 
-/// Handles a spec that was already invalid under a release that stored none, by omitting the fields that the
-/// CRD does not validate.
+/// Builds a fallback by omitting the fields that the CRD does not validate. This covers specs that
+/// became invalid under a release without `status.lastWorkingSpec`.
 fn without_pod_fragments(cluster: &ValkeyCluster, why: &str) -> Option<Desired> {
     if !cluster.status.as_ref()?.formed {
         return None;
@@ -104,7 +107,8 @@ fn without_pod_fragments(cluster: &ValkeyCluster, why: &str) -> Option<Desired> 
     Some(Desired { source: SpecSource::Partial(why.to_owned()), ..desired_with(cluster, spec)? })
 }
 
-/// Returns the spec with the stored Pod template, if that differs and the combination is valid.
+/// Returns the current spec with the stored Pod template, if the templates differ and the combination
+/// is valid.
 fn with_stored_template(
     cluster: &ValkeyCluster,
     stored: Option<ValkeyClusterSpec>,

@@ -1,7 +1,6 @@
-//! Validation rules of the API, each with a message that says what to write instead.
+//! The API's CEL validation rules, each with a message that explains the fix.
 //!
-//! Pure: CEL rules as data. The API server evaluates them, so an invalid spec never reaches the
-//! operator.
+//! The API server evaluates them, so a spec that violates them never reaches the operator.
 
 mod names;
 mod networks;
@@ -18,11 +17,11 @@ pub use self::stored_values::STRICTER_THAN_RELEASED;
 use super::config_keys::{MANAGED, ManagedClass};
 use super::{MAX_NAME, external, failover, modules, networking, pod_template, unsupported_fields, users};
 
-/// Range of `cluster-node-timeout` in milliseconds. With less, a short overload looks like a crash.
-/// With more, the shards of a lost worker do not serve for minutes.
+/// Allowed range of `cluster-node-timeout`, in milliseconds. Below it, a brief overload looks like a
+/// crash. Above it, the shards on a lost worker are unavailable for minutes.
 pub const NODE_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 500..=60_000;
 
-/// Returns every rule, at the field that it is about.
+/// Returns every rule, with the path of the field that it validates.
 pub fn all() -> Vec<Placed> {
     let mut rules = vec![name_is_a_label(), name_is_short()];
     rules.extend(unsupported_fields::FIELDS.iter().map(|f| Placed {
@@ -62,7 +61,8 @@ pub fn all() -> Vec<Placed> {
     rules
 }
 
-/// Returns the rules in the form and at the places that they have in the CRD.
+/// Returns the rules as they appear in the CRD, where newer rules exempt values that are already
+/// stored.
 pub(super) fn rules_of_crd() -> Vec<Placed> {
     all().into_iter().flat_map(stored_values::sparing_stored_values).collect()
 }
@@ -122,7 +122,8 @@ fn max_disrupted() -> Placed {
     )
 }
 
-/// Returns the rule that a text is a DNS domain. Its last label is no number, unlike that of an address.
+/// Returns the CEL expression for a valid DNS domain. The last label must not be numeric, which
+/// excludes IP addresses.
 fn domain_rule() -> String {
     let label = "[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?";
     format!("self.matches('^{label}([.]{label})*$') && !self.matches('(^|[.])[0-9]+$')")
@@ -195,7 +196,7 @@ fn pinning_excludes_zone_selector() -> Placed {
     )
 }
 
-/// Maps of labels and annotations: id, path, and whether they are labels.
+/// Label and annotation maps, as (rule ID, path, whether the map holds labels).
 const METADATA: &[(&str, &[&str], bool)] = &[
     ("pod-labels", &["spec", "podMetadata", "labels"], true),
     ("pod-annotations", &["spec", "podMetadata", "annotations"], false),
@@ -310,7 +311,7 @@ fn standalone_clients() -> Placed {
     rule_at("standalone-clients", SPEC, networking::STANDALONE_CLIENTS.0, networking::STANDALONE_CLIENTS.1)
 }
 
-/// Why a canary cannot be combined with a purge, and what to do.
+/// Error for combining a canary with a purge.
 pub(super) const CANARY_WITHOUT_PURGE: &str = "canaryShards cannot be combined with purgeKeysOnRebalance, which would delete the keys of all shards; remove \
      one of them";
 
@@ -388,7 +389,8 @@ fn acl_user_fields() -> Placed {
     rule_at("acl-user-fields", ACL_USERS, users::FOREIGN_TO_ACL.0, users::FOREIGN_TO_ACL.1)
 }
 
-/// Returns the rule for `replicasPerShard`. The API server writes `replicas: 0` beside it.
+/// Rejects conflicting `replicas` and `replicasPerShard`. `replicas: 0` is allowed because it is the
+/// schema default.
 fn replicas_once() -> Placed {
     rule_at(
         "replicas-once",
@@ -407,9 +409,9 @@ fn users_once() -> Placed {
     )
 }
 
-/// Returns the rule that refuses the settings of a group. The message names only the first refused
-/// setting: joining all of them costs more than the API server allows, because it assumes no bound
-/// for the names in a map.
+/// Returns the rule that rejects a group of managed settings. The message only names the first
+/// offending setting. Listing them all would exceed the CEL cost budget, because the API server assumes
+/// that map keys have unbounded length.
 fn managed_settings_rule(class: &ManagedClass) -> Placed {
     let list = class.keys.iter().map(|k| format!("'{k}'")).collect::<Vec<_>>().join(", ");
     let tests = class
@@ -428,7 +430,7 @@ fn managed_settings_rule(class: &ManagedClass) -> Placed {
     Placed { id: format!("managed-{}", class.name), path: CONFIG, rule }
 }
 
-/// Maps of quantities: id and path.
+/// Resource quantity maps, as (rule ID, path).
 const AMOUNTS: &[(&str, &[&str])] = &[
     ("quantities-limits", &["spec", "resources", "limits"]),
     ("quantities-requests", &["spec", "resources", "requests"]),
@@ -440,9 +442,9 @@ const AMOUNTS: &[(&str, &[&str])] = &[
     ("quantities-restore-requests", &["spec", "restore", "resources", "requests"]),
 ];
 
-/// Returns the one rule for a map of quantities. It does not convert values to text (`string`): API
-/// servers before 1.34 assume that a quantity is as long as a whole request, whatever `maxLength`
-/// says, and two checks for each of 16 entries cost more than a rule may.
+/// Returns the single rule that validates a quantity map. It avoids `string()`: before 1.34, the API
+/// server ignores `maxLength` and assumes that a quantity can be as long as an entire request, so two
+/// checks on each of 16 entries would exceed the per-rule cost limit.
 fn quantities_rule(id: &str, path: &'static [&'static str]) -> Placed {
     rule_at(
         id,
@@ -474,7 +476,8 @@ fn cpu_within_limit() -> Placed {
     )
 }
 
-/// The bound is only against a wrong suffix, because the image of the exporter can be any.
+/// Validates the exporter's resources. The 1Mi minimum only catches a wrong suffix, because the real
+/// minimum depends on the image.
 fn exporter_resources() -> Placed {
     let (is_limited, limit) = amount_expressions("limits", "memory");
     let within = ["memory", "cpu"].map(request_within_limit).join(" && ");

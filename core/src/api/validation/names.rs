@@ -1,8 +1,9 @@
-//! The rules for names that Kubernetes would refuse later, in a Pod or a Service.
+//! Validation rules for names that Kubernetes would otherwise reject later, in a Pod or Service.
 
 use super::rule::{OBJECT_NAME, Placed, absent_or_matches, rule_at};
 
-/// The fields of the spec that name an object, besides those of storages and in lists: id and path.
+/// Spec fields that hold an object name, as (rule ID, path). Storage fields and lists are validated
+/// separately.
 const NAMES: [(&str, &[&str]); 7] = [
     ("member-account-name", &["spec", "serviceAccountName"]),
     ("priority-class-name", &["spec", "scheduling", "priorityClassName"]),
@@ -13,7 +14,7 @@ const NAMES: [(&str, &[&str]); 7] = [
     ("source-ca-name", &["spec", "restore", "server", "tls", "caSecretName"]),
 ];
 
-/// Regular expression for the key of a label or an annotation.
+/// Regular expression for a label or annotation key.
 const QUALIFIED_NAME: &str =
     "([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?";
 
@@ -70,7 +71,7 @@ fn qualified_names() -> [Placed; 3] {
     ]
 }
 
-/// Returns the rule for the keys of a map of labels or annotations.
+/// Returns the rule that validates label or annotation keys.
 pub(super) fn metadata_keys(id: &str, path: &'static [&'static str]) -> Placed {
     rule_at(
         &format!("{id}-names"),

@@ -1,4 +1,5 @@
-//! The rules for networks and ports that Kubernetes would refuse later, in a Service or a `NetworkPolicy`.
+//! Validation rules for CIDR blocks and ports that Kubernetes would otherwise reject later, in a
+//! Service or `NetworkPolicy`.
 
 use super::rule::{Placed, rule_at};
 
@@ -34,7 +35,8 @@ pub(super) fn all() -> [Placed; 4] {
     ]
 }
 
-/// Kubernetes 1.29 has no function `isCIDR`.
+/// Returns a CEL check for a CIDR block. It uses a regular expression because Kubernetes 1.29 lacks
+/// `isCIDR`.
 fn is_network(text: &str) -> String {
     let byte = "(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])";
     let ipv4 = format!("({byte}[.]){{3}}{byte}/(3[0-2]|[12]?[0-9])");
@@ -46,7 +48,7 @@ fn have_networks(peers: &str) -> String {
     format!("{peers}.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && {}))", is_network("p.ipBlock.cidr"))
 }
 
-/// The condition refers to the rule as `r`.
+/// Returns a CEL check that `condition` holds for every egress rule, which is bound to `r`.
 fn in_each_egress_rule(condition: &str) -> String {
     ["members", "transfers"]
         .map(|list| format!("(!has(self.{list}) || self.{list}.all(r, {condition}))"))

@@ -1,27 +1,26 @@
-//! A validation rule, and the parts that several rules share.
+//! The validation rule type, and helpers for building CEL expressions.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 
-/// Smallest memory limit, as a Kubernetes quantity. A container with 2Mi does not even start. An
-/// empty node that is part of a cluster and copies to a replica needs several times the memory of
-/// an idle process.
+/// Minimum memory limit, as a Kubernetes quantity. A 2Mi container does not even start, and an empty
+/// cluster node that is syncing a replica needs several times the memory of an idle process.
 pub const MIN_MEMORY: &str = "32Mi";
 
 pub(super) const ROOT: &[&str] = &[];
 pub(super) const SPEC: &[&str] = &["spec"];
 
-/// Regular expression for the name of a Secret, a claim or a `ServiceAccount`.
+/// Regular expression for a Secret, PVC or `ServiceAccount` name.
 pub(super) const OBJECT_NAME: &str = "[a-z0-9]([-a-z0-9.]*[a-z0-9])?";
 /// Regular expression for a port from 1 to 65535.
 pub(super) const PORT: &str =
     "0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])";
 
-/// A CEL rule and its place in the schema.
+/// A CEL rule and its location in the schema.
 #[derive(Clone, Debug)]
 pub struct Placed {
     /// Unique name of the rule, for tests and documentation.
     pub id: String,
-    /// Properties from the root of the object to the place of the rule; empty for the root.
+    /// Property path of the schema that the rule is attached to. Empty for the root.
     pub path: &'static [&'static str],
     /// The rule itself.
     pub rule: ValidationRule,
@@ -35,11 +34,11 @@ pub(super) fn rule_at(id: &str, path: &'static [&'static str], rule: &str, sente
     Placed { id: id.to_owned(), path, rule: rule_with_message(rule, sentence) }
 }
 
-/// Returns the condition that a resource in this field is a quantity, and its value. The condition
-/// guards the comparison; another rule refuses what is not a quantity.
+/// Returns two CEL expressions for a resource in `field`: a guard that it is set to a valid quantity,
+/// and its value. A separate rule rejects invalid quantities.
 ///
-/// Kubernetes 1.30 to 1.33 count `string()` of such a value as 0.3 % of the cost that a CRD may have, so
-/// the condition does without it.
+/// The guard avoids `string()`, because on Kubernetes 1.30 to 1.33 each call uses 0.3% of the CRD's
+/// cost budget.
 pub(super) fn amount_expressions(field: &str, resource: &str) -> (String, String) {
     let value = format!("self.{field}['{resource}']");
     (
@@ -50,20 +49,20 @@ pub(super) fn amount_expressions(field: &str, resource: &str) -> (String, String
     )
 }
 
-/// Returns the condition that a field or one of its parents is absent. The path begins with a variable,
-/// such as `self.s3.bucket`.
+/// Returns a CEL check that a field or one of its parents is absent. The path starts with a variable,
+/// as in `self.s3.bucket`.
 pub(super) fn is_absent(path: &str) -> String {
     let ends = path.match_indices('.').map(|(at, _)| at).skip(1).chain([path.len()]);
     let absent: Vec<String> = ends.filter_map(|end| Some(format!("!has({})", path.get(..end)?))).collect();
     absent.join(" || ")
 }
 
-/// Returns the condition that the text at this path is absent, empty, or matches as a whole.
+/// Returns a CEL check that the string at `path` is absent, is empty or fully matches `pattern`.
 pub(super) fn absent_or_matches(path: &str, pattern: &str) -> String {
     format!("({} || {path}.matches('^({pattern})?$'))", is_absent(path))
 }
 
-/// Returns the condition that the request for this resource is not above its limit.
+/// Returns a CEL check that a resource's request does not exceed its limit.
 pub(super) fn request_within_limit(resource: &str) -> String {
     let (is_requested, request) = amount_expressions("requests", resource);
     let (is_limited, limit) = amount_expressions("limits", resource);

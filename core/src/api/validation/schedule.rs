@@ -1,9 +1,9 @@
-//! Refuses schedules that have no time at all. The rule lists mistakes instead of describing the
-//! notation, so that it refuses nothing that the operator can follow.
+//! Rejects backup schedules that would never run. The rule matches known mistakes instead of the full
+//! cron grammar, so it never rejects a schedule that the operator supports.
 
 use super::rule::{Placed, rule_at};
 
-/// Regular expressions for the numbers that minute, hour, day, month and weekday cannot be.
+/// Regular expressions for out-of-range minutes, hours, days, months and weekdays.
 const OUT_OF_RANGE: [&str; 5] = [
     "[6-9][0-9]|[1-9][0-9]{2,}",
     "2[4-9]|[3-9][0-9]|[1-9][0-9]{2,}",
@@ -12,7 +12,7 @@ const OUT_OF_RANGE: [&str; 5] = [
     "[89]|[1-9][0-9]+",
 ];
 
-/// Regular expressions for other mistakes, without regard to case.
+/// Case-insensitive regular expressions for other mistakes.
 const MISTAKES: [&str; 4] = [
     // A step of 0.
     "/0+([^0-9]|$)",
@@ -24,7 +24,8 @@ const MISTAKES: [&str; 4] = [
     "^@every ([^0-9]*|[0-9.]+|.*[0-9][dwy].*)$",
 ];
 
-/// The only letters that the five fields can have. `FRIL` is the last Friday, and `15W` a working day.
+/// The only alphabetic tokens allowed in cron fields. `FRIL` is the last Friday, and `15W` is the
+/// weekday nearest the 15th.
 const WORDS: &str = "l|w|sun|mon|tue|wed|thu|fri|sat|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec";
 
 pub(super) fn schedule_values() -> Placed {

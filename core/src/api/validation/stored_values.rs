@@ -1,14 +1,16 @@
-//! Keeps a new rule from refusing a value that an earlier release has admitted, until it is changed.
+//! Validation ratcheting: a new rule accepts a value stored under an earlier release until that value
+//! changes.
 //!
-//! Before 1.33, Kubernetes checks the rules of the spec in each write of the status (its issue 129503),
-//! and 1.29 also in a change of any other field. A running cluster with a mistyped schedule could then
-//! record no failover and no loss of data. `optionalOldSelf` would say this in one rule, but 1.29 drops it.
+//! Before 1.33, Kubernetes evaluates spec rules on every status write (kubernetes/kubernetes#129503),
+//! and 1.29 also does so when any other field changes. A running cluster with a mistyped schedule would
+//! then be unable to record a failover or data loss. `optionalOldSelf` could express this in one rule,
+//! but 1.29 drops that field.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 
 use super::rule::{Placed, ROOT, is_absent};
 
-/// The rules that refuse a value which a released CRD has admitted.
+/// IDs of the rules that reject values which a released CRD accepted.
 pub const STRICTER_THAN_RELEASED: [&str; 37] = [
     "acl-user-secret-names",
     "backup-account-name",
@@ -49,10 +51,11 @@ pub const STRICTER_THAN_RELEASED: [&str; 37] = [
     "user-secret-names",
 ];
 
-/// Returns the rules of the CRD that enforce this one.
+/// Returns the CRD rules that enforce `placed`, exempting unchanged values if necessary.
 ///
-/// A stricter rule becomes two at the root, one for a creation and one for an update. Only the root
-/// tells them apart: the API server drops the status of a new object, and gives a stored one its default.
+/// A stricter rule becomes two root-level rules, one for creates and one for updates. Only the root can
+/// tell these apart: the API server drops a new object's status, whereas a stored object has at least
+/// the default status.
 pub(super) fn sparing_stored_values(placed: Placed) -> Vec<Placed> {
     if !STRICTER_THAN_RELEASED.contains(&placed.id.as_str()) {
         return vec![placed];

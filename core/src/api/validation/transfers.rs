@@ -9,14 +9,14 @@ use crate::api::{restore, storage};
 
 type Path = &'static [&'static str];
 
-/// Storages of backups: id and path.
+/// The `storage` fields, as (rule ID prefix, path).
 const STORAGES: [(&str, Path); 3] = [
     ("backup", &["spec", "backup", "storage"]),
     ("restore", &["spec", "restore", "backup", "storage"]),
     ("rdb", &["spec", "restore", "rdb", "storage"]),
 ];
 
-/// The fields of a storage that name an object of Kubernetes.
+/// Storage fields that hold a Kubernetes object name, as (parent, field).
 const NAMES: [(&str, &str); 9] = [
     ("s3", "secretName"),
     ("s3", "caSecretName"),
@@ -29,7 +29,7 @@ const NAMES: [(&str, &str); 9] = [
     ("persistentVolumeClaim", "claimName"),
 ];
 
-/// Resources of the Pods of transfers: id and path.
+/// Resource fields for backup and restore Pods, as (rule ID prefix, path).
 const RESOURCES: [(&str, Path); 2] =
     [("backup", &["spec", "backup", "resources"]), ("restore", &["spec", "restore", "resources"])];
 
@@ -39,7 +39,7 @@ pub(super) fn all() -> Vec<Placed> {
     storages.chain(resources).chain(backup_rules()).chain(restore_rules()).collect()
 }
 
-/// Returns the rule that a field of an object of the storage matches a pattern, if both are given.
+/// Returns a CEL check that the storage's `object.field` matches `pattern` if it is set.
 fn matches(object: &str, field: &str, pattern: &str) -> String {
     absent_or_matches(&format!("self.{object}.{field}"), pattern)
 }
@@ -176,7 +176,7 @@ fn backup_rules() -> [Placed; 6] {
              (has(self.backup.onShardLoss) ? self.backup.onShardLoss != 'Refill' : !has(self.backup.continuous) || !self.backup.continuous)",
             "backup.onShardLoss: Refill would bring back keys that purgeKeysOnRebalance has deleted; set it to StartEmpty, or remove purgeKeysOnRebalance",
         ),
-        // Earlier releases have stored `StartEmpty` as the default, so it may not be the user's choice.
+        // Earlier releases stored `StartEmpty` as the default, so the user may not have chosen it.
         rule_at(
             "continuous-refills",
             &["spec", "backup"],

@@ -1,6 +1,6 @@
-//! Manifests for the valkey-io operator, through the schema and the conversion. Fields and values
-//! are those of its samples and documents (github.com/valkey-io/valkey-operator, Apache-2.0); the
-//! texts are not.
+//! Runs valkey-io operator manifests through the schema and the conversion. The fields and values are
+//! based on its samples and docs (github.com/valkey-io/valkey-operator, Apache-2.0), but no text is
+//! copied.
 
 use serde_json::{Value, json};
 
@@ -12,11 +12,11 @@ use crate::model::acl::{Passwords, User};
 use crate::model::certificates::{AuthoritySource, CertificateLogin};
 use crate::model::{ClientAuth, Desired, SpreadMode};
 
-/// What a manifest must lead to.
+/// The expected outcome for a manifest.
 enum Wanted {
-    /// A cluster for which this is true.
+    /// It is accepted, and the desired state satisfies the predicate.
     Cluster(fn(&Desired) -> bool),
-    /// A refusal with this text.
+    /// It is rejected with a message that contains this string.
     Sentence(&'static str),
 }
 use Wanted::{Cluster, Sentence};
@@ -29,13 +29,13 @@ fn user<'d>(d: &'d Desired, name: &str) -> &'d User {
     &d.users[name]
 }
 
-/// Lines below `spec`, and the result.
+/// Each spec as YAML, with its expected outcome.
 const CASES: &[(&str, Wanted)] = &[
     ("shards: 3\nreplicasPerShard: 1", Cluster(|d| (d.shards, d.replicas) == (3, 1))),
     ("shards: 3\nreplicas: 2", Cluster(|d| d.replicas == 2)),
     ("shards: 3\nreplicas: 2\nreplicasPerShard: 2", Cluster(|d| d.replicas == 2)),
     ("shards: 3\nreplicas: 2\nreplicasPerShard: 1", Sentence("remove one of them")),
-    // What that operator has stored for the smallest manifest.
+    // A minimal manifest with the valkey-io operator's defaults applied.
     (
         "shards: 3\nexporter: {enabled: true}\nworkloadType: StatefulSet\npodDisruptionBudget: {mode: Cluster}",
         Cluster(|d| d.template.exporter.is_some() && d.budget),
@@ -268,7 +268,7 @@ fn a_word_is_written_as_earlier_releases_read_it() {
     assert_eq!(written(object.clone()), object);
 }
 
-/// Programs that use the crate match the mode.
+/// Downstream crates match on this enum, so it must stay an enum.
 #[test]
 fn the_mode_of_client_certificates_is_an_enum() {
     let tls = json!({"certificates": {"server": {"secretName": "a"}}, "clientAuth": {"mode": "Required", "certificateUser": "URI"}});
@@ -282,7 +282,7 @@ fn the_mode_of_client_certificates_is_an_enum() {
     assert_eq!(tls.client_certificates.certificate_user, CertificateUser::URI);
 }
 
-/// Returns the object as the API server stores it after strict validation, or the refusal.
+/// Simulates strict admission. Returns the object as the API server would store it, or the error.
 fn admitted(spec: &Value) -> Result<ValkeyCluster, String> {
     let crd = serde_json::to_value(api::crd()).unwrap();
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
@@ -300,7 +300,7 @@ fn admitted(spec: &Value) -> Result<ValkeyCluster, String> {
     serde_json::from_value(object).map_err(|error| error.to_string())
 }
 
-/// Checks types, enumerated values, unknown fields and their number, and sets the defaults.
+/// Applies defaults and checks types, enum values, unknown fields and `maxProperties`.
 fn check(value: &mut Value, schema: &Value, path: &str, in_list: bool) -> Result<(), String> {
     let is = match schema["type"].as_str() {
         Some("object") => value.is_object(),
@@ -323,7 +323,7 @@ fn check(value: &mut Value, schema: &Value, path: &str, in_list: bool) -> Result
     let Some(fields) = value.as_object_mut() else { return Ok(()) };
     for (name, property) in schema["properties"].as_object().into_iter().flatten() {
         if let Some(default) = property.get("default") {
-            // A list is compared as a whole, so that the next apply would find a difference.
+            // Lists are compared as a whole, so a default would show up as a diff on the next apply.
             assert!(!in_list, "{path}.{name} has a default within a list");
             fields.entry(name.clone()).or_insert_with(|| default.clone());
         }
