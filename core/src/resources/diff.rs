@@ -1,18 +1,18 @@
-//! Compares a live object with the desired one. Pure.
+//! Detects drift between a live object and the desired object.
 //!
-//! What counts as a difference is what a server-side apply mends. It replaces selectors and rules
-//! as a whole, and keeps what other tools have added to maps and to lists with keys.
+//! Only differences that server-side apply would fix count as drift. It replaces selectors and rules as
+//! a whole, but keeps entries that other tools have added to maps and keyed lists.
 
 use serde::Serialize;
 use serde_json::Value;
 
-/// Fields in which any addition changes the meaning.
+/// Fields that must match exactly, because any addition changes their meaning.
 const EXACT: [&str; 4] = ["selector", "podSelector", "ingress", "egress"];
-/// Lists to which others may add entries.
+/// Lists to which other tools may add entries.
 const SHARED: [&str; 2] = ["ports", "ownerReferences"];
 
-/// Whether a field of the desired object differs in the live one. Ignores what the API server fills
-/// in, and what others add without harm: labels, annotations, owners, ports and further fields.
+/// Whether any desired field differs in the live object. Ignores API server defaults and harmless
+/// additions by other tools: labels, annotations, owners, ports and extra fields.
 pub fn has_drifted<K: Serialize>(wanted: &K, live: &K) -> bool {
     match (serde_json::to_value(wanted), serde_json::to_value(live)) {
         (Ok(wanted), Ok(live)) => !is_subset(&wanted, &live),
@@ -49,8 +49,8 @@ fn is_field_unchanged(key: &str, wanted: &Value, live: &Value) -> bool {
     }
 }
 
-/// Returns a selector or rule without what the API server omits. An empty selector stays: it
-/// selects everything.
+/// Strips the empty values that the API server omits from a selector or rule. An empty selector is
+/// kept, because it selects everything.
 fn as_stored(value: &Value) -> Value {
     let is_omitted = |key: &str, value: &Value| match value {
         Value::Array(items) => items.is_empty(),

@@ -1,7 +1,7 @@
-//! The `PodDisruptionBudgets` of a cluster, one for each shard. Pure.
+//! Builds one `PodDisruptionBudget` per shard.
 //!
-//! Their values follow from the spec alone, and Kubernetes counts the Ready Pods. So they protect
-//! the last copy of a shard during a pause, with an invalid spec, and without an operator.
+//! The budgets depend only on the spec, and Kubernetes counts the Ready Pods. They therefore protect a
+//! shard's last copy even if the cluster is paused, the spec is invalid or the operator is down.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,8 @@ pub fn shard_count(s: &Snapshot) -> u16 {
 
 /// Returns the shards that need a budget, in the order in which to write them.
 ///
-/// Shard 0 comes last, because its budget has the name under which earlier releases kept one budget
-/// for all shards. That budget must keep selecting a shard until the shard has its own.
+/// Shard 0 comes last, because it reuses the name of the cluster-wide budget from earlier releases.
+/// That budget must keep covering the other shards until they have their own.
 pub fn protected_shards(s: &Snapshot) -> Vec<Shard> {
     if !s.desired.budget {
         return Vec::new();
@@ -35,7 +35,7 @@ pub fn min_available(desired: &Desired, shard: Shard) -> u16 {
     if desired.wants(shard) { desired.replicas.max(1) } else { 1 }
 }
 
-/// Returns the budget of a shard.
+/// Builds a shard's budget.
 pub fn build(desired: &Desired, shard: Shard) -> PodDisruptionBudget {
     PodDisruptionBudget {
         metadata: ObjectMeta {
@@ -47,7 +47,7 @@ pub fn build(desired: &Desired, shard: Shard) -> PodDisruptionBudget {
     }
 }
 
-/// Returns the spec of the budget of a shard.
+/// Builds the spec for a shard's budget.
 ///
 /// It has an absolute `minAvailable`: Kubernetes would compute a percentage or `maxUnavailable`
 /// from the scale subresource, which counts shards.

@@ -17,11 +17,11 @@ use crate::model::acl::Digest;
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::generated_secret::{GeneratedSecret, SecretChange};
 
-/// The key of the password that applications use.
+/// Secret key for the current password, which applications use.
 pub const PASSWORD: &str = "password";
-/// The password before the last rotation, which is valid for as long as this key exists.
+/// Secret key for the pre-rotation password, which stays valid until the key is removed.
 const PREVIOUS: &str = "previous-password";
-/// The password of a rotation that has not reached all nodes yet.
+/// Secret key for a new password that has not reached all nodes yet.
 const NEXT: &str = "next-password";
 const CA: &str = "ca.crt";
 
@@ -47,18 +47,18 @@ fn digest_of(secret: &Secret, key: &str) -> Option<Digest> {
     (!password.is_empty()).then(|| password_digest(password))
 }
 
-/// What one user's Secret is built from, besides its passwords.
+/// The inputs for building a user's Secret, other than the passwords.
 pub struct Binding<'a> {
     /// The cluster.
     pub desired: &'a Desired,
     /// The user's name.
     pub user: &'a str,
-    /// The CAs of the nodes in PEM format. While they are unknown, the Secret keeps the ones that it has.
+    /// The nodes' CAs in PEM format. If `None`, the Secret keeps its existing CAs.
     pub ca: Option<&'a str>,
 }
 
 impl Binding<'_> {
-    /// Judges the Secret that has the wanted name.
+    /// Returns the state of an existing Secret that has the desired name.
     pub fn state_of(&self, live: &Secret) -> GeneratedSecret {
         if live.annotations().get(GENERATED_FOR) != Some(&self.marker()) {
             return GeneratedSecret::Foreign;
@@ -70,8 +70,8 @@ impl Binding<'_> {
         }
     }
 
-    /// Returns the Secret after a change, or `None` if the change does not apply to it. `request` is the current
-    /// rotation request, and `password` a fresh random one.
+    /// Returns the Secret with `change` applied, or `None` if the change is not applicable. `request`
+    /// is the current rotation request, and `password` is a new random password.
     pub fn changed(
         &self,
         live: Option<&Secret>,

@@ -1,4 +1,4 @@
-//! Names, labels and annotations that identify the objects of a cluster. Pure.
+//! Names, labels and annotations that identify a cluster's objects.
 
 use std::collections::BTreeMap;
 
@@ -13,80 +13,80 @@ use crate::model::{ClusterKey, Desired, PodName, Shard};
 
 /// Label: name of the cluster.
 pub const CLUSTER: &str = "valkey.io/cluster";
-/// Label: UID of the cluster. Members are selected by it, because a later cluster of the same name
-/// has another UID.
+/// Label: the cluster's UID. Selectors use it to tell a recreated cluster from its predecessor of the
+/// same name.
 pub const CLUSTER_UID: &str = "valkey.io/cluster-uid";
 /// Label: index of the Pod's shard.
 pub const SHARD_INDEX: &str = "valkey.io/shard-index";
 /// Label: index of the Pod within its shard. It does not depend on the role.
 pub const NODE_INDEX: &str = "valkey.io/node-index";
-/// Label: set on exactly one Pod of each shard, that of the primary. It follows the role, and no
-/// decision depends on it. A `HorizontalPodAutoscaler` multiplies by the Pods that the selector of
-/// the scale subresource matches, so that selector must match one Pod per shard.
+/// Label: marks each shard's primary Pod. It mirrors the node's role, and the operator bases no
+/// decisions on it. The scale subresource selects by it, because a `HorizontalPodAutoscaler` multiplies
+/// its usage ratio by the number of matching Pods and so needs exactly one per shard.
 pub const ROLE: &str = "valkey.io/role";
 /// Value of [`ROLE`].
 pub const PRIMARY: &str = RoleLabel::Primary.as_str();
-/// Label: the Pod counts as one of the copies of its shard that the scheduler keeps apart. Set only
-/// if the spec requires that.
+/// Label: the Pod counts towards its shard's anti-affinity and spread constraints. Only set if
+/// spreading is `Required`.
 pub const APART: &str = "valkey.io/apart";
-/// Label of the Pod of a backup or restore: UID of the cluster. It has neither [`CLUSTER`] nor
-/// [`CLUSTER_UID`], by which Services and the disruption budgets select members.
+/// Backup or restore Pod label: the cluster's UID. These Pods have neither [`CLUSTER`] nor
+/// [`CLUSTER_UID`], which Services and disruption budgets use to select members.
 pub const TRANSFER_OF: &str = "valkey.io/transfer-of";
-/// Annotation of that Pod: its task as JSON.
+/// Backup or restore Pod annotation: the task, as JSON.
 pub const TASK: &str = "valkey.io/task";
-/// Annotation of that Pod: `true` while an import is to follow its source, and else `false` or `force`.
+/// Restore Pod annotation: `true` while an import should follow its source, otherwise `false` or
+/// `force`.
 pub const FOLLOW: &str = "valkey.io/follow";
-/// Annotation of a Pod or of the Service: the labels and annotations that the spec added.
+/// Pod or Service annotation: the labels and annotations added from the spec.
 pub const ADDED_METADATA: &str = "valkey.io/given";
-/// Annotation of a Service that the operator routes: the name of the Pod that it selects.
+/// Annotation on an operator-routed Service: the name of the selected Pod.
 pub const LEADS_TO: &str = "valkey.io/leads-to";
-/// Annotation of that Service: the id of a node and the address of its Pod, with a space between.
+/// Annotation on an operator-routed Service: the node that holds the address, as `NODE_ID POD_IP`.
 pub const HOLDER: &str = "valkey.io/holder";
-/// Annotation of a Pod: the worker that was requested for it.
+/// Pod annotation: the worker that the operator chose.
 pub const WORKER: &str = "valkey.io/worker";
-/// Annotation of a Pod: `spec.image` as it was written. A webhook may change the name in the
-/// container to that of a mirror or to a digest.
+/// Pod annotation: the original `spec.image`. A webhook may rewrite the container's image to use a
+/// mirror or digest.
 pub const IMAGE: &str = "valkey.io/image";
-/// Annotation of a Pod with modules: their paths, one in each line.
+/// Pod annotation: the module paths, one per line.
 pub const MODULES: &str = "valkey.io/modules";
-/// Annotation of a Pod: UID of the member that it replaces, if that member only has to move.
+/// Pod annotation: the UID of the member being replaced, if that member is only being relocated.
 pub const INSTEAD_OF: &str = "valkey.io/instead-of";
-/// Annotation of a Pod: `true` if it was created as a replacement before its turn.
+/// Pod annotation: `true` for a replacement that was created ahead of its shard's turn.
 pub const PRESTARTED: &str = "valkey.io/prestarted";
-/// Annotation of a pod: its revision.
+/// Pod annotation: the Pod's revision.
 pub const REVISION: &str = "valkey.io/revision";
-/// Annotation of a Pod: the `spec.resources` in its revision, as JSON.
+/// Pod annotation: the `spec.resources` that the revision was computed from, as JSON.
 pub const RESOURCES: &str = "valkey.io/resources";
-/// Annotation of a Pod: its unfinished in-place resize, as JSON.
+/// Pod annotation: the in-place resize in progress, as JSON.
 pub const RESIZE: &str = "valkey.io/resize";
-/// Annotation of a Pod: how many of its predecessors failed in a row right after their start.
+/// Pod annotation: the number of consecutive predecessors that failed at startup.
 pub const FAILURES: &str = "valkey.io/failures";
-/// Annotation of the Secret: copy of `status.formed`.
+/// System Secret annotation: a copy of `status.formed`.
 pub const FORMED: &str = "valkey.io/formed";
-/// Annotation of a Pod: the latest certificates that its kubelet was notified of.
+/// Pod annotation: the latest certificates that the kubelet was notified of.
 pub const CERTIFICATES: &str = "valkey.io/certificates";
-/// Annotation of the Secret: the value of [`ROTATE`](crate::api::annotations::ROTATE) for which its
-/// passwords were generated.
+/// Secret annotation: the [`ROTATE`](crate::api::annotations::ROTATE) value that the passwords were
+/// generated for.
 pub const ROTATED: &str = "valkey.io/rotated";
 /// Annotation on a generated Secret: `CLUSTER/USER`. It has no UID, so that a restored cluster keeps its passwords.
 pub const GENERATED_FOR: &str = "valkey.io/generated-for";
-/// Annotation of the Secret: when the password of the exporters was generated, in milliseconds
-/// since 1970.
+/// System Secret annotation: when the exporter password was generated, in Unix milliseconds.
 pub const EXPORTER_SINCE: &str = "valkey.io/exporter-since";
-/// Prefix of annotations of a Pod: the value that its node had for a setting before `spec.config`
-/// first changed it live.
+/// Pod annotation prefix: a setting's original value, from before `spec.config` first changed it at
+/// runtime.
 pub const BEFORE: &str = "before.valkey.io/";
-/// Condition of a Pod that the operator writes and that the readiness of the Pod depends on.
+/// The Pod's readiness gate condition, which the operator sets.
 pub const READINESS_GATE: &str = "valkey.io/member-ready";
 
-/// Returns the message of that condition: the address of the member. After a power loss, the
-/// kubelet reports that its containers have ended, but no longer their addresses (Kubernetes 1.34).
-/// Only this message then shows which node is dead.
+/// Returns the readiness gate's message, which records the member's IP address. After a power loss, the
+/// kubelet reports Pods as terminated but drops their IPs (Kubernetes 1.34), so only this message
+/// identifies the dead node.
 pub fn gate_message(address: std::net::IpAddr) -> String {
     format!("{AT}{address}")
 }
 
-/// Returns the address in such a message.
+/// Parses the IP address from a [`gate_message`].
 pub fn address_in_gate_message(message: &str) -> Option<std::net::IpAddr> {
     message.strip_prefix(AT)?.parse().ok()
 }
@@ -95,14 +95,14 @@ const AT: &str = "at ";
 
 /// Recommended label: the manager of the object.
 pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
-/// Name of the operator, as value of [`MANAGED_BY`] and as field manager of server-side apply.
+/// The operator's name, used as the [`MANAGED_BY`] value and the server-side apply field manager.
 pub const OPERATOR: &str = "valkey-cluster-operator";
 
 /// Recommended label: the version of Valkey. It is the only one that the spec may override, because
 /// nothing selects by it.
 pub const VERSION: &str = "app.kubernetes.io/version";
 
-/// Recommended label: what the object is within its installation.
+/// Recommended label: the object's role within its installation.
 pub const COMPONENT: &str = "app.kubernetes.io/component";
 
 /// Recommended label: the installation that the object belongs to.
@@ -118,12 +118,12 @@ pub fn is_managed<K: Resource>(object: &K) -> bool {
     object.meta().labels.as_ref().and_then(|l| l.get(MANAGED_BY)).is_some_and(|m| m == OPERATOR)
 }
 
-/// Returns the label selector of the Pods of a cluster, whatever their role.
+/// Returns the label selector for all of a cluster's member Pods.
 pub fn pod_selector(key: &ClusterKey) -> String {
     format!("{CLUSTER}={},{CLUSTER_UID}={}", key.name, key.uid)
 }
 
-/// Returns the label selector of the Pods that run a primary, which the scale subresource counts.
+/// Returns the label selector for primary Pods, which the scale subresource uses.
 pub fn primary_selector(key: &ClusterKey) -> String {
     format!("{},{ROLE}={PRIMARY}", pod_selector(key))
 }
@@ -133,67 +133,65 @@ pub fn common_name(cluster: &str) -> String {
     format!("valkey-{cluster}")
 }
 
-/// Name of the `PodDisruptionBudget` of a shard. No budget of another cluster can have this name.
+/// Name of a shard's `PodDisruptionBudget`. It cannot collide with another cluster's budgets.
 pub fn budget_name(cluster: &str, shard: Shard) -> String {
     if shard == Shard(0) { common_name(cluster) } else { format!("internal-{cluster}-shard-{shard}") }
 }
 
-/// Name of the Service that lists all nodes, ready or not. No Service of another cluster can have
-/// this name.
+/// Name of the Service that lists all nodes, ready or not. It cannot collide with another cluster's
+/// Services.
 pub fn nodes_name(cluster: &str) -> String {
     format!("internal-{cluster}-nodes")
 }
 
-/// Returns the domain that the host names of a cluster's nodes have in common; `None` if clients
-/// connect to addresses.
+/// Returns the parent domain of the nodes' hostnames, or `None` if clients connect by IP address.
 ///
-/// It is that of the Service that lists all nodes: a member that is not ready, such as a
-/// terminating primary that still serves, has no name under the Service for clients.
+/// This is the domain of the all-nodes Service. The client Service has no DNS record for an unready
+/// member, such as a terminating primary that is still serving.
 pub fn host_domain(desired: &Desired) -> Option<String> {
     let (key, domain) = (&desired.key, desired.host_names.as_ref()?);
     Some(format!("{}.{}.svc.{domain}", nodes_name(&key.name), key.namespace))
 }
 
-/// Name of the `NetworkPolicy` of the Pods of backups and restores.
+/// Name of the `NetworkPolicy` for backup and restore Pods.
 pub fn transfer_policy_name(cluster: &str) -> String {
     format!("internal-{cluster}-transfers")
 }
 
-/// Name of the Secret with the passwords of the system users.
+/// Name of the Secret that holds the system users' passwords.
 pub fn secret_name(cluster: &str) -> String {
     format!("internal-{cluster}-system-passwords")
 }
 
-/// Name of the Secret with the certificates that pods mount.
+/// Name of the certificate Secret that Pods mount.
 pub fn certificates_name(cluster: &str) -> String {
     format!("internal-{cluster}-certificates")
 }
 
-/// Returns the name of a Pod. It depends only on the place of the Pod, so that the API server
-/// refuses a second one for the same place as a duplicate.
+/// Returns a member's Pod name. It is determined by the shard and index, so the API server rejects
+/// duplicate Pods.
 pub fn pod_name(cluster: &str, shard: Shard, index: u16) -> PodName {
     PodName::new(format!("valkey-{cluster}-{shard}-{index}"))
 }
 
-/// Returns the host name of a Pod whose own name belongs to a stable address in DNS.
+/// Returns the hostname that a Pod uses when its Pod name resolves to a stable address instead.
 pub fn other_host_name(shard: Shard, index: u16) -> String {
     format!("pod-{shard}-{index}")
 }
 
-/// Returns the name of the Pod of a transfer. It does not end in two numbers, as those of members
-/// do.
+/// Returns a transfer Pod's name. Unlike a member's name, it does not end in two numbers.
 pub fn transfer_pod_name(cluster: &str, kind: TransferKind) -> String {
     format!("valkey-{cluster}-{kind}")
 }
 
-/// Returns the shard and the index in the name of a Pod.
+/// Parses the shard and index from a Pod name.
 pub fn shard_and_index(pod: &str) -> Option<(Shard, u16)> {
     let mut parts = pod.rsplit('-');
     let (index, shard) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
     Some((Shard(shard), index))
 }
 
-/// Returns the annotation with the earlier value of a setting.
+/// Returns the annotation key that stores a setting's original value.
 pub fn former_value_annotation(key: &str) -> String {
     format!("{BEFORE}{key}")
 }
@@ -216,8 +214,8 @@ pub fn member_labels(
     labels
 }
 
-/// Returns the labels that all members have for life. A Service with a cluster IP selects by all of them, because
-/// EKS matches the `podSelector` of an egress rule against the Service's selector.
+/// Returns the immutable labels that all members share. A Service with a cluster IP selects by all of
+/// them, because EKS matches an egress rule's `podSelector` against the Service's selector.
 pub fn member_selector(key: &ClusterKey) -> BTreeMap<String, String> {
     let mut labels = component_labels(&key.name, &key.uid, "", "server");
     labels.remove(VERSION);
@@ -230,7 +228,7 @@ fn component_labels(name: &str, uid: &str, image: &str, component: &str) -> BTre
     labels
 }
 
-/// Returns the six recommended labels of Kubernetes.
+/// Returns the six recommended Kubernetes labels.
 pub fn recommended_labels(
     name: &str,
     instance: &str,
@@ -252,21 +250,21 @@ pub fn recommended_labels(
 
 /// Returns the metadata of an object that outlives the cluster object, and so has no owner.
 ///
-/// Its label `app.kubernetes.io/instance` is empty: Argo CD deletes each object without an owner
-/// that has the name of an Application there and is not in its manifests. The label is not left
-/// out, because an apply does not remove what another write of an earlier release has set.
+/// The `app.kubernetes.io/instance` label is empty, because Argo CD prunes unowned objects that are not
+/// in its manifests if this label matches an Application. Omitting the label is not enough: an apply
+/// would not remove a value that an earlier release set in a separate write.
 pub fn metadata_without_owner(desired: &Desired, name: String) -> ObjectMeta {
     let mut meta = object_metadata(desired, name);
     meta.labels.get_or_insert_default().insert(INSTANCE.to_owned(), String::new());
     meta
 }
 
-/// Whether an object without an owner has the label of an earlier release.
+/// Whether an unowned object still has the non-empty instance label that earlier releases set.
 pub fn looks_like_part_of_an_application(meta: &ObjectMeta) -> bool {
     meta.labels.as_ref().and_then(|l| l.get(INSTANCE)).is_some_and(|instance| !instance.is_empty())
 }
 
-/// Returns the metadata of an object of the cluster, without an owner.
+/// Returns the common metadata for a cluster's objects, without an owner reference.
 pub fn object_metadata(desired: &Desired, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
@@ -276,8 +274,8 @@ pub fn object_metadata(desired: &Desired, name: String) -> ObjectMeta {
     }
 }
 
-/// Returns the reference that makes the cluster the controller of an object, so that the object is
-/// deleted with the cluster.
+/// Returns a controller owner reference to the cluster, so that the object is garbage-collected with
+/// it.
 pub fn owned_by(key: &ClusterKey) -> Vec<OwnerReference> {
     vec![OwnerReference {
         api_version: ValkeyCluster::api_version(&()).into_owned(),
@@ -312,13 +310,13 @@ pub fn own_labels() -> BTreeMap<String, String> {
     labels
 }
 
-/// Returns the selector of the operator's Deployment, which is immutable. Nothing else selects by
-/// it, because installers change these labels.
+/// Returns the operator Deployment's immutable selector. Do not rely on it elsewhere, because
+/// installers rewrite these labels.
 pub fn deployment_selector() -> BTreeMap<String, String> {
     ["name", "instance"].map(|key| (format!("app.kubernetes.io/{key}"), OPERATOR.to_owned())).into()
 }
 
-/// Returns the label that only Pods of the operator have, and that no installer changes.
+/// Returns the label that uniquely identifies operator Pods. Installers do not rewrite it.
 pub fn operator_selector() -> BTreeMap<String, String> {
     let (key, value) = OPERATOR_LABEL;
     [(key.to_owned(), value.to_owned())].into()

@@ -1,7 +1,7 @@
-//! Labels and annotations that the spec adds to Pods and to the Service. Pure.
+//! Custom labels and annotations that the spec adds to Pods and Services.
 //!
-//! They are changed live. One annotation records what was added, so that entries that are no longer
-//! wanted can be removed. Comparing this annotation alone shows whether there is anything to do.
+//! They are updated in place. A tracking annotation records the added entries, so that they can be
+//! deleted once they are removed from the spec. Comparing that annotation is enough to detect a change.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use super::labels::{ADDED_METADATA, VERSION};
 use crate::model::Metadata;
 
-/// Returns the value of that annotation: sorted, and empty if nothing was added.
+/// Returns the tracking annotation's value: sorted JSON, or an empty string if nothing was added.
 pub fn encode_added(added: &Metadata) -> String {
     if added.labels.is_empty() && added.annotations.is_empty() {
         return String::new();
@@ -19,7 +19,7 @@ pub fn encode_added(added: &Metadata) -> String {
     json!({ "annotations": added.annotations, "labels": added.labels }).to_string()
 }
 
-/// Returns the labels and annotations that such a value records; none if it was altered.
+/// Parses the tracking annotation. Returns empty metadata if it is malformed.
 pub fn decode_added(note: &str) -> Metadata {
     let all: Value = serde_json::from_str(note).unwrap_or_default();
     let map =
@@ -27,8 +27,8 @@ pub fn decode_added(note: &str) -> Metadata {
     Metadata { labels: map("labels"), annotations: map("annotations") }
 }
 
-/// Adds labels and annotations to the metadata of an object. Existing entries stay, except for
-/// the version.
+/// Adds labels and annotations to an object. Existing entries are not overwritten, except for the
+/// version label.
 pub(super) fn add_metadata(to: &mut ObjectMeta, added: &Metadata) {
     let into = |map: &mut Option<BTreeMap<String, String>>, more: &BTreeMap<String, String>| {
         for (key, value) in more {
@@ -46,8 +46,8 @@ pub(super) fn add_metadata(to: &mut ObjectMeta, added: &Metadata) {
     }
 }
 
-/// Returns the merge patch that changes a live object from `before` to `wanted` and sets the labels
-/// `own`.
+/// Returns a merge patch that changes the custom metadata from `before` to `wanted` and sets the
+/// operator's labels `own`.
 pub fn metadata_patch(before: &Metadata, wanted: &Metadata, own: &BTreeMap<String, String>) -> Value {
     let change = |before: &BTreeMap<String, String>, wanted: &BTreeMap<String, String>| {
         let removed = before.keys().map(|k| (k.clone(), Value::Null));

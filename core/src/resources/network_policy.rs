@@ -1,15 +1,16 @@
-//! Allowed connections of the Pods of a cluster, for networks that enforce them. Pure.
+//! Builds the network policies for a cluster's Pods.
 //!
-//! - Client port: open to the clients of the spec, or else to those of the operator's default, or
-//!   else to all. Members of the cluster, its backups and restores, and the operator may always
-//!   connect.
-//! - Metrics port: only with a sidecar. It is open to all, or to the clients if the operator has a
-//!   default for them: policies add up, so a rule for all would undo a default-deny policy.
+//! - Client port: open to the spec's allowed clients, falling back to the operator's default clients
+//!   and then to everyone. Members, backup and restore Pods, and the operator can always connect.
+//! - Metrics port: only opened if there is a sidecar. It is open to everyone, unless the operator has
+//!   default clients configured. It is then limited to clients, because policies are additive and an
+//!   allow-all rule would override a default-deny policy.
 //! - Cluster bus port: open only to members of the cluster, because a single `MEET` message merges
 //!   two clusters.
-//! - Port of the search module: open only to members, and only with modules. It has no login.
-//! - Egress: only if the spec asks for it. A policy for egress denies all that it does not list,
-//!   and the operator cannot know what sidecars and buckets need.
+//! - Search coordinator port: unauthenticated, so it is open only to members, and only if modules are
+//!   loaded.
+//! - Egress: only restricted if the spec enables it. An egress policy denies everything it does not
+//!   list, and the operator cannot know which destinations sidecars and backups need.
 
 use std::collections::BTreeMap;
 
@@ -31,16 +32,16 @@ use crate::model::Desired;
 use crate::model::modules::COORDINATOR_PORT;
 use crate::model::tls_mode::SEPARATE_TLS_PORT;
 
-/// The namespace and the port of the DNS in most distributions, and in OpenShift.
+/// The cluster DNS namespace and port, for most distributions and for OpenShift.
 const DNS: [(&str, i32); 2] = [("kube-system", 53), ("openshift-dns", 5353)];
 
-/// Returns the policy of the members of a cluster.
+/// Builds the policy for a cluster's member Pods.
 pub fn build_network_policy(desired: &Desired) -> NetworkPolicy {
     let clients = client_peers(desired);
     let members = || Some(vec![own_pods(desired, CLUSTER_UID)]);
     let mut ingress = vec![
         ingress_rule(CLIENT_PORT, clients.clone()),
-        // Nodes listen on this port only while the cluster is switched to TLS or back.
+        // Nodes only listen on this port while TLS is being enabled or disabled.
         ingress_rule(i32::from(SEPARATE_TLS_PORT), clients.clone()),
         ingress_rule(BUS_PORT, members()),
     ];
@@ -57,20 +58,20 @@ pub fn build_network_policy(desired: &Desired) -> NetworkPolicy {
     policy(desired, common_name(&desired.key.name), CLUSTER_UID, ingress, egress)
 }
 
-/// Returns the policy of the Pods of backups and restores, if the spec has rules for egress or the
-/// platform denies ingress by default. The operator reads their progress.
+/// Builds the policy for backup and restore Pods, if the spec has egress rules or the platform denies
+/// ingress by default. It allows the operator to read their progress.
 pub fn build_transfer_policy(desired: &Desired) -> Option<NetworkPolicy> {
     let ports = [CLIENT_PORT, i32::from(SEPARATE_TLS_PORT)];
     let egress = desired.egress.as_ref().map(|more| egress_rules(desired, &ports, &more.transfers));
     if egress.is_none() && !(desired.network_defaults.is_some() && has_transfers(desired)) {
         return None;
     }
-    // An operator outside of Kubernetes is one of the clients.
+    // Allow clients too, because an operator running outside Kubernetes is listed as a client.
     let ingress = vec![ingress_rule(i32::from(STATUS_PORT), client_peers(desired))];
     Some(policy(desired, transfer_policy_name(&desired.key.name), TRANSFER_OF, ingress, egress))
 }
 
-/// Returns a policy for the Pods that have the UID of the cluster in this label.
+/// Builds a policy for the Pods whose `label` is set to the cluster's UID.
 fn policy(
     desired: &Desired,
     name: String,
@@ -97,7 +98,7 @@ fn has_transfers(desired: &Desired) -> bool {
     desired.backup.is_some() || desired.restore.is_some()
 }
 
-/// Returns who may connect as a client; `None` if all may.
+/// Returns the peers allowed on the client port, or `None` if it is unrestricted.
 fn client_peers(desired: &Desired) -> Option<Vec<NetworkPolicyPeer>> {
     let named = match (desired.allowed_clients.as_slice(), &desired.network_defaults) {
         ([], None) => return None,
@@ -109,7 +110,7 @@ fn client_peers(desired: &Desired) -> Option<Vec<NetworkPolicyPeer>> {
     Some([&members, operator_peers(desired).as_slice(), transfers.as_slice(), named].concat())
 }
 
-/// Whether the operator adds this peer by itself, so that it admits no application.
+/// Whether the operator adds this peer automatically, as opposed to a peer for an application.
 pub fn is_own_peer(peer: &NetworkPolicyPeer) -> bool {
     let labels = peer.pod_selector.as_ref().and_then(|selector| selector.match_labels.as_ref());
     labels.is_some_and(|labels| {
@@ -119,12 +120,12 @@ pub fn is_own_peer(peer: &NetworkPolicyPeer) -> bool {
     })
 }
 
-/// Whether a DNS server of a Kubernetes cluster listens on this port.
+/// Whether this is a known cluster DNS port.
 pub fn is_dns_port(port: i32) -> bool {
     DNS.iter().any(|(_, known)| *known == port)
 }
 
-/// Returns the rules for these ports of the members and for the DNS, followed by those of the spec.
+/// Returns egress rules for the members' `ports` and for DNS, followed by the rules from the spec.
 fn egress_rules(
     desired: &Desired,
     ports: &[i32],
@@ -140,14 +141,14 @@ fn egress_rules(
     [&[members], dns.as_slice(), more].concat()
 }
 
-/// Returns the Pods that have the UID of the cluster in this label.
+/// Returns a peer that selects the Pods whose `label` is set to the cluster's UID.
 fn own_pods(desired: &Desired, label: &str) -> NetworkPolicyPeer {
     policy_peer(None, Some(label_selector([(label, desired.key.uid.as_str())])))
 }
 
-/// Returns the operator's Pods as peers. Pods of earlier versions have only the labels that their
-/// Deployment selects. Any other Pod can use the same labels, so a platform with defaults admits them
-/// only in the operator's namespace.
+/// Returns peers that select the operator's Pods, including earlier releases, which only have the
+/// Deployment's selector labels. Any Pod can set these labels, so the peers are limited to the
+/// operator's namespace if network defaults are configured.
 fn operator_peers(desired: &Desired) -> [NetworkPolicyPeer; 2] {
     let namespaces = match &desired.network_defaults {
         Some(defaults) => namespace_selector(&defaults.operator_namespace),
@@ -172,7 +173,7 @@ fn policy_peer(namespaces: Option<LabelSelector>, pods: Option<LabelSelector>) -
     NetworkPolicyPeer { namespace_selector: namespaces, pod_selector: pods, ip_block: None }
 }
 
-/// Returns the rule for one port. Without a list of peers, all may connect.
+/// Returns the ingress rule for a port. If `from` is `None`, all sources are allowed.
 pub fn ingress_rule(port: i32, from: Option<Vec<NetworkPolicyPeer>>) -> NetworkPolicyIngressRule {
     NetworkPolicyIngressRule { ports: Some(vec![policy_port("TCP", port)]), from }
 }

@@ -1,11 +1,11 @@
-//! Whether an object with a name that a cluster needs is the operator's own. Pure.
+//! Detects name conflicts with existing objects that do not belong to the cluster.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::labels::{CLUSTER, CLUSTER_UID, MANAGED_BY, OPERATOR};
 
-/// Returns why this object must be left alone, and what a user can do; `None` if this operator has
-/// made it, for the cluster with this UID or for an earlier one of the same name.
+/// Returns a message that explains the conflict and the fix. Returns `None` if this operator created
+/// the object, either for this cluster or for a predecessor of the same name.
 pub fn ownership_conflict(kind: &str, object: &ObjectMeta, cluster_uid: &str) -> Option<String> {
     let manager = object.labels.as_ref().and_then(|labels| labels.get(MANAGED_BY));
     let marked_for = object.annotations.as_ref().and_then(|annotations| annotations.get(CLUSTER_UID));
@@ -23,8 +23,9 @@ pub fn ownership_conflict(kind: &str, object: &ObjectMeta, cluster_uid: &str) ->
     Some(format!("{kind} {name} {whose}, so it is left unchanged; remove it if nothing else uses it"))
 }
 
-/// Returns why an object of this operator must be left alone: it belongs to a cluster with another
-/// name. The Service of the Pod `valkey-a-0-1` has the same name as that of the cluster `a-0-1`.
+/// Returns a conflict message if an operator-managed object belongs to a different cluster. For
+/// example, the per-node Service for Pod `valkey-a-0-1` has the same name as the client Service for
+/// cluster `a-0-1`.
 pub fn other_cluster_conflict(kind: &str, object: &ObjectMeta, cluster: &str) -> Option<String> {
     let other = object.labels.as_ref()?.get(CLUSTER).filter(|other| *other != cluster)?;
     let name = object.name.as_deref().unwrap_or_default();

@@ -1,7 +1,7 @@
-//! Converts Kubernetes quantities (512Mi, 1.5G, 500m, 1e3) into numbers that can be compared. Pure.
+//! Parses and formats Kubernetes quantities (512Mi, 1.5G, 500m, 1e3).
 
-/// Returns the quantity in thousandths, rounded up as in Kubernetes. None if the text is not a
-/// quantity, or if it is too large.
+/// Parses a quantity into milli-units, rounding up as Kubernetes does. Returns `None` if it is invalid
+/// or too large.
 ///
 /// Grammar: `k8s.io/apimachinery/pkg/api/resource` (`Quantity`): a decimal number and a suffix,
 /// which is binary (Ki … Ei), decimal (n, u, m, none, k … E) or an exponent of ten (e3, E3).
@@ -24,7 +24,7 @@ pub fn parse_thousandths(text: &str) -> Option<i128> {
     Some(if negative { -value } else { value })
 }
 
-/// Returns the quantity in whole units, such as bytes. Rounded down, 0 for negative ones.
+/// Parses a quantity into whole units, such as bytes, rounding down. Negative values become 0.
 pub fn parse_whole_units(text: &str) -> Option<u64> {
     parse_thousandths(text).map(|m| u64::try_from(m / 1000).unwrap_or_default())
 }
@@ -36,7 +36,7 @@ pub fn format_binary(bytes: u64) -> String {
     fits.map_or_else(|| bytes.to_string(), |(shift, unit)| format!("{}{unit}", bytes >> shift))
 }
 
-/// Returns an amount of memory with one decimal, such as `4.8 GiB`.
+/// Formats a byte count with one decimal place, such as `4.8 GiB`.
 pub fn format_bytes(amount: u64) -> String {
     let units = [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
     let unit = units.into_iter().find(|(size, _): &(u64, _)| amount >= *size);

@@ -1,8 +1,8 @@
-//! The revision of a Pod: a hash of its resources, and of everything that cannot be changed while it exists.
+//! Computes a Pod's revision: a hash of its resources and all its immutable settings.
 //!
-//! Pure, and computed from the spec only: an operator with a changed Pod template makes no running
-//! Pod outdated, and neither do two notations of one quantity. A golden test pins the hashes,
-//! because a change of them replaces every Pod of every user.
+//! The revision depends only on the spec, so an operator upgrade that changes the Pod template does not
+//! make running Pods outdated. Equivalent quantities hash the same. A golden test pins the hashes,
+//! because changing them would replace every user's Pods.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +13,16 @@ use sha2::{Digest, Sha256};
 use super::quantity;
 use crate::model::{Desired, Exporter, Revision, Scheduling, valkey_config};
 
-/// Number of hexadecimal digits of the hash that are kept: 48 bits, enough for far more revisions
-/// than a cluster ever has.
+/// Length of a revision in hex digits. 48 bits is ample for the number of revisions that a cluster goes
+/// through.
 const DIGITS: usize = 12;
 
 /// The part of the spec that is fixed when a Pod is created.
 ///
-/// **Warning: the names of these fields are hashed, and so are their values.** Renaming a field, or
-/// writing a value in another way, changes the revision of every Pod and replaces all Pods of all
-/// users. A new field must be empty (null, or an empty map or list) unless the spec uses it: only
-/// empty fields are left out of the hash.
+/// **Warning: both the field names and their values are hashed.** Renaming a field or serializing a
+/// value differently changes every revision and replaces every user's Pods. A new field must be empty
+/// (null, or an empty map or list) unless the spec uses it, because only empty fields are excluded from
+/// the hash.
 #[derive(Serialize)]
 struct Fixed<'a> {
     image: &'a str,
@@ -35,7 +35,7 @@ struct Fixed<'a> {
     restarted_at: Option<&'a str>,
     /// Only whether TLS is used: certificates and client authentication are changed live.
     tls: Option<bool>,
-    /// Empty, and therefore not hashed, if the spec requests nothing here.
+    /// Empty, and therefore not hashed, if the spec has no scheduling constraints.
     scheduling: BTreeMap<&'a str, Value>,
     exporter: BTreeMap<&'a str, Value>,
     containers: Value,
@@ -43,7 +43,7 @@ struct Fixed<'a> {
     modules: Vec<(&'a str, &'a [String])>,
 }
 
-/// Returns the revision of the Pods that are made from this spec.
+/// Returns the revision of Pods created from this spec.
 pub fn pod_revision(desired: &Desired) -> Revision {
     let template = &desired.template;
     let mut secrets: Vec<&str> = template.image_pull_secrets.iter().map(|s| s.name.as_str()).collect();
@@ -93,7 +93,7 @@ fn hashed_exporter(given: &Exporter) -> BTreeMap<&str, Value> {
     ])
 }
 
-/// Returns the bytes in lower-case hexadecimal digits.
+/// Encodes bytes as lowercase hex.
 pub fn to_hex(bytes: &[u8]) -> String {
     let digit = |nibble: u8| char::from_digit(u32::from(nibble), 16).unwrap_or_default();
     bytes.iter().flat_map(|b| [digit(b >> 4), digit(b & 0xf)]).collect()

@@ -1,19 +1,16 @@
-//! Decides which settings of `spec.config` are in `valkey.conf`, based on what the running nodes
-//! report. Pure.
+//! Decides which `spec.config` settings go into `valkey.conf`, based on what the running nodes report.
 //!
-//! These settings are part of the revision of a Pod: a change replaces every Pod. A setting is
-//! therefore in the file only if it has to be:
+//! These settings are part of the Pod revision, so changing them triggers a rolling update. A setting
+//! is therefore only written to the file if necessary:
 //!
-//! - A setting that a node can change while it runs is set live, even if earlier versions read it
-//!   only at start.
-//! - A setting that nodes of this image do not know is left out, because every new Pod would end at
-//!   once.
-//! - A setting that the operator does not know is added when a node replies that it reads it only
-//!   at start.
-//! - A setting of a module is left out, because a node without the module would not start.
+//! - A setting that the nodes can change at runtime is applied live, even if older versions only read
+//!   it at startup.
+//! - A setting that the image does not support is omitted, because new Pods would exit immediately.
+//! - A setting unknown to the operator is added once a node reports that it is immutable.
+//! - A module setting is omitted, because a node without the module would not start.
 //!
-//! Meanwhile the settings in the file stay there. The running Pods were made with them, so an
-//! operator that has just started computes the same revision.
+//! A setting that is already in the file stays there even if it can now be applied live. The running
+//! Pods were created with it, so a restarted operator computes the same revision.
 
 use std::collections::BTreeMap;
 
@@ -25,23 +22,22 @@ use crate::model::valkey_config::{
 };
 use crate::model::{Desired, NodeReport, Observed, Phase, Pod, PodName, PodUid};
 
-/// The Pods of a cluster, the reports of their nodes, and the replies of the nodes to changes of
-/// settings.
+/// A cluster's Pods, node reports and `CONFIG SET` results.
 #[derive(Clone, Copy)]
 pub struct Running<'a> {
     /// Pods by name.
     pub pods: &'a BTreeMap<PodName, Pod>,
-    /// Reports of the nodes, by UID of the Pod.
+    /// Node reports by Pod UID.
     pub nodes: &'a BTreeMap<PodUid, Observed<NodeReport>>,
-    /// Settings that were set or refused.
+    /// Settings that were applied or rejected.
     pub applied: &'a AppliedValues,
 }
 
-/// Returns the desired state with the settings that the file must have. `file` is the current text
-/// of `valkey.conf`; none before the first one.
+/// Adds the startup settings to the desired state. `file` is the current `valkey.conf`, if it exists.
 #[must_use]
 pub fn with_start_settings(mut desired: Desired, file: Option<&str>, running: Running<'_>) -> Desired {
-    // Without the file, the revision of the Pods shows which settings it had.
+    // If the file is missing, a matching Pod revision shows that the spec's startup settings are in
+    // effect.
     if file.is_none() && running.pods().any(|p| p.revision == pod_revision(&desired)) {
         return desired;
     }
@@ -52,7 +48,7 @@ pub fn with_start_settings(mut desired: Desired, file: Option<&str>, running: Ru
         .filter(|(key, _)| !is_module_setting(key))
         .filter_map(|(key, value)| running.setting_in_file(&desired, &in_file, key, value))
         .collect();
-    // This setting has no effect in a cluster, so no Pod is replaced for it.
+    // `databases` has no effect in cluster mode, so changing it must not replace Pods.
     if running.pods().next().is_some() && file.is_some() {
         at_start.remove(DATABASES);
         at_start.extend(in_file.get(DATABASES).map(|kept| (DATABASES.to_owned(), kept.clone())));
@@ -70,7 +66,7 @@ pub fn wanted_databases(desired: &Desired) -> u32 {
 }
 
 impl<'a> Running<'a> {
-    /// Returns the Pods whose nodes run.
+    /// Returns the running Pods.
     fn pods(self) -> impl Iterator<Item = &'a Pod> {
         self.pods.values().filter(|p| p.phase == Phase::Running)
     }
@@ -79,7 +75,7 @@ impl<'a> Running<'a> {
         self.nodes.get(&pod.uid).and_then(Observed::reported).filter(|n| !n.config.is_empty())
     }
 
-    /// Returns the setting as the file must have it; none if it must not be there.
+    /// Returns the setting's entry in `valkey.conf`, or `None` if it must be omitted.
     fn setting_in_file(
         self,
         desired: &Desired,
@@ -99,7 +95,7 @@ impl<'a> Running<'a> {
         let is_known = if answers.is_empty() {
             kept.is_some() || alike().next().is_none()
         } else {
-            // Nodes from 8.1 on accept this setting in their file and do not report it.
+            // Valkey 8.1 and later accept this setting in the file but do not report it.
             let is_unshown = key == THREADS_DO_READS && kept.is_some();
             let knowing = answers.iter().filter(|n| n.config.contains_key(key)).count();
             let needed = if desired.canary_shards.is_some() { answers.len() } else { 1 };
@@ -111,8 +107,8 @@ impl<'a> Running<'a> {
         is_known.then(|| (key.to_owned(), value.to_owned()))
     }
 
-    /// Returns the current number of databases if there are keys that the requested number would
-    /// exclude. A node ends when it has to copy such keys.
+    /// Returns the current database count if the desired count would remove databases that still have
+    /// keys. A node would exit when syncing those keys.
     fn databases_in_use(self, desired: &Desired) -> Option<String> {
         let nodes = || self.pods().filter_map(|p| self.node(p));
         let in_use = nodes().filter_map(|n| Some(n.memory?.databases)).max()?;

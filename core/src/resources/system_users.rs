@@ -1,5 +1,5 @@
-//! Passwords of the system users, and the files from which a node reads them. Pure: the passwords
-//! are generated elsewhere.
+//! The system users' permissions and passwords, and the files that nodes load them from. Passwords are
+//! generated elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,96 +11,96 @@ use sha2::{Digest, Sha256};
 use super::revision::to_hex;
 use super::valkey_conf::{PRIMARY_FILE, USERS_FILE};
 
-/// User of the operator.
+/// The operator's user.
 pub const OPERATOR_USER: &str = "_operator";
-/// User with which replicas connect to their primary.
+/// The user that replicas authenticate to their primary as.
 pub const REPLICATION_USER: &str = "_replication";
-/// User of the metrics exporter in the Pod of a member. Its password is the entry of this name in
-/// the Secret.
+/// The metrics sidecar's user. Its password is stored under the same key in the Secret.
 pub const EXPORTER_USER: &str = "_exporter";
 /// All system users.
 pub const SYSTEM_USERS: [&str; 3] = [OPERATOR_USER, REPLICATION_USER, EXPORTER_USER];
 
-/// User of the Pod of a backup, on open shards of a cluster with `spec.backup`. Like
-/// [`RESTORE_USER`] it is in no ACL file, and has the [`transfer_password`].
+/// The backup Pod's user, which exists on open shards if `spec.backup` is set. Like [`RESTORE_USER`],
+/// it is not in the ACL file and uses the [`transfer_password`].
 pub const BACKUP_USER: &str = "_backup";
-/// User of the Pod of a restore or import, on closed shards only.
+/// The restore or import Pod's user, which only exists on closed shards.
 pub const RESTORE_USER: &str = "_restore";
-/// User of the Pod of the journal, on open shards of a cluster with `spec.backup.continuous`.
+/// The journal Pod's user, which exists on open shards if `spec.backup.continuous` is set.
 pub const JOURNAL_USER: &str = "_journal";
 
-/// Entry with the previous password of the operator, which nodes may still require. The same as the
-/// current one if none does.
+/// Secret key for the operator's previous password, which nodes may still require. Outside a rotation,
+/// it holds the current password.
 const FORMER: &str = "_operator.previous";
 
-/// Permissions that the operator needs: observe, form the cluster, configure it, enable
-/// replication. Measured on Valkey 8.0.1 and 9.1.2 with formation, failover and settings. Without
-/// `acl|load`, which would load the file again, with the replication user off.
+/// Permissions to observe, form and configure the cluster, and to enable replication. Verified on
+/// Valkey 8.0.1 and 9.1.2 with formation, failover and setting changes. Excludes `acl|load`, because
+/// reloading the ACL file would disable the replication user.
 const OPERATOR_PERMISSIONS: &str = "resetchannels -@all +ping +info +role +dbsize +cluster +config|get +config|set \
                                +client|id +client|kill +acl|setuser +acl|deluser +acl|getuser +acl|list";
-/// Permissions of the operator's user for key-by-key migration. The source node also logs in to the
-/// target as this user (`MIGRATE … AUTH2`). Measured on Valkey 8.0.1 and 8.1.1.
+/// The operator's permissions for key-by-key migration. The source node also authenticates to the
+/// target as this user (`MIGRATE … AUTH2`). Verified on Valkey 8.0.1 and 8.1.1.
 const KEY_MIGRATION_PERMISSIONS: &str = "+migrate +select +restore-asking +memory|usage ~*";
-/// Permissions to pause writers during a fork and a hand-over, and to find the connection of a
-/// stale replica.
+/// Permissions to pause writes during a fork or planned failover, and to find a stale replica's
+/// connection.
 const PACING_PERMISSIONS: &str = "+client|pause +client|unpause +client|list +wait";
-/// Permission to make a node execute held commands in one go: a release of paused writers, and the
-/// rollback of a slot.
+/// Permission to unblock a connection, so that the node runs its queued commands in one batch. Used to
+/// resume paused writers and to roll back a slot migration.
 const HELD_BURST_PERMISSIONS: &str = "+client|unblock";
-/// Permissions for the fence of a replica, which waits for a key that does not exist.
+/// Permissions for a replica's fence, which blocks on a nonexistent key.
 const FENCE_PERMISSIONS: &str = "+readonly +xread";
-/// The permissions that a fence needs and that the operator of an earlier release may lack.
+/// Fencing permissions that the operator's user may lack on nodes created by an earlier release.
 pub const NEEDED_FOR_FENCE: [&str; 4] = ["+client|kill", "+wait", "+readonly", "+xread"];
 
-/// Permissions for function libraries. Each node has its own, and the operator copies them to every
-/// other primary. Without `fcall`: the operator runs none of them.
+/// Permissions to copy function libraries between primaries, which each store their own. Excludes
+/// `fcall`, because the operator never runs functions.
 const LIBRARY_PERMISSIONS: &str = "+function|list +function|load +function|delete";
-/// Permissions of the replication user for slot migration, whose commands run as this user
-/// (measured on 9.1.2).
+/// The replication user's permissions for slot migration, whose commands run as this user (verified on
+/// 9.1.2).
 ///
-/// `@write` contains all commands that change keys except `PFCOUNT`, which stores its result.
-/// Commands without a key are not sent, neither `MULTI` and `EXEC` nor published messages: a slot
-/// changes its owner as a whole.
+/// `@write` covers all commands that modify keys except `PFCOUNT`, which caches its result. Keyless
+/// commands such as `MULTI`, `EXEC` and `PUBLISH` are not forwarded, because a slot changes owner
+/// atomically.
 ///
-/// They are added when replication is enabled on a node of 9.0 or newer: an older node refuses to
-/// start with an unknown subcommand in its file.
+/// They are granted when replication is enabled on a 9.0 or newer node. Older nodes fail to start if
+/// their ACL file has an unknown subcommand.
 pub const IMPORT_PERMISSIONS: [&str; 5] = [IMPORT_PERMISSION, "+select", "+@write", "+pfcount", "~*"];
 /// The first of [`IMPORT_PERMISSIONS`]. A node that has it has all of them.
 pub const IMPORT_PERMISSION: &str = "+cluster|syncslots";
 /// Permissions for full and partial syncs on Valkey 8.0.1 and 9.1.2. Dual-channel replication needs
 /// `SYNC` for its second connection.
 const REPLICATION_PERMISSIONS: &str = "resetchannels -@all +psync +sync +replconf";
-/// Permission with which the preStop hook asks a replica to take over. `Safe` withholds it, because its promotions
-/// must follow the record.
+/// Permission for the preStop hook to ask a replica to take over. `Safe` mode withholds it, because
+/// promotions must go through `status.inSync`.
 pub const HAND_OVER_PERMISSION: &str = "+cluster|failover";
-/// Permission with which that hook finds the replicas.
+/// Permission for the preStop hook to list the replicas.
 pub const ROLE_PERMISSION: &str = "+role";
-/// Permissions to read metrics and nothing else. Without `config|get`, which shows the password of
-/// replication, and without `slowlog|get`, which shows commands of clients. An exporter works
-/// without both if it is configured so (`redis_exporter`: `--config-command=-`).
+/// Permissions to read metrics only. Excludes `config|get`, which reveals the replication password, and
+/// `slowlog|get`, which reveals client commands. Exporters can be configured to work without them
+/// (`--config-command=-` for `redis_exporter`).
 const EXPORTER_PERMISSIONS: &str = "resetchannels -@all +ping +info +client|setname +cluster|info +slowlog|len +latency|latest \
                                +latency|histogram";
 
-/// Permissions to read a snapshot, and to guard its fork as the operator does: the sync is allowed
-/// by a setting, and writers are paced.
+/// Permissions to read a snapshot and run the same fork guard as the operator, which approves the sync
+/// by changing a setting and throttles writes.
 const BACKUP_PERMISSIONS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|set";
-/// Permissions to check whether the nodes can hold the data of a rewind.
+/// Permissions to check whether the rewound data would fit on the nodes.
 const REWIND_CHECK_PERMISSIONS: &str = "+select +scan +config|get";
-/// Permissions for the dead man's switch of a backup, which disconnects its reader. On a replica it
-/// waits for a key that does not exist.
+/// Permissions for a backup's dead man's switch, which disconnects the snapshot reader. On a replica,
+/// the switch blocks on a nonexistent key.
 const SWITCH_PERMISSIONS: &str = "+client|kill +readonly +xread ~valkey-operator:switch:*";
-/// Permissions to empty a shard, to load keys and libraries, and to repeat any write of a server.
+/// Permissions to flush a shard, load keys and function libraries, and replay any write from the
+/// source.
 const RESTORE_PERMISSIONS: &str = "~* resetchannels -@all +@write +pfcount +select +wait +info +cluster|nodes +config|get \
                               +command +client";
-/// Permissions to keep keys from expiring during a replay, and to repeat a flush for some slots.
+/// Permissions to suspend key expiry during a replay, and to replay a flush on a subset of slots.
 const REPLAY_PERMISSIONS: &str = "+config|set +cluster|getkeysinslot";
-/// Permissions to look for the types of modules, to repeat a command across slots on copies of its keys, and to
-/// compare values at a cutover.
+/// Permissions to probe for module data types, replay a cross-slot command on copies of its keys, and
+/// compare values at cutover.
 const READ_PERMISSIONS: &str = "+@read";
 /// Permissions to read the replication stream, and to see whether the primary lacks replicas.
 const JOURNAL_PERMISSIONS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|get";
 
-/// Returns the permissions of a user of the operator.
+/// Returns a system user's permissions.
 pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<> {
     let permissions: &[&str] = match user {
         OPERATOR_USER => &[
@@ -124,8 +124,9 @@ pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<
 
 /// Returns the permissions of [`BACKUP_USER`], [`RESTORE_USER`] or [`JOURNAL_USER`].
 ///
-/// With modules, an import repeats their commands. Those are in no category unless their module says so,
-/// while every command of Valkey itself is `@fast` or `@slow` (measured on 8.0.1, 8.1.1 and 9.1.2).
+/// An import must also replay module commands, which have no ACL category unless the module assigns
+/// one. `+@all -@fast -@slow` allows them, because every built-in command is `@fast` or `@slow`
+/// (verified on 8.0.1, 8.1.1 and 9.1.2).
 pub fn transfer_permissions(user: &str, has_modules: bool) -> Vec<&'static str> {
     let with_modules = |permission| match permission {
         "-@all" if has_modules && user == RESTORE_USER => vec!["+@all", "-@fast", "-@slow"],
@@ -134,7 +135,7 @@ pub fn transfer_permissions(user: &str, has_modules: bool) -> Vec<&'static str> 
     user_permissions(user).flat_map(with_modules).collect()
 }
 
-/// Shortest password, in characters: the operator generates no shorter ones.
+/// Minimum password length, in characters. Generated passwords are at least this long.
 const MIN_PASSWORD_LENGTH: usize = 16;
 
 /// Passwords of the system users. They are never printed.
@@ -142,7 +143,7 @@ const MIN_PASSWORD_LENGTH: usize = 16;
 pub struct Credentials {
     /// Password of [`OPERATOR_USER`].
     pub operator: String,
-    /// Previous password of the operator, while nodes may still require it.
+    /// The operator's previous password, while nodes may still require it.
     pub former: Option<String>,
     /// Password of [`REPLICATION_USER`].
     pub replication: String,
@@ -169,11 +170,12 @@ impl Credentials {
         Self { operator, replication, exporter, ..Self::default() }
     }
 
-    /// Returns the passwords in a Secret. Those that are missing, or were altered and cannot be
-    /// used, are listed in `lacks`.
+    /// Reads the passwords from a Secret. Users whose password is absent or invalid are listed in
+    /// `missing`.
     ///
     /// # Errors
-    /// A sentence that names the Secret, if it contains no password of the operator.
+    /// Returns a user-facing message if the Secret has neither a current nor a previous operator
+    /// password.
     pub fn from_secret(secret: &Secret) -> Result<Self, String> {
         let mut found = Self::default();
         let mut take = |user| {
@@ -190,7 +192,7 @@ impl Credentials {
         Ok(found)
     }
 
-    /// Returns the credentials with new passwords for the users that lack one, or for all users.
+    /// Generates new passwords for the users in `missing`, or for every user if `all` is set.
     #[must_use]
     pub fn renewed(mut self, all: bool, mut generate: impl FnMut() -> String) -> Self {
         let lacks = std::mem::take(&mut self.missing);
@@ -203,14 +205,14 @@ impl Credentials {
         self
     }
 
-    /// Returns the credentials without the previous password of the operator.
+    /// Drops the operator's previous password.
     #[must_use]
     pub fn without_former(self) -> Self {
         Self { former: None, ..self }
     }
 
-    /// Returns all entries of the Secret: the passwords for the operator and the files for the
-    /// nodes. `open` is whether the user `default` is open to all when a node starts.
+    /// Returns the Secret's data: the passwords and the files that nodes mount. If `open` is set, nodes
+    /// start with a passwordless `default` user.
     pub fn secret_data(&self, open: bool) -> BTreeMap<String, ByteString> {
         let bytes = |(key, text): (&str, String)| (key.to_owned(), ByteString(text.into_bytes()));
         [
@@ -225,12 +227,10 @@ impl Credentials {
         .into()
     }
 
-    /// Returns the users as in Valkey's `aclfile`, with passwords as SHA-256. The replication user
-    /// is off: until the operator enables replication on a node, that node can neither copy data
-    /// nor be copied from.
+    /// Renders the ACL file, with SHA-256 password hashes. The replication user starts disabled, so a
+    /// node cannot take part in a sync until the operator enables it.
     ///
-    /// The users of the spec are not included, because a node does not start with a rule that it
-    /// does not know.
+    /// Users from the spec are omitted, because an unsupported rule would stop the node from starting.
     fn users_acl(&self, open: bool) -> String {
         let default = if open { "on nopass ~* &* +@all" } else { "off resetchannels -@all" };
         let line = |user: &str, state: &str, password: &str| {
@@ -250,20 +250,20 @@ impl Credentials {
     }
 }
 
-/// Returns the password of [`BACKUP_USER`] and [`RESTORE_USER`], from those of two other users, so
-/// that the Secret needs no further entry. Neither is enough alone: `CONFIG GET` shows the first,
-/// and the exporter has the second.
+/// Derives the password for [`BACKUP_USER`] and [`RESTORE_USER`] from two existing passwords, so that
+/// the Secret needs no extra key. Neither is secret enough alone: `CONFIG GET` reveals the replication
+/// password, and the exporter knows its own.
 pub fn transfer_password(replication: &str, exporter: &str) -> String {
     [replication, exporter].concat()
 }
 
-/// Returns the SHA-256 of a password in hexadecimal digits, as nodes store it.
+/// Returns a password's hex-encoded SHA-256 hash, as nodes store it.
 pub fn password_digest(password: &[u8]) -> String {
     to_hex(&Sha256::digest(password))
 }
 
-/// Returns a password if it can be used. It must consist of letters and digits, because it is
-/// written into files and handshakes.
+/// Returns the password under `key` if it is valid. It must be alphanumeric, because it is embedded in
+/// configuration files and handshakes.
 fn usable_password(secret: &Secret, key: &str) -> Option<String> {
     let bytes = secret.data.as_ref()?.get(key)?;
     let text = String::from_utf8(bytes.0.clone()).ok()?;

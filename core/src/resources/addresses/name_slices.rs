@@ -1,7 +1,7 @@
-//! The `EndpointSlices` that give the stable addresses their hostnames. This module is pure.
+//! Builds the `EndpointSlices` that provide hostnames for stable addresses.
 //!
-//! They belong to the headless Service that lists all nodes, so the names are in the same domain as those of the
-//! Pods, which certificates already cover. Only DNS reads them.
+//! They belong to the headless Service that lists all nodes, so the hostnames share the Pods' domain,
+//! which certificates already cover. Only DNS reads them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,24 +13,25 @@ use crate::model::addresses::external::ServiceTarget;
 use crate::model::{Desired, Phase, Shard, Snapshot};
 use crate::resources::labels::{self, OPERATOR};
 
-/// Label with the controller of an `EndpointSlice`. Kubernetes leaves those of others alone.
+/// Label that names an `EndpointSlice`'s controller. Kubernetes does not modify other controllers'
+/// slices.
 const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
-/// Label with the Service of an `EndpointSlice`.
+/// Label that names an `EndpointSlice`'s Service.
 const SERVICE: &str = "kubernetes.io/service-name";
 
-/// Returns the label selector of the operator's own slices. Those that Kubernetes makes for its
-/// Services have all of its other labels, too.
+/// Returns the label selector for operator-managed slices. The usual labels are not enough, because the
+/// slices that Kubernetes creates inherit them from their Service.
 pub fn managed_selector() -> String {
     format!("{MANAGED_BY}={OPERATOR}")
 }
 
-/// Returns all slices that the cluster is to have.
+/// Returns the cluster's desired slices.
 pub fn build_endpoint_slices(s: &Snapshot) -> Vec<EndpointSlice> {
     host_names(s).into_iter().filter_map(|(shard, names)| names_slice(&s.desired, shard, &names)).collect()
 }
 
-/// Returns the address for each index of each shard that Kubernetes gives no host name to. After a
-/// switch to Pod addresses, these are the Pods that were created without their own names.
+/// Returns the addresses that need a DNS record from the operator, by shard and index. After a switch
+/// to Pod addresses, these include existing Pods whose hostname differs from their Pod name.
 pub(crate) fn host_names(s: &Snapshot) -> BTreeMap<Shard, BTreeMap<u16, IpAddr>> {
     let mut all: BTreeMap<Shard, BTreeMap<u16, IpAddr>> = BTreeMap::new();
     let unnamed = s.kubernetes.pods.values().filter(|pod| pod.has_host_name && !pod.has_own_name);
@@ -53,7 +54,7 @@ pub(crate) fn host_names(s: &Snapshot) -> BTreeMap<Shard, BTreeMap<u16, IpAddr>>
     all
 }
 
-/// Returns the slice of a shard, or `None` if it has no names. A slice has one IP family.
+/// Returns a shard's slice, or `None` if it has no hostnames. A slice is limited to one IP family.
 fn names_slice(desired: &Desired, shard: Shard, names: &BTreeMap<u16, IpAddr>) -> Option<EndpointSlice> {
     let cluster = &desired.key.name;
     let is_ipv4 = names.values().next()?.is_ipv4();

@@ -1,9 +1,9 @@
-//! What a cluster needs from its namespace: the objects that the operator will create, and those
-//! that they refer to. Pure.
+//! What a cluster needs from its namespace: the objects that the operator will create, and the objects
+//! they reference.
 //!
-//! The objects come from the builders that the operator uses, and the references are read from the
-//! built Pods. `kubectl valkey check` and `plan` therefore learn of a new volume, variable or Service
-//! without a change of their own.
+//! The objects come from the operator's own builders, and the references are extracted from the
+//! resulting Pods. `kubectl valkey check` and `plan` therefore pick up new volumes, environment
+//! variables and Services automatically.
 
 mod references;
 mod usage;
@@ -28,32 +28,32 @@ use crate::model::addresses::external::{ServiceKind, ServiceTarget};
 use crate::model::transfer::{BackupSettings, Order, Origin, PodSettings, Task, Turn, Work};
 use crate::model::{Desired, PlacementConstraints, Shard, Slots};
 
-/// Index of a member that no cluster has.
+/// A member index that real clusters never use.
 const UNUSED_INDEX: u16 = u16::MAX;
 
 /// What a Pod does.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Purpose {
-    /// It runs a node.
+    /// Runs a Valkey node.
     Member,
-    /// It makes a backup.
+    /// Takes a backup.
     Backup,
-    /// It records the journal.
+    /// Records the journal.
     Journal,
-    /// It loads the data of `spec.restore`.
+    /// Loads the data from `spec.restore`.
     Restore,
 }
 
 /// A Pod that the operator will create.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NeededPod {
-    /// What it does.
+    /// What the Pod does.
     pub purpose: Purpose,
-    /// The Pod. That of a member has a name that no real one has.
+    /// The Pod object. A member gets a placeholder name that cannot collide with a real Pod.
     pub pod: Pod,
-    /// The work of a transfer; `None` for a member.
+    /// The transfer to run, or `None` for a member.
     pub work: Option<Work>,
-    /// The objects that somebody else has to provide for it.
+    /// Referenced objects that the user must provide.
     pub references: Vec<Reference>,
 }
 
@@ -69,7 +69,7 @@ pub struct Needs {
 }
 
 impl Needs {
-    /// Returns the needs of a cluster. `operator_image` is the image of exporters and transfers.
+    /// Computes a cluster's requirements. `operator_image` is used for exporters and transfer Pods.
     pub fn of(desired: &Desired, operator_image: &str, ids: PodIds) -> Self {
         let mut pods = vec![member_pod(desired, operator_image, ids)];
         for (purpose, work, settings) in transfers(desired) {
@@ -82,8 +82,8 @@ impl Needs {
         Self { pods, services: services(desired), policies: policies.collect() }
     }
 
-    /// Returns what the cluster takes of a `ResourceQuota` while no member is being replaced and no
-    /// backup or restore runs.
+    /// Returns the cluster's steady-state `ResourceQuota` usage, excluding replacement, backup and
+    /// restore Pods.
     pub fn usage_at_rest(&self, desired: &Desired) -> Usage {
         let mut usage = Usage::default();
         for needed in &self.pods {
@@ -143,7 +143,7 @@ fn transfers(desired: &Desired) -> Vec<(Purpose, Work, &PodSettings)> {
     all
 }
 
-/// Returns a task without what only a running cluster tells. None of that decides what its Pod needs.
+/// Returns a task with placeholders for the runtime fields, which do not affect the Pod's requirements.
 fn sample_task(desired: &Desired, work: Work) -> Task {
     Task {
         cluster: desired.key.clone(),

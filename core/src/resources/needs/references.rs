@@ -1,4 +1,4 @@
-//! The objects that a cluster refers to, and that the operator does not create.
+//! Finds the user-provided objects that a cluster references.
 
 use std::fmt;
 
@@ -10,10 +10,10 @@ use crate::model::advice::Advice;
 use crate::model::transfer::{SecretNeed, SecretUse, Work};
 use crate::resources::labels;
 
-/// The keys of the Secret with the certificate of the nodes.
+/// The required keys in the TLS Secret.
 const TLS_KEYS: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
 
-/// The kind of an object that a cluster refers to.
+/// The kind of a referenced object.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ReferenceKind {
     /// A Secret.
@@ -37,18 +37,18 @@ impl fmt::Display for ReferenceKind {
     }
 }
 
-/// An object in the namespace of the cluster that has to exist.
+/// An object that must exist in the cluster's namespace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reference {
     /// Its kind.
     pub kind: ReferenceKind,
     /// Its name.
     pub name: String,
-    /// It needs one key of each of these lists.
+    /// Required data keys. The object must contain at least one key from each inner list.
     pub keys: Vec<Vec<String>>,
     /// What to tell users if it does not exist.
     pub absence: Advice,
-    /// Whether the Pod may start without it, as it does without a pull secret for a public image.
+    /// Whether the Pod may start without the object, such as a pull secret for a public image.
     pub is_optional: bool,
 }
 
@@ -67,7 +67,7 @@ impl Reference {
     }
 }
 
-/// Returns what a Pod of this cluster refers to, without the objects of the operator.
+/// Returns the objects that a Pod references, excluding those that the operator creates.
 pub(super) fn references_of_pod(desired: &Desired, pod: &Pod) -> Vec<Reference> {
     let Some(spec) = &pod.spec else { return Vec::new() };
     let mut all: Vec<Reference> = spec.volumes.iter().flatten().filter_map(reference_of_volume).collect();
@@ -94,8 +94,8 @@ fn is_of_operator(cluster: &str, Reference { kind, name, .. }: &Reference) -> bo
     }
 }
 
-/// Every volume counts as required. Those of transfers are optional only so that the Pod can name a
-/// missing Secret itself.
+/// Returns the object that a volume references, always as required. Transfer Pods only mark volumes
+/// optional so that they can start and report a missing Secret.
 fn reference_of_volume(volume: &Volume) -> Option<Reference> {
     if let Some(claim) = &volume.persistent_volume_claim {
         return Some(Reference::new(ReferenceKind::Claim, &claim.claim_name));
@@ -128,7 +128,8 @@ fn references_of_variables(container: &Container) -> Vec<Reference> {
     all
 }
 
-/// Adds the keys that the program of a transfer reads. Its Pod mounts whole Secrets.
+/// Adds the Secret keys that a transfer reads. They are not listed in the Pod, which mounts whole
+/// Secrets.
 pub(super) fn with_keys_of_transfer(mut references: Vec<Reference>, work: &Work) -> Vec<Reference> {
     for need in work.secrets() {
         let is_same = |other: &&mut Reference| other.kind == ReferenceKind::Secret && other.name == need.name;
@@ -159,7 +160,7 @@ pub(crate) fn missing_storage_secret(need: &SecretNeed<'_>) -> Advice {
     )
 }
 
-/// Returns what the operator reads itself and passes on to the nodes: passwords and certificates.
+/// Returns the password and certificate sources that the operator reads and passes on to the nodes.
 pub(super) fn read_by_operator(desired: &Desired) -> Vec<Reference> {
     let mut all = Vec::new();
     for user in desired.users.values() {

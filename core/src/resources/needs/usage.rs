@@ -1,5 +1,5 @@
-//! What objects take of a `ResourceQuota`, counted as the API server does
-//! (`pkg/quota/v1/evaluator/core` of Kubernetes).
+//! Computes `ResourceQuota` usage the way the API server does (`pkg/quota/v1/evaluator/core` in
+//! Kubernetes).
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use k8s_openapi::api::core::v1::{Container, Pod, Service};
 
 use crate::resources::quantity::parse_thousandths;
 
-/// Amounts by the names that they have in a quota, in thousandths of their unit.
+/// Usage by quota resource name, in milli-units.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Usage(BTreeMap<String, i128>);
 
 impl Usage {
-    /// Returns the thousandths of a resource, under any of its names.
+    /// Returns a resource's usage in milli-units. Accepts aliases such as `cpu` and `count/pods`.
     pub fn of(&self, resource: &str) -> i128 {
         let name = match resource {
             "count/pods" => "pods",
@@ -24,7 +24,8 @@ impl Usage {
         self.0.get(name).copied().unwrap_or(0)
     }
 
-    /// Adds this many copies of a Pod. All its init containers are sidecars, so they add up.
+    /// Adds the usage of `copies` identical Pods. Init containers are summed too, because they are all
+    /// sidecars.
     pub fn add_pods(&mut self, pod: &Pod, copies: usize) {
         self.add_objects("pods", copies);
         let Some(spec) = &pod.spec else { return };
@@ -60,7 +61,7 @@ impl Usage {
     }
 }
 
-/// Returns the requests and limits. A limit without a request is also the request.
+/// Returns a container's requests and limits. A missing request defaults to the limit.
 fn amounts_of_container(container: &Container) -> BTreeMap<String, i128> {
     let mut all = BTreeMap::new();
     let Some(resources) = &container.resources else { return all };

@@ -1,26 +1,25 @@
-//! User and group ids of a Pod. Pure.
+//! Chooses a Pod's user and group IDs.
 //!
-//! OpenShift assigns ids to each namespace, writes them into its annotations, and refuses Pods with
-//! others: the security context constraint `restricted-v2` has `MustRunAsRange` for the user and
-//! `MustRunAs` for `fsGroup` (openshift/apiserver-library-go, `sccmatching/matcher.go`). Valkey
-//! works with any of them, because it writes to /dev/shm only, which is open to all users.
+//! OpenShift assigns each namespace an ID range, records it in annotations, and rejects Pods outside
+//! it: the `restricted-v2` security context constraint uses `MustRunAsRange` for the user and
+//! `MustRunAs` for `fsGroup` (openshift/apiserver-library-go, `sccmatching/matcher.go`). Valkey runs
+//! under any ID, because it only writes to the world-writable /dev/shm.
 
 use std::collections::BTreeMap;
 
-/// Annotation of a namespace: the user ids that its Pods may have.
+/// Namespace annotation: the allowed user IDs.
 const USERS: &str = "openshift.io/sa.scc.uid-range";
-/// Annotation of a namespace: the groups that its Pods may have. Without it, those are the user
-/// ids.
+/// Namespace annotation: the allowed group IDs. Defaults to the user ID range.
 const GROUPS: &str = "openshift.io/sa.scc.supplemental-groups";
-/// Id of the user and group `valkey` in the public Valkey images.
+/// ID of the `valkey` user and group in the public Valkey images.
 const VALKEY: i64 = 999;
 
-/// The ids of a Pod for which the spec sets none.
+/// The IDs that a Pod uses unless the spec overrides them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PodIds {
     /// `runAsUser`.
     pub user: i64,
-    /// `runAsGroup`; `None` is group 0, in Kubernetes.
+    /// `runAsGroup`. With `None`, Kubernetes uses group 0.
     pub group: Option<i64>,
     /// `fsGroup`, which may read the mounted configuration.
     pub fs_group: i64,
@@ -33,8 +32,8 @@ impl Default for PodIds {
 }
 
 impl PodIds {
-    /// Returns the ids for Pods in a namespace with these annotations: the first that OpenShift
-    /// allows, or else those of the Valkey images.
+    /// Returns the first IDs that a namespace's OpenShift annotations allow, falling back to the Valkey
+    /// image's IDs.
     pub fn in_namespace(annotations: &BTreeMap<String, String>) -> Self {
         // Ranges are separated by commas, and written as `first/count` or `first-last`.
         let first = |key: &str| {

@@ -1,7 +1,7 @@
-//! The Pod of one member. Pure.
+//! Builds member Pods.
 //!
-//! It is a bare Pod without a disk, and its node is started only once: replicas would copy from a
-//! process that came back empty under the same address.
+//! A member is a bare, diskless Pod whose server is never restarted. A restarted primary would come
+//! back empty at the same address, and its replicas would sync the empty dataset.
 
 pub mod ids;
 pub mod memory_limit;
@@ -37,10 +37,10 @@ use crate::model::{Desired, Revision};
 use crate::resources::pod::ids::PodIds;
 use crate::resources::pod::plan::{PodPlan, SERVER};
 
-/// Name of the volume with the certificates. A Pod without it uses plain text.
+/// Name of the certificate volume. A Pod without it does not use TLS.
 pub const CERTIFICATES: &str = "certificates";
 
-/// Returns the Pod of one member.
+/// Builds a member's Pod.
 pub fn build_pod(desired: &Desired, revision: &Revision, plan: &PodPlan) -> Pod {
     let (key, place) = (&desired.key, (plan.shard, plan.index));
     let mut all = member_labels(&key.name, &key.uid, &desired.template.image, place);
@@ -78,8 +78,8 @@ fn pod_spec(desired: &Desired, plan: &PodPlan) -> PodSpec {
     let hostname =
         if has_stable_names { other_host_name(plan.shard, plan.index) } else { plan.name.to_string() };
     PodSpec {
-        // DNS has a name only for Pods with both. They are set whatever the spec says now, so that
-        // it can change without new Pods.
+        // A Pod only gets a DNS record if both fields are set. Always set them, so that hostname
+        // discovery can be enabled without replacing Pods.
         hostname: Some(hostname),
         subdomain: Some(nodes_name(&desired.key.name)),
         containers: vec![sidecars::with_user_changes(server_container(desired), changed)],
@@ -102,7 +102,7 @@ fn pod_spec(desired: &Desired, plan: &PodPlan) -> PodSpec {
         )),
         enable_service_links: Some(false),
         service_account_name: template.service_account.clone(),
-        // A ServiceAccount that the spec names decides by itself whether its Pods get a token.
+        // If the spec names a ServiceAccount, its own automount setting applies.
         automount_service_account_token: template.service_account.is_none().then_some(false),
         ..Default::default()
     }
@@ -112,8 +112,8 @@ fn unless_empty<T: Clone>(value: &T, is_empty: fn(&T) -> bool) -> Option<T> {
     (!is_empty(value)).then(|| value.clone())
 }
 
-/// Returns the command of the server. Modules are in it, and not in the `ConfigMap`, of which a
-/// kubelet may have an older state.
+/// Returns the server's command line. Modules are passed here because the kubelet may have a stale copy
+/// of the `ConfigMap`.
 fn server_command(desired: &Desired) -> Vec<String> {
     let always = [
         "valkey-server",
@@ -123,7 +123,7 @@ fn server_command(desired: &Desired) -> Vec<String> {
         "--cluster-announce-human-nodename",
         "$(POD_NAME)",
     ];
-    // The kubelet replaces `$(NAME)` by a variable, and `$$` by `$`.
+    // Escape `$` as `$$`, because the kubelet expands `$(NAME)`.
     let modules = desired.template.modules.iter().map(|m| load_module_argument(m).replace('$', "$$"));
     pre_stop::guarded_command(&always).into_iter().chain(modules).collect()
 }
@@ -186,7 +186,7 @@ fn pod_volumes(desired: &Desired) -> Vec<Volume> {
         )
     };
     let readable_by_the_group = Some(0o440);
-    // The whole Secret, because later certificates are added as files with other names.
+    // Mount the whole Secret, because rotated certificates are added under new file names.
     let certificates = desired.template.tls.as_ref().map(|_| Volume {
         name: CERTIFICATES.to_owned(),
         secret: Some(SecretVolumeSource {
@@ -221,8 +221,8 @@ fn pod_volumes(desired: &Desired) -> Vec<Volume> {
     always.into_iter().chain(certificates).collect()
 }
 
-/// Returns the security context of the Pod: the restricted Pod Security level, except for fields
-/// that the spec sets.
+/// Returns the Pod's security context. Fields that the spec omits default to the restricted Pod
+/// Security level.
 fn pod_security(given: &PodSecurityContext, ids: PodIds) -> PodSecurityContext {
     PodSecurityContext {
         run_as_non_root: given.run_as_non_root.or(Some(true)),
@@ -246,8 +246,8 @@ fn container_security() -> SecurityContext {
     }
 }
 
-/// Returns the image that the spec named for the server. Pods of earlier releases have it only in
-/// their container.
+/// Returns the `spec.image` that a Pod was created from. Pods from earlier releases lack the
+/// annotation, so their container's image is used.
 pub fn requested_image(pod: &Pod) -> Option<&str> {
     let annotated = pod.metadata.annotations.as_ref().and_then(|annotations| annotations.get(IMAGE));
     let server = pod.spec.iter().flat_map(|s| &s.containers).find(|c| c.name == SERVER);

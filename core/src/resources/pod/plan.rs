@@ -17,13 +17,13 @@ pub struct PodPlan {
     pub index: u16,
     /// Chosen worker, if any.
     pub worker: Option<WorkerName>,
-    /// Label `kubernetes.io/hostname` of the worker that the Pod prefers, if any.
+    /// The preferred worker's `kubernetes.io/hostname` label, if any.
     pub worker_hostname: Option<String>,
     /// Requirements for the scheduler.
     pub constraints: PlacementConstraints,
-    /// User and group, as far as the spec sets none.
+    /// User and group IDs, unless the spec overrides them.
     pub ids: PodIds,
-    /// How many predecessors failed in a row right after their start.
+    /// Number of consecutive predecessors that failed at startup.
     pub failures: u16,
 }
 

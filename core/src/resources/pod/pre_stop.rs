@@ -1,5 +1,4 @@
-//! Builds the preStop hook, which keeps a terminating Pod serving until the operator releases it. This module
-//! is pure.
+//! Builds the preStop hook, which keeps a terminating Pod serving until the operator releases it.
 //!
 //! The hook works with any image that has `sh` and `sleep`, and waits without a password or network. It looks for
 //! the release marker in `nodes.conf` on /dev/shm, where Valkey 8.0 to 9.1 immediately write any change to
@@ -38,17 +37,16 @@ exit 1
 /// - The node has not replied for 5 s. An error counts as a reply.
 /// - The timeout has expired.
 ///
-/// The hook waits up to 30 s for a node that has not written `nodes.conf` yet. Valkey sets its
-/// signal handlers before it writes that file. Until then the kernel drops a SIGTERM for process 1
-/// of a container, no second one is sent, and the Pod stays for its whole grace period. (Seen with
-/// 9 of 129 Pods that were deleted within 2 s of being bound, on a busy machine.)
+/// The hook waits up to 30 s for a starting node to write `nodes.conf`, which shows that its signal
+/// handlers are installed. Without a handler, the kernel drops a SIGTERM sent to a container's PID 1.
+/// The signal is not resent, so the Pod would linger for its whole grace period. (On a busy machine,
+/// this affected 9 of 129 Pods that were deleted within 2 s of being bound.)
 ///
 /// Notes on the shell:
 ///
 /// - `BusyBox` without `FANCY_SLEEP` accepts only whole seconds.
-/// - After a time-out, `timeout` returns 124 (coreutils) or 143 (`BusyBox`, in alpine images), the
-///   signal that ended the program.
-/// - Reading /proc/uptime is the only clock that starts no process.
+/// - On expiry, `timeout` returns 124 (coreutils) or 143 for SIGTERM (`BusyBox`, in Alpine images).
+/// - Reading /proc/uptime is the only way to get the time without forking.
 const SCRIPT: &str = r#"read -r now _ < /proc/uptime
 end=$(( ${now%.*} + $1 ))
 ask=$(( ${now%.*} + 2 ))
@@ -105,8 +103,7 @@ while [ $# -ge 3 ]; do
 done
 "#;
 
-/// Returns the command that runs this program with these arguments in a container, after a test
-/// that the hook can run there.
+/// Wraps a container command in a check that the preStop hook can run.
 pub(crate) fn guarded_command(program_and_arguments: &[&str]) -> Vec<String> {
     ["sh", "-c", START].iter().chain(program_and_arguments).map(|word| (*word).to_owned()).collect()
 }
@@ -121,7 +118,7 @@ pub(crate) fn serving_seconds(asked: i64) -> i64 {
     grace_seconds(asked) - RESERVED_SECONDS
 }
 
-/// Returns the hook of a Pod with this grace period, in seconds.
+/// Builds the preStop hook for the given grace period, in seconds.
 pub(crate) fn pre_stop_lifecycle(grace_seconds: i64) -> Lifecycle {
     let script = [SCRIPT, HAND_OVER]
         .concat()

@@ -1,10 +1,10 @@
-//! Scheduling constraints of a Pod: those of the spec, those of the spread, and the place that the
-//! planner chose. Pure.
+//! Builds a Pod's scheduling constraints from the spec, the spread rules and the planner's chosen
+//! worker.
 //!
-//! No required node affinity names a worker. Karpenter adds no worker for a Pod with such a term
-//! (`IsRestrictedLabel` in kubernetes-sigs/karpenter), GKE Autopilot refuses the Pod
-//! (`autogke-node-affinity-selector-limitation`), and the Cluster Autoscaler removes no worker that
-//! a Pod requires. Pod anti-affinity over workers keeps copies apart instead.
+//! Pods are never pinned to a worker with required node affinity. Karpenter does not provision workers
+//! for such Pods (`IsRestrictedLabel` in kubernetes-sigs/karpenter), GKE Autopilot rejects them
+//! (`autogke-node-affinity-selector-limitation`), and the Cluster Autoscaler cannot remove their
+//! workers. Pod anti-affinity keeps copies apart instead.
 
 use std::collections::BTreeMap;
 
@@ -18,29 +18,29 @@ use super::plan::PodPlan;
 use crate::model::{Desired, Scheduling, SpreadMode};
 use crate::resources::labels::{APART, CLUSTER_UID, SHARD_INDEX};
 
-/// Label of a worker with its host name.
+/// A worker's hostname label.
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
-/// Label of a worker with its zone.
+/// A worker's zone label.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
-/// Label of a worker with its operating system. Its kubelet sets it
+/// A worker's operating system label, set by the kubelet
 /// (<https://kubernetes.io/docs/reference/labels-annotations-taints/#kubernetes-io-os>).
 pub const OS: &str = "kubernetes.io/os";
-/// The operating system that the images of members are made for, as value of [`OS`].
+/// The [`OS`] value that member images require.
 pub const LINUX: &str = "linux";
-/// Weight of the chosen worker. It exceeds the other two together, because the choice already keeps
-/// the copies of a shard apart.
+/// Affinity weight for the planner's chosen worker. It outweighs both anti-affinity terms combined,
+/// because the planner already keeps a shard's copies apart.
 const CHOSEN: i32 = 100;
-/// Weight of a worker without another copy of the shard, for a Pod that the chosen worker cannot
-/// take.
+/// Anti-affinity weight for keeping a shard's copies on separate workers, in case the Pod does not fit
+/// on the chosen worker.
 const OTHER_WORKER: i32 = 50;
-/// Weight of a zone without another copy of the shard.
+/// Anti-affinity weight for keeping a shard's copies in separate zones.
 const OTHER_ZONE: i32 = 25;
-/// The same for a Pod that prefers no worker, and may get one from Karpenter. That drops the
-/// heaviest term first (`removePreferredPodAntiAffinityTerm`), so with too few zones it has to be
-/// this one.
+/// Replaces [`OTHER_ZONE`] for a Pod with no preferred worker, for which Karpenter may provision one.
+/// Karpenter drops the heaviest term first (`removePreferredPodAntiAffinityTerm`), and with too few
+/// zones it must drop the zone term rather than the worker term.
 const OTHER_ZONE_DROPPED_FIRST: i32 = OTHER_WORKER + 1;
 
-/// Returns the labels that the worker of this Pod must have.
+/// Returns the Pod's node selector.
 pub(crate) fn node_selector(desired: &Desired, plan: &PodPlan) -> BTreeMap<String, String> {
     let mut all = BTreeMap::from([(OS.to_owned(), LINUX.to_owned())]);
     all.extend(desired.template.scheduling.node_selector.clone());
@@ -48,7 +48,7 @@ pub(crate) fn node_selector(desired: &Desired, plan: &PodPlan) -> BTreeMap<Strin
     all
 }
 
-/// Returns the affinity of the spec with the operator's terms added.
+/// Returns the spec's affinity with the operator's terms added.
 pub(crate) fn pod_affinity(desired: &Desired, plan: &PodPlan) -> Affinity {
     let scheduling = &desired.template.scheduling;
     let mut all = scheduling.affinity.clone().unwrap_or_default();
@@ -120,7 +120,7 @@ fn add_anti_affinity(desired: &Desired, plan: &PodPlan, all: &mut PodAntiAffinit
     }
 }
 
-/// Returns the topology spread constraints of the spec, followed by those of the operator.
+/// Returns the spec's topology spread constraints, followed by the operator's.
 pub(crate) fn spread_constraints(desired: &Desired, plan: &PodPlan) -> Vec<TopologySpreadConstraint> {
     let Scheduling { node, zone, topology_spread_constraints, .. } = &desired.template.scheduling;
     let all_pods = || BTreeMap::from([(CLUSTER_UID.to_owned(), desired.key.uid.clone())]);
@@ -151,8 +151,8 @@ fn shard_labels(desired: &Desired, plan: &PodPlan) -> BTreeMap<String, String> {
     ])
 }
 
-/// Returns the labels of the copies that count for the spread. A member that is about to leave does
-/// not count, nor does its replacement before it has a worker.
+/// Returns the labels that select the copies subject to spreading. This excludes departing members, and
+/// their replacements until they are scheduled.
 fn counted_copy_labels(desired: &Desired, plan: &PodPlan) -> BTreeMap<String, String> {
     let mut labels = shard_labels(desired, plan);
     labels.insert(APART.to_owned(), "true".to_owned());

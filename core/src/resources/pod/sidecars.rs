@@ -1,9 +1,8 @@
-//! Containers besides `server`: the exporter and those that users add, and what users change in the
-//! operator's containers. Pure.
+//! Builds the exporter and user-defined sidecars, and applies user overrides to the built-in
+//! containers.
 //!
-//! They are native sidecars: the kubelet restarts them when they end, although it never restarts
-//! `server`, and stops them after `server`. They are therefore available while a terminating Pod
-//! still serves.
+//! All sidecars are native sidecars: unlike `server`, they are restarted if they exit, and they are
+//! stopped last. They therefore stay available while a terminating Pod is still serving.
 
 use k8s_openapi::api::core::v1::{
     Capabilities, Container, ContainerPort, EnvVar, EnvVarSource, SecretKeySelector, SecurityContext,
@@ -19,11 +18,11 @@ use crate::resources::valkey_conf::CLIENT_PORT;
 pub const EXPORTER: &str = "metrics-exporter";
 /// Port on which the exporter provides metrics.
 pub const METRICS_PORT: i32 = 9121;
-/// User of the exporter, and key of its password in the Secret.
+/// The exporter's ACL user, which is also the Secret key for its password.
 pub const EXPORTER_USER: &str = "_exporter";
 
-/// Whether the exporter is that of the operator's own image. Arguments and variables in the spec
-/// are meant for `redis_exporter`, which knows many more.
+/// Whether to use the exporter built into the operator's image. Custom arguments or environment
+/// variables imply `redis_exporter`, which has many more options.
 pub fn wants_own_exporter(desired: &Desired) -> bool {
     let template = &desired.template;
     let has_variables = |c: &Container| c.name == EXPORTER && (c.env.is_some() || c.env_from.is_some());
@@ -31,7 +30,7 @@ pub fn wants_own_exporter(desired: &Desired) -> bool {
         && !template.containers.iter().any(has_variables)
 }
 
-/// Returns the desired state with the exporter of this image of the operator.
+/// Configures the desired state to run the built-in exporter from the operator's `image`.
 pub fn with_own_exporter(mut desired: Desired, image: String) -> Desired {
     if let Some(exporter) = &mut desired.template.exporter {
         exporter.image = image;
@@ -62,8 +61,8 @@ fn exporter_container(desired: &Desired, wanted: &Exporter) -> Container {
     let password = SecretKeySelector {
         name: secret_name(&desired.key.name),
         key: EXPORTER_USER.to_owned(),
-        // Without a password the exporter only reports that it has no access. A Pod that does not
-        // start would be worse.
+        // A missing password should only make the exporter report an error, not stop the Pod from
+        // starting.
         optional: Some(true),
     };
     let ours = SecurityContext {
@@ -74,8 +73,7 @@ fn exporter_container(desired: &Desired, wanted: &Exporter) -> Container {
     };
     let tls = desired.template.tls.is_some();
     let scheme = if tls { "rediss" } else { "redis" };
-    // The exporter connects to the node in its own Pod by an address that is not in the
-    // certificate.
+    // The exporter connects over loopback, which the certificate does not cover.
     let trust = tls.then(|| value("REDIS_EXPORTER_SKIP_TLS_VERIFICATION", "true"));
     let env = vec![
         value("REDIS_ADDR", &format!("{scheme}://127.0.0.1:{CLIENT_PORT}")),
@@ -104,8 +102,8 @@ fn exporter_container(desired: &Desired, wanted: &Exporter) -> Container {
     }
 }
 
-/// Applies the changes of the user to one of the operator's containers: environment variables, the
-/// pull policy, and single fields of the security context. Admission refuses other changes.
+/// Applies the user's overrides to a built-in container: environment variables, the pull policy and
+/// individual security context fields. Admission rejects other overrides.
 pub(crate) fn with_user_changes(ours: Container, given: Option<&Container>) -> Container {
     let Some(given) = given else { return ours };
     let mut env = ours.env.unwrap_or_default();
@@ -127,7 +125,7 @@ pub(crate) fn with_user_changes(ours: Container, given: Option<&Container>) -> C
     }
 }
 
-/// Returns the operator's security context with each given field replaced.
+/// Overrides the operator's security context field by field.
 fn merged_security_context(ours: SecurityContext, given: Option<&SecurityContext>) -> SecurityContext {
     let (Ok(Value::Object(mut all)), Some(Ok(Value::Object(more)))) =
         (serde_json::to_value(&ours), given.map(serde_json::to_value))

@@ -1,7 +1,7 @@
-//! The Pod of a backup, restore or import, or of the journal. Pure.
+//! Builds transfer Pods, which run a backup, restore, import or the journal.
 //!
-//! It runs the image of the operator, with the security context, the pull secrets, the workers and
-//! the metadata of the members. Secrets reach it only as files.
+//! They run the operator's image, and inherit the members' security context, pull secrets, worker
+//! selection and metadata. Secrets are only passed as files.
 
 use std::collections::BTreeMap;
 
@@ -28,14 +28,14 @@ use crate::resources::system_users::{EXPORTER_USER, REPLICATION_USER};
 pub const TRANSFER: &str = "transfer";
 /// Port on which the Pod reports its progress.
 pub const STATUS_PORT: u16 = 8080;
-/// Path of that report.
+/// HTTP path for the progress report.
 pub const STATUS_PATH: &str = "/status";
-/// Path of the report of the journal.
+/// HTTP path for the journal report.
 pub const JOURNAL_PATH: &str = "/journal";
-/// Directory with one directory for each volume.
+/// Parent directory of all volume mounts.
 pub const MOUNTS: &str = "/var/run/valkey-transfer";
 
-/// The directories in [`MOUNTS`], which are also the names of the volumes.
+/// The subdirectories of [`MOUNTS`], which double as volume names.
 pub mod folders {
     /// The files [`TASK_FILE`], [`FOLLOW_FILE`] and [`MEMORY_FILE`].
     pub const TASK: &str = "task";
@@ -43,43 +43,45 @@ pub mod folders {
     pub const TASK_FILE: &str = "task.json";
     /// The value of the annotation that tells an import to follow its source.
     pub const FOLLOW_FILE: &str = "follow";
-    /// The memory limit of the container in bytes, or the memory of the worker if it has none.
+    /// The container's memory limit in bytes, or the worker's memory if there is no limit.
     pub const MEMORY_FILE: &str = "memory";
-    /// The two parts of the password for the members.
+    /// The two halves of the password used to authenticate to members.
     pub const ACCESS: &str = "access";
-    /// The certificates of the members.
+    /// The members' TLS certificates.
     pub const CERTIFICATES: &str = "certificates";
-    /// The volume with the backups.
+    /// The backup volume.
     pub const BACKUPS: &str = "backups";
-    /// The Secret with the login for the bucket or the imported server.
+    /// The credentials Secret for the bucket or import source.
     pub const LOGIN: &str = "login";
-    /// The Secret with the CA of the bucket or the imported server.
+    /// The CA Secret for the bucket or import source.
     pub const AUTHORITY: &str = "authority";
-    /// The Secret with the encryption keys.
+    /// The encryption key Secret.
     pub const KEYS: &str = "keys";
-    /// The Secret with the login for the proxy.
+    /// The proxy credentials Secret.
     pub const PROXY: &str = "proxy";
 }
 
-/// The environment variable with which glibc returns each freed buffer of 1 MiB or more to the
-/// kernel (`mallopt(3)`). Otherwise it keeps them for each thread, and memory grows with the data.
+/// Environment variable that makes glibc return freed buffers of 1 MiB or more to the kernel
+/// (`mallopt(3)`). Otherwise they stay in per-thread arenas, and memory usage grows with the data.
 pub const RETURN_BUFFERS: (&str, &str) = ("MALLOC_MMAP_THRESHOLD_", "1048576");
 
-/// The label with which a Pod asks the webhook of Microsoft Entra Workload ID for an identity.
+/// Label that opts a Pod in to the Microsoft Entra Workload ID webhook.
 const AZURE_IDENTITY: &str = "azure.workload.identity/use";
 
-/// Seconds that the Pod gets to end. It has nothing to save.
+/// Termination grace period. It is short because the Pod has no state to save.
 const GRACE_SECONDS: i64 = 5;
-/// Seconds for which the Pod of the journal goes on until the next one has taken over.
+/// Termination grace period for the journal Pod, which keeps recording until its replacement takes
+/// over.
 pub const JOURNAL_GRACE_SECONDS: i64 = 60;
 
-/// Returns the path of the progress together with the report of an import. That names keys, and the port is open
-/// to all, so the path has something that only readers of the cluster's objects know.
+/// Returns the HTTP path that serves the progress along with the import report. The report contains key
+/// names and the port is unauthenticated, so the path includes the cluster's UID, which takes
+/// Kubernetes read access to learn.
 pub fn import_status_path(task: &Task) -> String {
     format!("{STATUS_PATH}/{}", task.cluster.uid)
 }
 
-/// Returns the Pod that does this task with this image of the operator.
+/// Builds the Pod that runs `task` with the operator's `image`.
 pub fn build_transfer_pod(
     desired: &Desired,
     task: &Task,
@@ -151,8 +153,9 @@ pub fn build_transfer_pod(
     Pod { metadata, spec: Some(spec), status: None }
 }
 
-/// The scheduler keeps using a dead worker until it is `NotReady`, and favours it for being empty. This is only a
-/// preference, because the worker may be healthy and the only one that fits.
+/// Returns a node affinity term that avoids unresponsive workers. The scheduler keeps using a dead
+/// worker until it is `NotReady`, and favours it for being empty. This is only a preference, because
+/// the worker may be healthy and the only one that fits.
 fn away_from_unresponsive_workers(task: &Task) -> Option<PreferredSchedulingTerm> {
     // A field selector takes only one value.
     let is_not = |worker: &WorkerName| NodeSelectorRequirement {
@@ -170,7 +173,8 @@ fn away_from_unresponsive_workers(task: &Task) -> Option<PreferredSchedulingTerm
     })
 }
 
-/// The journal keeps its volume mounted, and only the Pods of one worker can share most volumes.
+/// Returns an affinity that co-locates the cluster's transfer Pods. The journal Pod keeps the backup
+/// volume mounted, and most volumes can only be attached to one worker.
 fn beside_other_transfers(task: &Task) -> Option<PodAffinity> {
     task.journal
         .as_ref()
@@ -218,7 +222,9 @@ fn transfer_metadata(desired: &Desired, task: &Task, image: &str) -> ObjectMeta 
     metadata
 }
 
-/// A quota on `requests.cpu` refuses a Pod without that request. A CPU limit would prolong the forks.
+/// Returns the default resources. They include a CPU request, because a `requests.cpu` quota rejects
+/// Pods without one. There is no CPU limit, because throttling would keep the nodes' snapshot forks
+/// alive for longer.
 fn default_resources() -> ResourceRequirements {
     let amount = |resource: &str, amount: &str| (resource.to_owned(), Quantity(amount.to_owned()));
     ResourceRequirements {
@@ -243,7 +249,7 @@ fn transfer_volumes(task: &Task) -> Vec<Volume> {
     volumes
 }
 
-/// Returns the directory in which a Secret of a storage is mounted.
+/// Returns the mount directory for a storage Secret.
 pub fn folder_of(purpose: SecretUse) -> &'static str {
     match purpose {
         SecretUse::Login => folders::LOGIN,
@@ -253,7 +259,8 @@ pub fn folder_of(purpose: SecretUse) -> &'static str {
     }
 }
 
-/// Returns the volume with two annotations of the Pod and its memory limit. The kubelet updates it within seconds.
+/// Returns a downward API volume with the task and follow annotations and the memory limit. The kubelet
+/// updates it within seconds.
 fn task_volume() -> Volume {
     let file = |(path, annotation): (&str, &str)| DownwardAPIVolumeFile {
         path: path.to_owned(),
@@ -281,8 +288,8 @@ fn task_volume() -> Volume {
     }
 }
 
-/// Returns the volume of a Secret. It is optional, so that the Pod starts and names a missing one:
-/// the kubelet would only wait.
+/// Returns a Secret volume. It is optional, so that the Pod starts and reports a missing Secret instead
+/// of staying Pending.
 fn secret_volume(folder: &str, secret: &str) -> Volume {
     let source = SecretVolumeSource {
         secret_name: Some(secret.to_owned()),

@@ -1,4 +1,4 @@
-//! Compares requests and limits as Kubernetes does, and tells which changes can be made in place.
+//! Compares requests and limits as Kubernetes does, and determines which changes can be made in place.
 //!
 //! The rules are from <https://kubernetes.io/docs/tasks/configure-pod-container/resize-container-resources/>.
 
@@ -77,7 +77,7 @@ impl Resources {
         matches!(limit, (None, Some(_))) || is_lower(limit) || is_lower(request)
     }
 
-    /// Whether `spec` lacks one of these requests or limits.
+    /// Whether `spec` removes a CPU or memory request or limit.
     pub(super) fn loses_value_with(&self, spec: &Self) -> bool {
         let after = spec.with_default_requests();
         RESIZABLE
@@ -86,7 +86,7 @@ impl Resources {
             .any(|pair| matches!(pair, (Some(_), None)))
     }
 
-    /// Returns both sides' limits for a resource, followed by their requests.
+    /// Returns a resource's limits and then its requests, each as a (`self`, `other`) pair.
     fn pairs(&self, other: &Self, name: &str) -> [(Option<i128>, Option<i128>); 2] {
         [
             (amount(&self.limits, name), amount(&other.limits, name)),
@@ -95,7 +95,7 @@ impl Resources {
     }
 }
 
-/// Returns memory in bytes, rounded up as the kubelet does, and any other resource in thousandths.
+/// Returns memory in bytes, rounded up as the kubelet does, and any other resource in milli-units.
 fn amount(all: &Amounts, name: &str) -> Option<i128> {
     let thousandths = parse_thousandths(all.get(name)?)?;
     Some(if name == MEMORY { thousandths.saturating_add(999) / 1000 } else { thousandths })

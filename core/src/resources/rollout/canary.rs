@@ -1,6 +1,6 @@
 //! Applies `spec.canaryShards`: decides which shards keep their image.
 //!
-//! A held shard keeps whichever image it has, so lowering the limit never downgrades a shard.
+//! A held shard keeps its current image, so lowering `canaryShards` never downgrades a shard.
 
 use std::collections::BTreeMap;
 
@@ -61,7 +61,8 @@ pub fn stable_image(s: &Snapshot) -> Option<&str> {
     running.values().next().copied().filter(is_everywhere).or(s.recorded.image.as_deref())
 }
 
-/// A shard's image is that of its newest Pod that has been in service. An update that got this far is completed.
+/// Returns each shard's image, taken from its newest Pod that has been in service. A shard whose update
+/// has got that far is therefore allowed to finish it.
 fn running_images(s: &Snapshot) -> ShardImages<'_> {
     let mut pods: Vec<&Pod> =
         s.kubernetes.pods.values().filter(|pod| pod.gate.is_some() && !pod.image.is_empty()).collect();

@@ -1,4 +1,4 @@
-//! Finds the Pods that differ from the spec only in resources, and how far their resizes have come.
+//! Finds the Pods that differ from the spec only in resources, and tracks their in-place resizes.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub const DEADLINE_SECONDS: i64 = 30;
 pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
     let wanted = Resources::from(&s.desired.template.resources);
     let mut resizes = BTreeMap::new();
-    // Hashing is slow, and nearly all Pods are alike.
+    // Cache the results, because hashing is slow and most Pods have the same inputs.
     let mut origins = BTreeMap::new();
     for pod in s.kubernetes.pods.values().filter(|pod| pod.phase == Phase::Running) {
         let revision = s.revision_of(pod.shard);
@@ -46,7 +46,8 @@ fn resizable_from(s: &Snapshot, pod: &Pod) -> Option<Resources> {
     None
 }
 
-/// Returns each `spec.resources` that could have resulted in these, given that any value may be a default.
+/// Returns every `spec.resources` that could have produced `requested`, given that any value may have
+/// been defaulted.
 fn without_possible_defaults(requested: &Resources) -> Vec<Resources> {
     let mut candidates = vec![requested.clone()];
     for name in RESIZABLE.into_iter().chain(["ephemeral-storage"]) {
@@ -64,7 +65,8 @@ fn without_possible_defaults(requested: &Resources) -> Vec<Resources> {
     candidates
 }
 
-/// Returns the state of a resize from the `spec.resources` in the Pod's revision to the wanted ones.
+/// Returns the state of a resize to the desired resources. `from` is the `spec.resources` in the Pod's
+/// revision.
 pub fn progress(pod: &PodResources, from: &Resources, wanted: &Resources, now: Moment) -> Resize {
     let applied = pod.applied.as_ref().unwrap_or(&pod.requested);
     let accepted = pod.attempt.as_ref().filter(|attempt| pod.requested.satisfies(&attempt.to));

@@ -1,5 +1,5 @@
-//! A TLS client that does not check whom it talks to, for connections whose route already
-//! identifies the node: the loopback address of its Pod, or a port-forward to that Pod.
+//! A TLS client that skips certificate verification. It is for connections whose route already
+//! identifies the node: loopback within the Pod, or a port-forward to it.
 
 use std::sync::Arc;
 
@@ -8,7 +8,8 @@ use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
-/// Returns the configuration of such a client, which has no certificate of its own.
+/// Returns a client configuration that accepts any server certificate and presents no client
+/// certificate.
 pub fn config_accepting_any_certificate() -> Result<ClientConfig, Error> {
     let provider = Arc::new(ring::default_provider());
     Ok(ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -18,7 +19,7 @@ pub fn config_accepting_any_certificate() -> Result<ClientConfig, Error> {
         .with_no_client_auth())
 }
 
-/// Accepts every certificate whose key signs the handshake.
+/// Accepts any certificate, but still verifies the handshake signature.
 #[derive(Debug)]
 struct AnyCertificate(Arc<CryptoProvider>);
 

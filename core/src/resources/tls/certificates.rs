@@ -1,8 +1,8 @@
-//! Reads, checks and identifies certificates in Secrets. Pure: the time is a parameter.
+//! Parses, validates and fingerprints the certificates in Secrets.
 //!
-//! What passes these checks is accepted by Valkey, too. Valkey requires a chain up to a self-signed
-//! CA, and one certificate for both ends of a connection: a replica is a client of its primary, and
-//! on the cluster bus every node is a client of all others.
+//! Valkey accepts any certificate that passes these checks. It requires a chain up to a self-signed CA,
+//! and a certificate that is valid for both server and client authentication, because nodes connect to
+//! each other for replication and the cluster bus.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -30,14 +30,14 @@ use crate::model::certificates::AuthoritySource;
 use crate::model::{CertificateSet, Fingerprint, Moment};
 use crate::resources::revision::to_hex;
 
-/// Entry of the referenced Secret with the CAs. The names are those of cert-manager.
+/// Secret key for the CAs. The key names follow cert-manager.
 pub const CA: &str = "ca.crt";
-/// Entry of the referenced Secret with the certificate, followed by the intermediate certificates.
+/// Secret key for the certificate, followed by any intermediates.
 pub const CERTIFICATE: &str = "tls.crt";
-/// Entry of the referenced Secret with the private key.
+/// Secret key for the private key.
 pub const KEY: &str = "tls.key";
 
-/// Number of hexadecimal digits of a hash that are kept: 96 bits.
+/// Length of a fingerprint in hex digits (96 bits).
 const DIGITS: usize = 24;
 
 /// A CA certificate.
@@ -83,25 +83,25 @@ impl CertificateStore {
         self.leaves.extend(other.leaves.iter().map(|(id, l)| (id.clone(), l.clone())));
     }
 
-    /// Returns the certificates of these CAs as one text; none if one of them is missing.
+    /// Returns these CAs as a PEM bundle, or `None` if any is missing.
     pub fn bundle(&self, ids: &BTreeSet<Fingerprint>) -> Option<String> {
         ids.iter().map(|id| Some(self.authorities.get(id)?.pem.as_str())).collect()
     }
 
-    /// Returns the chain and the key as texts.
+    /// Returns the chain and private key in PEM format.
     pub fn chain_and_key(&self, leaf: &Fingerprint) -> Option<(&str, &str)> {
         self.leaves.get(leaf).map(|l| (l.pem.as_str(), l.key_pem.as_str()))
     }
 
-    /// Returns when the first part of this set expires: the certificate, one of its chain, or the
-    /// last of its CAs.
+    /// Returns when the set stops being valid: when any certificate in the chain expires, or when all
+    /// its CAs have expired.
     pub fn earliest_expiry(&self, trust: &CertificateSet) -> Option<Moment> {
         let chain = self.leaves.get(&trust.leaf)?.chain.iter().filter_map(|der| expiry_of(der));
         let authorities = trust.authorities.iter().filter_map(|id| expiry_of(&self.authorities.get(id)?.der));
         chain.min().into_iter().chain(authorities.max()).min()
     }
 
-    /// Adds the CAs of a text and returns their fingerprints.
+    /// Adds the CAs from a PEM bundle and returns their fingerprints.
     pub fn add_authorities(&mut self, text: &str) -> Result<BTreeSet<Fingerprint>, String> {
         let mut ids = BTreeSet::new();
         for (der, pem) in parse_pem_certificates(text)? {
@@ -133,11 +133,11 @@ impl CertificateStore {
     }
 }
 
-/// Returns the certificate set that the referenced Secret requests, and a store with its content.
-/// `host_domain` is the common domain of the host names that the certificate has to cover, if any.
+/// Reads the desired certificate set from the user's Secret, along with a store that holds it. If
+/// `host_domain` is set, the certificate must cover all hostnames in that domain.
 ///
 /// # Errors
-/// A sentence that names the Secret and says what to correct.
+/// Returns a user-facing message that names the Secret and explains the fix.
 pub fn read_wanted_certificates(
     secret: &Secret,
     host_domain: Option<&str>,
@@ -151,12 +151,11 @@ pub fn read_wanted_certificates(
     read.map_err(|why| format!("the Secret {name} cannot be used for TLS: {why}"))
 }
 
-/// Adds further CAs that may sign client certificates: certificates in PEM, or a SPIFFE bundle.
-/// Returns those that were not in the set before. Valkey has one list of CAs, so nodes trust them
-/// for each other, too.
+/// Adds extra client CAs from a PEM or SPIFFE bundle, and returns the new fingerprints. Valkey has a
+/// single CA list, so these CAs are also trusted between nodes.
 ///
 /// # Errors
-/// A sentence that names the source.
+/// Returns a user-facing message if the source cannot be parsed.
 pub fn add_client_authorities(
     (store, trust): (&mut CertificateStore, &mut CertificateSet),
     source: &AuthoritySource,
@@ -172,8 +171,8 @@ pub fn add_client_authorities(
     Ok(new)
 }
 
-/// Returns the CAs of a SPIFFE bundle in PEM: a JWK set whose keys for X.509 have one certificate
-/// each, in Base64.
+/// Converts a SPIFFE bundle to PEM. The bundle is a JWK set in which each X.509 key holds one
+/// Base64-encoded CA.
 fn spiffe_bundle(text: &str) -> Result<String, String> {
     let bundle: Value = serde_json::from_str(text).map_err(|_| "it is neither PEM nor a SPIFFE bundle")?;
     let keys = bundle.get("keys").and_then(Value::as_array).into_iter().flatten();
@@ -227,7 +226,7 @@ fn check_certificates(store: &CertificateStore, trust: &CertificateSet, now: Mom
              CAs"
         ));
     }
-    // Intermediate certificates may be in either entry.
+    // Intermediate certificates may be in either `tls.crt` or `ca.crt`.
     let listed = trust.authorities.iter().filter_map(|id| store.authorities.get(id)).map(|a| &a.der);
     let between = leaf.chain.iter().skip(1).chain(listed.filter(|der| !is_self_signed(der)));
     let between: Vec<CertificateDer<'static>> = between.cloned().collect();
@@ -245,19 +244,19 @@ fn check_certificates(store: &CertificateStore, trust: &CertificateSet, now: Mom
     Ok(())
 }
 
-/// Checks that the certificate covers the host names of all nodes, which have this common domain.
-/// Later Pods have other names, so only a wildcard does.
+/// Checks that the certificate covers every node hostname in `host_domain`. This takes a wildcard,
+/// because future Pods will have different names.
 ///
 /// # Errors
-/// A sentence with the missing name.
+/// Returns a user-facing message with the missing DNS name.
 pub fn check_names(store: &CertificateStore, leaf: &Fingerprint, host_domain: &str) -> Result<(), String> {
     check_wildcard(store, leaf, host_domain, "preferredEndpointType Hostname")
 }
 
-/// Checks the same for the domain of `spec.networking.external`.
+/// Like [`check_names`], for the `spec.networking.external` domain.
 ///
 /// # Errors
-/// A sentence with the missing name.
+/// Returns a user-facing message with the missing DNS name.
 pub fn check_external_names(
     store: &CertificateStore,
     leaf: &Fingerprint,
@@ -286,8 +285,8 @@ fn check_wildcard(
     ))
 }
 
-/// Checks for the two kinds of certificate that `openssl` makes unless it is asked for extensions.
-/// Most TLS libraries besides OpenSSL refuse them for a server.
+/// Rejects version 1 and CA certificates, which `openssl` generates unless extensions are specified.
+/// Most other TLS libraries reject them as server certificates.
 fn check_kind(der: &CertificateDer<'_>) -> Result<(), String> {
     let Some(certificate) = parse_x509(der) else { return Ok(()) };
     if certificate.version() != X509Version::V3 {
@@ -305,7 +304,7 @@ fn check_kind(der: &CertificateDer<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns how to make a usable certificate, with OpenSSL 3.
+/// Returns instructions for issuing a valid certificate with OpenSSL 3.
 fn issuing_advice() -> String {
     format!(
         "to issue a usable one from the CA in {CA} and its key in ca.key, run: openssl req -x509 -newkey \
@@ -372,7 +371,7 @@ fn unsupported_message(entry: &str) -> String {
     format!("{entry} has an unsupported algorithm, extension or constraint; {}", issuing_advice())
 }
 
-/// Returns the certificates of a text, each with its PEM block.
+/// Parses a PEM bundle into the DER and PEM form of each certificate.
 fn parse_pem_certificates(text: &str) -> Result<Vec<(CertificateDer<'static>, String)>, String> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";

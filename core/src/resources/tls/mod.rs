@@ -1,4 +1,4 @@
-//! Certificates of the nodes: their checks, and the Secret from which nodes read them.
+//! Certificate validation, and the Secret that nodes load their certificates from.
 
 pub mod any_certificate;
 pub mod certificates;

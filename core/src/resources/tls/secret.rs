@@ -1,9 +1,8 @@
-//! The Secret with the certificates that Pods mount: the names of its files, and the settings that
-//! refer to them. Pure.
+//! Builds and parses the certificate Secret that Pods mount, and the settings that point to its files.
 //!
-//! A file is named after its content, so that the setting that refers to it shows which certificate
-//! a node uses. Valkey keeps the previous certificate if a file is missing or does not fit
-//! (measured on 8.0.1 and 9.1.2). The kubelet needs up to a minute to provide new files.
+//! File names are content hashes, so a node's settings show which certificate it is using. Valkey keeps
+//! its previous certificate if a file is missing or mismatched (verified on 8.0.1 and 9.1.2). The
+//! kubelet can take up to a minute to sync new files.
 
 use std::collections::BTreeMap;
 
@@ -20,10 +19,10 @@ use crate::resources::revision::to_hex;
 
 /// Directory where the Secret is mounted.
 pub const DIR: &str = "/etc/valkey-certificates";
-/// File with the settings that refer to the certificates, for a node that starts.
+/// Configuration file that points a starting node to the current certificates.
 pub const CONF: &str = "tls.conf";
 
-/// Returns the settings of a node that uses these certificates.
+/// Returns the settings that point a node to these certificates.
 pub fn certificate_settings(trust: &CertificateSet) -> BTreeMap<String, String> {
     let path = |file: String| format!("{DIR}/{file}");
     BTreeMap::from([
@@ -33,7 +32,7 @@ pub fn certificate_settings(trust: &CertificateSet) -> BTreeMap<String, String> 
     ])
 }
 
-/// Returns Valkey's value for the authentication of clients by certificate.
+/// Returns the value for Valkey's `tls-auth-clients` setting.
 pub fn auth_clients(auth: ClientAuth) -> &'static str {
     match auth {
         ClientAuth::Optional => "optional",
@@ -42,7 +41,7 @@ pub fn auth_clients(auth: ClientAuth) -> &'static str {
     }
 }
 
-/// Returns Valkey's value for the login of clients by certificate.
+/// Returns the value for Valkey's `tls-auth-clients-user` setting.
 pub fn auth_clients_user(login: CertificateLogin) -> &'static str {
     match login {
         CertificateLogin::Off => "off",
@@ -63,8 +62,8 @@ pub fn short_fingerprint(trust: &CertificateSet) -> Fingerprint {
     Fingerprint::new(to_hex(&Sha256::digest(list.concat().as_bytes())).get(..12).unwrap_or_default())
 }
 
-/// Returns the Secret that Pods mount; none if a part of its content is missing. Like the Secret
-/// with the passwords it has no owner, because the operator needs it until the last Pod is gone.
+/// Builds the Secret that Pods mount, or returns `None` if `store` lacks a certificate. Like the
+/// password Secret, it has no owner, because the operator needs it until the last Pod is gone.
 pub fn build_certificate_secret(
     desired: &Desired,
     store: &CertificateStore,
@@ -92,10 +91,10 @@ pub fn build_certificate_secret(
     })
 }
 
-/// Returns the content of that Secret.
+/// Parses a Secret built by [`build_certificate_secret`].
 ///
 /// # Errors
-/// A sentence, if the Secret was altered and cannot be understood.
+/// Returns a user-facing message if the Secret was modified and cannot be parsed.
 pub fn read_published(secret: &Secret) -> Result<(CertificateStore, PublishedCertificates), String> {
     let name = secret.metadata.name.as_deref().unwrap_or_default();
     parse_files(secret).map_err(|why| {
@@ -125,7 +124,7 @@ fn parse_files(secret: &Secret) -> Result<(CertificateStore, PublishedCertificat
     let authorities = all.remove(&ca).ok_or_else(|| format!("{ca} is missing"))?;
     let leaf = leaves.remove(&cert).ok_or_else(|| format!("{cert} is missing"))?;
     let now = CertificateSet { authorities, leaf };
-    // At most one other CA file and one other certificate are left: those that changed last.
+    // At most one CA file and one certificate remain, and they belong to the previous set.
     let (other_ca, other_leaf) = (all.into_values().next(), leaves.into_values().next());
     let before = (other_ca.is_some() || other_leaf.is_some()).then(|| CertificateSet {
         authorities: other_ca.unwrap_or_else(|| now.authorities.clone()),
@@ -139,7 +138,7 @@ fn file_text(data: &BTreeMap<String, ByteString>, file: &str) -> Result<String, 
     String::from_utf8(bytes.0.clone()).map_err(|_| format!("{file} is not text"))
 }
 
-/// Returns the name of the file that a setting in the text of [`CONF`] refers to.
+/// Returns the file name that the setting `key` points to in [`CONF`].
 fn file_named_by(conf: &str, key: &str) -> Result<String, String> {
     let file = conf.lines().find_map(|l| l.strip_prefix(key)?.trim().strip_prefix(DIR)?.strip_prefix('/'));
     file.map(str::to_owned).ok_or_else(|| format!("{CONF} has no {key}"))

@@ -1,5 +1,5 @@
-//! Checks a worker as the scheduler does before it considers other Pods: required node affinity,
-//! and whether a member could fit there at all.
+//! Mirrors the scheduler's checks that do not depend on other Pods: required node affinity, and whether
+//! a member would fit on an empty worker.
 
 use std::cmp::Ordering;
 
@@ -12,8 +12,8 @@ use crate::model::Scheduling;
 use crate::resources::pod::scheduling::{LINUX, OS};
 use crate::resources::quantity;
 
-/// Taints that Kubernetes and autoscalers set for the state of a worker. No spec is expected to
-/// tolerate them.
+/// Prefixes of the taints that Kubernetes and autoscalers use to signal a worker's state. Specs are not
+/// expected to tolerate them.
 const OF_STATE: &[&str] = &[
     "node.kubernetes.io/",
     "node.cloudprovider.kubernetes.io/",
@@ -21,14 +21,14 @@ const OF_STATE: &[&str] = &[
     "karpenter.sh/",
 ];
 
-/// Whether members could run on the worker at all. Workers with another operating system do not
-/// count as workers. A kubelet sets the label when it registers its worker.
+/// Whether the worker runs Linux. Other workers cannot run members and are ignored. The kubelet sets
+/// the label on registration.
 pub fn runs_linux(n: &Node) -> bool {
     n.labels().get(OS).is_none_or(|os| os == LINUX)
 }
 
-/// Returns which field of the spec keeps Pods off the worker, and what it requires. `repelling`
-/// contains the taints that are not tolerated.
+/// Returns a message naming the spec field that excludes the worker, if any. `repelling` holds the
+/// untolerated taints.
 pub(super) fn exclusion_reason(n: &Node, scheduling: &Scheduling, repelling: &[&Taint]) -> Option<String> {
     let lacks = scheduling.node_selector.iter().filter(|(key, value)| n.labels().get(*key) != Some(*value));
     let lacks: Vec<String> = lacks.map(|(key, value)| format!("{key}={value}")).collect();
@@ -106,7 +106,7 @@ fn meets_requirement(value: Option<&str>, r: &NodeSelectorRequirement) -> bool {
     }
 }
 
-/// Compares the value of a label with that of a requirement, if both are numbers.
+/// Compares a label value with a requirement's value, if both are integers.
 fn compare_numbers(value: Option<&str>, r: &NodeSelectorRequirement) -> Option<Ordering> {
     let bound: i64 = r.values.as_ref()?.first()?.parse().ok()?;
     Some(value?.parse::<i64>().ok()?.cmp(&bound))
@@ -128,8 +128,8 @@ pub(super) fn member_capacity(n: &Node, each: &ResourceRequirements) -> Option<u
     [fits("cpu"), fits("memory"), pods].into_iter().flatten().min()
 }
 
-/// Returns how much of a resource a member requests, in thousandths, unless that is nothing.
-/// Kubernetes uses the limit of a resource without a request.
+/// Returns a member's resource request in milli-units, or `None` if it is zero or unset. As in
+/// Kubernetes, the request defaults to the limit.
 fn requested_thousandths(resources: &ResourceRequirements, name: &str) -> Option<i128> {
     let amount =
         [&resources.requests, &resources.limits].into_iter().flatten().find_map(|all| all.get(name))?;

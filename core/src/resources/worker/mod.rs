@@ -1,4 +1,4 @@
-//! Converts a worker into the model, as Pods of one template may use it. Pure.
+//! Converts Kubernetes nodes into the model's workers.
 
 mod fit;
 
@@ -12,9 +12,9 @@ use crate::model::{Moment, Template, Worker, WorkerName, Zone};
 
 pub use fit::runs_linux;
 
-/// Taints of workers that are being removed: a cordon, the cluster autoscaler, Karpenter, and the
-/// statement of a user that the machine is off. A mere candidate
-/// (`DeletionCandidateOfClusterAutoscaler`) is not included.
+/// Taints that mark a worker for removal, set by a cordon, the Cluster Autoscaler, Karpenter, or a user
+/// who declares it out of service. Scale-down candidates (`DeletionCandidateOfClusterAutoscaler`) are
+/// not included.
 const DRAINING: &[&str] = &[
     "node.kubernetes.io/unschedulable",
     "ToBeDeletedByClusterAutoscaler",
@@ -25,19 +25,20 @@ const DRAINING: &[&str] = &[
 /// Taints that only make a worker less suitable.
 const AVOIDED: &[&str] = &["DeletionCandidateOfClusterAutoscaler"];
 
-/// Label of the workers that Karpenter creates, also in EKS Auto Mode.
+/// Label on workers created by Karpenter, including in EKS Auto Mode.
 const NODE_POOL: &str = "karpenter.sh/nodepool";
 
-/// Taint that a user or a controller sets on a worker that is off permanently. Kubernetes then
-/// moves its Pods and their volumes.
+/// Taint that a user or controller sets on a worker that is permanently down. Kubernetes then deletes
+/// its Pods and detaches their volumes.
 pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
-/// Returns the condition `Ready` of a worker.
+/// Returns a worker's `Ready` condition.
 pub fn ready_condition(n: &Node) -> Option<&NodeCondition> {
     n.status.iter().flat_map(|s| s.conditions.iter().flatten()).find(|c| c.type_ == "Ready")
 }
 
-/// Converts a worker, as far as Pods of this template may use it.
+/// Converts a Kubernetes node into a worker, evaluating its eligibility and capacity for Pods built
+/// from `template`.
 pub fn worker_from_node(n: &Node, template: &Template) -> Worker {
     let scheduling = &template.scheduling;
     let labels: &BTreeMap<String, String> = n.labels();
@@ -75,8 +76,8 @@ fn is_tolerated(taint: &Taint, tolerations: &[Toleration]) -> bool {
     tolerations.iter().any(|toleration| tolerates_taint(toleration, taint))
 }
 
-/// Matches like the scheduler: no key tolerates all keys, no effect all effects, and `Exists` every
-/// value.
+/// Matches like the scheduler: an empty key matches all keys, an empty effect matches all effects, and
+/// `Exists` matches any value.
 fn tolerates_taint(toleration: &Toleration, taint: &Taint) -> bool {
     let same = |given: &Option<String>, has: &str| given.as_deref().is_none_or(|g| g.is_empty() || g == has);
     let exists = toleration.operator.as_deref() == Some("Exists");
