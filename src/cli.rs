@@ -1,6 +1,6 @@
-//! Command-line flags. Reads the environment and the name of the host.
+//! Command-line flags, with defaults from the environment and the hostname.
 //!
-//! Without a subcommand, the program is the operator.
+//! Without a subcommand, the binary runs the operator.
 
 #![allow(clippy::doc_markdown, reason = "these comments are what --help prints")]
 
@@ -20,7 +20,7 @@ use crate::kubernetes::watch::Namespaces;
 use crate::telemetry::logs::{Format, Level};
 use crate::valkey::protocol::node_metrics::Detail;
 
-/// The end of `--help`.
+/// The footer of `--help`.
 const EXIT_CODES: &str = "\
 Exit codes:
 - 0: Graceful shutdown after a signal.
@@ -29,7 +29,8 @@ Exit codes:
 - 3: The Lease was lost to another process.
 - 4: The API server rejected this Pod's token. Delete the Pod so that its replacement gets a valid one.";
 
-/// A list that is one value of an option. clap would read a `Vec` as an option that is repeated.
+/// A list passed as a single option value. Without the alias, clap would treat the `Vec` as a repeated
+/// option.
 type Peers = Vec<NetworkPolicyPeer>;
 
 /// Runs Valkey Cluster on Kubernetes: watches ValkeyClusters and reconciles them.
@@ -108,7 +109,7 @@ pub enum NodeMetricsLevel {
 }
 
 impl NodeMetricsLevel {
-    /// Returns the detail of the metrics, if there are any.
+    /// Returns the level of detail, or `None` if node metrics are disabled.
     pub fn detail(self) -> Option<Detail> {
         match self {
             Self::Basic => Some(Detail::Basic),
@@ -156,9 +157,9 @@ pub struct ExporterFlags {
 /// Address of a Valkey node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
-    /// Name or IP address.
+    /// Hostname or IP address.
     pub host: String,
-    /// Port for clients.
+    /// Client port.
     pub port: u16,
     /// Whether the node expects TLS.
     pub tls: bool,
@@ -167,7 +168,7 @@ pub struct NodeAddress {
 impl fmt::Display for NodeAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.tls { "rediss" } else { "redis" };
-        // An IPv6 address has brackets in a URL.
+        // URLs enclose IPv6 addresses in brackets.
         let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
         write!(f, "{scheme}://{host}:{}", self.port)
     }
@@ -192,8 +193,8 @@ impl FromStr for NodeAddress {
     }
 }
 
-/// Parses the address of a node. Its errors do not repeat the address, which may contain a
-/// password: redis_exporter accepts one there.
+/// Parses a node address. Errors never echo the address, because redis_exporter users may have put a
+/// password in it.
 #[derive(Clone, Copy, Debug)]
 struct NodeAddressParser;
 
@@ -213,7 +214,7 @@ impl TypedValueParser for NodeAddressParser {
     }
 }
 
-/// Address to listen on. Without a host (`:9121`), all addresses of the Pod.
+/// Listen address. Omitting the host (`:9121`) binds all of the Pod's addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListenAddress(pub SocketAddr);
 
@@ -248,10 +249,10 @@ impl FromStr for Password {
 }
 
 impl Flags {
-    /// Returns the name of this replica in the leader election.
+    /// Returns this process's leader election identity.
     ///
     /// # Errors
-    /// If no name is set and the host has none.
+    /// If no identity is set and the hostname is unavailable.
     pub fn identity(&self) -> anyhow::Result<String> {
         if let Some(identity) = self.identity.as_ref().filter(|i| !i.is_empty()) {
             return Ok(identity.clone());

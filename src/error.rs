@@ -1,25 +1,24 @@
-//! Errors of a pass, and their metric labels.
+//! Reconciliation errors and their metric labels.
 
 use std::error::Error as StdError;
 
-/// Why a pass over one object failed. The pass is repeated with a longer delay each time; nothing
-/// else of it is kept.
+/// Why a reconciliation failed. It is retried from scratch, with exponential backoff.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The API server refused a request or was not reachable.
+    /// The API server rejected a request or was unreachable.
     #[error("Kubernetes: {0}")]
     Kube(#[source] Box<kube::Error>),
-    /// A Valkey node refused a command or was not reachable.
+    /// A Valkey node rejected a command or was unreachable.
     #[error("Valkey: {0}")]
     Valkey(#[source] Box<dyn StdError + Send + Sync>),
     /// The object lacks a field that the API server always sets.
     #[error("the object has no {0}: it was not read from the API server")]
     Incomplete(&'static str),
-    /// A Pod of the cluster exists but cannot be read. No member is changed without its state.
+    /// One of the cluster's Pods cannot be parsed. No members are changed while its state is unknown.
     #[error("Pod {0} cannot be read, so no Pod is created or deleted; the operator's log shows why")]
     Unreadable(String),
-    /// This process may not act now: its lease is not valid.
+    /// This process may not make changes because it does not hold a valid lease.
     #[error("the lease is not valid: changes are suspended")]
     NotLeading,
     /// The code that reconciles this object panicked, which is a bug. Other objects are not
@@ -41,7 +40,7 @@ impl From<kube::Error> for Error {
 }
 
 impl Error {
-    /// Wraps an error of a connection to a Valkey node.
+    /// Wraps a Valkey connection error.
     pub fn valkey(error: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
         Self::Valkey(error.into())
     }

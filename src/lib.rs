@@ -1,9 +1,9 @@
-//! Kubernetes operator for Valkey Cluster on bare Pods. This page is the map of the crate.
+//! Kubernetes operator that runs Valkey Cluster on bare Pods.
 //!
-//! Only the module [`api`] is a public interface that stays compatible. The rest of the library is
-//! internal to the operator.
+//! Only the [`api`] module is a stable public interface. The rest of the library is internal to the
+//! operator.
 //!
-//! One pass over a `ValkeyCluster`:
+//! One reconcile pass over a `ValkeyCluster`:
 //!
 //! ```text
 //! observe ─► Snapshot ─► plan ─► Plan ─► execute ─► report
@@ -13,17 +13,17 @@
 //! The layers, from the lowest to the highest. A module imports only modules from
 //! lower layers:
 //!
-//! 1. [`model`]: facts and steps as plain data. [`error`]: errors of a pass.
-//! 2. [`api`]: the custom resource. [`view`]: the snapshot, indexed for questions. [`util`]:
-//!    helpers.
-//! 3. [`resources`]: the Kubernetes objects to write. [`valkey`]: the client of Valkey nodes.
-//!    [`telemetry`]: logs, metrics and health checks.
-//! 4. [`plan`]: the decisions. [`installation`]: names and permissions of the operator.
-//!    [`kubernetes`]: the client of the API server.
-//! 5. [`report`]: status, conditions and events. [`state`]: memory between passes. [`cli`]: flags.
+//! 1. [`model`]: facts and steps as plain data. [`error`]: reconciliation errors.
+//! 2. [`api`]: the custom resource. [`view`]: the snapshot, indexed for queries. [`util`]: helpers.
+//! 3. [`resources`]: the desired Kubernetes objects. [`valkey`]: the Valkey client. [`telemetry`]:
+//!    logs, metrics and health checks.
+//! 4. [`plan`]: decision logic. [`installation`]: the operator's names and permissions. [`kubernetes`]:
+//!    the Kubernetes client.
+//! 5. [`report`]: status, conditions and events. [`state`]: in-memory state kept between passes.
+//!    [`cli`]: flags.
 //! 6. [`observe`]: reads Kubernetes and Valkey into a snapshot.
-//! 7. [`execute`]: carries out steps, each behind its guard. [`node_metrics`]: metrics of Valkey
-//!    nodes. [`transfer`]: the program in the Pod of a backup or restore.
+//! 7. [`execute`]: runs steps after checking their preconditions. [`node_metrics`]: Valkey node
+//!    metrics. [`transfer`]: the entry point for backup and restore Pods.
 //! 8. [`controller`]: schedules passes and cleans up after deleted clusters.
 //! 9. [`process`]: starts and stops all of the above.
 //!

@@ -1,9 +1,9 @@
-//! Cleans up after a deleted `ValkeyCluster`: releases the Pods that wait in their preStop hooks,
-//! then deletes the Secret with the operator's passwords.
+//! Cleans up after a deleted `ValkeyCluster`: releases the Pods waiting in their preStop hooks, then
+//! deletes the operator's password Secret.
 //!
-//! The Secret has no owner reference. Garbage collection would delete it with the `ValkeyCluster`,
-//! while waiting Pods still need the operator, and the operator its passwords. So it stays until no
-//! Pod of this `ValkeyCluster` (by UID) remains.
+//! The Secret has no owner reference, because garbage collection would delete it while the operator
+//! still needs the passwords to release Pods. It is kept until no Pod with this `ValkeyCluster`'s UID
+//! remains.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,19 +30,19 @@ use crate::util::parallel;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{ConnectOptions, Tls, TransportExceptions, commands};
 
-/// Clusters that are cleaned up at the same time.
+/// Maximum number of clusters cleaned up concurrently.
 const CONCURRENCY: u16 = 8;
-/// Delay after which a process without a valid lease tries again.
+/// Retry delay for a process without a valid lease.
 const NOT_LEADING: Duration = Duration::from_secs(1);
 /// Delay between attempts to release terminating Pods. Their hooks may not have started yet, or may
 /// miss the first attempt.
 const RELEASE_RETRY: Duration = Duration::from_millis(500);
-/// Nodes that are contacted at the same time.
+/// Maximum number of nodes contacted concurrently.
 const PARALLEL: usize = 32;
-/// Interval of a check for deletions that no watch has reported. It reads only the caches.
+/// How often to check for deletions that the watches missed. The check only reads the caches.
 const CHECK_INTERVAL: Duration = Duration::from_mins(10);
 
-/// Cleans up until `stop`.
+/// Runs the cleanup controller until `stop` is cancelled.
 pub async fn run(ctx: Arc<Ctx>, stop: CancellationToken) {
     let woken = ctx.triggers.woken_secrets();
     let everything = stream::iter(ctx.stores.secrets.state_filter(labels::is_managed));
@@ -66,7 +66,7 @@ pub async fn run(ctx: Arc<Ctx>, stop: CancellationToken) {
 }
 
 async fn one_secret(secret: &SecretMeta, ctx: &Arc<Ctx>) -> Result<Action> {
-    // A Secret of this operator without these fields does not contain the passwords.
+    // A managed Secret without the cluster label and UID annotation does not hold the passwords.
     let Some(cluster) = cluster_of(secret) else { return Ok(Action::await_change()) };
     let waiting_pods = pods_of_deleted_cluster(&cluster, ctx);
     if ctx.knows(&cluster) && waiting_pods.is_empty() {
@@ -86,14 +86,14 @@ async fn one_secret(secret: &SecretMeta, ctx: &Arc<Ctx>) -> Result<Action> {
         }
         return Ok(Action::requeue(RELEASE_RETRY));
     }
-    // The caches lag behind: only a current read decides.
+    // The caches may be stale, so confirm with a live read.
     let clusters = Api::<ValkeyCluster>::namespaced(ctx.clients.api.clone(), &cluster.namespace);
     let living = clusters.get_metadata_opt(&cluster.name).await?.and_then(|found| found.uid());
     if living.as_ref() != Some(&cluster.uid) {
         let pods = Api::<Pod>::namespaced(ctx.clients.api.clone(), &cluster.namespace);
         let of_it = ListParams::default().labels(&format!("{}={}", labels::CLUSTER_UID, cluster.uid));
-        // The deletion of each Pod triggers this Secret again. Pods that were orphaned on purpose
-        // may stay for any time.
+        // Each Pod deletion triggers another reconciliation of this Secret. Deliberately orphaned Pods
+        // may remain indefinitely.
         if pods.list_metadata(&of_it.limit(1)).await?.items.is_empty() {
             delete_secret(secret, &cluster, ctx).await?;
         }
@@ -102,8 +102,8 @@ async fn one_secret(secret: &SecretMeta, ctx: &Arc<Ctx>) -> Result<Action> {
     Ok(Action::requeue(CHECK_INTERVAL))
 }
 
-/// Returns the terminating Pods with this cluster name that no pass releases: their `ValkeyCluster`
-/// is deleted, or is being deleted with a spec that cannot be used.
+/// Returns the terminating Pods with this cluster name that the main controller will not release,
+/// because their `ValkeyCluster` is gone or is being deleted with an invalid spec.
 fn pods_of_deleted_cluster(cluster: &ClusterKey, ctx: &Ctx) -> Vec<Arc<Pod>> {
     let of_name = |p: &Pod| {
         p.metadata.namespace.as_ref() == Some(&cluster.namespace)
@@ -144,14 +144,14 @@ async fn tls_for_remaining_pods(cluster: &ClusterKey, ctx: &Ctx) -> Result<Optio
     Ok(node_access::tls_client(&stock, &BTreeMap::new(), &given.current.leaf))
 }
 
-/// Whether this Secret contains the passwords. The one with the certificates only waits until the
-/// Pods are gone.
+/// Whether this is the password Secret. Cleanup of the certificate Secret just waits for the Pods to
+/// disappear.
 fn holds_passwords(secret: &SecretMeta, cluster: &ClusterKey) -> bool {
     secret.name_any() == labels::secret_name(&cluster.name)
 }
 
-/// Releases the Pods. The mark contains the UID of the Pod, so that it does not release another Pod
-/// that has the same address by now.
+/// Releases the Pods. The release marker includes the Pod UID, so it cannot release another Pod that
+/// has reused the address.
 async fn release_pods(pods: &[Arc<Pod>], credentials: &Credentials, tls: Option<&Tls>, ctx: &Ctx) {
     let (plain, encrypted) =
         (operator_access(credentials, None), tls.map(|tls| operator_access(credentials, Some(tls.clone()))));
@@ -191,7 +191,8 @@ async fn release_pod(
     commands::config_set(node.as_ref(), &commands::release_setting(&pod.uid)).await
 }
 
-/// Deletes exactly the Secret that was checked: another cluster of the same name may use it by now.
+/// Deletes the Secret only if it is unchanged since the check, because a new cluster with the same name
+/// may have adopted it.
 async fn delete_secret(secret: &SecretMeta, cluster: &ClusterKey, ctx: &Ctx) -> Result<()> {
     let (uid, resource_version) = (secret.uid(), secret.resource_version());
     if uid.is_none() || resource_version.is_none() {

@@ -1,5 +1,5 @@
-//! The last pass of an exiting process. It resets the fences that have tripped, because there may be no other
-//! operator to do that before a replica fails.
+//! The final reconciliation before the process exits. It resets tripped fences, because there may be no
+//! other operator to do so before a replica fails.
 
 use std::time::Duration;
 
@@ -17,9 +17,10 @@ use crate::plan::plan;
 use crate::state::context::Ctx;
 use crate::valkey::fence::Fences;
 
-/// Clusters that are handled at the same time.
+/// Maximum number of clusters handled concurrently.
 const PARALLEL: usize = 32;
-/// The time for all clusters. It is what the earlier stages of a shutdown leave of the Pod's grace period.
+/// Total timeout for all clusters: the part of the Pod's grace period left over by the earlier shutdown
+/// stages.
 const LIMIT: Duration = Duration::from_secs(4);
 
 /// Disarms this process's fences, and resets those that a standby may reset.
@@ -47,7 +48,8 @@ async fn reset_fences_of(ctx: &Ctx, cluster: &ValkeyCluster) {
     }
 }
 
-/// Makes the snapshot that of a standby, since this process renews no fence any more, and plans the resets.
+/// Plans the fence resets. Marks the snapshot as a standby's first, since this process no longer renews
+/// fences.
 pub fn plan_resets(snapshot: &mut Snapshot) -> Plan {
     snapshot.leadership = LeadershipState::Standby;
     let mut steps = plan(snapshot, &FailureBackoff::default()).steps;

@@ -1,11 +1,11 @@
-//! Logs plans and the results of steps, with constant messages and fields to filter by.
+//! Logs plans and step results, using fixed messages and filterable fields.
 //!
-//! `step` and `reason` have the values of the labels `step`, `why` and `code` of the metrics.
+//! The `step` field matches the `step` metric label, and `reason` matches the `why` and `code` labels.
 
 use crate::model::{Outcome, Plan, StepResult};
 use crate::state::LastPublished;
 
-/// Logs a line about a proposal. A macro, because the level of a line must be a constant.
+/// Logs a proposal. This is a macro because the log level must be a constant.
 macro_rules! step {
     ($level:ident, $proposal:expr, $($rest:tt)+) => {
         tracing::$level!(
@@ -19,7 +19,7 @@ macro_rules! step {
     };
 }
 
-/// Logs the plan if it differs from the last one, and counts how often it is repeated otherwise.
+/// Logs the plan if it has changed, and otherwise increments its repeat count.
 pub(super) fn log_changed_plan(plan: &Plan, last: &mut LastPublished) {
     let text = plan.to_string();
     if last.plan == text {
@@ -47,7 +47,7 @@ fn log_plan(plan: &Plan) {
     }
 }
 
-/// Logs a step that was not done.
+/// Logs a skipped or failed step.
 pub(super) fn log_result(StepResult { proposal, outcome }: &StepResult) {
     match outcome {
         Outcome::Done => {}

@@ -1,8 +1,8 @@
-//! Schedules the passes over each `ValkeyCluster`, and handles failed ones.
+//! Schedules the reconcile passes for each `ValkeyCluster` and handles their failures.
 //!
-//! There is one pass at a time per cluster; a trigger during a pass causes one more pass
-//! afterwards. A failed pass, even one that panicked, delays only its own cluster. Passes take
-//! turns, and those that may have to force a failover have turns of their own.
+//! Each cluster runs one pass at a time; a trigger during a pass queues one more. A pass that fails or
+//! panics delays only its own cluster. Concurrency is limited, with a separate pool for urgent passes
+//! that may have to force a failover.
 
 pub mod cleanup;
 pub mod last_pass;
@@ -37,24 +37,23 @@ use crate::kubernetes::watch::triggers::key_of;
 use crate::model::ClusterKey;
 use crate::state::context::Ctx;
 
-/// Delay after a pass that may not act. This is not a failure, so the delay does not grow.
+/// Retry delay for a process without a valid lease. This is not a failure, so there is no backoff.
 const NOT_LEADING: Duration = Duration::from_secs(1);
 
-/// Time that queued events and statuses have to be written after the last pass. The next leader
-/// waits for it.
+/// Timeout for flushing queued events and status updates at shutdown. The flush delays the next
+/// leader's takeover.
 const FLUSH: Duration = Duration::from_secs(5);
 
-/// Runs passes until `stop`, then waits for the running ones and for what they have queued. Starts
-/// with a pass over every cluster.
+/// Reconciles every cluster once, then on each trigger until `stop` is cancelled. Waits for in-progress
+/// passes and their queued writes before returning.
 ///
-/// The caches should be filled before (`Stores::filled`).
+/// Wait for the caches to sync (`Stores::filled`) before calling this.
 pub async fn run<R, F>(ctx: Arc<Ctx>, concurrency: NonZeroU16, reconcile: R, stop: CancellationToken)
 where
     R: Fn(Arc<ValkeyCluster>, Arc<Ctx>) -> F + Send + Sync + 'static,
     F: Future<Output = Result<Action>> + Send + 'static,
 {
-    // Open the channel before reading the store: a change in between is then seen twice instead of
-    // never.
+    // Subscribe before reading the store, so that a change in between is seen twice rather than missed.
     let woken = ctx.triggers.woken_clusters();
     let mut gone = ctx.triggers.gone_clusters();
     let everything = stream::iter(ctx.stores.clusters.state());
@@ -74,7 +73,7 @@ where
         )
         .for_each(|ended| async {
             match ended {
-                // `after_failure` has already logged a failed pass. A deleted cluster is not a
+                // `retry_after_failure` has already logged a failed pass. A deleted cluster is not a
                 // failure.
                 Ok(_)
                 | Err(controller::Error::ReconcilerFailed(..) | controller::Error::ObjectNotFound(_)) => {}
@@ -97,17 +96,17 @@ where
     }
 }
 
-/// Limits the passes that run at the same time. kube's own limit knows no priority.
+/// Limits the number of concurrent passes. kube's built-in limit does not support priorities.
 struct Turns {
     free: Semaphore,
-    /// Further turns for urgent passes. They have a bound, too: an overloaded operator loses the
-    /// connections of all clusters, and more passes would add to the load.
+    /// Extra permits for urgent passes. These are limited too: an overloaded operator loses its
+    /// connections to all clusters, and more passes would add to the load.
     for_urgent: Semaphore,
     stop: CancellationToken,
 }
 
 impl Turns {
-    /// Runs a pass when it is its turn.
+    /// Waits for a permit, then runs a pass.
     async fn run_pass<F>(
         &self,
         triggered: &ValkeyCluster,
@@ -126,7 +125,8 @@ impl Turns {
             turn = self.free.acquire() => turn.ok(),
         };
         ctx.urgency.begin_pass(&key.uid);
-        // The object may have changed meanwhile. Another one of this name has its own trigger.
+        // The object may have changed during the wait. A recreated object with the same name gets its
+        // own trigger.
         let current = ctx.stores.clusters.get(&ObjectRef::from_obj(triggered));
         let Some(cluster) = current.filter(|current| current.uid() == triggered.uid()) else {
             ctx.forget(&key);
@@ -137,7 +137,7 @@ impl Turns {
     }
 }
 
-/// Runs a pass with its tracing span, duration, error label and handling of panics.
+/// Runs a pass in a tracing span, catches panics, and records the duration and error metrics.
 fn run_observed_pass(
     cluster: &ValkeyCluster,
     key: ClusterKey,
@@ -157,13 +157,13 @@ fn run_observed_pass(
         if ended.is_ok() {
             ctx.backoff.clear(&key);
         }
-        // The cluster was deleted during the pass, which has stored state for it again.
+        // If the cluster was deleted during the pass, drop the state that the pass recreated.
         if !ctx.knows(&key) {
             ctx.forget(&key);
         }
         ended
     };
-    // Boxed, because a pass is a large future and would be on the stack of every layer above it.
+    // Box this large future to keep it off every caller's stack.
     whole.instrument(span).boxed()
 }
 

@@ -1,9 +1,9 @@
-//! Deletes the Pods of a cluster as soon as their namespace is being deleted.
+//! Deletes a cluster's Pods as soon as their namespace starts terminating.
 //!
-//! Kubernetes deletes them 5 s after the deletion (`namespaceDeletionGracePeriod` of its namespace
-//! controller), and checks another 5 s later whether they are gone. If they are gone at the first
-//! of these moments, the namespace is deleted then, too. The deletion of a namespace cannot be
-//! undone, so nothing is lost by being early.
+//! The namespace controller waits 5 s (`namespaceDeletionGracePeriod`) before deleting Pods, and
+//! another 5 s before checking that they are gone. If they are already gone after the first wait, it
+//! removes the namespace immediately. Namespace deletion is irreversible, so deleting the Pods early is
+//! safe.
 
 use std::sync::Arc;
 
@@ -20,18 +20,18 @@ use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::util::parallel;
 
-/// Pods that are deleted at the same time.
+/// Maximum number of Pods deleted concurrently.
 const PARALLEL: usize = 16;
 
-/// Deletes the Pods of the cluster if its namespace is being deleted. The Pods wait in their hooks
+/// Deletes the cluster's Pods if its namespace is terminating. The Pods wait in their preStop hooks
 /// until the pass releases them.
 ///
-/// The grace period is short, for nodes that hang and react neither to the release nor to SIGTERM.
-/// It has to be set at once: a kubelet that already terminates a Pod does not accept a shorter one
-/// (measured on Kubernetes 1.34; `SyncTerminatingPod` has no context of its caller).
+/// The grace period is short in case a hung node ignores both the release and SIGTERM. It must be set
+/// on the first deletion, because the kubelet cannot shorten it once termination has begun (measured on
+/// Kubernetes 1.34; `SyncTerminatingPod` ignores its caller's context).
 ///
 /// # Errors
-/// If this operator may not act, or the API server refuses a deletion.
+/// If this process does not hold the lease, or the API server rejects a deletion.
 pub async fn delete_pods_of_terminating_namespace(
     ctx: &Ctx,
     cr: &ValkeyCluster,

@@ -12,12 +12,13 @@ use crate::model::backoff::doubled_delay;
 use crate::resources::labels::operator_selector;
 use crate::state::context::Ctx;
 
-/// The time between two checks.
+/// Interval between checks.
 const INTERVAL: Duration = Duration::from_secs(15);
-/// The longest time between them, while they fail or the standby keeps returning to the same worker.
+/// Maximum backoff while checks fail or the standby keeps landing on the leader's worker.
 const LONGEST: Duration = Duration::from_hours(1);
 
-/// Deletes the standby whenever its replacement could run on another worker than the leader. Never returns.
+/// Deletes the standby if it shares the leader's worker and its replacement could run elsewhere. Never
+/// returns.
 pub async fn keep_apart(ctx: &Ctx) {
     let mut attempts = 0;
     loop {

@@ -70,8 +70,8 @@ fn publish_result(ctx: &Ctx, cr: &ValkeyCluster, result: &StepResult) {
     ctx.metrics.step(step.kind().label(), &why.to_string(), outcome);
 }
 
-/// Whether this process publishes metrics of the clusters. A sum over the leader and a standby
-/// would count everything twice.
+/// Whether this process publishes cluster metrics. A standby does not, because sums over both Pods
+/// would double-count.
 fn publishes_metrics(ctx: &Ctx) -> bool {
     ctx.leadership.state() != LeadershipState::Standby
 }
@@ -106,7 +106,7 @@ fn cluster_gauges(plan: &Plan, report: &Report) -> ClusterGauges {
     }
 }
 
-/// Publishes the status of a spec that passed admission but cannot be planned for.
+/// Publishes the status for a spec that passed admission but is still invalid.
 pub async fn publish_invalid_spec(
     ctx: &Ctx,
     cr: &ValkeyCluster,
@@ -125,8 +125,8 @@ pub async fn publish_invalid_spec(
 
 /// Queues an event.
 ///
-/// An event about a single Pod is also written for the Pod itself: `kubectl describe` and
-/// `kubectl get events --for` show only events about the object itself.
+/// An event about a single Pod is also recorded on that Pod, because `kubectl describe` and
+/// `kubectl get events --for` only show an object's own events.
 fn queue_event(ctx: &Ctx, cr: &ValkeyCluster, note: &EventNote) {
     let cluster = cr.object_ref(&());
     let pod = note.pod.as_ref().map(|(name, uid)| ObjectReference {
@@ -143,7 +143,7 @@ fn queue_event(ctx: &Ctx, cr: &ValkeyCluster, note: &EventNote) {
     }
 }
 
-/// Counts what has moved since the previous observation.
+/// Updates the slot migration counters with the progress since the previous observation.
 pub(super) fn count_slot_moves(ctx: &Ctx, s: &Snapshot, memory: &mut ClusterMemory) {
     let moved = memory.traffic.see(s);
     if publishes_metrics(ctx) {

@@ -1,5 +1,5 @@
-//! The delay until the next pass, as a pure function. Watches and connections trigger passes at
-//! once; the delay covers what they do not show.
+//! Computes the requeue delay as a pure function. Watches and node monitors trigger passes immediately;
+//! requeuing catches the changes they cannot see.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::RangeInclusive;
@@ -19,45 +19,47 @@ use crate::plan::analysis::fences::{has_tripped_fence, may_hold_fences};
 use crate::plan::analysis::journal::{journal_report, journal_settings};
 use crate::state::ClusterMemory;
 
-/// Delay after a spec that cannot be used. A new spec triggers a pass itself.
+/// Delay after an invalid spec. Editing the spec triggers a pass anyway.
 pub(super) const DELAY_AFTER_INVALID_SPEC: Duration = Duration::from_mins(1);
 
-/// Delay after a step was done: the next pass observes its result.
+/// Delay after a successful step, whose effect the next pass observes.
 const AFTER_STEP: Duration = Duration::from_millis(20);
 
-/// Delay before the first check of a wait that often ends within milliseconds.
+/// Delay before the first poll of a stage that often finishes within milliseconds.
 const FIRST_POLL: Duration = Duration::from_millis(40);
 
-/// Delay after steps that were not done, or that lead to no further step.
+/// Delay after steps that failed, were skipped, or need no follow-up.
 const AFTER_ATTEMPT: Duration = Duration::from_millis(500);
 
-/// Delay of a standby during the head start of the leader.
+/// A standby's delay while it gives the leader a head start.
 const DURING_HEAD_START: Duration = Duration::from_millis(50);
 
-/// Maximum delay while primaries have different function libraries. Only the nodes show when
-/// clients have changed a library on all of them.
+/// Maximum delay while primaries have different function libraries. Only polling reveals when a client
+/// has finished updating a library on all of them.
 const FUNCTIONS_DIFFER: Duration = Duration::from_secs(1);
 
-/// Initial delay while a rewind is under way. Its phases advance without a step, and clients wait for them.
+/// Initial delay during a rewind. Its phases advance without any step, and clients are blocked until it
+/// ends.
 const DURING_REWIND: Duration = Duration::from_millis(100);
 
-/// Maximum delay while the journal works. Only a pass reads its report.
+/// Maximum delay while the journal is healthy. Its report is only read during a pass.
 const WHOLE_JOURNAL: Duration = Duration::from_secs(5);
 
-/// Maximum delay of a pass that waits for something.
+/// Maximum delay while polling.
 const SLOWEST: Duration = Duration::from_secs(2);
 
-/// Number of passes in a row with the same waits after which the delay doubles.
+/// The delay doubles after this many consecutive passes with an unchanged plan.
 const DOUBLING_PASSES: u32 = 50;
 
-/// The range of the shortest delay for a settled cluster, in milliseconds. The longest delay is twice the shortest.
+/// Bounds for a settled cluster's base delay, in milliseconds. Jitter can double the delay.
 const SETTLED_MS: RangeInclusive<u64> = 20_000..=40_000;
 
-/// Within [`SETTLED_MS`], the delay is this many milliseconds for each cluster that the operator manages. Periodic
-/// passes then take no more CPU for 200 clusters than for 100.
+/// Base delay per managed cluster, in milliseconds; the total is clamped to [`SETTLED_MS`]. Periodic
+/// passes therefore use no more CPU for 200 clusters than for 100.
 const SETTLED_MS_PER_CLUSTER: u64 = 200;
 
-/// Returns the delay after a pass with this plan and these results, for an operator that manages this many clusters.
+/// Returns the delay until the next pass. `clusters` is the number of clusters that the operator
+/// manages.
 pub(super) fn requeue_delay(
     snapshot: &Snapshot,
     plan: &Plan,
@@ -70,7 +72,7 @@ pub(super) fn requeue_delay(
     }
     let mut delay = delay_for_plan(snapshot, plan, results, memory.published.repeats, clusters);
     if memory.history.observations.losses.found != snapshot.history.losses.found {
-        // The next pass reports the loss that this one has found.
+        // This pass detected data loss, which the next pass reports.
         delay = AFTER_STEP;
     }
     let rewind = memory.published.status.as_ref().and_then(|status| status.rewind.as_ref());
@@ -82,8 +84,8 @@ pub(super) fn requeue_delay(
     if memory.functions.is_repairable {
         delay = delay.min(FUNCTIONS_DIFFER);
     }
-    // A monitor reports only changes that it has seen itself. It misses the end of a short fault,
-    // such as a `CLIENT PAUSE`, that only a pass has seen.
+    // A monitor only reports changes that it observed. If only a pass saw a brief fault, such as a
+    // `CLIENT PAUSE`, the monitor will not report the recovery.
     if memory.published.status.as_ref().is_some_and(|status| status.state == Some(State::Degraded)) {
         delay = delay.min(SLOWEST);
     }
@@ -98,7 +100,8 @@ pub(super) fn requeue_delay(
         let is_whole = journal_report(snapshot).is_some_and(|report| report.is_whole);
         delay = delay.min(if is_whole { WHOLE_JOURNAL } else { PROGRESS_INTERVAL });
     }
-    // No monitor notices a partition between two nodes, and writers then wait for the in-sync set to shrink.
+    // Monitors cannot detect a partition between two nodes, which blocks writers until the in-sync set
+    // shrinks.
     if snapshot.desired.failover.is_safe {
         delay = delay.min(SLOWEST);
     }
@@ -125,7 +128,7 @@ pub(super) fn requeue_delay(
     delay
 }
 
-/// Returns the delay that a plan needs which `repeats` passes in a row have repeated.
+/// Returns the delay for a plan that has been unchanged for `repeats` consecutive passes.
 fn delay_for_plan(
     snapshot: &Snapshot,
     plan: &Plan,
@@ -150,7 +153,7 @@ fn delay_for_plan(
     }
 }
 
-/// Whether the step was done, and another step may follow as soon as its effect is observed.
+/// Whether the step succeeded and another may follow as soon as its effect is observed.
 fn may_enable_next_step(result: &StepResult) -> bool {
     use StepKind::{
         GuardFork, HoldWrites, MigrateSlots, SetAntiAffinityLabel, SetGate, SetMetadata, SetRole,
@@ -162,18 +165,20 @@ fn may_enable_next_step(result: &StepResult) -> bool {
         )
 }
 
-/// Whether the stage is often over at once, as with a handshake or the partial sync after a failover.
+/// Whether the stage often finishes almost immediately, like a handshake or the partial sync after a
+/// failover.
 fn may_end_quickly(stage: Stage) -> bool {
     matches!(stage, Stage::JoiningNodes | Stage::Syncing)
 }
 
-/// Whether the refusal may end without a new spec. A new spec triggers a pass itself.
+/// Whether the block may clear without a spec change, which would trigger a pass anyway.
 fn may_end_by_itself(blocked: &Blocked) -> bool {
     !matches!(blocked.code, BlockReason::Paused | BlockReason::SettingRefused)
 }
 
-/// Returns how often to check a stage. The progress of Valkey is visible only by polling; Pods
-/// trigger passes by themselves. `only_kubelets`: nothing else can add the missing Pods.
+/// Returns the polling interval for a stage. Valkey's progress is only visible by polling, whereas Pod
+/// changes trigger passes. `only_kubelets` means that the cluster is only waiting for kubelets to start
+/// Pods.
 fn poll_interval(stage: Stage, only_kubelets: bool) -> Duration {
     Duration::from_millis(match stage {
         Stage::Electing => 30,
@@ -185,7 +190,7 @@ fn poll_interval(stage: Stage, only_kubelets: bool) -> Duration {
         | Stage::SwitchingTls
         | Stage::SwitchingEndpoints => 100,
         Stage::Syncing | Stage::RemovingPods | Stage::Redirecting => 200,
-        // For the time limits of a start, which are seconds long.
+        // Poll only to enforce the startup timeouts, which are measured in seconds.
         Stage::AddingPods if only_kubelets => 1000,
         Stage::AddingPods => 250,
         Stage::LoadingCertificates | Stage::ResizingPods => 500,
@@ -193,7 +198,7 @@ fn poll_interval(stage: Stage, only_kubelets: bool) -> Duration {
     })
 }
 
-/// Whether the cluster was never complete, and the node of each running Pod replies.
+/// Whether the cluster is still forming and every running Pod's node is responsive.
 fn is_new_and_replies(snapshot: &Snapshot) -> bool {
     let replies =
         |pod: &Pod| snapshot.valkey.nodes.get(&pod.uid).is_some_and(|node| node.reported().is_some());
@@ -201,8 +206,8 @@ fn is_new_and_replies(snapshot: &Snapshot) -> bool {
         && snapshot.kubernetes.pods.values().filter(|p| p.phase == Phase::Running).all(replies)
 }
 
-/// Returns the delay for a settled cluster, as a safety net. It differs from cluster to cluster and
-/// from pass to pass, so that many clusters are not observed at the same moment.
+/// Returns the periodic resync delay for a settled cluster. It is jittered per cluster and per pass to
+/// spread the load.
 fn settled_delay(snapshot: &Snapshot, clusters: usize) -> Duration {
     let shortest = (clusters as u64 * SETTLED_MS_PER_CLUSTER).clamp(*SETTLED_MS.start(), *SETTLED_MS.end());
     let mut hasher = DefaultHasher::new();

@@ -1,7 +1,7 @@
-//! Lets a standby skip passes, because the changes of the leader trigger every process.
+//! Throttles a standby's passes, since every change that the leader makes also triggers the standby.
 //!
-//! A standby still observes each cluster. It then knows how long a member has been unreachable when
-//! it becomes the leader, and it can force a failover if the leader fails together with a primary.
+//! A standby still observes each cluster, so that on becoming leader it knows how long a member has
+//! been unreachable, and so that it can force a failover if the leader fails along with a primary.
 
 use std::time::{Duration, Instant};
 
@@ -11,12 +11,12 @@ use crate::model::LeadershipState;
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 
-/// Minimum time between two observations of a cluster by a standby.
+/// Minimum interval between a standby's observations of a cluster.
 pub(super) const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
-/// The same for a cluster that was never complete, and so has no clients.
+/// Minimum interval for a cluster that is still forming and so has no clients.
 const NEW_CLUSTER_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Returns the delay until the next pass if this one is to be skipped. Otherwise records its start.
+/// Returns the requeue delay if this pass should be skipped. Otherwise records the pass's start time.
 pub(super) fn skip_pass(ctx: &Ctx, cluster: &ValkeyCluster, memory: &mut ClusterMemory) -> Option<Duration> {
     let (now, lost_connections) =
         (Instant::now(), key_of(cluster).map_or(0, |key| ctx.monitors.losses(&key)));
@@ -31,10 +31,10 @@ pub(super) fn skip_pass(ctx: &Ctx, cluster: &ValkeyCluster, memory: &mut Cluster
     delay
 }
 
-/// Returns how long a triggered process skips a cluster.
+/// Returns how long to postpone a triggered pass.
 ///
-/// Returns `None` if a connection was lost or a slot owner is missing, and for a process that is
-/// the leader or cannot know whether there is one.
+/// Returns `None` if a connection was lost, a slot owner is missing, or this process is the leader or
+/// cannot tell whether a leader exists.
 fn time_to_skip(
     leadership: LeadershipState,
     since_last_pass: Option<Duration>,
@@ -46,7 +46,7 @@ fn time_to_skip(
     }
     let interval = if is_new { NEW_CLUSTER_INTERVAL } else { STANDBY_INTERVAL };
     let remaining = interval.saturating_sub(since_last_pass?);
-    // The status triggers no pass when the cluster becomes complete.
+    // Cap the delay, because the status update at the end of formation does not trigger a pass.
     (!remaining.is_zero()).then_some(remaining.min(STANDBY_INTERVAL))
 }
 

@@ -1,7 +1,7 @@
 //! Writes the status of a `ValkeyCluster`.
 //!
-//! A pass waits for a status that records something new, because later passes act on the record.
-//! Any other status only informs, and is written beside the passes.
+//! A pass waits for the write if the status records new state that later passes act on. Purely
+//! informational updates are written in the background.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,22 +26,22 @@ use crate::state::installed_crd::InstalledCrd;
 use crate::state::status_queue::StatusQueue;
 use crate::util::mutex::lock;
 
-/// Attempts to write the status. The object may have changed since it was read; each attempt uses
-/// its latest version.
+/// Maximum attempts to write the status. After a conflict, the retry uses the object's latest
+/// resourceVersion.
 const STATUS_TRIES: usize = 3;
 
 /// Part of the API server's error for a field that the installed CRD lacks.
 const NOT_DECLARED: &str = "field not declared in schema";
 
-/// Time until the whole status is tried again after such an error, in milliseconds. The CRD may
-/// have been updated.
+/// Delay before retrying the full status after a [`NOT_DECLARED`] error, in milliseconds. The CRD may
+/// have been updated by then.
 const WHOLE_AGAIN_MS: i64 = 600_000;
 
-/// Minimum time between two writes that only show the progress of a creation. It has a dozen
-/// stages within seconds, and a status is the most expensive request for the API server.
+/// Minimum interval between progress-only updates during cluster creation. Creation goes through a
+/// dozen stages within seconds, and status writes are the most expensive requests for the API server.
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Longest pause between two attempts to write a queued status.
+/// Maximum backoff between attempts to write a queued status.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 /// Writes or queues the status if it has changed, unless it can wait for a later pass.
@@ -74,17 +74,17 @@ pub(super) async fn write_changed_status(
     Ok(())
 }
 
-/// Whether both agree in all that a pass reads back, and in the last loss of data.
+/// Whether two statuses agree on the last data loss and on every field that later passes read back.
 fn has_same_records(a: &ValkeyClusterStatus, b: &ValkeyClusterStatus) -> bool {
     recorded_state(a) == recorded_state(b)
         && (&a.hand_over, &a.functions, &a.last_loss) == (&b.hand_over, &b.functions, &b.last_loss)
 }
 
-/// Writes the queued status. Tries again after a failure, until a newer status is queued.
+/// Writes the queued status, retrying failures until a newer status is queued.
 async fn write_queued(ctx: Arc<Ctx>, queue: Arc<StatusQueue>) {
     for failures in 0..u32::MAX {
         let (turn, Some((cr, status))) = queue.take_turn().await else { return };
-        // A lease that has expired may be renewed.
+        // Keep retrying without the lease, because an expired lease may still be renewed.
         if ctx.leadership.holds_lease() {
             let Err(error) = write_status(&ctx, &cr, &status, &queue).await else { return };
             ctx.metrics.count_error(error.reason());
@@ -98,7 +98,7 @@ async fn write_queued(ctx: Arc<Ctx>, queue: Arc<StatusQueue>) {
     }
 }
 
-/// Writes the status in place of a queued one. Returns whether it was written.
+/// Writes the status immediately, discarding any queued status. Returns whether it was written.
 pub(super) async fn write_status_now(
     ctx: &Ctx,
     cr: &ValkeyCluster,
@@ -114,8 +114,9 @@ pub(super) async fn write_status_now(
     Ok(is_written)
 }
 
-/// Whether the cluster was never complete, and the status shows no new spec and no new kind of
-/// condition, such as `Degraded`. Closed shards count only once they are written.
+/// Whether the update only reports creation progress: the cluster is still forming, and there is no new
+/// generation or condition type, such as `Degraded`. Restore changes are excluded, because a shard only
+/// counts as closed once the status is written.
 fn is_progress_of_creation(previous: &ValkeyClusterStatus, status: &ValkeyClusterStatus) -> bool {
     status.topology.is_empty()
         && status.restore == previous.restore
@@ -125,15 +126,17 @@ fn is_progress_of_creation(previous: &ValkeyClusterStatus, status: &ValkeyCluste
 
 /// Writes the status. Returns whether it was written.
 ///
-/// If the installed CRD is of an earlier release, the API server refuses the whole status because
-/// of the fields that are new. These are left out then: formation and readiness depend on the rest.
+/// If the installed CRD is from an earlier release, newer fields make the API server reject the whole
+/// status. The write is then retried without them, because formation and readiness depend on the
+/// remaining fields.
 async fn write_status(
     ctx: &Ctx,
     cr: &ValkeyCluster,
     wanted: &ValkeyClusterStatus,
     queue: &StatusQueue,
 ) -> Result<bool> {
-    // The in-sync sets are only written conditionally. An apply leaves alone a field that it has never had.
+    // The in-sync sets have their own conditional write. Server-side apply preserves fields that it has
+    // never owned.
     let wanted = &ValkeyClusterStatus { in_sync: Vec::new(), ..wanted.clone() };
     let now = ctx.clock.now();
     let recent = lock(&ctx.crd_outdated).filter(|(refused_at, _)| now.since(*refused_at) < WHOLE_AGAIN_MS);
@@ -161,16 +164,16 @@ fn is_not_declared(error: &kube::Error) -> bool {
 
 /// Applies the status. Returns `false` if the object is gone, or has a newer spec or rewind.
 ///
-/// The write applies only to the object that was read. The API server ignores the UID in the body
-/// of a status and checks only the resourceVersion (measured on Kubernetes 1.34.4), and another
-/// object of the same name must not inherit `status.formed`.
+/// The write is conditional on the resourceVersion, so that a recreated object with the same name
+/// cannot inherit `status.formed`. The API server ignores the UID in a status update (measured on
+/// Kubernetes 1.34.4).
 async fn apply_status(
     ctx: &Ctx,
     cr: &ValkeyCluster,
     wanted: &ValkeyClusterStatus,
     queue: &StatusQueue,
 ) -> Result<bool> {
-    // Read only the metadata of the reply: the rest may be what the status reports as invalid.
+    // Parse only the response's metadata, because the spec may be invalid.
     let api: Api<PartialObjectMeta<ValkeyCluster>> =
         Api::namespaced(ctx.clients.api.clone(), &cr.namespace().unwrap_or_default());
     let params = PatchParams::apply(labels::OPERATOR).force();
@@ -193,7 +196,7 @@ async fn apply_status(
             Err(kube::Error::Api(s)) if s.is_conflict() && attempt < STATUS_TRIES => {
                 let live = read_untyped(ctx, cr).await?;
                 match live.filter(|l| l.uid() == cr.uid()) {
-                    // Results for an older spec do not overwrite those of a newer one.
+                    // Do not overwrite a newer spec's status with results for an older spec.
                     Some(l) if l.metadata.generation != cr.metadata.generation => return Ok(false),
                     Some(l) if has_newer_rewind(&l, wanted) => return Ok(false),
                     Some(l) => version = l.resource_version(),
