@@ -1,6 +1,6 @@
-//! Runs the operator in a simulated world: all of its decisions with simulated nodes and workers
-//! ([`sim`]), or the real controller with an API server inside the test ([`api_server`]) and
-//! real servers as Pods ([`pod_server`]).
+//! Simulated environments for testing the operator. [`sim`] runs its decision logic against simulated
+//! nodes and workers. Alternatively, the real controller can run against an in-process API server
+//! ([`api_server`]), with real Valkey servers standing in for Pods ([`pod_server`]).
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

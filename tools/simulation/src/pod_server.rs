@@ -1,5 +1,5 @@
-//! Runs the server of a Pod as a kubelet would, with the Pod's own command, files and preStop hook.
-//! The directory of the process stands for the root of the container.
+//! Runs a Pod's Valkey server as a kubelet would, with the Pod's own command, files and preStop hook.
+//! The process's working directory stands in for the container's root filesystem.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,18 +18,18 @@ use valkey_cluster_operator::model::tls_mode::CLIENT_PORT;
 
 use crate::api_server::ApiServer;
 
-/// Paths in the container that map to the directory of the process. The first comes first
-/// because that directory may be in it.
+/// Container paths that are mapped into the server's directory. `/dev/shm` must be replaced first,
+/// because the server's directory may itself be under `/dev/shm`.
 const MOUNTS: [&str; 2] = ["/dev/shm", "/etc/valkey"];
 
-/// The server of one Pod.
+/// A Pod's Valkey server.
 pub struct PodServer {
     /// The process.
     pub process: Server,
     hook: Option<Child>,
-    /// The start time.
+    /// The monotonic start time.
     pub started: Instant,
-    /// The start time by the system clock.
+    /// The wall-clock start time.
     pub since: Timestamp,
 }
 
@@ -42,10 +42,10 @@ impl Drop for PodServer {
     }
 }
 
-/// A file of a volume: the path in the container and the content.
+/// A mounted file, as its container path and contents.
 pub type File = (String, Vec<u8>);
 
-/// Translates container paths in a text to paths below the directory.
+/// Rewrites the container paths in `text` to host paths under `dir`.
 pub fn with_host_paths(dir: &Path, text: &str) -> String {
     MOUNTS
         .iter()
@@ -53,7 +53,7 @@ pub fn with_host_paths(dir: &Path, text: &str) -> String {
 }
 
 impl PodServer {
-    /// Starts the server of a Pod at this address. `command` runs `valkey-server`.
+    /// Starts a Pod's server on `ip`. `command` must run `valkey-server`.
     pub fn start(mut command: Command, pod: &Pod, files: &[File], ip: IpAddr) -> Self {
         let (addr, started, since) = (SocketAddr::new(ip, CLIENT_PORT), Instant::now(), Timestamp::now());
         command.args(server_arguments(pod, addr));
@@ -64,32 +64,32 @@ impl PodServer {
         Self { process, hook: None, started, since }
     }
 
-    /// Updates the files of the volumes.
+    /// Updates the mounted files.
     pub fn update_files(&self, files: &[File]) {
         write_files(self.process.dir(), files);
     }
 
-    /// Returns the exit code as a container has it, if the process has ended.
+    /// Returns the container-style exit code (128 + N for signal N), if the process has exited.
     pub fn exit_code(&mut self) -> Option<i32> {
         let status = self.process.poll_exit()?;
         status.code().or_else(|| status.signal().map(|signal| 128 + signal))
     }
 
-    /// Starts the preStop hook unless it has been started. Returns whether it has ended.
+    /// Starts the preStop hook on the first call. Returns whether the hook has finished.
     pub fn run_pre_stop(&mut self, pod: &Pod) -> bool {
         let hook = self.hook.get_or_insert_with(|| spawn_pre_stop(self.process.dir(), pod));
         hook.try_wait().unwrap().is_some()
     }
 }
 
-/// Returns the patch with which a kubelet reports this phase and this state of the server.
+/// Returns the status patch that a kubelet would send for this Pod phase and container state.
 pub fn status_patch(phase: &str, state: &Value) -> Value {
     json!({ "status": { "phase": phase, "containerStatuses": [{
         "name": "server", "image": "", "imageID": "", "ready": phase == "Running", "restartCount": 0,
         "state": state }] } })
 }
 
-/// Returns the current files of a Pod's volumes; `None` while a volume is not available.
+/// Returns the files in a Pod's volumes, or `None` while any volume is unavailable.
 pub fn volume_files(api: &ApiServer, pod: &Pod) -> Option<Vec<File>> {
     let spec = pod.spec.as_ref()?;
     let mounts = spec.containers.first()?.volume_mounts.as_ref()?;
@@ -119,8 +119,8 @@ fn volume_data(api: &ApiServer, namespace: &str, volume: &Volume) -> Option<Vec<
     items.as_ref().map_or_else(|| Some(data.clone().into_iter().collect()), chosen)
 }
 
-/// Returns what follows `valkey-server` in the command of the Pod: the program replaces the shell
-/// of the container.
+/// Returns the arguments after `valkey-server` in the Pod's command. Tests run the binary directly,
+/// without the container's shell wrapper.
 fn server_arguments(pod: &Pod, addr: SocketAddr) -> Vec<String> {
     let (dir, ip, name) = (server_dir(addr), addr.ip().to_string(), pod.name_any());
     let words = server_container(pod).command.iter().flatten();
@@ -130,7 +130,7 @@ fn server_arguments(pod: &Pod, addr: SocketAddr) -> Vec<String> {
         .collect()
 }
 
-/// Writes the files that differ. As with a real kubelet, the server never sees a part of one.
+/// Writes the files that have changed. As with a real kubelet, each update is atomic.
 fn write_files(dir: &Path, files: &[File]) {
     for (path, bytes) in files {
         let path = PathBuf::from(with_host_paths(dir, path));

@@ -1,5 +1,4 @@
-//! Runs the watches, the context and a controller with the API server of the tests, on virtual
-//! time.
+//! Runs the watches and a controller against the fake API server, on virtual time.
 
 use std::num::NonZeroU16;
 use std::sync::{Arc, Mutex};
@@ -23,12 +22,12 @@ use valkey_cluster_operator::telemetry::Metrics;
 
 use super::ApiServer;
 
-/// Starts the watches, waits for their first lists, and returns a context.
+/// Starts the watches, waits for their caches to sync, and returns the controller context.
 pub async fn start_watches(server: &ApiServer, namespaces: &Namespaces) -> Arc<Ctx> {
     watching_as(server, namespaces, Leadership::always()).await
 }
 
-/// Does the same with a given leadership.
+/// Like [`start_watches`], but with the given leader election state.
 pub async fn watching_as(server: &ApiServer, namespaces: &Namespaces, leadership: Leadership) -> Arc<Ctx> {
     let client = server.client("ns");
     let metrics = Metrics::new().unwrap();
@@ -38,7 +37,7 @@ pub async fn watching_as(server: &ApiServer, namespaces: &Namespaces, leadership
     Arc::new(Ctx::new(Clients::all(&client), (stores, wakes), metrics, leadership, "test".into()))
 }
 
-/// The passes of a controller: cluster, and seconds since the start.
+/// A log of a controller's reconcile passes, as cluster name and seconds since the controller started.
 #[derive(Clone)]
 pub struct Passes {
     log: Arc<Mutex<Vec<(String, f64)>>>,
@@ -50,7 +49,7 @@ impl Passes {
         self.log.lock().unwrap().push((cluster.name_any(), self.began.elapsed().as_secs_f64()));
     }
 
-    /// Returns the clusters of all passes since the last call.
+    /// Drains the log and returns the cluster name of each pass, sorted.
     pub fn take(&self) -> Vec<String> {
         let mut names: Vec<_> =
             std::mem::take(&mut *self.log.lock().unwrap()).into_iter().map(|(name, _)| name).collect();
@@ -68,15 +67,15 @@ impl Passes {
 
 /// A running controller.
 pub struct Controlled {
-    /// Its passes.
+    /// The log of reconcile passes.
     pub passes: Passes,
-    /// Stops it.
+    /// Stops the controller when cancelled.
     pub stop: CancellationToken,
-    /// The task that it runs in.
+    /// The controller's task.
     pub task: JoinHandle<()>,
 }
 
-/// Runs a controller whose pass is `pass`.
+/// Runs a controller with `pass` as its reconcile function.
 pub fn run_controller<F>(
     ctx: &Arc<Ctx>,
     pass: impl Fn(Arc<ValkeyCluster>, Arc<Ctx>) -> F + Send + Sync + 'static,
@@ -108,7 +107,7 @@ pub fn cluster(namespace: &str, name: &str) -> ValkeyCluster {
     }))
 }
 
-/// Returns a Pod of `owner`.
+/// Returns a Pod owned by `owner`.
 pub fn pod(owner: &ValkeyCluster, name: &str) -> Pod {
     let (owner_name, uid) = (owner.name_any(), owner.uid().unwrap());
     from(json!({
@@ -142,7 +141,7 @@ pub fn secret(owner: &ValkeyCluster) -> Secret {
     }))
 }
 
-/// Returns a worker that is ready.
+/// Returns a Ready worker node.
 pub fn worker(name: &str) -> Node {
     from(json!({
         "metadata": { "name": name }, "spec": {},

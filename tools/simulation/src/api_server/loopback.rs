@@ -1,4 +1,5 @@
-//! Offers the API server on a loopback port, for the operator as a process of its own.
+//! Serves the fake API server on a loopback port, for tests that run the operator as a separate
+//! process.
 
 use http::Request;
 use http_body_util::BodyExt;

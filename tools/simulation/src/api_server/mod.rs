@@ -1,9 +1,9 @@
-//! A Kubernetes API server inside the test process: objects of any kind, list, watch, patches,
-//! preconditions, the status subresource, faults. It serves a `kube::Client` without a socket, so
-//! that a whole controller can run on virtual time.
+//! An in-process fake of the Kubernetes API server. It stores objects of any kind and supports list,
+//! watch, patches, preconditions, the status subresource and fault injection. It serves a
+//! `kube::Client` without a socket, so a whole controller can run on virtual time.
 //!
-//! It does not implement validation, defaults, admission, field ownership, garbage collection,
-//! controllers and kubelets. Tests simulate them with [`ApiServer::put`], [`ApiServer::remove`] and
+//! It has no validation, defaulting, admission, field ownership, garbage collection, controllers or
+//! kubelets. Tests simulate these with [`ApiServer::put`], [`ApiServer::remove`] and
 //! [`ApiServer::fault`].
 
 pub mod controller;
@@ -26,7 +26,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-/// A request, for faults and for the request log.
+/// A request, as passed to the fault injector and recorded in the request log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
     /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete`.
@@ -61,13 +61,13 @@ type FaultFn = Box<dyn FnMut(&Call) -> Option<Fault> + Send>;
 struct World {
     objects: Mutex<Objects>,
     version: watch::Sender<u64>,
-    /// Changes of this value end all open watches.
+    /// Incremented to close all open watches.
     era: watch::Sender<u64>,
-    /// Watches from an older version get 410.
+    /// Watches that start before this resource version get 410 Gone.
     compacted: Mutex<u64>,
 }
 
-/// A connection to the objects with its own faults and request log.
+/// One client process's injected faults and request log.
 #[derive(Default)]
 struct Door {
     calls: Mutex<Vec<Call>>,
@@ -94,8 +94,8 @@ impl Default for ApiServer {
 }
 
 impl ApiServer {
-    /// Returns a server with the same objects and with separate faults and a separate request log,
-    /// for another process.
+    /// Returns a handle for another process. It shares the objects, but has its own faults and request
+    /// log.
     #[must_use]
     pub fn second_door(&self) -> Self {
         Self { world: Arc::clone(&self.world), door: Arc::default() }
@@ -119,7 +119,7 @@ impl ApiServer {
         serde_json::from_value(self.put_value::<K>(&serde_json::to_value(object).unwrap())).unwrap()
     }
 
-    /// Does the same with an object that its Rust type may be unable to represent.
+    /// Like [`ApiServer::put`], but takes JSON, which need not deserialize into `K`.
     pub fn put_value<K: Resource<DynamicType = ()>>(&self, value: &Value) -> Value {
         let text = |field: &str| value["metadata"][field].as_str().unwrap_or_default();
         let key = key::<K>(text("namespace"), text("name"));
@@ -155,7 +155,7 @@ impl ApiServer {
         self.objects().get(&key::<K>(namespace, name)).ok()
     }
 
-    /// Returns the names of all objects of a kind, including unreadable ones.
+    /// Returns the names of all objects of a kind, including objects that cannot be deserialized.
     pub fn names<K: Resource<DynamicType = ()>>(&self) -> Vec<String> {
         let of = key::<K>("", "");
         let objects = self.objects();
@@ -176,8 +176,8 @@ impl ApiServer {
         of_kind.map(|(_, object)| serde_json::from_value(object.clone()).unwrap()).collect()
     }
 
-    /// Removes an object at once, regardless of finalizers and grace periods, as the kubelet or the
-    /// garbage collector does in the end.
+    /// Removes an object immediately, ignoring finalizers and grace periods, as the kubelet or the
+    /// garbage collector eventually would.
     pub fn remove<K: Resource<DynamicType = ()>>(&self, namespace: &str, name: &str) {
         self.change(|objects| objects.remove(&key::<K>(namespace, name)));
     }
@@ -187,17 +187,17 @@ impl ApiServer {
         *self.door.fault.lock().unwrap() = Some(Box::new(fault));
     }
 
-    /// Ends all faults.
+    /// Stops injecting faults.
     pub fn heal(&self) {
         *self.door.fault.lock().unwrap() = None;
     }
 
-    /// Ends all watches. A new one resumes at the version that its client requests.
+    /// Closes all watches. Clients can resume from their last resource version.
     pub fn cut_watches(&self) {
         self.world.era.send_modify(|era| *era += 1);
     }
 
-    /// Ends all watches and removes the history, so that clients have to list again.
+    /// Closes all watches and compacts the history, which forces clients to relist.
     pub fn compact(&self) {
         *self.world.compacted.lock().unwrap() = self.objects().version;
         self.cut_watches();
@@ -218,7 +218,7 @@ impl ApiServer {
         self.door.calls.lock().unwrap().clone()
     }
 
-    /// Returns all requests so far that could change something, as `verb resource namespace/name`.
+    /// Returns all mutating requests so far, as `verb resource namespace/name`.
     pub fn writes(&self) -> Vec<String> {
         let writes = self.calls().into_iter().filter(|c| !matches!(c.verb, "get" | "list" | "watch"));
         writes.map(|c| format!("{} {} {}/{}", c.verb, c.resource, c.namespace, c.name)).collect()

@@ -1,5 +1,5 @@
-//! The object store of the simulated API server: versions, preconditions, finalizers, history. Has
-//! no side effects.
+//! The fake API server's in-memory object store, with resource versions, preconditions, finalizers and
+//! a change history.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -24,14 +24,15 @@ pub(crate) struct Refusal(pub u16, pub &'static str, pub String);
 
 type Answer = Result<Value, Refusal>;
 
-/// A change, for watches.
+/// A change to an object, from which watch events are generated.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
     pub key: Key,
     pub version: u64,
     pub before: Option<Value>,
     pub after: Option<Value>,
-    /// The last state of the object, with the version of its deletion.
+    /// The object after the change. For a deletion, its final state with the deletion's resource
+    /// version.
     pub last: Value,
 }
 
@@ -42,7 +43,7 @@ pub(crate) struct Objects {
     pub version: u64,
     /// Whether creation and deletion timestamps are real instead of fixed.
     pub timed: bool,
-    /// The cluster IPs that are left for new Services.
+    /// The cluster IPs still available for new Services.
     pub service_ips: Vec<IpAddr>,
     uids: u64,
 }
@@ -56,7 +57,7 @@ pub(crate) enum Part {
     Status,
 }
 
-/// The kind of a patch.
+/// The patch type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Manner {
     Merge,
@@ -141,7 +142,7 @@ impl Objects {
         Ok(self.change(key, part, &old, object))
     }
 
-    /// Marks an object for deletion, or removes it. `options` are `DeleteOptions` of Kubernetes.
+    /// Marks an object for deletion, or removes it. `options` is a Kubernetes `DeleteOptions` object.
     pub(crate) fn delete(&mut self, key: &Key, options: &Value) -> Answer {
         let mut object = self.get(key)?;
         for field in ["uid", "resourceVersion"] {
@@ -158,8 +159,8 @@ impl Objects {
             (key.plural == "pods")
                 .then(|| object["spec"]["terminationGracePeriodSeconds"].as_i64().unwrap_or(30))
         });
-        // A Pod on a worker stays until its kubelet has ended it; an unscheduled one is removed at
-        // once.
+        // A scheduled Pod remains until its kubelet has stopped it. An unscheduled Pod is removed
+        // immediately.
         let held = key.plural == "pods" && grace != Some(0) && object["spec"]["nodeName"].is_string();
         if !held && finalizers(&object).is_empty() {
             return Ok(self.remove(key));
@@ -173,7 +174,7 @@ impl Objects {
         Ok(object)
     }
 
-    /// Removes an object unconditionally, as the kubelet or the garbage collector does in the end.
+    /// Removes an object unconditionally, as the kubelet or the garbage collector eventually would.
     pub(crate) fn remove(&mut self, key: &Key) -> Value {
         let before = self.all.remove(key);
         self.version += 1;

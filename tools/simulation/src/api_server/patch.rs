@@ -1,17 +1,17 @@
-//! Imitates server-side apply. Has no side effects.
+//! Approximates server-side apply.
 
 use serde_json::Value;
 
-/// Server-side apply without field ownership: maps are merged, lists with a known key are merged by
-/// it, other lists are replaced. Fields that a manager no longer applies stay, unlike on the real
-/// server.
+/// Server-side apply without field ownership. Maps are merged, lists with a known merge key are merged
+/// by that key, and other lists are replaced. Unlike the real server, this keeps fields that a manager
+/// no longer applies.
 pub(crate) fn apply(target: &mut Value, patch: &Value) {
     match (target, patch) {
         (Value::Object(target), Value::Object(patch)) => {
             for (key, value) in patch {
                 match target.get_mut(key) {
-                    // The data of a Secret or ConfigMap has one manager, so that entries that it
-                    // leaves out are removed.
+                    // A Secret's or ConfigMap's data has a single field manager, so omitted entries are
+                    // removed.
                     Some(old) if key == "data" => *old = value.clone(),
                     Some(Value::Array(list)) if list_key(key).is_some() && value.is_array() => {
                         apply_list(list, value.as_array().unwrap(), list_key(key).unwrap());
@@ -27,7 +27,7 @@ pub(crate) fn apply(target: &mut Value, patch: &Value) {
     }
 }
 
-/// Returns the merge key of a list that the operator applies in parts.
+/// Returns the merge key for the lists that the operator applies partially.
 fn list_key(field: &str) -> Option<&'static str> {
     match field {
         "conditions" => Some("type"),

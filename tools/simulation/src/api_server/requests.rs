@@ -1,4 +1,4 @@
-//! Parses HTTP requests, applies faults to them, and answers them.
+//! Parses HTTP requests, injects faults and builds the responses.
 
 use std::convert::Infallible;
 
@@ -30,7 +30,7 @@ impl ApiServer {
         let mut target = Target::of(&parts.method, parts.uri.path(), query);
         target.call.metadata_only = metadata_only;
         self.door.calls.lock().unwrap().push(target.call.clone());
-        // Lets concurrent clients act between a read and a write of this one.
+        // Yield, so that other clients can run between this client's read and write.
         tokio::task::yield_now().await;
         let fault = self.door.fault.lock().unwrap().as_mut().and_then(|fault| fault(&target.call));
         let broken = || {
@@ -90,7 +90,7 @@ impl ApiServer {
             "patch" => {
                 let manner = match content_type {
                     "application/merge-patch+json" => Manner::Merge,
-                    // Both merge the same lists by key.
+                    // Both patch types merge the same lists by key.
                     "application/apply-patch+yaml" | "application/strategic-merge-patch+json" => {
                         Manner::Apply
                     }
@@ -119,7 +119,7 @@ impl ApiServer {
 
     fn watch(&self, target: Target) -> Reply {
         if target.from < *self.world.compacted.lock().unwrap() {
-            // The real server, too, sends this error within a successful stream.
+            // Like the real server, send this error as an event in a 200 response.
             let status = status(&Refusal(410, "Expired", "too old resource version".to_owned()));
             return reply(200, &json!({ "type": "ERROR", "object": status }));
         }
@@ -159,7 +159,7 @@ struct Target {
     key: Key,
     part: Part,
     labels: Selector,
-    /// Paths within an object (`/metadata/name`) and the required values.
+    /// The field selector, as JSON pointers (`/metadata/name`) and their required values.
     fields: Vec<(String, String)>,
     from: u64,
 }
@@ -227,7 +227,8 @@ impl Target {
             && self.labels.matches(&labels())
     }
 
-    /// Returns the change as a watch with this selection receives it.
+    /// Converts a change to a watch event. Returns `None` if it does not match this request's
+    /// selectors.
     fn event(&self, change: &Change) -> Option<String> {
         let covered = |object: &Option<Value>| object.as_ref().is_some_and(|o| self.covers(&change.key, o));
         let kind = match (covered(&change.before), covered(&change.after)) {

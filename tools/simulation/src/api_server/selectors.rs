@@ -1,4 +1,4 @@
-//! Parses the label and field selectors that our clients send. Has no side effects.
+//! Parses the label and field selectors that our clients send.
 
 use kube::core::{Expression, Selector};
 
