@@ -1,8 +1,8 @@
-//! Checks that the operator is never worse than none: if plain Valkey would serve a slot, and no takeover is under
-//! way, the cluster serves it.
+//! Checks that the operator never reduces availability: if plain Valkey would serve a slot and no
+//! takeover is in progress, the cluster must serve it.
 //!
-//! The exception for `Fast` is a fence that no operator process has had the chance to reset. The stalls of `Safe` are
-//! checked in `cuts` and `guarantees`.
+//! With `Fast`, the only exception is a tripped fence that no operator process has had a chance to
+//! reset. Write stalls with `Safe` are checked in `cuts` and `guarantees`.
 
 use valkey_cluster_operator::model::fence::WriteCondition;
 use valkey_cluster_operator::model::{NodeId, Phase};
@@ -10,7 +10,8 @@ use valkey_cluster_operator::model::{NodeId, Phase};
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
-/// Ticks within which a process resets a fence. After a partition, its nodes have to reconnect first.
+/// Ticks that an operator process may take to reset a fence. Includes time for the nodes to reconnect
+/// after a partition.
 const RESET_TICKS: i64 = 60;
 
 impl World {
@@ -36,7 +37,7 @@ impl World {
         None
     }
 
-    /// Notes the fences that an exiting process has to reset.
+    /// Records the fences that an operator process must reset before it exits.
     pub(crate) fn note_clean_exit(&mut self, number: usize) {
         for id in self.tripped_primaries() {
             let node = &self.valkey.nodes[&id];
@@ -64,7 +65,8 @@ impl World {
         primaries.filter(is_tripped).map(|node| node.id.clone()).collect()
     }
 
-    /// Whether this process works, reaches the primary, and can tell that no replica is taking over.
+    /// Whether this operator process is healthy, can reach the primary, and can tell that no replica is
+    /// taking over.
     fn can_reset(&self, number: usize, primary: &Node) -> bool {
         let (process, operator, faults) =
             (&self.processes[number], &self.operators[number], &self.operator_faults);
@@ -92,7 +94,8 @@ impl World {
             || self.sees_all_following(number, primary)
     }
 
-    /// Whether the process knows and reaches every other member of the shard, and each follows this primary.
+    /// Whether the operator process knows and can reach every other member of the shard, and all of
+    /// them replicate from this primary.
     fn sees_all_following(&self, number: usize, primary: &Node) -> bool {
         let process = &self.processes[number];
         let Some(shard) = self.kube.by_uid(&primary.uid).map(|object| object.pod.shard) else { return false };

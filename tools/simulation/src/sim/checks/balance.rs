@@ -1,5 +1,5 @@
-//! Checks balancing by load: rounds keep their pause and leave the cluster Ready, and a settled
-//! cluster causes no writes.
+//! Checks load-based rebalancing: rounds respect the cooldown and keep the cluster Ready, and a settled
+//! cluster causes no status writes.
 
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::balance::{BalanceRecord, Measure, part_of};
@@ -13,30 +13,31 @@ use crate::sim::ticks;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
-/// Windows from the end of one round to the start of the next.
+/// The cooldown between two rebalancing rounds, in measurement windows.
 const PAUSE_WINDOWS: i64 = 12;
 
-/// The status has whole seconds, which can shorten the pause by this many ticks.
+/// Status timestamps are truncated to seconds, which can shorten the cooldown by this many ticks.
 const ROUNDING: i64 = 10;
 
 impl World {
-    /// Returns the ticks after a change until all looks of a window show it: the window, the look
-    /// that the change falls into, and one with the addresses of the pass before.
+    /// Returns the ticks until every sample in the window reflects a change. This is the window's five
+    /// samples plus two more: the sample during which the change happens, and a sample that still uses
+    /// the previous pass's addresses.
     pub(crate) fn measuring_ticks(&self) -> i64 {
         self.resource.desired.balance.map_or(0, |settings| ticks(settings.window_ms * 7 / 5))
     }
 
-    /// Returns an error if a node has statistics that crash it, and `spec.config` does not ask for
-    /// them.
+    /// Returns an error if slot statistics are enabled on a Valkey version that they crash, unless
+    /// `spec.config` sets them explicitly.
     pub(crate) fn harmful_statistics(&self) -> Option<String> {
         let node = self.valkey.nodes.values().find(|n| n.crashes_with_statistics() && n.has_statistics())?;
         (!self.resource.desired.config.contains_key(SLOT_STATISTICS))
             .then(|| format!("{} has statistics, which crash Valkey {}", node.id, node.version))
     }
 
-    /// Returns an error if a primary owns slots with more data than its `maxmemory`: a cache evicts
-    /// keys then, and a store refuses writes. Runs with a large skew write only what their layout
-    /// holds, so that only a move can cause this.
+    /// Returns an error if a primary's slots hold more data than its `maxmemory`, so that it would
+    /// evict keys or reject writes. Heavily skewed runs write only as much as fits their layout, so
+    /// only a slot migration can cause this.
     pub(crate) fn overfilled_shard(&self) -> Option<String> {
         let has_data = !self.transfers.is_restore_owed;
         let load = self.valkey.load.filter(|load| has_data && load.skew_percent >= LARGE_SKEW_PERCENT)?;
@@ -48,7 +49,8 @@ impl World {
         })
     }
 
-    /// Returns an error if a node does not have the statistics exactly when the spec needs them.
+    /// Returns an error unless slot statistics are enabled on the node exactly when the spec needs
+    /// them.
     pub(crate) fn wrong_statistics(&self, node: &Node) -> Option<String> {
         let desired = &self.resource.desired;
         let needed =
@@ -57,7 +59,8 @@ impl World {
             .then(|| format!("{} runs with {SLOT_STATISTICS} {}", node.id, node.config[SLOT_STATISTICS]))
     }
 
-    /// Notes a record that the API server accepts, and checks that a new round may start.
+    /// Stores a `status.balance` that the API server has accepted. If it starts a round, checks that a
+    /// round is allowed.
     pub(crate) fn accept_record(&mut self, record: Option<BalanceRecord>) {
         if record == self.resource.balance {
             return;
@@ -84,19 +87,20 @@ impl World {
         }
     }
 
-    /// Whether the status has a round that has not ended.
+    /// Whether the status shows a rebalancing round in progress.
     pub(crate) fn is_in_round(&self) -> bool {
         self.resource.desired.balance.is_some()
             && self.resource.balance.as_ref().is_some_and(BalanceRecord::is_running_round)
     }
 
-    /// Whether a step is a migration of a round that is tried again. The cluster stays Ready.
+    /// Whether a blocked step is a failed rebalancing migration that will be retried. The cluster stays
+    /// Ready meanwhile.
     pub(crate) fn is_retry_in_round(&self, blocked: &Blocked) -> bool {
         blocked.code == BlockReason::MigrationFailed && self.is_in_round()
     }
 
-    /// Whether a round is under way, and nothing else has happened since it began. Migrations that
-    /// fail again and again are more than a round.
+    /// Whether a rebalancing round is in progress and nothing has disturbed the cluster since it began.
+    /// Repeatedly failing migrations count as a disturbance.
     pub(crate) fn has_only_a_round(&self, plan: &Plan) -> bool {
         let watch = &self.watch;
         let disturbed_at = watch.rounds.disturbed_at.max(watch.upset_at).max(watch.rounds.hindered_at);
@@ -105,8 +109,8 @@ impl World {
             && plan.blocked.iter().all(|b| b.code != BlockReason::SlotsStuck)
     }
 
-    /// Returns an error if a cluster with `spec.balance` causes a write, although nothing has
-    /// happened in it for a whole window.
+    /// Returns an error if the status of a cluster with `spec.balance` changes although the cluster has
+    /// been idle for a whole window.
     pub(crate) fn needless_write(&mut self, status: &ValkeyClusterStatus, is_idle: bool) -> Option<String> {
         let rounds = &mut self.watch.rounds;
         if !is_idle {
@@ -118,7 +122,8 @@ impl World {
             .then(|| format!("a settled cluster writes its status: {before:?} becomes {status:?}"))
     }
 
-    /// Returns an error unless a shard owns its slots of the layout, or else an even share.
+    /// Returns an error unless a shard owns the slots in the recorded layout, or an even share if there
+    /// is no layout.
     pub(crate) fn wrong_slots(&self, shard: Shard, owned: &Slots) -> Option<String> {
         let (desired, count) = (&self.resource.desired, owned.len());
         match &self.resource.balance {
@@ -130,26 +135,26 @@ impl World {
         }
     }
 
-    /// Returns the reason of the condition `Unbalanced`.
+    /// Returns the `Unbalanced` condition's reason.
     pub(crate) fn unbalanced_reason(&self) -> Option<&str> {
         let conditions = &self.resource.status.as_ref()?.conditions;
         conditions.iter().find(|c| c.type_ == "Unbalanced").map(|c| c.reason.as_str())
     }
 
-    /// Whether the status announces a round.
+    /// Whether the status says that a rebalancing round is pending.
     pub(crate) fn awaits_round(&self) -> bool {
         self.unbalanced_reason() == Some("Waiting")
     }
 
-    /// Returns the work of the busiest primary, in percent of the mean.
+    /// Returns the busiest primary's load as a percentage of the mean.
     fn busiest_percent(&self) -> Option<u64> {
         let demand = self.valkey.demand.as_ref()?;
         let most = self.valkey.nodes.values().map(|node| demand.work_in(&node.slots)).max()?;
         Some(most * 100 * u64::from(self.resource.desired.shards) / WORK)
     }
 
-    /// Returns an error if in the end a round is still due, or a shard is clearly above the
-    /// tolerance and the status does not say so.
+    /// Returns an error if, at the end of a run, a round is still pending or a shard clearly exceeds
+    /// the tolerance without the status reporting it.
     pub(crate) fn lasting_imbalance(&self) -> Option<String> {
         if self.awaits_round() {
             return Some("the round that the status announces never starts".to_owned());

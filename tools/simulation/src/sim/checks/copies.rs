@@ -1,5 +1,5 @@
-//! Checks the copies of the data: they are equal in the end, evictions never take the last one,
-//! and a stale one does not become the primary unnoticed.
+//! Checks that a shard's copies eventually converge, that evictions never remove the last copy, and
+//! that no stale copy is promoted without a report.
 
 use valkey_cluster_operator::model::event::EventNote;
 use valkey_cluster_operator::model::{NodeId, NodeStep, Outcome, PodUid, Step, StepResult};
@@ -10,11 +10,12 @@ use crate::sim::state::checks::Mark;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
-/// Ticks after which an undisturbed operator has seen a change and has acted on it.
+/// Ticks that a healthy operator may take to notice a change and react.
 const NOTICED: i64 = 30;
 
 impl World {
-    /// Returns a replica in sync whose data differs from that of its primary, unless it `leaves`.
+    /// Returns an error if an in-sync replica's data differs from its primary's. Replicas that are
+    /// leaving are ignored.
     pub(crate) fn unequal_copy(&self, leaves: impl Fn(&Node) -> bool) -> Option<String> {
         self.valkey.nodes.values().filter(|n| n.repl.up && !leaves(n)).find_map(|replica| {
             let primary = self.valkey.nodes.get(replica.repl.partner.as_ref()?)?;
@@ -23,17 +24,19 @@ impl World {
         })
     }
 
-    /// Whether this Pod was evicted, and no fault has come between: then its end may lose nothing.
+    /// Whether this Pod was evicted with no fault shortly before or since. If so, stopping it must not
+    /// lose data.
     pub(crate) fn is_evicted_in_peace(&self, uid: &PodUid) -> bool {
         self.watch.evicted.get(uid).is_some_and(|at| at - self.watch.harmed_at > NOTICED)
     }
 
-    /// Returns the tick since which nothing has kept the operator from seeing and acting.
+    /// Returns the last tick at which a fault or `spec.paused` kept the operator from observing or
+    /// acting.
     fn calm_since(&self) -> i64 {
         self.watch.harmed_at.max(self.watch.upset_at).max(self.watch.paused_at)
     }
 
-    /// Notes the faults that last, and the stale copies that the operator has had the time to find.
+    /// Tracks ongoing faults, and the stale copies that the operator has had time to detect.
     pub(crate) fn watch_copies(&mut self) {
         let valkey = &self.valkey;
         let is_network_whole = valkey.cut.is_empty()
@@ -53,7 +56,8 @@ impl World {
         if is_hindered || self.resource.desired.paused || self.operator_faults.lose > 0 {
             self.watch.rounds.hindered_at = self.now;
         }
-        // A round may begin while a released Pod ends. To forget its node is other work.
+        // A rebalancing round may begin while a released Pod is terminating. Forgetting its node is not
+        // part of the round, so it counts as a disturbance.
         if self.kube.pods.values().any(PodObject::is_leaving) {
             self.watch.rounds.disturbed_at = self.now;
         }
@@ -73,8 +77,8 @@ impl World {
         }
     }
 
-    /// Returns an error if a copy that is known to be stale leads, and the operator has not
-    /// accepted the loss in time.
+    /// Returns an error if a known stale copy is a primary and the operator has not accepted the loss
+    /// in time.
     pub(crate) fn stale_primary(&self) -> Option<String> {
         let calm_since = self.calm_since();
         let is_late =
@@ -84,7 +88,7 @@ impl World {
         Some(format!("the stale copy {id} leads, and no loss is reported"))
     }
 
-    /// Returns an error if this pass has accepted a stale primary without a warning about it.
+    /// Returns an error if this pass accepted a stale primary without emitting a Warning event.
     pub(crate) fn unreported_loss(pass: &Pass, events: &[EventNote]) -> Option<String> {
         pass.results.iter().find_map(|StepResult { proposal, outcome }| {
             let (Step::Node(NodeStep::AcceptStale { on }), Outcome::Done) = (&proposal.step, outcome) else {

@@ -16,17 +16,19 @@ use crate::sim::{TICK_MS, ticks};
 /// Milliseconds that a node may need after a stall to notice how much time has passed.
 const RESUMING_MS: i64 = 2_000;
 
-/// Milliseconds by which an election that no operator can hold back may precede the old primary's stop.
+/// Milliseconds for which the old primary may keep accepting writes after an election, if no operator
+/// can reach the winner to pause it.
 const ELECTION_OVERLAP_MS: i64 = 1_000;
 
-/// Milliseconds of service after which a stale primary keeps its writes, and the loss is reported instead.
+/// Once a stale primary has served for this many milliseconds, the operator may keep its data and
+/// report the loss instead of refilling the shard.
 const LONG_SERVICE_MS: i64 = 30_000;
 
-/// Milliseconds that an unhindered leader gets to act on a new encryption key.
+/// Milliseconds that a healthy leader may take to react to a new encryption key.
 const KEY_NOTICED_MS: i64 = 15_000;
 
 impl World {
-    /// Checks what has to hold whenever clients write.
+    /// Checks the guarantees that must hold whenever clients write.
     pub(crate) fn check_guarantees(&mut self) {
         if !self.resource.whole {
             return;
@@ -57,7 +59,7 @@ impl World {
         node.accepts_writes(self.now) && !self.valkey.is_paused(node)
     }
 
-    /// With `Safe`, two nodes never accept writes for one slot.
+    /// Checks that, with `Safe`, two nodes never accept writes for the same slot.
     fn second_writer(&self) -> Option<String> {
         if !self.resource.desired.failover.is_safe {
             return None;
@@ -81,7 +83,7 @@ impl World {
         None
     }
 
-    /// Every node enforces at least the fence that is recorded for it.
+    /// Checks that every node's fence is at least as strict as the fence recorded in the status.
     fn unenforced_fence(&self) -> Option<String> {
         for member in self.resource.status.as_ref()?.in_sync.iter().flat_map(|set| &set.members) {
             let Some(recorded) = member.min_replicas else { continue };
@@ -93,7 +95,7 @@ impl World {
         None
     }
 
-    /// The operator promotes no replica with data from outside the in-sync set of its shard.
+    /// Checks that the operator promotes a non-empty replica only if it is in its shard's in-sync set.
     pub(crate) fn check_promotion(&mut self, on: &Target) {
         let (sets, replica) = (self.in_sync_sets(), &on.node);
         self.watch.guarantees.promoted_at.insert(replica.clone(), self.now);
@@ -117,7 +119,8 @@ impl World {
             || (is_within(new.elected_at, ELECTION_OVERLAP_MS) && !is_attended)
     }
 
-    /// A primary that accepts writes has every confirmed one, unless it is deposed or Valkey elected it.
+    /// Checks that a writable primary has every confirmed write, unless it has been deposed or Valkey
+    /// itself elected it.
     fn missing_confirmed_write(&mut self) -> Option<String> {
         for (slot, write) in &self.watch.guarantees.confirmed {
             let owners = self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.slots.contains(*slot));
@@ -167,7 +170,7 @@ impl World {
     }
 
     fn lacks_write(&self, owner: &Node, slot: u16, write: &ConfirmedWrite) -> bool {
-        // Counters on two branches grow independently, so a high value proves nothing there.
+        // Counters grow independently on diverged histories, so compare stream positions first.
         if let (Some(branch), Some(at)) = (&owner.write_history.branch, &write.position)
             && branch.id == at.id
             && branch.offset < at.offset
@@ -200,8 +203,8 @@ impl World {
         }
     }
 
-    /// Notes that `WAITAOF` has confirmed a write, and returns whether that is new. Nothing may be confirmed
-    /// on a stale branch.
+    /// Records a write that `WAITAOF` has confirmed, and returns whether it is newly confirmed.
+    /// Confirming a write on a stale branch is a violation.
     pub(crate) fn note_confirmed(&mut self, slot: u16, value: u64, position: StreamPosition) -> bool {
         let guarantees = &mut self.watch.guarantees;
         if guarantees.missing.get(&slot).is_some_and(|branch| branch.streams.contains(&position.id)) {
@@ -219,14 +222,16 @@ impl World {
         true
     }
 
-    /// A write that is confirmed well after the key was replaced does not need the old key.
+    /// Reports a confirmed write that depends on the old encryption key, unless the key was replaced
+    /// only recently.
     pub(crate) fn check_confirmation_with_old_key(&mut self) {
         if self.watch.guarantees.ticks_with_key > ticks(KEY_NOTICED_MS) {
             self.watch.broken(self.now, "WAITAOF: confirms a write that needs a replaced key".to_owned());
         }
     }
 
-    /// A refill has every confirmed write. `written_in` names the stream that each counter comes from.
+    /// Checks that a refill contains every confirmed write. `written_in` maps each slot to the
+    /// replication stream that its counter came from.
     pub(crate) fn check_refill(
         &mut self,
         slots: &Slots,
@@ -251,7 +256,7 @@ impl World {
         }
     }
 
-    /// With `Refill`, no shard starts empty once the status has listed a backup.
+    /// Checks that, with `Refill`, no shard starts empty once the status has listed a backup.
     pub(crate) fn check_empty_start(&mut self, slots: &Slots) {
         let refills = self.resource.desired.backup.as_ref().is_some_and(|backup| backup.refills);
         if refills && self.watch.guarantees.knew_backup {
@@ -271,7 +276,7 @@ impl World {
         ))
     }
 
-    /// Whether the cluster is healthy and has at least three primaries, each on a worker of its own.
+    /// Whether the cluster is healthy and has at least three primaries, all on different workers.
     pub(crate) fn is_protected_by_majority(&self) -> bool {
         let workers: BTreeSet<_> = self.slot_owners().map(|node| &node.worker).collect();
         let is_heard = |node: &Node| self.processes.iter().all(|process| self.talks_to(process, node));
@@ -282,7 +287,8 @@ impl World {
             && self.valkey.nodes.values().all(is_heard)
     }
 
-    /// With `Safe`, such a cluster keeps serving through faults that begin while no operator runs.
+    /// Checks that, with `Safe`, a cluster protected by the majority rule keeps serving through faults
+    /// that begin while the operator is stopped.
     fn stop_without_operator(&self) -> Option<String> {
         if !self.watch.guarantees.needs_no_operator || !self.resource.desired.failover.is_safe {
             return None;

@@ -1,4 +1,5 @@
-//! What must hold in every run: invariants, operations that do not overlap, and a true status.
+//! The checks that apply to every run: invariants hold, planned operations do not overlap, and the
+//! status is accurate.
 
 mod availability;
 mod balance;

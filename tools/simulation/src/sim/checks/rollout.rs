@@ -1,4 +1,5 @@
-//! Checks that a canary limits a new image, and that every Pod ends up with the spec's image and memory.
+//! Checks that a new image respects `spec.canaryShards`, and that every Pod ends up with the desired
+//! image and memory limit.
 
 use valkey_cluster_operator::model::{Shard, Snapshot};
 use valkey_cluster_operator::resources::valkey_conf::memory_limit;
@@ -6,7 +7,7 @@ use valkey_cluster_operator::resources::valkey_conf::memory_limit;
 use crate::sim::world::World;
 
 impl World {
-    /// Checks the image of a Pod that is being created, against what the operator has observed.
+    /// Checks that a new Pod's image respects the canary limit, given what the operator observed.
     pub(crate) fn check_canary(&mut self, shard: Shard, image: &str, facts: &Snapshot) {
         let (Some(limit), Some(stable)) = (facts.desired.canary_shards, &facts.recorded.image) else {
             return;
@@ -33,7 +34,7 @@ impl World {
         }
     }
 
-    /// Returns a Pod that the spec has not reached.
+    /// Returns an error if a Pod lacks the desired image or memory limit, or is still being resized.
     pub(crate) fn unfinished_rollout(&self) -> Option<String> {
         let desired = &self.resource.desired;
         let behind = self.kube.pods.values().find(|object| {

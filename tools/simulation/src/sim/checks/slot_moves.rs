@@ -1,5 +1,5 @@
-//! Checks that slots move only towards a layout that the API server has: that of a restore while
-//! shards are closed, and otherwise that of `spec.balance`.
+//! Checks that slots only move towards a layout that is stored in the status: the restore's layout
+//! while shards are closed, and the rebalancing layout otherwise.
 
 use valkey_cluster_operator::model::balance::Layout;
 use valkey_cluster_operator::model::{NodeStep, Observed, Plan, Slots, Snapshot, Step};
@@ -7,8 +7,8 @@ use valkey_cluster_operator::model::{NodeStep, Observed, Plan, Slots, Snapshot, 
 use crate::sim::world::World;
 
 impl World {
-    /// Returns an error if a plan begins to move a slot to another shard than the API server has for
-    /// it. Without a layout only `Report` moves slots, to even numbers.
+    /// Returns an error if a plan starts a migration that contradicts the stored layout. Without a
+    /// layout, slots may move only in `Report` mode, which evens out the slot counts.
     pub(crate) fn unrecorded_move(&self, facts: &Snapshot, plan: &Plan) -> Option<String> {
         if let Some(restore) = &facts.recorded.restore {
             let step = stray_move(Some(&restore.layout), facts, plan)?;
@@ -24,8 +24,8 @@ impl World {
     }
 }
 
-/// Returns the first step that gives a shard slots which are neither its own in the layout nor
-/// already on their way.
+/// Returns the first step that migrates slots to a shard that does not own them in `layout`. Migrations
+/// already in progress are exempt.
 fn stray_move<'p>(layout: Option<&Layout>, facts: &Snapshot, plan: &'p Plan) -> Option<&'p Step> {
     let nodes = facts.valkey.nodes.values().filter_map(Observed::reported);
     let begun = nodes.fold(Slots::none(), |all, node| all.or(&node.open_slots.all()));

@@ -1,14 +1,14 @@
-//! Checks that a slot which cannot finish moving is closed again, and holds back no other work.
+//! Checks that a stalled slot migration is rolled back and does not block other work.
 
 use crate::sim::ticks;
 use crate::sim::world::World;
 
-/// Seconds for which such a slot may be open without interruption.
+/// Seconds for which a stalled slot may stay half-migrated.
 const OPEN_S: i64 = 20;
 
 impl World {
-    /// Returns an error if the slot with the large key could be rolled back, and has been open for
-    /// too long.
+    /// Returns an error if the slot with the oversized key has been half-migrated for too long although
+    /// it could be rolled back.
     pub(crate) fn stalled_slot(&mut self) -> Option<String> {
         let slot = self.valkey.large_key.filter(|_| !self.valkey.has_large_slots)?;
         let is_open = self.valkey.nodes.values().any(|node| node.leads() && node.open.contains_key(&slot));
@@ -17,7 +17,8 @@ impl World {
         (open_for > ticks(OPEN_S * 1000)).then(|| format!("slot {slot} cannot move, and stays open"))
     }
 
-    /// Creates or deletes the large key. Scripts keep it for longer than a backup or an upgrade takes.
+    /// Creates or deletes the oversized key. Scripts keep the key for longer than a backup or upgrade
+    /// takes, so both must have finished by the time it is deleted.
     pub(crate) fn set_large_key(&mut self, slot: Option<u16>) {
         self.valkey.large_key = slot;
         if slot.is_some() {
