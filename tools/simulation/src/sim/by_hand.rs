@@ -1,16 +1,16 @@
-//! Commands that an administrator sends to a node by hand.
+//! Simulates an administrator running commands manually on a node.
 
 use valkey_cluster_operator::model::{NodeId, Plan, Shard, SlotRange, Slots};
 
 use crate::sim::run::script::Command;
 use crate::sim::world::World;
 
-/// Number of slots that a command by hand gives up or moves.
+/// Number of slots that a manual command unassigns or migrates.
 const SOME_SLOTS: usize = 1500;
 
 impl World {
-    /// Whether the cluster is whole and nothing else happens in it. An administrator who works
-    /// beside a failover or a migration can lose data that no operator could save.
+    /// Whether the cluster is healthy and idle. Manual commands during a failover or migration can lose
+    /// data that no operator could save.
     pub(crate) fn is_at_rest(&self) -> bool {
         let is_ready = self.resource.status.as_ref().is_some_and(|status| status.reason == "ClusterHealthy");
         is_ready
@@ -20,7 +20,7 @@ impl World {
             && self.unfinished(&Plan::default(), false).is_none()
     }
 
-    /// Runs a command on a primary. The monitor of the operator sees it within a second.
+    /// Runs a command on a primary. The operator's monitor notices the change within a second.
     pub(crate) fn command_by_hand(&mut self, on: &NodeId, command: &Command) {
         let now = self.now;
         let owned = self.valkey.nodes[on].slots.clone();
@@ -33,7 +33,7 @@ impl World {
                 self.watch.given_up = self.watch.given_up.or(&some);
             }
             Command::Reset => {
-                // Valkey resets only a primary without keys.
+                // Valkey refuses to reset a primary that has keys.
                 let dropped = self.valkey.drop_keys(on, now);
                 self.clients.purged(&dropped);
                 let node = self.valkey.get_mut(on);
@@ -47,8 +47,8 @@ impl World {
                 let target =
                     members.filter_map(|o| self.process(&o.pod.name)).find(|n| n.leads() && n.id != *on);
                 if let Some(target) = target.map(|node| node.id.clone()) {
-                    // `valkey-cli` waits for every reply. It is stopped at the first slot with keys, and
-                    // leaves that one open.
+                    // `valkey-cli` never times out. It is interrupted at the first slot with keys,
+                    // which it leaves half-migrated.
                     drop(self.valkey.migrate_by_key(on, &target, &some, false, now, &mut self.rng));
                 }
             }

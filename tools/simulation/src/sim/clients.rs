@@ -25,23 +25,23 @@ pub struct Clients {
     /// Number of acknowledged writes that were lost because the environment destroyed their last
     /// copy.
     pub excused: u64,
-    /// The slots with such losses.
+    /// The slots that lost writes to the environment.
     pub taken: BTreeSet<u16>,
-    /// The slots whose keys were dropped because the spec asks for it.
+    /// The slots whose keys were purged on request.
     pub dropped: BTreeSet<u16>,
     /// Number of acknowledged writes.
     pub acknowledged_writes: u64,
-    /// Released nodes that were promoted because no other copy was left, and nodes that were given
-    /// up. Writes to them are lost when they end.
+    /// Nodes whose writes are expected to be lost when they exit: given-up nodes, and terminating nodes
+    /// that were promoted because no other copy was left.
     pub(crate) last: BTreeSet<NodeId>,
-    /// Whether the clients write.
+    /// Whether the clients have started writing.
     pub(crate) writing: bool,
 }
 
 impl Clients {
-    /// Tries to write each counter once. A node names the owner of the slot, and that one takes the
-    /// write if it agrees. The first node is in the Service (`open`), or was when it got its keys,
-    /// because clients stay connected.
+    /// Tries to increment a random half of the counters. For each write, a seed node names the slot's
+    /// owner, which accepts the write if it agrees. A seed is any node that is in the Service or that
+    /// has keys, since clients stay connected after a node leaves the Service.
     pub(crate) fn write(
         &mut self,
         valkey: &mut Valkey,
@@ -92,18 +92,18 @@ impl Clients {
             *value += 1;
             let value = *value;
             self.acknowledged_writes += 1;
-            // A primary in a minority loses the write when the majority elects a replica, and it
+            // A primary on the minority side loses the write when the majority elects a replica, and
             // takes a while to notice (measured: 2.1–2.6 s).
             if !valkey.hears_majority(&owner) || self.last.contains(&owner) {
                 return;
             }
-            // The other side of a partition has elected a newer primary, which this one follows
-            // after the partition.
+            // The other side of a partition has elected a new primary, which this node will replicate
+            // from once the partition heals.
             if has_newer_rival(valkey, &owner, slot) {
                 return;
             }
             let node = valkey.get_mut(&owner);
-            // By Valkey's guarantees a crash may lose a write that reached none of the existing
+            // Valkey does not guarantee that a write survives a crash if it reached none of the
             // replicas.
             let lineage = node.lineage;
             let others: Vec<&Node> =
@@ -112,7 +112,7 @@ impl Clients {
             if !others.is_empty() && !others.iter().any(linked) {
                 return;
             }
-            // Behind a one-way cut, Valkey may elect the replica that the write has not reached.
+            // During a one-way partition, Valkey may elect a replica that missed the write.
             let worker = &valkey.nodes[&owner].worker;
             let is_cut_off =
                 |n: &Node| !valkey.reach(worker, Some(&n.worker)) || !valkey.reach(&n.worker, Some(worker));
@@ -124,15 +124,15 @@ impl Clients {
         }
     }
 
-    /// Accepts losses that the environment causes: the values that only these processes hold.
+    /// Stops expecting the values that only the `doomed` nodes hold, since their loss is not the
+    /// operator's fault.
     pub(crate) fn excuse(&mut self, valkey: &Valkey, doomed: &BTreeSet<NodeId>) {
         let slots: Vec<u16> = self.acknowledged.keys().copied().collect();
         self.excuse_in(slots, valkey, doomed);
     }
 
-    /// Accepts the loss of keys of half-migrated slots when Valkey's own failover replaces this
-    /// primary: keys that had arrived and had not yet reached the replicas are lost like other
-    /// writes.
+    /// Accepts losses in half-migrated slots when Valkey's automatic failover replaces this primary.
+    /// Keys that it had imported but not yet replicated are lost like any other unreplicated write.
     pub(crate) fn excuse_half_way(&mut self, valkey: &Valkey, old: &NodeId) {
         let Some(node) = valkey.nodes.get(old) else { return };
         let known = |slot: &u16| self.acknowledged.contains_key(slot);
@@ -158,7 +158,8 @@ impl Clients {
         self.acknowledged.retain(|slot, _| !slots.contains(*slot));
     }
 
-    /// Returns the first slot whose acknowledged value is on no process any more.
+    /// Returns the first slot whose acknowledged value no longer exists on any node, with that value
+    /// and the highest surviving value.
     pub(crate) fn lost(&self, valkey: &Valkey) -> Option<(u16, u64, u64)> {
         self.acknowledged
             .iter()
@@ -166,8 +167,8 @@ impl Clients {
             .find(|(_, known, best)| best < known)
     }
 
-    /// Returns the first slot whose owner does not hold the acknowledged value, nor the node to
-    /// which the owner sends clients while the slot moves.
+    /// Returns the first slot whose acknowledged value clients cannot read, either from its owner or by
+    /// following an `ASK` redirect.
     pub(crate) fn unreadable(&self, valkey: &Valkey) -> Option<(u16, u64, u64)> {
         let owned = |slot: u16| {
             let owners =
@@ -192,8 +193,8 @@ fn has_newer_rival(valkey: &Valkey, owner: &NodeId, slot: u16) -> bool {
     rivals.any(|n| n.epoch > node.epoch && away(n) != away(node))
 }
 
-/// Returns the node that has the key. During a key-by-key migration a missing key is redirected to
-/// the target (`ASK`), even if the target is gone; then no node takes the write.
+/// Returns the node that serves the slot's key. During a key-by-key migration, the owner redirects
+/// requests for a missing key to the target (`ASK`). Returns `None` if that target is gone.
 fn asked_to(valkey: &Valkey, owner: &NodeId, slot: u16) -> Option<NodeId> {
     let node = &valkey.nodes[owner];
     match node.open.get(&slot) {
@@ -204,14 +205,14 @@ fn asked_to(valkey: &Valkey, owner: &NodeId, slot: u16) -> Option<NodeId> {
     }
 }
 
-/// Whether a node owns the slot, or imports it.
+/// Whether a node owns or is importing the slot.
 fn takes(node: &Node, slot: u16) -> bool {
     node.slots.contains(slot) || node.open.get(&slot).is_some_and(|(outgoing, _)| !outgoing)
 }
 
-/// Returns the highest value of a slot outside `except`. `lasting` ignores replicas that will lose
-/// the data: those whose primary has given the keys away, and those behind a partition that do not
-/// follow the newest owner of the slot.
+/// Returns a slot's highest counter value on any node not in `except`. `lasting` skips replicas that
+/// are about to lose the data, because their primary has migrated the keys away, or because they are
+/// partitioned and do not replicate from the slot's newest owner.
 fn best_copy(valkey: &Valkey, slot: u16, except: &BTreeSet<NodeId>, lasting: bool) -> u64 {
     let leading = valkey.nodes.values().filter(|n| n.cluster == 0 && n.leads() && n.slots.contains(slot));
     let newest = if lasting { leading.max_by_key(|n| n.epoch).map(|n| &n.id) } else { None };

@@ -1,5 +1,5 @@
-//! Simulates evictions: the API server accepts one only within the budget of the shard, and
-//! `kubectl drain` asks again until it does.
+//! Simulates evictions. The API server allows an eviction only within the shard's disruption budget,
+//! and `kubectl drain` retries until it succeeds.
 
 use std::collections::BTreeMap;
 
@@ -13,25 +13,25 @@ use crate::sim::operator::mutant::{EVICTIONS, Mutant};
 use crate::sim::ticks;
 use crate::sim::world::World;
 
-/// Milliseconds between two requests for the same eviction.
+/// The eviction retry interval, in milliseconds.
 const RETRY_MS: i64 = 1000;
 
-/// Milliseconds after which the eviction of a Pod is given up, unless its worker is being drained.
+/// Milliseconds after which an eviction is no longer retried, unless the Pod's worker is being drained.
 const GIVE_UP_MS: i64 = 60_000;
 
-/// Returns the `PodDisruptionBudgets` that the operator wants with these facts.
+/// Returns each shard's desired `PodDisruptionBudget` for this snapshot.
 pub(crate) fn wanted_budgets(facts: &Snapshot) -> BTreeMap<Shard, PodDisruptionBudgetSpec> {
     let shards = disruption_budgets::protected_shards(facts).into_iter();
     shards.map(|shard| (shard, disruption_budgets::build_spec(&facts.desired, shard))).collect()
 }
 
 impl World {
-    /// Asks for the eviction of a Pod, from now on.
+    /// Starts trying to evict a Pod.
     pub(crate) fn ask_to_evict(&mut self, name: &PodName) {
         self.kube.pods.get_mut(name).expect("the caller has just seen it").unwanted_since = Some(self.now);
     }
 
-    /// Whether an eviction has not been accepted yet.
+    /// Whether any eviction is still being retried.
     pub(crate) fn has_waiting_eviction(&self) -> bool {
         self.kube.pods.values().any(|o| o.unwanted_since.is_some() && !o.pod.terminating)
     }
@@ -56,7 +56,7 @@ impl World {
         }
     }
 
-    /// Whether the API server accepts the eviction. No budget protects a Pod that does not run.
+    /// Whether the API server allows the eviction. Budgets only protect running Pods.
     fn can_evict(&self, object: &PodObject) -> bool {
         let is_ready = |o: &PodObject| {
             let worker = o.pod.worker.as_ref().and_then(|w| self.kube.workers.get(w));

@@ -1,4 +1,4 @@
-//! Applies the actions of users and of the environment.
+//! Applies a script's actions to the world: user requests and injected faults.
 
 use std::collections::BTreeSet;
 
@@ -15,11 +15,12 @@ use crate::sim::valkey::{Cause, Node};
 use crate::sim::world::World;
 
 impl World {
-    /// Applies an action. In a gentle run, actions are skipped that would destroy a shard or the
-    /// majority.
+    /// Applies an action. With `gentle`, skips actions that would destroy a shard or the majority of
+    /// primaries.
     pub(crate) fn happen(&mut self, action: &Action, gentle: bool) {
         let skipped = match action {
-            // A terminating Pod holds on until it is replaced, so that no check is needed.
+            // A graceful deletion needs no such check, because a terminating Pod keeps serving until it
+            // is replaced.
             Action::Kill(who) | Action::ForceDelete(who) => {
                 self.find(who).is_none_or(|pod| gentle && !self.survivable(&BTreeSet::from([pod])))
             }
@@ -30,7 +31,7 @@ impl World {
             | Action::Evict(who) => self.find(who).is_none(),
             Action::ByHand(shard, _) => self.find(&Who::Primary(*shard)).is_none() || !self.is_at_rest(),
             Action::Cut(w) | Action::Power(w) => gentle && !self.survivable(&self.pods_on(*w)),
-            // Admission rejects the combination.
+            // Validation rejects a spec that combines a canary with purging keys.
             Action::Canary(Some(_)) => self.resource.desired.purge,
             Action::Purge(true) => self.resource.desired.canary_shards.is_some(),
             Action::Reject(w) => self.valkey.cut.contains(&worker(*w)),
@@ -200,7 +201,8 @@ impl World {
 
     fn add_worker(&mut self) {
         self.kube.add_worker(&format!("w{}", self.kube.workers.len() + 1), None, 100);
-        // The workers of the replacements were chosen from other ones.
+        // Existing replacements were placed before this worker existed, so their placement may not be
+        // ideal.
         self.watch.upset_at = self.now;
     }
 
@@ -212,7 +214,7 @@ impl World {
         }
     }
 
-    /// Counts an action. An action that changes nothing is not counted.
+    /// Adds an action to the tally, unless it is a no-op.
     fn count(&mut self, action: &Action) {
         let desired = &self.resource.desired;
         let nothing = match action {
@@ -240,7 +242,7 @@ impl World {
             Action::Image(name) => desired.template.image != *name,
             _ => false,
         };
-        // The workers of the copies were chosen for other members.
+        // Existing replacements were placed on the assumption that different members would be removed.
         if matches!(action, Action::Image(name) if desired.template.image != *name) {
             self.watch.upset_at = self.now;
         }
@@ -299,14 +301,14 @@ impl World {
         here.map(|(n, _)| n.clone()).collect()
     }
 
-    /// Whether the kubelet of a worker runs and is reachable.
+    /// Whether a worker's kubelet is running and reachable.
     fn is_well(&self, w: u16) -> bool {
         let object = self.kube.workers.get(&worker(w));
         object.is_some_and(|o| o.away_since.is_none() && !o.off && o.shutdown.is_none())
     }
 
-    /// Whether every shard keeps its owner without these Pods, or has a failover candidate in sync
-    /// that the majority of the owners can elect.
+    /// Whether the cluster survives losing these Pods: every shard must keep its primary, or have an
+    /// in-sync replica that a majority of primaries can still elect.
     fn survivable(&self, gone: &BTreeSet<PodName>) -> bool {
         if !self.resource.whole && !self.clients.writing {
             return true;
@@ -355,7 +357,7 @@ impl World {
         }
     }
 
-    /// Declares all nodes dead that running nodes list and that do not run.
+    /// Declares dead every node that has exited but is still listed by a running node.
     fn declare_dead(&mut self) {
         let listed = self.valkey.nodes.values().filter(|n| n.cluster == 0).flat_map(|n| n.view.keys());
         let dead = listed.filter(|id| !self.valkey.nodes.contains_key(*id)).cloned();
@@ -376,7 +378,7 @@ impl World {
 
     fn open(&mut self, w: u16, open: bool) {
         if let Some(object) = self.kube.workers.get_mut(&worker(w)) {
-            // The workers of the replacements were chosen from other ones.
+            // Existing replacements were placed when a different set of workers was schedulable.
             if object.worker.schedulable != open {
                 self.watch.upset_at = self.now;
             }
@@ -397,7 +399,7 @@ impl World {
         }
         let now = self.now;
         self.valkey.meet(&made[0].0, made[1].1, now, &mut self.rng);
-        // They end after a while, and their addresses become free.
+        // They exit after a while, which frees their addresses.
         for (id, _) in &made {
             let at = now + self.rng.random_range(50..=300);
             self.valkey.get_mut(id).dies_at = Some((at, Cause::Operator));
@@ -406,9 +408,9 @@ impl World {
 }
 
 impl World {
-    /// Returns a free address that none of our nodes was asked to meet a moment ago. Which node
-    /// replies to a MEET that is under way cannot be known in advance, and no network assigns an
-    /// address again within that second.
+    /// Returns a free address that is not the target of a pending `CLUSTER MEET`. The operator cannot
+    /// control which node answers an in-flight MEET, and real networks do not reassign an address
+    /// within that second.
     fn stranger_ip(&mut self) -> std::net::IpAddr {
         loop {
             let ip = self.kube.take_ip();

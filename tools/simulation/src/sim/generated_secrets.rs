@@ -1,4 +1,4 @@
-//! The Secrets with generated passwords, which the operator's own code builds.
+//! Simulates the Secrets for generated user passwords, using the operator's real code to build them.
 
 use valkey_cluster_operator::model::SecretState;
 use valkey_cluster_operator::model::acl::password_digests;
@@ -8,7 +8,7 @@ use valkey_cluster_operator::resources::generated_secret::{Binding, valid_passwo
 use crate::sim::world::World;
 
 impl World {
-    /// Returns what the operator observes of them.
+    /// Returns the generated Secrets as the operator observes them.
     pub(crate) fn generated_secrets(&self) -> SecretState {
         let (desired, mut state) = (&self.resource.desired, SecretState::default());
         for (user, _) in desired.users.iter().filter(|(_, spec)| spec.generated_secret().is_some()) {
@@ -24,7 +24,8 @@ impl World {
         state
     }
 
-    /// It is a violation if a password is published that a primary does not accept.
+    /// Applies a change to a user's Secret. Publishing a password that a primary rejects is a
+    /// violation.
     pub(crate) fn write_user_secret(&mut self, user: &str, change: &SecretChange) -> Result<(), String> {
         let binding = Binding { desired: &self.resource.desired, user, ca: None };
         let (request, password) = (self.system_secret.asked.to_string(), format!("password-{}", self.now));

@@ -1,9 +1,9 @@
-//! Simulates a world for the planner: an API server, kubelets, Valkey nodes with their own views,
-//! and writing clients.
+//! Simulates the planner's environment: an API server, kubelets, Valkey nodes that each have their own
+//! view of the cluster, and clients that write.
 //!
-//! A run simulates one cluster from its creation on. One tick is 100 ms, the period of Valkey's own
-//! cluster cron. All random choices come from one seed, so that a run can be repeated. Where a
-//! decision can depend on it, the nodes follow the source code of Valkey 8.1 to 9.1.
+//! A run simulates one cluster, starting with its creation. One tick is 100 ms, the period of Valkey's
+//! cluster cron. All randomness comes from one seed, so runs are reproducible. Wherever it can affect
+//! an operator decision, node behaviour follows the Valkey 8.1 to 9.1 source code.
 
 mod advice;
 mod by_hand;
@@ -29,7 +29,7 @@ pub mod world;
 /// Milliseconds in a tick.
 pub(crate) const TICK_MS: i64 = 100;
 
-/// Converts milliseconds to ticks, at least one.
+/// Converts milliseconds to ticks, rounding up to at least one tick.
 pub(crate) fn ticks(ms: i64) -> i64 {
     (ms + TICK_MS - 1).div_euclid(TICK_MS).max(1)
 }

@@ -1,9 +1,9 @@
-//! Simulates failures of the operator's own network: nodes that only the operator cannot reach, and
-//! an unreachable API server.
+//! Simulates the operator's network failures: nodes that only the operator cannot reach, and API server
+//! outages.
 //!
-//! Without the API server nothing changes there: no user, scheduler or kubelet acts. A running
-//! operator continues with the last state of its watches until its lease expires; an operator that
-//! starts meanwhile has no state.
+//! During an outage, users, the scheduler and kubelets cannot change any object. A running operator
+//! keeps using its watch caches until its Lease expires. An operator that starts during the outage has
+//! empty caches.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -28,24 +28,24 @@ impl World {
         }
     }
 
-    /// Returns the state that the watches keep when they lose the API server now.
+    /// Returns what the watch caches would contain if the API server became unreachable now.
     pub(crate) fn last_watched(&self) -> Away {
         let pods = self.kube.pods.iter().map(|(n, o)| (n.clone(), o.pod.clone())).collect();
         let workers = self.kube.workers.iter().map(|(n, w)| (n.clone(), w.seen())).collect();
         Away { since: self.now, pods, workers }
     }
 
-    /// Returns the process whose pass runs.
+    /// Returns the operator process that is currently reconciling.
     pub(crate) fn acting_process(&self) -> &Process {
         self.processes.get(self.acting).unwrap_or(&self.processes[0])
     }
 
-    /// Returns the last state of the watches, if the acting process cannot reach the API server.
+    /// Returns the frozen watch caches if the current operator process cannot reach the API server.
     pub(crate) fn without_api(&self) -> Option<&Away> {
         self.acting_process().cut_off.as_ref().or(self.away.as_ref())
     }
 
-    /// Whether an action needs the API server while that is unreachable.
+    /// Whether an API server outage makes this action impossible.
     pub(crate) fn cannot_be_asked(&self, action: &Action) -> bool {
         self.away.is_some()
             && matches!(
@@ -84,8 +84,7 @@ impl World {
             )
     }
 
-    /// Observes the nodes with the last state of the watches. Returns `None` if the operator
-    /// started after the API server became unreachable.
+    /// Observes the nodes using the frozen watch caches. Returns `None` if the API server is reachable.
     pub(crate) fn look_without_api(&self, operator: &mut Operator) -> Option<Snapshot> {
         let away = self.without_api()?;
         let mut seen = self.snapshot_with(away.pods.clone(), &operator.applied, &mut operator.history);
@@ -93,8 +92,9 @@ impl World {
         Some(seen)
     }
 
-    /// Returns the Pods whose hosts acknowledge nothing, as the monitors of this operator know
-    /// them. It had a connection only to the nodes that it has seen.
+    /// Returns the Pods whose hosts have stopped acknowledging TCP packets from this operator's
+    /// monitors. This only covers workers on which the operator has seen a node, since it had no
+    /// connection to the others.
     pub(crate) fn unacknowledged(&self, operator: &Operator) -> BTreeSet<PodUid> {
         let past = &operator.history.observations;
         let is_lost = |pod: &&Pod| {

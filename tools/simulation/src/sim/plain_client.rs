@@ -1,4 +1,5 @@
-//! Simulates a client without cluster mode, whose kube-proxy may be late, and the operator's probes.
+//! Simulates a standalone (non-cluster) client whose kube-proxy may lag, and the operator's address
+//! probes.
 
 use rand::Rng as _;
 use valkey_cluster_operator::model::addresses::activity::ClientSample;
@@ -13,7 +14,7 @@ use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
 impl World {
-    /// Lets the client connect if it has to, and send one command.
+    /// Sends one client command, reconnecting first if necessary.
     pub(crate) fn run_plain_client(&mut self) {
         let Some(service) = self.services.all.get(&ServiceTarget::Primary) else {
             (self.services.client.node, self.services.client.route) = (None, None);
@@ -32,7 +33,8 @@ impl World {
         }
     }
 
-    /// Whether the client is connected to a replica although the Service leads to a primary. A run cannot end then.
+    /// Whether the client is still connected to a replica although the Service routes to a primary. A
+    /// run cannot finish in this state.
     pub(crate) fn has_stuck_client(&self) -> bool {
         let leads = |id: &Option<NodeId>| self.valkey.nodes.get(id.as_ref()?).map(Node::leads);
         leads(&self.services.client.node) == Some(false) && leads(&self.services.client.route) == Some(true)
@@ -42,7 +44,8 @@ impl World {
         self.services.client.node.take_if(|node| node == on);
     }
 
-    /// Withdraws the primary Service and refuses the node's clients. Sometimes the failover gets no further.
+    /// Removes the primary Service's route and locks clients out of the node. Randomly fails
+    /// afterwards, to simulate an interrupted failover.
     pub(crate) fn turn_clients_away(&mut self, from: &NodeId, facts: &Snapshot) -> Result<(), String> {
         if self.without_api().is_none() {
             let _ = self.route_service(ServiceTarget::Primary, None, facts);

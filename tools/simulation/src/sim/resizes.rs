@@ -1,4 +1,5 @@
-//! Simulates in-place resizes: the operator's two steps, the API server and the kubelets.
+//! Simulates in-place Pod resizes: the operator's request and completion steps, and the responses of
+//! the API server and kubelets.
 
 use valkey_cluster_operator::model::rollout::{Resize, ResizeAttempt, ResizeCondition, Resources};
 use valkey_cluster_operator::model::{Phase, Pod, PodRef, Snapshot};
@@ -8,7 +9,7 @@ use valkey_cluster_operator::resources::rollout::resize::progress;
 use crate::sim::kubernetes::ResizeAnswer;
 use crate::sim::world::World;
 
-/// Kubelets look at resize requests every this many ticks.
+/// The interval at which kubelets process resize requests, in ticks.
 const KUBELET_TICKS: i64 = 3;
 
 impl World {
@@ -55,7 +56,8 @@ impl World {
             .ok_or_else(|| format!("{} has changed", pod.name))
     }
 
-    /// Lets each reachable kubelet answer the requests for its Pods. No container may lose memory.
+    /// Lets each reachable kubelet process its Pods' resize requests. Lowering a memory limit in place
+    /// is a violation.
     pub(crate) fn run_resizes(&mut self) {
         if self.kube.unreachable || self.now % KUBELET_TICKS != 0 {
             return;

@@ -1,5 +1,5 @@
-//! Simulates the clients of a load: they fill the nodes, overwrite random keys, and subscribe
-//! without reading. The kernel kills a container above its memory limit.
+//! Simulates client load: filling the nodes, overwriting random keys, and subscribing without reading.
+//! A container that exceeds its memory limit is `OOMKilled`.
 
 use valkey_cluster_operator::model::balance::part_of;
 use valkey_cluster_operator::model::{NodeId, Slots};
@@ -10,14 +10,15 @@ use crate::sim::state::load::Load;
 use crate::sim::valkey::{Cause, Node};
 use crate::sim::world::World;
 
-/// Milliseconds in which new keys, or unread messages, take as much memory as the limit.
+/// Milliseconds that new keys, or unread messages, would take to fill the whole memory limit.
 const FILL_MS: u64 = 5000;
 
-/// Bytes that an overwrite touches beside its value: a page for the key and one for the table.
+/// Bytes that an overwrite dirties in addition to its value: one page for the key and one for the hash
+/// table.
 const PAGES_BYTES: u64 = 2 * 4096;
 
 impl World {
-    /// Runs the load for one tick. It begins when the cluster is formed.
+    /// Runs the load for one tick. Clients start writing once the cluster has formed.
     pub(crate) fn traffic(&mut self) {
         let Some(load) = self.valkey.load else {
             self.valkey.clock_ms = self.moment().0;
@@ -25,7 +26,8 @@ impl World {
         };
         self.valkey.feed_replicas(self.now);
         let ids: Vec<NodeId> = self.valkey.nodes.keys().cloned().collect();
-        // Within a tick a fork can take all memory that is free, and its guard acts many times.
+        // A fork can exhaust free memory within one tick, so use 1 ms steps while a fork guard is
+        // running.
         let slice_ms = if self.has_running_guard() { 1 } else { TICK_MS };
         let end_ms = self.moment().0;
         self.valkey.clock_ms = end_ms - TICK_MS;
@@ -38,7 +40,7 @@ impl World {
         }
         for id in &ids {
             let node = self.valkey.get_mut(id);
-            // The values of the load come and go with the counters.
+            // The load's data follows the counters: a node without counters has no data.
             if node.data.is_empty() {
                 node.memory.data = 0;
             }
@@ -49,7 +51,7 @@ impl World {
         self.valkey.forks(load, self.now);
     }
 
-    /// Lets the clients write to a node for this many milliseconds, if it serves them.
+    /// Simulates `ms` milliseconds of client writes to a node, if it is accepting writes.
     pub(crate) fn write_slice(&mut self, id: &NodeId, load: Load, ms: i64) {
         let node = &self.valkey.nodes[id];
         if node.state_ok
@@ -68,13 +70,14 @@ impl World {
         }
     }
 
-    /// No fault of a run asks for more memory than a node can refuse, so that each kill is a
-    /// violation. The exception is a former primary that returns without a Pod and syncs with its
-    /// successor before anything can stop it. It is about to be killed anyway.
+    /// Kills a node that exceeds its memory limit. A correctly configured node survives every simulated
+    /// fault, so each kill is a violation. The exception is a former primary that rejoins without a Pod
+    /// and syncs from its successor before anything can stop it. That node is about to be killed
+    /// anyway.
     fn kill_if_above_limit(&mut self, id: &NodeId, load: Load) {
         let footprint = self.valkey.nodes[id].footprint();
         let of_pod = || self.kube.by_uid(&self.valkey.nodes[id].uid)?.pod.memory_limit;
-        // A run only ever raises the limit. A process without a Pod may have the latest one.
+        // Runs only ever raise the limit, so allow a node without a Pod the spec's current limit.
         let limit = || of_pod().or(memory_limit(&self.resource.desired)).unwrap_or(load.limit());
         if footprint.total() > load.limit() && footprint.total() > limit() {
             let node = &self.valkey.nodes[id];
@@ -88,8 +91,8 @@ impl World {
 }
 
 impl Node {
-    /// Adds keys for this many milliseconds, until its slots have their share of `all` bytes or the
-    /// node is full.
+    /// Adds keys for `ms` milliseconds, until the node is full or its slots hold their share of the
+    /// cluster's `all` bytes.
     fn fill(&mut self, load: Load, all: u64, ms: i64) {
         let most = self.capacity();
         let share = part_of(all, load.data_share(&self.slots), load.data_share(&Slots::all()));
