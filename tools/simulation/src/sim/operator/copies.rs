@@ -1,5 +1,5 @@
-//! Executes the steps about copies of the data: marks and accepts stale copies, and shuts down
-//! podless nodes. Each returns why it was not done, because its precondition no longer holds.
+//! Executes the steps that mark or accept a stale copy, or shut down a node that has no Pod. Each
+//! returns an error if its precondition no longer holds.
 
 use std::net::IpAddr;
 

@@ -11,7 +11,7 @@ use crate::sim::world::World;
 /// Milliseconds until a standby notices that the Lease is free.
 const RETRY_MS: i64 = 2_000;
 
-/// Milliseconds until the replacement of a process runs.
+/// Milliseconds until a replacement operator process has started.
 const RESTART_MS: i64 = 5_000;
 
 impl World {
@@ -62,7 +62,7 @@ impl World {
         }
         self.operators[number] = self.successor(number, ended);
         let process = &mut self.processes[number];
-        // Releasing the Lease takes the API server.
+        // The Lease can only be released if the API server is reachable.
         if process.api_at == self.now {
             process.is_standby = true;
         }

@@ -1,7 +1,7 @@
-//! Carries out the actions of the real guard of a fork, millisecond by millisecond.
+//! Runs the real fork guard against simulated nodes, one millisecond at a time.
 //!
-//! A task ends with the operator that has started it. What waits on its connections is then lost,
-//! and the node keeps its pause and its settings. A frozen task keeps its connections.
+//! A guard task dies with the operator that started it. The commands queued on its connections are then
+//! lost, while the node keeps its write pause and settings. A frozen task's connections stay open.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,19 +17,20 @@ use crate::sim::operator::mutant::{FAIL_SAFE, Mutant, PACING};
 use crate::sim::state::fork_guard::GuardTask;
 use crate::sim::world::World;
 
-/// Milliseconds after which a guard gives up a node that does not reply.
+/// Milliseconds after which a guard gives up on an unresponsive node.
 const REPLY_MS: i64 = 10_000;
-/// Milliseconds that an admission lasts longer than asked.
+/// Milliseconds by which a write window (`Action::Admit`) overruns its requested duration.
 const LATE_MS: i64 = 1;
 
 impl World {
-    /// Returns the guards of an operator that run or have failed.
+    /// Returns an operator's running and failed fork guards.
     pub(crate) fn guard_states(&self, operator: usize) -> BTreeMap<PodUid, GuardState> {
         let own = self.guards.iter().filter(|((number, _), _)| *number == operator);
         own.map(|((_, uid), task)| (uid.clone(), task.state)).collect()
     }
 
-    /// Gives an order to the guard of this primary, and starts one if none runs.
+    /// Sends new limits and a sync permission to this primary's fork guard, starting the guard if
+    /// necessary.
     pub(crate) fn guard_fork(
         &mut self,
         on: &Target,
@@ -72,19 +73,19 @@ impl World {
         refusal.map_or(Ok(()), Err)
     }
 
-    /// Whether an operator guards a fork.
+    /// Whether any fork guard is running.
     pub(crate) fn has_running_guard(&self) -> bool {
         self.guards.values().any(|task| task.state.is_running)
     }
 
-    /// Stops the guards that run for this many seconds.
+    /// Freezes all fork guards for `seconds`.
     pub(crate) fn freeze_guards(&mut self, seconds: i64) {
         for task in self.guards.values_mut() {
             task.frozen_until = self.valkey.clock_ms + seconds * 1000;
         }
     }
 
-    /// Runs all guards for the present millisecond.
+    /// Runs all guards for the current millisecond.
     pub(crate) fn run_guards(&mut self) {
         let mut guards = std::mem::take(&mut self.guards);
         guards.values_mut().filter(|task| task.state.is_running).for_each(|task| self.run_task(task));
@@ -121,7 +122,8 @@ impl World {
         }
     }
 
-    /// Runs the commands that wait on the connections of a task. The node needs no guard for that.
+    /// Runs the queued commands on a task's connections when they are due. The node does this even
+    /// while the guard is frozen.
     fn run_waiting_commands(&mut self, task: &mut GuardTask) {
         let now = self.valkey.clock_ms;
         if let Some((_, pause_ms)) = task.admission.take_if(|(ends_at, _)| now >= *ends_at) {
@@ -157,7 +159,7 @@ impl World {
                 task.acts_at = now + admit_ms.cast_signed() + LATE_MS;
                 task.admission = Some((task.acts_at, pause_ms));
             }
-            // The writes of one millisecond stand for those that have waited.
+            // One millisecond of writes approximates the batch that queued up during the pause.
             Action::AdmitBatch(pause_ms) => {
                 self.valkey.get_mut(id).paused_until_ms = 0;
                 if let Some(load) = self.valkey.load {
@@ -182,7 +184,8 @@ impl World {
         }
     }
 
-    /// `CLIENT PAUSE`. The pause of a mutant lasts for about the time of a fast copy.
+    /// Simulates `CLIENT PAUSE`. The `FAIL_SAFE` mutant caps the pause at roughly the duration of a
+    /// fast sync.
     fn pause_writers(&mut self, id: &NodeId, ms: u64) {
         let is_short = self.mutant == Mutant::Protection(FAIL_SAFE);
         let now = self.valkey.clock_ms;
@@ -197,7 +200,7 @@ impl World {
         }
     }
 
-    /// `CONFIG SET`. A mutant leaves out the setting of the protection that it lacks.
+    /// Simulates `CONFIG SET`, unless the mutant disables this setting.
     pub(crate) fn configure(&mut self, on: &NodeId, key: &str, value: &str) -> Result<(), String> {
         if self.mutant.omits_setting(key) { Ok(()) } else { self.valkey.config_set(on, key, value) }
     }

@@ -1,5 +1,5 @@
-//! Runs the real guards of the executor with the state of the simulated nodes at the moment of the
-//! effect.
+//! Runs the executor's real guards (precondition checks) against the simulated nodes' state at
+//! execution time.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,11 +13,11 @@ use valkey_cluster_operator::valkey::protocol::{Direction, Flag, NodeLine, OpenS
 use crate::sim::valkey::{Entry, Node};
 use crate::sim::world::World;
 
-/// Why a step was not done: its precondition no longer holds.
+/// Explains which precondition of a skipped step no longer holds.
 pub(crate) type Stale = String;
 
 impl World {
-    /// Returns the state of the node behind a target, if it replies with the recorded id.
+    /// Returns the target node's state, if it responds with the expected node ID.
     pub(crate) fn identity(&self, on: &Target) -> Result<NodeFacts, Stale> {
         let node = self.heard(on.ip).filter(|n| n.cluster == 0);
         let facts = read_facts(node.ok_or_else(|| format!("{} does not answer", on.pod))?);
@@ -25,7 +25,8 @@ impl World {
         Ok(facts)
     }
 
-    /// Returns the addresses that a node may be introduced to, and the first refusal.
+    /// Returns the addresses that a node may `CLUSTER MEET`, and the reason why the first rejected peer
+    /// was skipped.
     pub(crate) fn may_meet(
         &self,
         on: &Target,
@@ -50,7 +51,7 @@ impl World {
         Ok((calls, refused))
     }
 
-    /// Reads the facts for the guard of a forced failover.
+    /// Collects the facts that the forced failover guard needs.
     pub(crate) fn scene(
         &self,
         on: &Target,
@@ -77,8 +78,7 @@ impl World {
         Ok(FailoverFacts { candidate, link: link_of_it, asked: witnesses.len(), others, there })
     }
 
-    /// Returns the nodes on which an id may be forgotten. The state of one node can forbid it on
-    /// all.
+    /// Returns the nodes that may forget `id`. Any single node's state can veto the whole step.
     pub(crate) fn may_forget(&self, id: &NodeId, on: &[Target]) -> Result<Vec<NodeId>, Stale> {
         let read: Vec<Result<NodeFacts, Stale>> = on.iter().map(|t| self.identity(t)).collect();
         let all_empty = read.iter().all(|f| f.as_ref().is_ok_and(|f| f.keys == 0));
@@ -132,8 +132,8 @@ impl World {
         }
     }
 
-    /// Checks the precondition of a deletion or release, from the reports of the node and its
-    /// primary.
+    /// Checks the precondition for deleting a Pod or letting it terminate, using reports from the node
+    /// and its primary.
     pub(crate) fn may_go(&self, only_if: DeletionPrecondition, facts: &NodeFacts) -> Result<(), Stale> {
         match only_if {
             DeletionPrecondition::NotRunning
@@ -151,7 +151,8 @@ impl World {
                 let retired = matches!(only_if, DeletionPrecondition::Retired { .. });
                 let anyhow = guard::check_replica(facts);
                 let said = if retired { guard::check_retired(facts) } else { anyhow.clone() };
-                // A member that is no replica has no primary to check.
+                // Even a mutant cannot skip this guard for a non-replica, which has no primary to
+                // check.
                 let said = if anyhow.is_ok() {
                     self.mutant.guarded("retired", said, || anyhow.unwrap())
                 } else {
@@ -162,7 +163,7 @@ impl World {
                 let source = source.ok_or_else(|| format!("its primary {primary} could not be queried"))?;
                 let said = guard::check_holds_data(&read_facts(source), &primary);
                 self.mutant.guarded("holds_data", said, || ())?;
-                // Counted by the primary, whatever the shard labels are.
+                // Count the primary's actual replicas, regardless of their shard labels.
                 let rest = self.valkey.nodes.values().filter(|n| n.id != facts.own.id);
                 let linked = rest.filter(|n| n.repl.up && n.repl.partner.as_ref() == Some(&primary));
                 let online = linked.count();
@@ -171,8 +172,8 @@ impl World {
         }
     }
 
-    /// Returns the members that are in sync with the owner of the shard, without the owner itself.
-    /// This is the true state, not the observed one.
+    /// Returns the replicas that are in sync with the shard's primary. Uses the actual state rather
+    /// than the observed state.
     pub(crate) fn in_sync(&self, shard: Shard, except: Option<&PodName>) -> Vec<NodeId> {
         let members = self.kube.pods.iter().filter(|(n, o)| o.pod.shard == shard && Some(*n) != except);
         let members: Vec<&Node> = members
@@ -181,15 +182,15 @@ impl World {
             .collect();
         let owner = self.kube.pods.values().filter(|o| o.pod.shard == shard);
         let owners = owner.filter_map(|o| self.valkey.nodes.get(o.process.as_ref()?)).filter(|n| n.leads());
-        // A primary behind a partition still claims the slots after its replica was elected. The
-        // newest claim counts.
+        // A partitioned primary still claims its slots after a replica was elected. The highest epoch
+        // wins.
         let Some(owner) = owners.max_by_key(|n| n.epoch) else { return Vec::new() };
         let copies = members.iter().filter(|n| n.repl.up && n.repl.partner.as_ref() == Some(&owner.id));
         copies.filter(|n| !n.is_marked_stale()).map(|n| n.id.clone()).collect()
     }
 }
 
-/// Returns what a node reports in `CLUSTER NODES`, with its number of keys.
+/// Returns a node's `CLUSTER NODES` output and key count.
 pub(crate) fn read_facts(node: &Node) -> NodeFacts {
     let entry = Entry {
         replica_of: node.of.clone(),
@@ -237,7 +238,7 @@ fn line(id: &NodeId, e: &Entry) -> NodeLine {
         primary: e.replica_of.clone(),
         epoch: e.epoch,
         connected: e.connected,
-        // The clock of the facts stands at 0.
+        // Timestamps are relative, with 0 as the current time.
         ping_sent: if e.answers() { 0 } else { -1000 },
         slots: e.slots.clone(),
         open_slots: Vec::new(),

@@ -1,4 +1,4 @@
-//! Measures the load and the sizes of the slots, with the operator's own window and survey.
+//! Measures slot load and slot sizes, using the operator's real `LoadWindow` and `SizeSurvey`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ use crate::sim::valkey::memory::KEY_BYTES;
 use crate::sim::world::World;
 
 impl World {
-    /// Tells the watch of an operator what to measure, and returns what it knows so far.
+    /// Updates which primaries an operator samples for load, and returns the measurements so far.
     pub(super) fn renew_load_watch(&self, s: &Snapshot, operator: &mut Operator) -> LoadObservation {
         let Some(settings) = s.desired.balance.filter(|_| s.recorded.formation_complete) else {
             operator.load = None;
@@ -38,8 +38,8 @@ impl World {
         LoadObservation { since: watch.since, latest: watch.window.load() }
     }
 
-    /// Measures the sizes that are due, and returns what this pass knows of them. Under a load that
-    /// takes until the next pass.
+    /// Takes the size measurements that are due, and returns the sizes known to this pass. Under load,
+    /// new results only become available in the next pass.
     pub(super) fn measure_sizes(&self, s: &Snapshot, operator: &mut Operator) -> Option<SizeObservation> {
         if !SizeSurvey::is_needed(s) {
             operator.sizes = None;
@@ -48,13 +48,13 @@ impl World {
         let survey = operator.sizes.get_or_insert_default();
         let earlier = self.valkey.load.map(|_| survey.observe(s));
         for reading in survey.take_due(s).into_iter().filter_map(|ip| self.read_primary(ip)) {
-            // All values have one size, so the numbers of keys decide.
+            // All values have the same size, so key counts are enough.
             survey.record(&reading, &PerSlot::default());
         }
         earlier.or_else(|| Some(survey.observe(s)))
     }
 
-    /// Takes the looks that are due.
+    /// Takes the load samples that are due.
     pub(crate) fn look_at_load(&mut self) {
         for number in 0..self.operators.len() {
             let due = self.operators[number].load.take_if(|watch| watch.next_look <= self.now);
@@ -74,7 +74,8 @@ impl World {
         }
     }
 
-    /// Returns the counters at the addresses of the last pass, if each of them replies.
+    /// Reads the counters of the primaries found by the last pass. Returns `None` unless all of them
+    /// respond.
     fn read_primaries(&self, watch: &LoadWatch) -> Option<Look> {
         watch.primaries.iter().map(|(shard, ip)| Some((*shard, self.read_primary(*ip)?))).collect()
     }

@@ -1,5 +1,4 @@
-//! Simulates what operator processes do beside their passes: they renew the Lease or wait for it,
-//! renew fences, and monitor the nodes.
+//! Simulates the operator's background tasks: leader election, fence renewal and node monitoring.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,17 +13,17 @@ use crate::sim::valkey::Node;
 use crate::sim::world::World;
 use crate::sim::{TICK_MS, ticks};
 
-/// Validity of the Lease after its last renewal, in milliseconds (`renew_deadline`).
+/// Milliseconds for which the Lease stays valid after a renewal (`renew_deadline`).
 const VALID_MS: i64 = 10_000;
 
-/// Milliseconds after its last renewal from which another process may take the Lease.
+/// Milliseconds after the last renewal before another process may acquire the Lease.
 const LEASE_MS: i64 = 15_000;
 
-/// Milliseconds between two readings of a monitor.
+/// The node monitors' polling interval, in milliseconds.
 const MONITOR_MS: i64 = 1_000;
 
 impl World {
-    /// Runs the leader on the first of these workers, and a standby on the second.
+    /// Runs a leader and a standby on the given workers.
     pub(crate) fn place_operators(&mut self, leader: WorkerName, standby: WorkerName) {
         self.set_operators(1);
         self.processes[0].worker = Some(leader);
@@ -32,9 +31,9 @@ impl World {
         self.processes.push(Process { worker: Some(standby), is_standby: true, ..Process::default() });
     }
 
-    /// Runs this many operators beside the API server. Each of them acts as the leader.
+    /// Runs `count` operators on the control plane, all of which act as the leader.
     pub(crate) fn set_operators(&mut self, count: usize) {
-        // Of a leader and a standby, the leader stays.
+        // Move the leader to index 0, so that scaling down removes the standby.
         if self.processes.len() > 1 && self.processes[0].is_standby {
             self.operators.swap(0, 1);
             self.processes.swap(0, 1);
@@ -63,7 +62,7 @@ impl World {
         }
     }
 
-    /// Whether a process is not stopped, frozen or without power.
+    /// Whether a process is running, rather than stopped, frozen or powered off.
     pub(crate) fn runs(&self, process: &Process) -> bool {
         !process.is_stopped && self.now >= process.frozen_until && self.has_power(process)
     }
@@ -72,7 +71,7 @@ impl World {
         process.worker.as_ref().is_none_or(|w| !self.kube.workers[w].off)
     }
 
-    /// Whether a process has the Lease and reaches the API server.
+    /// Whether any process holds the Lease and can reach the API server.
     pub(crate) fn has_acting_leader(&self) -> bool {
         self.processes.iter().any(|process| !process.is_standby && process.api_at == self.now)
     }
@@ -114,7 +113,7 @@ impl World {
             && process.worker.is_some()
             && last_renewal.is_some_and(|at| at - process.api_at >= ticks(LEASE_MS))
         {
-            // It has lost the Lease, ends, and is started again.
+            // The process has lost the Lease, so it exits and restarts as a standby.
             let ended = std::mem::take(&mut self.operators[number]);
             self.operators[number] = self.successor(number, ended);
             self.processes[number].is_standby = true;
@@ -122,14 +121,15 @@ impl World {
         self.processes[number].api_at = self.now;
     }
 
-    /// Whether a process can talk to a node, on a new connection or on its monitor's.
+    /// Whether a process can query a node, over either a new connection or its monitor's existing
+    /// connection.
     pub(crate) fn talks_to(&self, process: &Process, node: &Node) -> bool {
         (self.now >= node.no_connections_until || process.links.contains(&node.uid))
             && !node.is_blocked()
             && self.reaches_worker(process, &node.worker)
     }
 
-    /// Whether a process gets nothing back from a worker, not even a reset.
+    /// Whether a process gets no response from a worker, not even a TCP reset.
     pub(crate) fn is_silent_to(&self, process: &Process, worker: &WorkerName) -> bool {
         let is_reset = self.valkey.resets(worker, process.worker.as_ref()) && !self.kube.workers[worker].off;
         !is_reset && !self.reaches_worker(process, worker)
@@ -142,7 +142,7 @@ impl World {
             .retain(|id, _| valkey.nodes.get(id).is_none_or(|n| !valkey.resets(&n.worker, worker.as_ref())));
     }
 
-    /// Whether the packets of a process arrive at a worker.
+    /// Whether a process's packets reach a worker.
     pub(crate) fn reaches_worker(&self, process: &Process, worker: &WorkerName) -> bool {
         let from = process.worker.as_ref().filter(|own| self.valkey.cut.contains(own));
         let is_hidden = self.valkey.hidden.contains(worker) && from.is_none();
@@ -150,7 +150,8 @@ impl World {
         self.valkey.reach(worker, from) && !is_hidden && !is_off
     }
 
-    /// Ends the fences of a process that ends. A node that does not learn of that keeps its fence.
+    /// Closes an exiting process's connections, which disarms its fences. Unreachable nodes do not see
+    /// the disconnect, so their fences stay armed.
     pub(crate) fn close_fence_connections(&mut self, number: usize) {
         self.processes[number].orders.clear();
         self.processes[number].contacts.clear();
@@ -158,7 +159,7 @@ impl World {
         self.disarm_without_order(number);
     }
 
-    /// Disarms the fences that the last plan of a process has no order for.
+    /// Disarms the fences that the process's latest plan no longer requests.
     pub(crate) fn disarm_without_order(&mut self, number: usize) {
         let process = &self.processes[number];
         let is_over = |id: &&NodeId| {
@@ -201,13 +202,13 @@ impl World {
         }
     }
 
-    /// Executes the commands of fences that were not renewed in time.
+    /// Trips the fences that were not renewed in time, and resets tripped fences that have expired.
     fn run_fences(&mut self, number: usize) {
         for (id, armed) in &mut self.processes[number].fences {
             let Some(node) = self.valkey.nodes.get_mut(id) else { continue };
             let closes_at = armed.renewed_at + ticks(CLOSES_AFTER_MS.cast_signed());
             if node.is_blocked() && self.now <= closes_at {
-                // A busy node does not get to its last wait.
+                // A blocked node cannot start the fence's final wait, so the fence trips later.
                 armed.renewed_at =
                     armed.renewed_at.max(self.now - ticks((CLOSES_AFTER_MS - LAST_WAIT_MS).cast_signed()));
             } else if self.now == closes_at {
@@ -231,7 +232,7 @@ impl World {
         let reached = self.valkey.nodes.values().filter(|node| self.talks_to(&self.processes[number], node));
         let read = reached.map(|node| {
             let is_armed = self.processes.iter().any(|any| any.fences.get(&node.id).is_some_and(is_waiting));
-            // A monitor cannot tell a client in `BLPOP` from a waiting fence.
+            // A monitor cannot distinguish a client blocked in `BLPOP` from an armed fence.
             let is_renewed =
                 node.fence_renewed_at.is_some_and(|at| self.now - at < ticks(CLOSES_AFTER_MS.cast_signed()));
             let was_armed = is_armed || (is_renewed && self.valkey.has_blocked_clients);
@@ -242,7 +243,8 @@ impl World {
         self.processes[number].contacts.extend(read);
     }
 
-    /// Returns what the monitors of the acting process last read of the nodes that they have lost.
+    /// Returns the last monitor reading for each node that the current operator process can no longer
+    /// reach.
     pub(crate) fn last_contacts(&self) -> BTreeMap<PodUid, LastContact> {
         let process = self.acting_process();
         let is_lost = |name| self.process(name).is_none_or(|node| !self.talks_to(process, node));
@@ -250,7 +252,8 @@ impl World {
         lost.filter_map(|uid| Some((uid.clone(), *process.contacts.get(uid)?))).collect()
     }
 
-    /// Returns the Pods that a process has had a connection to, and whose hosts acknowledge nothing.
+    /// Returns the Pods that a process was connected to and whose hosts no longer acknowledge TCP
+    /// packets.
     pub(crate) fn lost_hosts(&self, process: &Process) -> BTreeSet<PodUid> {
         let pods = self.kube.pods.values().map(|object| &object.pod);
         let lost = pods.filter(|pod| pod.worker.as_ref().is_some_and(|w| self.is_silent_to(process, w)));

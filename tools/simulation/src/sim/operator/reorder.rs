@@ -1,13 +1,13 @@
-//! Changes the order of the facts in a snapshot. A plan must not depend on it.
+//! Reorders a snapshot's contents, to check that plans do not depend on iteration order.
 
 use std::collections::BTreeMap;
 
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
 use valkey_cluster_operator::model::{ExecutionLane, NodeReport, Observed, Plan, Pod, PodUid, Snapshot};
 
-/// Returns the snapshot with the UIDs of its Pods in reverse order, so that code that iterates over
-/// nodes by UID meets them in another order. The role changes are reversed as well, and no two
-/// nodes share a peer list. The steps of a plan do not show UIDs.
+/// Returns the snapshot with its Pod UIDs reassigned in reverse, so that iterating by UID visits the
+/// nodes in the opposite order. Also reverses the role changes and unshares the peer lists. Plans
+/// remain comparable, because steps are printed without UIDs.
 pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
     let uids: Vec<&PodUid> = s
         .kubernetes
@@ -42,12 +42,12 @@ pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
     out
 }
 
-/// Gives the node a peer list of its own.
+/// Gives the node its own copy of the peer list.
 fn alone(node: &mut NodeReport) {
     node.peers.lines_mut();
 }
 
-/// Updates the release mark, which contains the UID of the Pod.
+/// Remaps the Pod UID in the node's release marker.
 fn marked(node: &mut NodeReport, of: impl Fn(&PodUid) -> PodUid) {
     if let Some(mark) = node.config.get_mut(NODENAME)
         && let Some(uid) = mark.strip_prefix(RELEASED)
@@ -56,8 +56,8 @@ fn marked(node: &mut NodeReport, of: impl Fn(&PodUid) -> PodUid) {
     }
 }
 
-/// Returns a plan without the order of its lanes, which run in parallel. The order within each lane
-/// is kept. The fences are a further lane, with the names of the Pods in this snapshot.
+/// Normalizes a plan for comparison. Lanes run concurrently, so they are sorted, but the order within
+/// each lane is kept. The fences are appended as an extra lane, keyed by Pod name instead of UID.
 pub(crate) fn without_lane_order(plan: &Plan, s: &Snapshot) -> (Vec<Vec<String>>, Plan) {
     let mut lanes: BTreeMap<ExecutionLane, Vec<String>> = BTreeMap::new();
     for p in &plan.steps {

@@ -1,4 +1,4 @@
-//! Changes in-sync sets in the order of the real executor.
+//! Updates in-sync sets, with the same order of operations as the real executor.
 
 use valkey_cluster_operator::model::Target;
 use valkey_cluster_operator::model::in_sync::InSyncSets;
@@ -9,7 +9,7 @@ use super::No;
 use crate::sim::world::World;
 
 impl World {
-    /// Returns the sets that the API server has.
+    /// Returns the in-sync sets stored in the status.
     pub(crate) fn in_sync_sets(&self) -> InSyncSets {
         self.resource.status.as_ref().map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default()
     }
@@ -26,7 +26,7 @@ impl World {
                 continue;
             }
             change.apply_to(&mut sets, *shard);
-            // Without the API server's reply, the executor stops here.
+            // If the API server's response is lost, the executor stops here.
             if self.operator_faults.lose == 0 {
                 result = result.and(self.set_on_each(&change.relax).map_err(No::Stale));
             }
