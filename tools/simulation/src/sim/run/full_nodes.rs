@@ -1,5 +1,5 @@
-//! Generates the random parts of a run with a load: the load itself, and the faults and planned
-//! work that matter when nodes are full.
+//! Generates a random client load, and the faults and planned operations that are risky when nodes are
+//! nearly out of memory.
 
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -9,10 +9,10 @@ use crate::sim::run::script::{Action, When, Who};
 use crate::sim::state::load::Load;
 use crate::sim::state::start::Start;
 
-/// The tick at which the nodes of a new cluster are full.
+/// The tick by which clients have filled a new cluster's nodes.
 pub(super) const FULL_AT: i64 = 120;
 
-/// Sizes of values in bytes, with the overwrites per second of a client that sends without a pause.
+/// Value sizes in bytes, each with the overwrites per second that an unthrottled client achieves.
 const VALUES: [(u64, u64); 3] = [(300, 30_000), (10_000, 1500), (100_000, 200)];
 
 /// Returns a random load.
@@ -20,7 +20,8 @@ pub(super) fn random_load(rng: &mut StdRng) -> Load {
     let (value_bytes, fastest) = *VALUES.choose(rng).expect("not empty");
     let limit_mib = *[128, 256, 1024].choose(rng).expect("not empty");
     let is_cache = rng.random_bool(0.5);
-    // A copy takes about 2 s, or longer than a short grace period holds a server.
+    // A full sync normally takes about 2 s. A slow sync outlasts the preStop hook with a short grace
+    // period.
     let is_slow = rng.random_bool(0.25);
     Load {
         limit_mib,
@@ -35,7 +36,7 @@ pub(super) fn random_load(rng: &mut StdRng) -> Load {
     }
 }
 
-/// Returns one fault or one piece of planned work that begins at this tick.
+/// Returns a random fault or planned operation that begins at tick `at`.
 pub(super) fn random_fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Action)> {
     let shard = rng.random_range(0..start.shards);
     let (primary, replica) = (Who::Primary(shard), Who::Replica(shard));
@@ -44,7 +45,7 @@ pub(super) fn random_fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(Whe
     let after = |ticks: i64| When::At(at + ticks);
     match rng.random_range(0..10) {
         0 => vec![(after(0), Action::Image("valkey:10".into()))],
-        // Some end within the node timeout, and most do not.
+        // Most of these scripts outlast the node timeout, but some do not.
         1 => vec![(after(0), Action::Script(primary, seconds + 2))],
         2 => vec![(after(0), Action::Script(replica, seconds))],
         3 => {
@@ -58,7 +59,7 @@ pub(super) fn random_fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(Whe
             vec![(after(0), Action::Image("valkey:10".into())), freeze]
         }
         6 => {
-            // The operator dies at its next step, which the changed object calls for.
+            // The drift gives the operator a step to execute, which triggers the crash.
             let during = after(rng.random_range(15..60));
             let restart = Action::Image("valkey:10".into());
             vec![(after(0), restart), (during, Action::Crash(0)), (during, Action::Drift)]

@@ -1,5 +1,5 @@
-//! Generates evictions that come while the operator cannot replace a member: there is no room, the
-//! quota is used up, the image is missing, or the cluster is paused halfway through an upgrade.
+//! Generates evictions while the operator cannot replace a member, because the workers are full, the
+//! quota is exhausted, the image is missing, or the cluster is paused halfway through an upgrade.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -7,14 +7,15 @@ use rand::{Rng, SeedableRng};
 use crate::sim::run::script::{Action, When, Who};
 use crate::sim::state::start::Start;
 
-/// The share of the runs with a load that have such evictions.
+/// The probability that a run with a load includes these evictions.
 const SHARE: f64 = 0.3;
 
-/// How long the obstacle lasts, in ticks. A short grace period ends before.
+/// How long the obstacle lasts, in ticks. Long enough for a short grace period's preStop hook to time
+/// out.
 const HINDERED: i64 = 150;
 
-/// Returns an obstacle and the evictions that meet it, within the first `span` ticks; or nothing.
-/// The events that end all faults remove the obstacle.
+/// Randomly returns either no events, or an obstacle that begins within the first `span` ticks,
+/// followed by evictions. The script's cleanup events remove the obstacle.
 pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     let mut rng = StdRng::seed_from_u64(start.seed ^ 0xE71C);
     if !rng.random_bool(SHARE) {

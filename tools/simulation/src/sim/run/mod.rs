@@ -1,4 +1,4 @@
-//! Runs a script tick by tick, until the operator stays quiet or an invariant is violated.
+//! Runs a script tick by tick, until the cluster settles or an invariant is violated.
 
 mod full_nodes;
 mod hindered_evictions;
@@ -32,24 +32,24 @@ pub const CALM: i64 = 60;
 /// Maximum number of ticks from the last event to the final state.
 pub const PATIENCE: i64 = 3000;
 
-/// Under a load, the number of copies of a whole node that may take their time in addition.
+/// Under load, the timeout is extended by the duration of this many full syncs.
 const COPIES: i64 = 30;
 
-/// The tick from which the events of a round count as long as none has begun.
+/// The tick that [`When::Round`] is relative to if no rebalancing round has started.
 const NO_ROUND: i64 = 400;
 
 /// The result of a run.
 #[derive(Debug)]
 pub struct End {
-    /// The world at the end.
+    /// The final state of the world.
     pub world: World,
-    /// Why it failed.
+    /// Why the run failed, or `None` if it passed.
     pub failure: Option<String>,
 }
 
 impl End {
-    /// Returns a line by which two builds can be compared: the last tick, the ticks of the events,
-    /// the next random number, and the members with their roles and slots.
+    /// Returns a one-line fingerprint for comparing two builds: the last tick, each event's tick, the
+    /// next random number, and the members with their roles and slots.
     pub fn summary(&self) -> String {
         let world = &self.world;
         let random = rand::RngCore::next_u64(&mut world.rng.clone());
@@ -69,13 +69,13 @@ pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> End {
     continue_with(world, script)
 }
 
-/// Runs the events of a script in a world that may have a past.
+/// Runs a script's events in an existing world.
 fn continue_with(mut world: World, script: &Script) -> End {
     let mut events = script.events.iter().peekable();
     let (mut calm_since, mut last_event) = (world.now, world.now);
     let patience = PATIENCE + script.start.load.map_or(0, |load| COPIES * ticks(load.copy_ms(load.limit())));
     loop {
-        // The operator is quiet while it measures, too.
+        // The operator also looks idle while it measures the load, so allow time for that.
         let calm = world.now - calm_since >= CALM + world.measuring_ticks();
         while let Some((when, action)) = events.peek() {
             let due = match when {
@@ -111,9 +111,9 @@ fn continue_with(mut world: World, script: &Script) -> End {
         }
         if events.peek().is_none() && world.now - calm_since >= 2 * CALM + world.measuring_ticks() {
             let pass = world.pass(0);
-            // Wait on: a member may move to a better place after a minute without changes, which
-            // may be now, and a step that failed often is delayed for longer than the quiet time.
-            // So is a round, until the end of its pause.
+            // Keep waiting if more work is coming. A member may be relocated after a quiet minute,
+            // which could be right now. A retry backoff or the rebalancing cooldown can also outlast
+            // the quiet period.
             let waits = held_back(&world, &pass) || world.awaits_round();
             if (busy(&pass) || waits) && world.now - last_event <= patience {
                 calm_since = world.now;
@@ -148,13 +148,13 @@ fn due_passes(world: &mut World) -> Vec<Pass> {
     passes
 }
 
-/// Whether a pass has steps, or waits for something that can still happen.
+/// Whether a pass has steps, is waiting for something, or used a stale snapshot.
 fn busy(pass: &Pass) -> bool {
     !pass.fresh || !pass.plan.quiet()
 }
 
-/// Whether a delayed step will be tried again and can succeed. Settings that the server refuses
-/// never do.
+/// Whether a step is backing off and can succeed on retry. Settings that the server rejects never
+/// succeed.
 fn held_back(world: &World, pass: &Pass) -> bool {
     let later = pass.plan.blocked.iter().any(|b| b.code == BlockReason::BackingOff);
     later && world.resource.desired.config.is_empty()
@@ -176,8 +176,8 @@ fn end(mut world: World, failure: Option<String>) -> End {
 }
 
 impl World {
-    /// Runs one pass of the only operator and the time until the next one. Returns whether the pass
-    /// was busy.
+    /// Runs one pass on the only operator, then advances time to its next pass. Returns whether the
+    /// pass was busy.
     pub fn step(&mut self) -> bool {
         let pass = self.pass(0);
         while self.operators[0].next_pass > self.now && self.watch.first_break.is_none() {
@@ -186,7 +186,7 @@ impl World {
         busy(&pass)
     }
 
-    /// Runs passes until the operator stays quiet, and checks the final state.
+    /// Runs passes until the cluster settles, then checks the final state.
     pub fn rest(&mut self) -> Result<(), String> {
         let (began, mut calm_since) = (self.now, self.now);
         while self.now - calm_since < 2 * CALM {

@@ -1,8 +1,9 @@
-//! Searches pairs of overlapping faults in small clusters. The modes `safe` and `fast` have a continuous backup,
-//! whereas `cache` is `Fast` without one, and `unfenced` also has no fences.
+//! Tests pairs of overlapping faults in small clusters. The `safe` and `fast` modes have a continuous
+//! backup. `cache` is `Fast` without a backup, and `unfenced` also disables fencing.
 //!
-//! Most faults hit shard 0. The journal runs beside its primary, the standby beside its replica, and the
-//! leader on the third worker, which also has the primary of shard 2. Clients wait in `BLPOP` throughout.
+//! Most faults target shard 0. The journal runs on its primary's worker and the standby operator on its
+//! replica's worker. The leader runs on the third worker, along with shard 2's primary. Clients block
+//! in `BLPOP` throughout.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,7 +20,7 @@ use crate::sim::state::trace::Trace;
 use crate::sim::ticks;
 use crate::sim::world::World;
 
-/// A fault with its name, and the node that it hits, or whose worker it hits.
+/// A fault's name, kind and target node. Worker-level faults hit that node's worker.
 type Aimed = (&'static str, Fault, Who);
 
 static FAULTS: [Aimed; 17] = [
@@ -48,11 +49,11 @@ const GAPS: [i64; 4] = [1, AFTER_FIRST_PASS, 15, LONGEST_GAP];
 const AFTER_FIRST_PASS: i64 = 2;
 const LONGEST_GAP: i64 = 250;
 
-/// Seconds for which each fault lasts, so that the two overlap after the longest gap, too.
+/// Each fault's duration in seconds. Long enough for both faults to overlap even with the longest gap.
 const SECONDS: i64 = 32;
 
-/// Seconds for which the first fault lasts with the gap [`AFTER_FIRST_PASS`]. Its node then returns while the second
-/// fault is still holding up the operator's reaction.
+/// The first fault's duration in seconds when the gap is [`AFTER_FIRST_PASS`]. Its node then recovers
+/// while the second fault is still delaying the operator's reaction.
 const BRIEF_SECONDS: i64 = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -87,7 +88,7 @@ impl fmt::Display for Pair {
 }
 
 impl Pair {
-    /// Leaves out the pairs that are impossible, or that add little to the others.
+    /// Returns `false` for pairs that are impossible or add little coverage.
     fn is_worth_running(&self) -> bool {
         let Cluster { size, has_room, mode } = self.cluster;
         let [first, second] = self.faults;
@@ -116,7 +117,8 @@ impl Pair {
     }
 }
 
-/// Pairs that only one rule each gets right, so that a sample would rarely notice its loss.
+/// Pairs that every sample includes. Each depends on one specific rule, so a random sample would rarely
+/// catch a regression in that rule.
 const ALWAYS_SAMPLED: [&str; 9] = [
     "1x0/safe/maxclients/1.5/key",
     "1x1/fast/cut-primary/1.5/reject-replica",
@@ -129,7 +131,7 @@ const ALWAYS_SAMPLED: [&str; 9] = [
     "3x1-full/fast/cut-replica/25.0/reject-primary",
 ];
 
-/// Returns all pairs: first those in every sample, and then the others, shuffled by a seed.
+/// Returns all pairs, shuffled by `seed`, with the always-sampled pairs first.
 pub fn shuffled_pairs(seed: u64) -> Vec<Pair> {
     let mut pairs = Vec::new();
     for (size, has_room) in
@@ -149,7 +151,7 @@ pub fn shuffled_pairs(seed: u64) -> Vec<Pair> {
     pairs
 }
 
-/// Runs pairs on copies of settled worlds, each of which it builds only once.
+/// Runs each pair on a clone of a settled world, which is built once per cluster configuration.
 #[derive(Debug, Default)]
 pub struct PairRunner {
     settled: BTreeMap<Cluster, World>,

@@ -1,4 +1,4 @@
-//! The faults that the guarantees have to withstand, each with the events that begin and end it.
+//! The transient faults that the guarantees must withstand, and the events that begin and end them.
 
 use crate::sim::run::script::{Action, TransferAction, When, Who};
 use crate::sim::ticks;
@@ -34,7 +34,8 @@ impl Fault {
         Self::Key,
     ];
 
-    /// Returns its events with their ticks. Depending on its kind, it hits this node or this worker.
+    /// Returns the fault's events with their ticks. Depending on its kind, it targets `who` or
+    /// `worker`.
     pub(super) fn events(self, who: Who, worker: u16, at: i64, seconds: i64) -> Vec<(i64, Action)> {
         let end = at + ticks(seconds * 1000);
         match self {
@@ -56,7 +57,7 @@ impl Fault {
     }
 }
 
-/// Returns the actions that end whatever is left of these faults on three workers.
+/// Returns the actions that clear any remaining faults in a three-worker cluster.
 pub(super) fn peace() -> Vec<Action> {
     let mut actions =
         vec![Action::Api(true), Action::StartOperator, Action::Transfer(TransferAction::ReturnKeys)];
@@ -67,7 +68,7 @@ pub(super) fn peace() -> Vec<Action> {
     actions
 }
 
-/// Sorts events by their ticks, and appends [`peace`] at the given tick.
+/// Sorts events by tick, and appends [`peace`] at the given tick.
 pub(super) fn in_order(mut events: Vec<(i64, Action)>, peace_at: i64) -> Vec<(When, Action)> {
     events.sort_by_key(|(tick, _)| *tick);
     events.extend(peace().into_iter().map(|action| (peace_at, action)));

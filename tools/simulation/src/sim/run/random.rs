@@ -1,5 +1,4 @@
-//! Generates random runs: a seed determines a script. A failing script is reduced as long as it
-//! still fails.
+//! Generates a random script from a seed, and shrinks failing scripts.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -16,7 +15,7 @@ use crate::sim::run::script::{Action, Command, Script, When, Who};
 use crate::sim::state::start::Start;
 use crate::sim::state::trace::Trace;
 
-/// Returns the script of a seed. Every fifth one has a load.
+/// Returns the script for a seed. Every fifth seed has a client load.
 pub fn random_script(seed: u64) -> Script {
     let mut full = StdRng::seed_from_u64(seed ^ 0xF011);
     let mut rng = StdRng::seed_from_u64(seed);
@@ -34,7 +33,7 @@ pub fn random_script(seed: u64) -> Script {
         zones,
         // There must be at least as many workers as a shard can have copies.
         strict: workers == 4 && more.random_bool(0.5),
-        // A worker without a zone would accept no Pod.
+        // A required zone spread cannot schedule Pods on workers without a zone.
         strict_zones: zones > 0 && more.random_bool(0.2),
         version: versions[rng.random_range(0..2)],
         seed,
@@ -85,13 +84,13 @@ pub fn random_script(seed: u64) -> Script {
     if events.iter().any(|(_, action)| matches!(action, Action::Canary(_))) {
         peaceful.push(Action::Canary(None));
     }
-    // A certificate request that the API server did not receive is repeated.
+    // Repeat the last certificate change, in case an API server outage dropped it.
     let certificates = |(_, action): &(When, Action)| match action {
         Action::Certificate(..) => Some(action.clone()),
         _ => None,
     };
     peaceful.extend(events.iter().rev().find_map(certificates));
-    // Fewer shards may have no room for the keys of a store.
+    // Undo any scale-in, since without key eviction the data may not fit into fewer shards.
     if start.load.is_some_and(|load| !load.is_cache) {
         let asked =
             events.iter().filter_map(|(_, a)| if let Action::Shards(n) = a { Some(*n) } else { None });
@@ -103,13 +102,13 @@ pub fn random_script(seed: u64) -> Script {
         events.push((When::Quiet, by_hand(&mut StdRng::seed_from_u64(seed ^ 0xAD31), &start)));
         peace += 1;
     }
-    // A gentle run kills no primary whose only replica is stale.
+    // A gentle run never kills a primary whose only replica is stale, so make fewer loaded runs gentle.
     let gentle = gentle && (start.load.is_none() || full.random_bool(0.5));
     Script { start, events, gentle, peace }
 }
 
-/// Returns the events of a run with a load: those of full nodes, and in half of the runs the
-/// usual ones, too, once the nodes are full.
+/// Returns the events for a run with a load: memory-related faults, plus the `usual` events in half of
+/// the runs. All events are delayed until the nodes are full.
 fn on_full_nodes(
     rng: &mut StdRng,
     start: &Start,
@@ -129,7 +128,7 @@ fn on_full_nodes(
     events.into_iter().map(later).collect()
 }
 
-/// Returns a command of an administrator, for the cluster that the faults have left.
+/// Returns a random manual command to run once the cluster has recovered from the faults.
 fn by_hand(rng: &mut StdRng, start: &Start) -> Action {
     let set = |key: &str, value: &str| Command::Set(key.to_owned(), value.to_owned());
     let command = match rng.random_range(0..8) {
@@ -142,7 +141,7 @@ fn by_hand(rng: &mut StdRng, start: &Start) -> Action {
     Action::ByHand(rng.random_range(0..start.shards), command)
 }
 
-/// Returns the events that end all faults.
+/// Returns the cleanup actions, which clear all faults.
 pub(super) fn peace(start: &Start) -> Vec<Action> {
     let mut out = vec![
         Action::Api(true),
@@ -184,8 +183,8 @@ pub(super) fn out_of_reach(rng: &mut StdRng, start: &Start, span: i64) -> Vec<(W
     out
 }
 
-/// Adds, replaces and removes certificates at random moments. An unusable Secret is followed by a
-/// usable one.
+/// Adds, replaces and removes certificates at random times. An invalid Secret is always followed by a
+/// valid Secret.
 fn certificates(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
     let mut out = Vec::new();
     for leaf in ["l", "m", "n"].into_iter().take(rng.random_range(1..=3)) {
@@ -212,13 +211,13 @@ fn who(rng: &mut StdRng, start: &Start) -> Who {
     }
 }
 
-/// Returns an image that leads to new Pods, with the same or another version.
+/// Returns an image that triggers a rolling update, with or without a Valkey version change.
 fn another_image(start: &Start, at: i64) -> String {
     let other = if start.version < SLOT_MIGRATION_SINCE { "valkey:9.1.2" } else { "valkey:8.1.1" };
     if at % 2 == 0 { "valkey:10".to_owned() } else { other.to_owned() }
 }
 
-/// Returns one fault, sometimes with its end.
+/// Returns a random fault, and for some kinds the event that clears it.
 pub(super) fn fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Action)> {
     let w = rng.random_range(1..=u16::try_from(start.workers).expect("few workers"));
     let later = at + rng.random_range(5..=120);
@@ -267,7 +266,7 @@ pub(super) fn fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Acti
     }
 }
 
-/// Removes events one by one as long as the rest still fails.
+/// Minimizes a failing script by removing one event at a time, as long as it still fails.
 pub fn shrink_script(script: &Script) -> Script {
     let fails = |s: &Script| run_script(s, Trace::default()).failure.is_some();
     let mut small = script.clone();
@@ -288,8 +287,8 @@ pub fn shrink_script(script: &Script) -> Script {
     small
 }
 
-/// Returns switches between the two kinds of addresses and deletions of Services, in every fifth
-/// run.
+/// In one run out of five, returns events that switch between Service and Pod addresses or delete
+/// Services.
 fn changes_of_addresses(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
     let actions = [
         Action::Addresses(Addresses::Service),
@@ -302,7 +301,7 @@ fn changes_of_addresses(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
     (0..count).map(|_| event()).collect()
 }
 
-/// Returns the circumstances of the client without cluster mode.
+/// Randomly enables standalone client mode and kube-proxy lag.
 fn plain_clients(rng: &mut StdRng) -> Vec<(When, Action)> {
     let actions = [Action::LateRoutes(rng.random_range(1..=10) * 1000), Action::StandaloneClients];
     actions.into_iter().filter(|_| rng.random_bool(0.6)).map(|action| (When::At(0), action)).collect()

@@ -1,5 +1,5 @@
-//! Generates the events of random runs in which a worker or a zone is lost for longer: with operators
-//! on the workers, in both modes of `spec.failoverPolicy`, and whatever the majority is.
+//! Generates extended worker and zone outages for random runs. They cover operators that run on the
+//! workers, both `spec.failoverPolicy` modes, and losing the majority of primaries.
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -9,10 +9,10 @@ use valkey_cluster_operator::model::failover_settings::FailoverSettings;
 use crate::sim::run::script::{Action, When};
 use crate::sim::state::start::Start;
 
-/// The tick by which a cluster without faults has formed and has its fences.
+/// The tick by which a fault-free cluster has formed and its fences are armed.
 const FORMED_AT: i64 = 150;
 
-/// Returns the events of such a loss, in every third run.
+/// Returns the events for an outage in one run out of three.
 pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     let rng = &mut StdRng::seed_from_u64(start.seed ^ 0xFE2CE);
     if !rng.random_bool(1.0 / 3.0) {

@@ -7,13 +7,13 @@ use crate::sim::run::passing_faults::{Fault, in_order, peace};
 use crate::sim::run::script::{Action, Script, Who};
 use crate::sim::ticks;
 
-/// The first seed of this family.
+/// The start of the seed range for these runs.
 pub const FIRST_SEED: u64 = 3_000_000_000;
 
-/// The tick by which the cluster has formed and its journal is complete.
+/// The tick by which the cluster has formed and its continuous backup is working.
 const SETTLED_AT: i64 = 300;
 
-/// Returns the script of a seed.
+/// Returns the script for a seed.
 pub fn script_with_overlaps(seed: u64) -> Script {
     let rng = &mut StdRng::seed_from_u64(seed);
     let (shards, replicas) = [(1, 0), (1, 1), (1, 1), (1, 2), (3, 1), (3, 1)][rng.random_range(0..6)];

@@ -1,5 +1,5 @@
-//! Generates random runs in which a cluster has to recover: from a backup, from a one-way cut, or
-//! from a problem for which the status advises a remedy.
+//! Generates random runs in which a cluster has to recover: from a backup, from a one-way partition, or
+//! from a problem for which the status suggests a fix.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -8,13 +8,13 @@ use rand::{Rng, SeedableRng};
 use crate::sim::clients::written_slots;
 use crate::sim::run::script::Script;
 
-/// The first seed of these runs.
+/// The start of the seed range for these runs.
 pub const FIRST_SEED: u64 = 2_000_000_000;
 
-/// Writes the lines of a script that follow `cluster`, beginning with the number of shards.
+/// Generates a scenario, as the number of shards and the script lines that follow the `cluster` line.
 type Story = fn(&mut StdRng) -> (u16, String);
 
-/// The seeds take these in turn.
+/// Consecutive seeds cycle through these scenarios.
 const STORIES: [Story; 11] = [
     rewind_is_disturbed,
     scaled_cluster_loses_two_shards,
@@ -29,7 +29,7 @@ const STORIES: [Story; 11] = [
     one_way_cut,
 ];
 
-/// Returns the script of a seed.
+/// Returns the script for a seed.
 pub fn script_with_recovery(seed: u64) -> Script {
     let rng = &mut StdRng::seed_from_u64(seed);
     let turn = usize::try_from(seed.saturating_sub(FIRST_SEED)).unwrap_or(0) % STORIES.len();
@@ -39,7 +39,7 @@ pub fn script_with_recovery(seed: u64) -> Script {
     let version = if lines.contains("large key") { "8.1.1" } else { version };
     let text = format!("cluster {shards}x{replicas} workers 3 seed {seed} version {version}\n{lines}");
     let mut script: Script = text.parse().expect("each story is a script");
-    // A story is short, and makes no sense without one of its events.
+    // Disable shrinking, since a scenario is short and needs all its events.
     script.peace = script.events.len();
     script
 }
@@ -52,13 +52,13 @@ fn follow_advice(rng: &mut StdRng) -> String {
     format!("at 0 follow advice {}", rng.random_range(0..6))
 }
 
-/// Returns an event that follows the one before it at once, and upsets the operator.
+/// Returns an operator fault that immediately follows the previous event.
 fn upset(rng: &mut StdRng) -> String {
     let (kind, count) = (pick(rng, &["crash after", "refuse", "lose", "slow"]), rng.random_range(1..4));
     format!("at 0 {kind} {count}")
 }
 
-/// The data has fitted before the loss, so the refill needs no remedy.
+/// The data fitted before the loss, so the refill must succeed without user action.
 fn scaled_cluster_loses_two_shards(rng: &mut StdRng) -> (u16, String) {
     let (first, second) = pick(rng, &[(0, 2), (1, 3), (0, 3), (1, 2), (2, 3)]);
     let fill = rng.random_range(110..=140);
@@ -69,7 +69,8 @@ fn scaled_cluster_loses_two_shards(rng: &mut StdRng) -> (u16, String) {
     (2, lines)
 }
 
-/// A backup and an upgrade have to pass a slot that stalls, and the scaling ends when its key is gone.
+/// Backups and upgrades must proceed despite a stalled slot, and scaling must finish once the oversized
+/// key is deleted.
 fn slot_cannot_finish(rng: &mut StdRng) -> (u16, String) {
     let (before, after) = pick(rng, &[(1, 2), (2, 1), (2, 3)]);
     let slot = written_slots().last().expect("clients write");
@@ -82,7 +83,7 @@ fn slot_cannot_finish(rng: &mut StdRng) -> (u16, String) {
     (before, lines)
 }
 
-/// The data fits only into an uneven layout, which the restore has to find without a remedy.
+/// The data only fits an uneven layout, which the restore must find without user action.
 fn balanced_cluster_is_restored(rng: &mut StdRng) -> (u16, String) {
     let fill = rng.random_range(68..=72);
     let lines = format!(
@@ -97,7 +98,7 @@ fn backup_is_too_large(rng: &mut StdRng) -> (u16, String) {
     (2, format!("load limit 128 filled {filled}\n{advice}\nquiet back up\nquiet restore into 1"))
 }
 
-/// A second fault comes at any moment of the refill.
+/// A second fault occurs at a random point during the refill.
 fn refill_is_disturbed(rng: &mut StdRng) -> (u16, String) {
     let (lost, at, upset) = (rng.random_range(0..3), rng.random_range(300..420), upset(rng));
     let fault = match rng.random_range(0..4) {
@@ -109,14 +110,14 @@ fn refill_is_disturbed(rng: &mut StdRng) -> (u16, String) {
     (3, format!("at 15 back up\nat 30 kill shard {lost}\n{upset}\nat {}.{} {fault}", at / 10, at % 10))
 }
 
-/// A fault comes at any moment of the restore, which has any number of shards.
+/// A fault occurs at a random point during a restore into a random number of shards.
 fn restore_is_disturbed(rng: &mut StdRng) -> (u16, String) {
     let (shards, at, upset) = (rng.random_range(1..=4), rng.random_range(250..340), upset(rng));
     let fault = pick(rng, &["kill transfers", "restart the operator", "delete primary 0", "shards 2"]);
     (3, format!("at 15 back up\nat 25 restore into {shards}\n{upset}\nat {}.{} {fault}", at / 10, at % 10))
 }
 
-/// A fault comes at any moment of a rewind, or before its backup. The rewind is then undone.
+/// A fault occurs during a rewind, or before the backup that follows it. The rewind is then undone.
 fn rewind_is_disturbed(rng: &mut StdRng) -> (u16, String) {
     let (shards, at, upset) = (rng.random_range(1..=3), rng.random_range(400..540), upset(rng));
     let fault = pick(
@@ -160,7 +161,7 @@ fn replacement_cannot_start(rng: &mut StdRng) -> (u16, String) {
     (rng.random_range(1..=3), format!("{}\n{obstacle}", follow_advice(rng)))
 }
 
-/// The cut lasts for less or for more than the node timeout, and may meet an upgrade.
+/// The partition may be shorter or longer than the node timeout, and may coincide with an upgrade.
 fn one_way_cut(rng: &mut StdRng) -> (u16, String) {
     let (from, to) = pick(rng, &[(1, 2), (2, 1), (1, 3), (3, 2)]);
     let (work, end) = (pick(rng, &["", "at 20 image valkey:10\n"]), rng.random_range(22..45));

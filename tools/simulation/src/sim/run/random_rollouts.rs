@@ -1,4 +1,4 @@
-//! Generates the canaries and in-place resizes of a random run.
+//! Generates canary rollouts and in-place resizes for random runs.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -9,7 +9,8 @@ use crate::sim::run::full_nodes::FULL_AT;
 use crate::sim::run::script::{Action, When};
 use crate::sim::state::start::Start;
 
-/// Returns a canary for one run in eight, and more memory for half of the runs with a load.
+/// Returns a canary rollout for one run in eight, and a memory limit increase for half of the runs with
+/// a load.
 pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     let rng = &mut StdRng::seed_from_u64(start.seed ^ 0xCA7A);
     let first = if start.load.is_some() { FULL_AT } else { 0 };

@@ -1,5 +1,6 @@
-//! Generates random runs with `spec.balance` and an uneven demand. Restarts, failovers, scaling and
-//! changes of `spec.balance` fall into the measurement, into a round, or after it.
+//! Generates random runs with `spec.balance` and uneven demand. Restarts, failovers, scaling and
+//! `spec.balance` changes occur while the load is being measured, during a rebalancing round, or
+//! afterwards.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -15,13 +16,13 @@ use crate::sim::state::demand::Demand;
 use crate::sim::state::load::Load;
 use crate::sim::state::start::Start;
 
-/// The first seed of these runs. The lower ones are those of the other random runs.
+/// The start of the seed range for these runs. Lower seeds belong to the general random runs.
 pub const FIRST_SEED: u64 = 1_000_000_000;
 
-/// The least skew of the runs whose data may fit only in a balanced layout, in percent.
+/// The minimum skew, in percent, for runs whose data may only fit a rebalanced layout.
 pub const LARGE_SKEW_PERCENT: u64 = 60;
 
-/// Returns the script of a seed. Every fourth one removes `spec.balance` from an uneven cluster.
+/// Returns the script for a seed. Every fourth seed removes `spec.balance` from a skewed cluster.
 pub fn script_with_rounds(seed: u64) -> Script {
     let rng = &mut StdRng::seed_from_u64(seed);
     let start = random_start(rng, seed);
@@ -46,7 +47,7 @@ pub fn script_with_rounds(seed: u64) -> Script {
     faults.sort_by_key(|(when, _)| tick(*when));
     let mut peaceful = peace(&start);
     if let Some(load) = start.load {
-        // Fewer shards may have no room for the keys.
+        // Undo any scale-in, since the data may not fit into fewer shards.
         let asked =
             faults.iter().filter_map(|(_, a)| if let Action::Shards(n) = a { Some(*n) } else { None });
         peaceful
@@ -60,11 +61,12 @@ pub fn script_with_rounds(seed: u64) -> Script {
     Script { start, events, gentle: rng.random_bool(0.8), peace }
 }
 
-/// Returns a run in which a round spreads large slots, the data grows, often beyond what even
-/// numbers of slots hold, and `spec.balance` is removed. It ends with a remedy that the status names.
+/// Returns a run that removes `spec.balance` after a round has spread out the large slots. By then the
+/// data has grown, often too much for equal slot counts. The run ends with a fix that the status
+/// suggests.
 fn balance_removed(rng: &mut StdRng, start: &Start) -> Script {
     let skew_percent = rng.random_range(LARGE_SKEW_PERCENT..=80);
-    // Shard 0 has all large slots, and begins at 85 % of its room.
+    // Shard 0 owns all the large slots and starts at 85% of its capacity.
     let first_fill = 8500 / (u64::from(start.shards) * skew_percent + 100 - skew_percent);
     let load =
         Load { filled_percent: first_fill, skew_percent, writes: 0, has_old_pods: false, ..random_load(rng) };
@@ -129,7 +131,7 @@ fn random_demand(rng: &mut StdRng) -> Demand {
     Demand { hot_percent, hot: written_slots().skip(skipped).take(count).collect() }
 }
 
-/// Returns one of the events that matter to a round, sometimes with its end.
+/// Returns a random event that affects rebalancing, sometimes followed by an event that reverts it.
 fn event(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Action)> {
     let primary = Who::Primary(rng.random_range(0..start.shards));
     let (first, second) = match rng.random_range(0..14) {

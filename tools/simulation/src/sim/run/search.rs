@@ -1,9 +1,9 @@
-//! Searches the states of a small world: applies every single fault at every point of its run, and
-//! checks that the final state is always reached.
+//! Explores a small cluster's state space: injects every fault at every point in a run, and checks that
+//! the cluster always converges.
 //!
-//! A point is the moment before a pass of the operator. Random choices are derived from the state
-//! (`canon`), so that each point has one future without further faults. A run ends as soon as it
-//! meets a state that is known to reach the final state.
+//! Faults are injected just before a reconcile pass. The RNG is seeded from the state hash, so each
+//! state has exactly one fault-free continuation. A run ends as soon as it reaches a state that is
+//! known to converge.
 
 use std::collections::HashSet;
 
@@ -19,21 +19,20 @@ use crate::sim::world::World;
 /// The result of a search.
 #[derive(Debug, Default)]
 pub struct Found {
-    /// Number of states by the minimum number of faults that lead to them, starting with none.
+    /// The number of states, indexed by the minimum number of faults needed to reach them.
     pub states: Vec<usize>,
     /// Number of runs.
     pub runs: usize,
-    /// Whether all states within that many faults were searched, not only the first ones up to the
-    /// limit.
+    /// Whether the search covered every state up to the fault depth, without hitting the state limit.
     pub complete: bool,
     /// The faults that lead to a failure, and its description.
     pub failure: Option<(Vec<String>, String)>,
 }
 
-/// Returns the faults that are possible at a point.
+/// Returns the faults that can be injected in a given state.
 type Faults = fn(&World) -> Vec<Action>;
 
-/// Searches all states that up to `deep` faults can lead to, and stops after `most` states.
+/// Searches all states reachable with up to `deep` faults, stopping after `most` states.
 pub fn search_states(start: &Start, deep: usize, most: usize, faults: Faults) -> Found {
     let mut search =
         Search { good: HashSet::new(), seen: vec![HashSet::new(); deep + 1], most, faults, runs: 0 };
@@ -44,9 +43,10 @@ pub fn search_states(start: &Start, deep: usize, most: usize, faults: Faults) ->
 }
 
 struct Search {
-    /// States from which the final state is reached without further faults.
+    /// States that are known to converge if no further fault occurs.
     good: HashSet<u64>,
-    /// States at which every fault was tried, or which were reached by the last fault.
+    /// The visited states, by fault depth. Every fault has been tried in each state, except at the
+    /// maximum depth.
     seen: Vec<HashSet<u64>>,
     most: usize,
     faults: Faults,
@@ -60,7 +60,8 @@ impl Search {
         self.seen.iter().map(HashSet::len).sum()
     }
 
-    /// Runs the world without a fault to its end, and tries every fault at every point on the way.
+    /// Runs the world to completion without further faults, branching on every possible fault before
+    /// each pass.
     fn explore(&mut self, mut world: World, faults: usize, path: &mut Vec<String>) -> Result<(), Failure> {
         self.runs += 1;
         let last = faults + 1 == self.seen.len();
@@ -113,9 +114,9 @@ impl Search {
     }
 }
 
-/// Returns every kind of fault that applies. The operator crashes between any two steps, observes
-/// an old state, gets errors, or is slow; a process is killed; a Pod is deleted; a worker is
-/// cordoned or uncordoned; the spec changes.
+/// Returns every applicable fault: the operator crashes between any two steps, reads a stale cache,
+/// gets errors or is slow; a process is killed; a Pod is deleted; a worker is cordoned or uncordoned;
+/// or the spec changes.
 pub fn every_fault(world: &World) -> Vec<Action> {
     let mut out = Vec::new();
     let steps = world.clone().pass(0).plan.steps.len();

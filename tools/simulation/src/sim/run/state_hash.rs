@@ -1,14 +1,14 @@
-//! Computes a canonical hash of a world, without names and dates. Two worlds with the same hash
-//! have the same future.
+//! Computes a canonical hash of a world that ignores identifiers and absolute times. Two worlds with
+//! the same hash behave identically from then on.
 //!
-//! - Ids, addresses and UIDs are replaced by their positions in an order that the simulation
-//!   depends on.
-//! - Times are replaced by their distance from now; old ones are limited.
+//! - IDs, addresses and UIDs are replaced by their rank, which preserves any ordering that the
+//!   simulation depends on.
+//! - Times become relative to now, and ages are capped.
 //! - Written data is reduced to which copies are behind.
 //!
-//! The hash ignores what operators saw in earlier passes, because only a stale read would show it
-//! again. It also ignores memory, the counters of slots and the looks at them, because only worlds
-//! without a load and without a demand are searched.
+//! The hash ignores the operators' earlier snapshots, which only a stale read would expose. It also
+//! ignores memory usage, slot statistics and load samples, because the search only uses worlds without
+//! load or demand.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,12 +22,11 @@ use valkey_cluster_operator::model::pod::RoleLabel;
 use crate::sim::valkey::{Entry, Node};
 use crate::sim::world::World;
 
-/// Times older than this many ticks are equal: the limit is above every time-out of nodes and
-/// operators.
+/// Ages are capped at this many ticks, which exceeds every node and operator timeout.
 const LONG_AGO: i64 = 450;
 
 impl World {
-    /// Returns the same hash for worlds that differ only in names and dates.
+    /// Returns a hash that is equal for worlds that differ only in identifiers and absolute times.
     pub(crate) fn state(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         Canon::new(self).text().hash(&mut hasher);
@@ -52,7 +51,7 @@ impl<'w> Canon<'w> {
         let nodes = || w.valkey.nodes.values();
         let mut ids: BTreeSet<&NodeId> = nodes().map(|n| &n.id).collect();
         ids.extend(nodes().flat_map(|n| n.view.keys().chain(n.of.as_ref())));
-        // Addresses of processes, of Pods, and in peer lists, in the order in which they are found.
+        // Number the node, Pod and peer list addresses in order of first appearance.
         let mut ips: BTreeMap<IpAddr, usize> = BTreeMap::new();
         let pods = w.kube.pods.values().filter_map(|o| o.pod.ip);
         let listed = nodes().flat_map(|n| n.view.values()).filter_map(|e| e.ip);
@@ -99,7 +98,7 @@ impl<'w> Canon<'w> {
         let what =
             (d.shards, d.replicas, &d.template.image, &d.config, d.paused, d.max_disrupted_shards, d.purge);
         let _ = write!(self.out, "{what:?}{}{}{:?}|", r.formed, r.whole, r.served);
-        // The pause after a round is longer than all other time-outs.
+        // The rebalancing cooldown is longer than any other timeout, so it needs its own cap.
         let pause_ms = d.balance.map_or(0, |settings| settings.pause_ms());
         let rested = |at| self.w.moment().since(at).min(pause_ms);
         let record = r.balance.as_ref().map(|b| (&b.layout, b.purpose, b.reached_at.map(rested)));
@@ -169,7 +168,7 @@ impl<'w> Canon<'w> {
             n.of.as_ref().map(|id| self.id(id)),
         );
         let open: Vec<_> = n.open.iter().map(|(s, (out, id))| (s, out, self.id(id))).collect();
-        // A ban only matters for ids that can return.
+        // A `CLUSTER FORGET` ban only matters for IDs that gossip could still reintroduce.
         let alive = |id: &&NodeId| self.ids.contains_key(id);
         let banned: Vec<_> =
             n.banned.iter().filter(|(id, _)| alive(id)).map(|(id, t)| (self.id(id), t - now)).collect();

@@ -1,6 +1,6 @@
-//! Summarises a run for a reviewer. Each part leads from one state of rest to the next, and says
-//! what the operator did and reported on the way. It has no times, names or orders, so that a small
-//! shift in timing leaves it as it is.
+//! Summarises a run for reviewers. Each part lists what the operator did and reported between two
+//! settled states. The summary omits times, names and ordering, so that small timing changes do not
+//! affect it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,7 +12,7 @@ use valkey_cluster_operator::model::{BlockReason, Outcome, SLOTS, Shard};
 use crate::sim::operator::Pass;
 use crate::sim::world::World;
 
-/// The steps that cost a Pod, a role or data. The summary says how often each was done.
+/// Significant steps, which affect Pods, roles or data. The summary counts them.
 const COUNTED: &[StepKind] = &[
     StepKind::CreatePod,
     StepKind::DeletePod,
@@ -27,7 +27,7 @@ const COUNTED: &[StepKind] = &[
     StepKind::StartTransfer,
 ];
 
-/// The steps whose number depends on timing. The summary only says that they were done.
+/// Steps whose count depends on timing. The summary lists them without a count.
 const NAMED: &[StepKind] = &[
     StepKind::MigrateSlots,
     StepKind::MigrateSlotsByKey,
@@ -40,12 +40,12 @@ const NAMED: &[StepKind] = &[
     StepKind::CancelRetirement,
 ];
 
-/// The refusals that come and go by chance.
+/// Transient block reasons. They depend on chance, so the summary omits them.
 const PASSING: &[BlockReason] =
     &[BlockReason::BackingOff, BlockReason::MigrationFailed, BlockReason::WouldLoseCopy];
 
 impl World {
-    /// Notes the steps and the refusals of a pass.
+    /// Records a pass's completed and blocked steps.
     pub(crate) fn summarise_pass(&mut self, pass: &Pass) {
         let part = &mut self.trace.part;
         for result in pass.results.iter().filter(|result| result.outcome == Outcome::Done) {
@@ -55,13 +55,14 @@ impl World {
         part.refusals.extend(lasting.map(|blocked| format!("{:?}", blocked.code)));
     }
 
-    /// Notes the warnings among the events of a pass.
+    /// Records a pass's Warning events.
     pub(crate) fn summarise_events(&mut self, events: &[EventNote]) {
         let warnings = events.iter().filter(|event| event.warning && self.trace.on);
         self.trace.part.warnings.extend(warnings.map(|event| event.reason.clone()));
     }
 
-    /// Ends a part of the summary, and begins one with this title unless the run is over.
+    /// Finishes the current part of the summary. `next` is the next part's title, or `None` at the end
+    /// of the run.
     pub(crate) fn summarise_rest(&mut self, next: Option<&dyn std::fmt::Display>) {
         if !self.trace.on {
             return;
@@ -88,14 +89,14 @@ impl World {
         self.trace.summary.push_str(&out);
     }
 
-    /// Returns the state with its reason, and the reason why the load is uneven.
+    /// Returns the cluster's state and reason, and the `Unbalanced` condition's reason if there is one.
     fn status_words(&self) -> Vec<String> {
         let status = self.resource.status.iter();
         let state = status.filter_map(|status| Some(format!("{:?} {}", status.state?, status.reason)));
         state.chain(self.unbalanced_reason().map(|reason| format!("Unbalanced {reason}"))).collect()
     }
 
-    /// Returns the number of Pods of each shard, and its share of the slots.
+    /// Returns each shard's share of the slots and its Pod count.
     fn shard_words(&self) -> Vec<String> {
         let mut shards: BTreeMap<Shard, (usize, u32)> = BTreeMap::new();
         for (name, object) in &self.kube.pods {

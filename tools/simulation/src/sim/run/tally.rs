@@ -19,7 +19,7 @@ impl Tally {
         *self.0.entry(kind).or_default() += count;
     }
 
-    /// Adds the counts of another world.
+    /// Merges in another run's counts.
     pub fn add(&mut self, other: &Tally) {
         for (kind, count) in &other.0 {
             self.many(kind, *count);
@@ -42,8 +42,8 @@ impl fmt::Display for Tally {
     }
 }
 
-/// Returns the kind of an action. `None` for faults that take effect in later passes and are
-/// counted there.
+/// Returns an action's tally label. Returns `None` for setup and cleanup actions, and for faults that
+/// are counted later, when they take effect.
 pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
     Some(match action {
         Action::Shards(_) => "spec: shards",

@@ -1,5 +1,4 @@
-//! Writes the log of a run: the state of the world, the decisions with their reasons, and the
-//! results.
+//! Writes a run's log: the state of the world, the operator's decisions and reasons, and their results.
 
 use std::fmt::Write as _;
 
@@ -9,7 +8,7 @@ use crate::sim::operator::Pass;
 use crate::sim::world::World;
 
 impl World {
-    /// Logs an action of a user or of the environment.
+    /// Logs a user action or an event in the environment.
     pub fn note(&mut self, what: &str) {
         if self.trace.on {
             let line = format!("{:>6} s  ** {what}\n", self.seconds());

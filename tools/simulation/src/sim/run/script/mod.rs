@@ -1,4 +1,5 @@
-//! Describes and prints runs: the initial cluster, and the events with their times.
+//! Defines and prints scripts. A script describes a run as an initial cluster and a list of timed
+//! events.
 //!
 //! ```text
 //! cluster 3x1 workers 3 seed 7          # shards x replicas; zones 2; strict-zones;
@@ -39,15 +40,15 @@ use crate::sim::state::start::Start;
 /// The Pod that an event refers to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Who {
-    /// The slot owner of a shard.
+    /// The shard's primary.
     Primary(u16),
-    /// The first replica of a shard.
+    /// The shard's first replica.
     Replica(u16),
     /// The Pod with this shard and index.
     Pod(u16, u16),
 }
 
-/// A command of an administrator.
+/// A command that an administrator runs manually.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
     /// `CLUSTER DELSLOTS` of some slots.
@@ -56,7 +57,7 @@ pub enum Command {
     Reset,
     /// `CONFIG SET`.
     Set(String, String),
-    /// `valkey-cli --cluster reshard` of some slots to this shard, which is interrupted.
+    /// An interrupted `valkey-cli --cluster reshard` of some slots to this shard.
     Reshard(u16),
 }
 
@@ -71,7 +72,7 @@ impl fmt::Display for Command {
     }
 }
 
-/// The words for what `spec.balance` measures.
+/// The script keywords for `spec.balance.by`.
 const MEASURES: [(&str, Measure); 3] =
     [("cpu", Measure::Cpu), ("traffic", Measure::Traffic), ("memory", Measure::Memory)];
 
@@ -80,7 +81,7 @@ pub(crate) fn short_window(by: Measure, is_automatic: bool) -> BalanceSettings {
     BalanceSettings { by, is_automatic, tolerance_percent: 25, window_ms: 10_000 }
 }
 
-/// The events of a run.
+/// A user action or fault in a script.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
     /// Sets `spec.shards`.
@@ -95,10 +96,10 @@ pub enum Action {
     Addresses(Addresses),
     /// Sets `spec.networking.clientMode` to `Standalone`.
     StandaloneClients,
-    /// Delays the routes of the client without cluster mode by this many milliseconds.
+    /// Delays the standalone client's kube-proxy updates by this many milliseconds.
     LateRoutes(i64),
-    /// Deletes the Services of all nodes and of the primary. Their addresses stay taken for this
-    /// many milliseconds, as on a busy API server.
+    /// Deletes the per-node Services and the primary Service. Their IPs remain allocated for this many
+    /// milliseconds, as on a busy API server.
     DeleteServices(i64),
     /// Sets `spec.paused`.
     Paused(bool),
@@ -106,46 +107,47 @@ pub enum Action {
     Disrupted(u16),
     /// Sets `spec.canaryShards`.
     Canary(Option<u16>),
-    /// Sets what happens to resizes of the Pods on this worker.
+    /// Sets the outcome of Pod resize requests on this worker.
     Resizes(u16, ResizeAnswer),
-    /// Sets whether a change of the shards or of the image drops all keys.
+    /// Sets whether changing the shard count or image drops all keys.
     Purge(bool),
     /// Sets `spec.failoverPolicy`.
     Failover(FailoverSettings),
     /// Sets or removes `spec.balance`.
     Balance(Option<BalanceSettings>),
-    /// Sets how the work of the clients is spread over the slots.
+    /// Sets how client requests are distributed across slots.
     Demand(Demand),
-    /// Sets how much data the clients of a load write, like `filled` there.
+    /// Changes how much data the clients write, like `filled` in the `load` line.
     Fill(u64),
-    /// Restarts the first operator between two passes. Its memory is lost.
+    /// Restarts the first operator between two passes, which loses its in-memory state.
     RestartOperator,
-    /// Stops the running guards of forks for this many seconds. Their connections stay open.
+    /// Freezes the running fork guards for this many seconds. Their connections stay open.
     FreezeGuards(i64),
-    /// Lets a key in this slot grow too large to move whenever the slot is opened, or deletes it.
+    /// Makes a key in this slot grow too large to move whenever its migration starts. `None` deletes
+    /// the key.
     LargeKey(Option<u16>),
-    /// Makes open slots too large to be rolled back.
+    /// Makes half-migrated slots too large to roll back.
     LargeSlots,
-    /// Makes the API server refuse this many writes of another `status.balance`.
+    /// Makes the API server reject this many changes to `status.balance`.
     RefuseLayouts(usize),
     /// Kills the server with SIGKILL.
     Kill(Who),
     /// `kubectl delete pod`.
     Delete(Who),
-    /// `kubectl delete pod --force`: the object is removed at once, and the process ends a few
+    /// `kubectl delete pod --force`: the object is removed immediately, and the process exits a few
     /// seconds later.
     ForceDelete(Who),
-    /// Asks for the eviction of a Pod until the disruption budget allows it.
+    /// Evicts a Pod, retrying until the disruption budget allows it.
     Evict(Who),
     /// `kubectl drain`: cordons the worker and evicts its Pods.
     Drain(u16),
     /// Blocks a node for this many seconds with a script, which writes if the node is a primary.
     Script(Who, i64),
-    /// Publishes to subscribers of a node that do not read for this many seconds.
+    /// Publishes messages on a node whose subscribers stop reading for this many seconds.
     Subscribers(Who, i64),
-    /// Closes the replication links of a node, and writes more than its backlog holds.
+    /// Closes a node's replication links and overflows its backlog with writes.
     Burst(Who),
-    /// Sends a command by hand to the primary of a shard, if the cluster is at rest.
+    /// Runs a manual command on a shard's primary, if the cluster is healthy and idle.
     ByHand(u16, Command),
     /// `kubectl cordon`.
     Cordon(u16),
@@ -153,25 +155,26 @@ pub enum Action {
     Uncordon(u16),
     /// Sets how many Pods a worker can hold.
     Capacity(u16, usize),
-    /// Sets a `ResourceQuota` with room for this many Pods beyond those that exist, or removes it.
+    /// Sets a `ResourceQuota` that allows this many additional Pods. `None` removes it.
     Quota(Option<usize>),
-    /// Cuts the network of the worker; its processes keep running.
+    /// Partitions the worker from the network. Its processes keep running.
     Cut(u16),
-    /// Cuts off two workers, which still reach each other.
+    /// Partitions two workers from the rest of the network, but not from each other.
     CutTogether(u16, u16),
-    /// Makes the worker's firewall answer Valkey traffic with resets. It still reaches the API server.
+    /// Makes the worker's firewall reject Valkey traffic with TCP resets. The worker can still reach
+    /// the API server.
     Reject(u16),
     /// From now on, a client waits in `BLPOP` on every node.
     BlockClients,
-    /// Uses up `maxclients` on a node for this many seconds.
+    /// Exhausts `maxclients` on a node for this many seconds.
     MaxClients(Who, i64),
     /// Stops all operator processes cleanly.
     StopOperator,
-    /// Starts them again.
+    /// Restarts the stopped operator processes.
     StartOperator,
     /// Lets the leader release the Lease and exit, as in an upgrade.
     LeaderExits,
-    /// Ends a cut, or [`Action::Reject`].
+    /// Heals a partition, or ends [`Action::Reject`].
     Heal(u16),
     /// Makes the nodes on this worker unreachable for the operator only. They still reach each
     /// other, and clients reach them.
@@ -180,24 +183,23 @@ pub enum Action {
     Show(u16),
     /// Makes the API server reachable (true) or unreachable.
     Api(bool),
-    /// Cuts the power of the worker: its processes end, connections to it time out, and no kubelet
-    /// reports.
+    /// Powers off the worker: its processes die, connections to it time out, and its kubelet stops
+    /// reporting.
     Power(u16),
     /// Starts the worker again.
     Boot(u16),
-    /// Shuts the worker down: the kubelet ends all Pods within a short grace period, without
-    /// deleting them.
+    /// Shuts the worker down: the kubelet stops all Pods within a short grace period, without deleting
+    /// them.
     Shutdown(u16),
-    /// Marks the worker as out of service, as a user does.
+    /// Applies the out-of-service taint to the worker.
     Fence(u16),
-    /// Declares all ended processes dead that others still list.
+    /// Declares dead every node that has exited but is still listed by its peers.
     DeclareDead,
-    /// Requests a hand-over by annotation: to the Pod with this name, or in the shard with this
-    /// number.
+    /// Requests a planned failover by annotation. The value is a target Pod name or a shard number.
     HandOver(String),
     /// Kills all members of a shard at the same moment.
     KillShard(u16),
-    /// Kills the primaries of the first shards, up to this number, at the same moment.
+    /// Kills the primaries of the first N shards simultaneously.
     KillPrimaries(u16),
     /// Kills all processes.
     KillAll,
@@ -205,52 +207,53 @@ pub enum Action {
     Operators(usize),
     /// Runs the leader on the first of these workers, and a standby on the second.
     PlaceOperators(u16, u16),
-    /// Stops the first operator for this many seconds. Its connections stay open.
+    /// Freezes the first operator for this many seconds. Its connections stay open.
     FreezeOperator(i64),
-    /// Crashes the operator after this many steps of a pass. Its memory is lost.
+    /// Crashes the operator after this many steps of a pass, which loses its in-memory state.
     Crash(usize),
-    /// The age of the observed state in observations, and for how many passes.
+    /// Serves stale snapshots. The fields are the age in observations and the number of affected
+    /// passes.
     Stale(usize, usize),
-    /// The same for the Pods only.
+    /// Like [`Action::Stale`], but only the Pod cache is stale.
     StalePods(usize, usize),
-    /// Refuses this many steps.
+    /// Rejects this many steps.
     Refuse(usize),
-    /// Executes this many steps without a reply.
+    /// Executes this many steps but loses their responses.
     Lose(usize),
     /// Makes this many passes take a tick for each step.
     Slow(usize),
-    /// Starts a process of another cluster at the next free address.
+    /// Starts two nodes of another cluster at the next free addresses.
     Stranger,
-    /// Changes the ConfigMap.
+    /// Modifies the ConfigMap and two Pods' labels behind the operator's back.
     Drift,
-    /// Writes a certificate of the first of these CAs, and all of them, into the Secret of the
-    /// spec.
+    /// Writes a certificate and a CA bundle to the spec's TLS Secret. The first CA signs the
+    /// certificate.
     Certificate(String, Vec<String>),
-    /// Backs up or restores the cluster, or disturbs that.
+    /// A backup or restore request, or a related fault.
     Transfer(TransferAction),
-    /// Raises the memory limit of a load to this many MiB.
+    /// Raises the Pods' memory limit to this many MiB.
     Memory(u64),
     /// Adds a worker without a zone.
     AddWorker,
-    /// From now on, applies the remedy with this number to each problem that the status shows.
+    /// From now on, applies the suggested fix with this index to each problem in the status.
     FollowAdvice(usize),
     /// Drops (true) or allows the connections that the first worker opens to the second.
     OneWayCut(u16, u16, bool),
     /// Requests new passwords for the system users.
     Rotate,
-    /// Sets a user in the spec and its permissions, or removes it.
+    /// Adds or updates a user in the spec with this ACL rule. `None` removes the user.
     User(String, Option<String>),
 }
 
 impl Script {
-    /// Returns the events before those that end all faults.
+    /// Returns all events except the trailing cleanup events.
     pub fn faults(&self) -> &[(When, Action)] {
         &self.events[..self.events.len() - self.peace]
     }
 }
 
 impl Action {
-    /// Whether a cluster in a round has to stay Ready after it.
+    /// Whether a rebalancing cluster must stay Ready after this action.
     pub(crate) fn keeps_ready(&self) -> bool {
         matches!(
             self,
@@ -258,7 +261,7 @@ impl Action {
         )
     }
 
-    /// Whether it is planned work, which must lose nothing, or the end of a fault.
+    /// Whether this action is a planned operation or clears a fault. Such actions must not lose data.
     pub(crate) fn is_planned(&self) -> bool {
         matches!(
             self,
@@ -309,22 +312,22 @@ impl Action {
 pub enum When {
     /// At this tick.
     At(i64),
-    /// This many ticks after the API server has accepted the layout of the last round.
+    /// This many ticks after the API server accepted the latest rebalancing round's layout.
     Round(i64),
-    /// When nothing is left to do.
+    /// Once the cluster has settled.
     Quiet,
 }
 
-/// A run as text.
+/// The description of a run, which can be printed and parsed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Script {
     /// The initial state.
     pub start: Start,
-    /// The events in their order.
+    /// The events, in order.
     pub events: Vec<(When, Action)>,
     /// Whether processes are killed only if their shards survive it.
     pub gentle: bool,
-    /// Number of events at the end that remove all faults. They are never left out.
+    /// The number of trailing cleanup events, which clear all faults. Shrinking never removes them.
     pub(crate) peace: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Parses the text of a run.
+//! Parses scripts.
 
 use std::str::FromStr;
 

@@ -1,39 +1,39 @@
-//! The events about backups and restores, and their words in a script.
+//! Backup and restore actions, and their script syntax.
 
 use std::fmt;
 
-/// An event about backups and restores.
+/// A backup or restore action.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TransferAction {
     /// Sets `spec.backup` with `onShardLoss: Refill`, and requests a backup.
     BackUp,
-    /// The same, with `spec.backup.continuous`.
+    /// Like `BackUp`, but also sets `spec.backup.continuous`.
     BackUpContinuously,
     /// Requests the verification of the newest backup.
     Verify,
-    /// Deletes the cluster, and creates it with this many shards from the newest backup.
+    /// Deletes the cluster and recreates it from the newest backup, with this many shards.
     Restore(u16),
-    /// The same, from RDB files with the data of that backup.
+    /// Like `Restore`, but loads the backup's data from RDB files.
     LoadFiles(u16),
-    /// The same, by following a server that has the data of that backup and is being written to.
+    /// Like `Restore`, but imports the backup's data from a live server that is still receiving writes.
     Import(u16),
-    /// Stops the writers of that server.
+    /// Stops the writes to the import source.
     StopWriters,
-    /// Ends `spec.restore.server.follow`.
+    /// Turns off `spec.restore.server.follow`.
     CutOver,
     /// Sets a new `spec.backup.storage.path`. The first backup there is slow.
     MoveStorage,
     /// Replaces the encryption key in its Secret, without keeping the old one.
     ReplaceKey,
-    /// Adds all earlier keys to that Secret again.
+    /// Adds all previous encryption keys back to the Secret.
     ReturnKeys,
     /// Makes the scheduler prefer this worker for new journal Pods.
     PlaceJournal(u16),
     /// Requests a rewind by this many seconds.
     Rewind(u16),
-    /// Requests a rewind that undoes the last one.
+    /// Requests a rewind that undoes the previous rewind.
     UndoRewind,
-    /// Kills the Pods of transfers.
+    /// Kills all transfer Pods.
     Kill,
 }
 
