@@ -1,4 +1,4 @@
-//! What the checks remember between ticks.
+//! State that the invariant checks keep between ticks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,108 +7,107 @@ use valkey_cluster_operator::model::{BlockReason, NodeId, PodUid, Reason, Shard,
 
 use crate::sim::state::guarantees::Guarantees;
 
-/// What the checks remember between ticks.
+/// The combined state of all checks.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Watch {
     /// The first violation and its tick.
     pub first_break: Option<(i64, String)>,
     /// Slots whose dead owner was given up: no node lists them until they are assigned again.
     pub abandoned: Slots,
-    /// Slots that an administrator has taken from their owner, until they have one again.
+    /// Slots that an administrator has unassigned and that have no new owner yet.
     pub given_up: Slots,
-    /// Whether the number of shards or the Pods in the spec have changed since the keys were last
-    /// dropped.
+    /// Whether the shard count or Pod template has changed since the keys were last purged.
     pub purgeable: bool,
-    /// Whether the rolling update for which the keys were dropped is still under way.
+    /// Whether the rolling update that triggered the purge is still in progress.
     pub is_replacing_purged_pods: bool,
     pub strangers: BTreeSet<NodeId>,
     deleted: BTreeSet<PodUid>,
     pub overlap_since: Option<i64>,
-    /// When a pass last observed an old state, or the environment last ended a process. Earlier
-    /// decisions may be wrong.
+    /// When the operator's earlier decisions were last invalidated, for example by a stale read or a
+    /// killed process.
     pub upset_at: i64,
-    /// Hand-overs that succeeded, and those that failed after pausing the writes.
+    /// The number of planned failovers that succeeded, and the number that failed after pausing writes.
     pub hand_overs: (usize, usize),
-    /// Since when a node without slots runs with a low node timeout. A pass with old facts can
-    /// cause that, and the next one corrects it.
+    /// When a node was first seen with the low formation node timeout. A pass with a stale snapshot can
+    /// cause this, and the next pass corrects it.
     pub hasty_since: Option<i64>,
-    /// Since when the slot with the large key is open.
+    /// When the slot with the oversized key became half-migrated.
     pub open_since: Option<i64>,
     /// Operations that must not run at the same time.
     pub turns: Turns,
     /// Blocked steps that the status does not mention.
     pub unreported: Unreported,
-    /// When a fault was last in effect. Planned work is none.
+    /// When a fault was last active. Planned operations do not count.
     pub harmed_at: i64,
     /// When the cluster was last paused.
     pub paused_at: i64,
     /// The evicted members, and when they were evicted.
     pub evicted: BTreeMap<PodUid, i64>,
-    /// The copies that the operator can know to be stale.
+    /// The stale copies that the operator has had time to detect.
     pub stale: BTreeMap<NodeId, Mark>,
     pub rounds: Rounds,
     pub cuts: Cuts,
     pub guarantees: Guarantees,
 }
 
-/// What the checks of cuts remember.
+/// State for the network partition checks.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Cuts {
-    /// The last write that each primary has acknowledged behind a cut.
+    /// The last write that each primary acknowledged while partitioned.
     pub writes: BTreeMap<NodeId, CutOffWrite>,
-    /// The tick from which a replaced primary has to refuse writes.
+    /// The tick from which each replaced primary must reject writes.
     pub must_refuse_from: BTreeMap<NodeId, i64>,
     /// The slots of primaries that were replaced without a fence.
     pub unfenced: Slots,
     /// The nodes that were given up, as the spec allows.
     pub given_up: BTreeSet<NodeId>,
-    /// When each replica last followed a primary that had ended, or had a fence of `Safe`.
+    /// When each replica last had a dead primary, or a `Safe` fence that would reject writes.
     pub fenced_as_replica_at: BTreeMap<NodeId, i64>,
     /// For how many ticks an operator process could have reset each tripped fence.
     pub resettable_for: BTreeMap<NodeId, i64>,
     /// When a server last exited because its grace period had expired.
     pub grace_expired_at: i64,
-    /// Since when two nodes accept writes for one slot.
+    /// When two nodes started accepting writes for the same slot.
     pub overlap_since: Option<i64>,
-    /// When no leader last could see or do everything.
+    /// When a fault last kept the leader from observing or acting.
     pub hindered_at: i64,
     /// When the network last had a fault, or a node was blocked.
     pub disturbed_at: i64,
-    /// When an operator process last ended.
+    /// When an operator process last exited.
     pub restarted_at: i64,
 }
 
-/// A write that a primary has acknowledged behind a cut.
+/// A write that a primary acknowledged while partitioned.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct CutOffWrite {
     pub slot: u16,
-    /// Its place in the replication stream.
+    /// The write's position in the replication stream.
     pub position: StreamPosition,
     pub at: i64,
-    /// When the primary returned, and the owner of the slot lacked the write.
+    /// When the primary rejoined, if the slot's new owner lacked the write.
     pub lost_at: Option<i64>,
 }
 
-/// The ticks that the checks of `spec.balance` depend on.
+/// Timestamps for the rebalancing checks, in ticks.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Rounds {
-    /// When the API server accepted the layout of the last round.
+    /// When the API server accepted the latest round's layout.
     pub last_start: Option<i64>,
-    /// When it last accepted that a layout is reached.
+    /// When the status last recorded a layout as reached.
     pub reached_at: i64,
-    /// When the last event occurred that may end the readiness of a cluster.
+    /// The last time an event could have made the cluster unready.
     pub disturbed_at: i64,
-    /// When the operator last could not see or do everything.
+    /// When the operator was last kept from observing or acting.
     pub hindered_at: i64,
     /// When any event last occurred, or a pass had work.
     pub busy_at: i64,
 }
 
-/// What has become of a stale copy.
+/// The state of a known stale copy.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Mark {
     Known,
-    /// It is the primary since this tick.
+    /// It became the primary at this tick.
     Leads(i64),
     /// It is the primary, and the operator has accepted the loss.
     Accepted,
@@ -140,30 +139,30 @@ impl Watch {
     }
 }
 
-/// The operator that executes a step, and its reason.
+/// The operator that is executing the current step, and the step's reason.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Acting {
     pub operator: usize,
-    /// Whether its facts are from this tick.
+    /// Whether the operator's snapshot is from this tick.
     pub sees_now: bool,
     pub why: Reason,
 }
 
-/// A hand-over that an operator has requested.
+/// An in-flight planned failover.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Flight {
     pub operator: usize,
     pub shard: Shard,
-    /// Until this tick its election may be running.
+    /// The tick until which its election may be running.
     pub until: i64,
 }
 
-/// The planned operations under way.
+/// The planned operations in progress.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Turns {
     pub acting: Option<Acting>,
     pub flights: Vec<Flight>,
-    /// The time, operator and shard of the last removal of a copy.
+    /// The tick, operator and shard of the last replica removal.
     pub removed: Option<(i64, usize, Shard)>,
 }
 
@@ -174,16 +173,17 @@ impl Turns {
     }
 }
 
-/// Identifies a blocked step that the status does not name.
+/// Identifies an unreported blocked step by reason, shard and subject.
 pub(crate) type About = (BlockReason, Option<Shard>, String);
 
-/// What the status does not mention.
+/// Tracks problems that the status has not reported yet.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Unreported {
-    /// The blocked steps that the status does not name, and since when.
+    /// The unreported blocked steps, each with the tick at which it was first seen.
     pub refused: BTreeMap<About, i64>,
-    /// Since when it says Ready while the cluster is not.
+    /// When the status started wrongly reporting Ready.
     pub false_since: Option<i64>,
-    /// What it has said, and since when, while it is neither Ready nor Degraded.
+    /// The current progress message and the tick at which it appeared, while the cluster is neither
+    /// Ready nor Degraded.
     pub unchanged: Option<(String, i64)>,
 }

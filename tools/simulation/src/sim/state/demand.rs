@@ -1,4 +1,4 @@
-//! What the clients ask of each slot, and what a node counts of it.
+//! Client demand per slot, and the statistics that a node keeps about it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,13 +6,13 @@ use std::str::FromStr;
 
 use valkey_cluster_operator::model::{SLOTS, Slots};
 
-/// Units of work that the clients cause in one tick, in all slots together.
+/// Units of work that clients generate per tick, across all slots.
 pub(crate) const WORK: u64 = 100 * SLOTS as u64;
 
-/// How the work of the clients is spread over the slots: `even`, or `50% on 0 1365`.
+/// How client work is distributed across slots, written as `even` or `50% on 0 1365`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Demand {
-    /// The share of the hot slots, in percent. The rest is spread evenly over all slots.
+    /// The percentage of work that goes to the hot slots. The rest is spread evenly over all slots.
     pub(crate) hot_percent: u64,
     /// The slots of hot hash tags, or the slot of one hot key.
     pub(crate) hot: Slots,
@@ -27,7 +27,7 @@ impl Demand {
         WORK / 100 * self.hot_percent / u64::from(self.hot.len().max(1))
     }
 
-    /// Returns the work of one tick in these slots.
+    /// Returns the work per tick in these slots.
     pub(crate) fn work_in(&self, slots: &Slots) -> u64 {
         self.of_each_slot() * u64::from(slots.len())
             + self.of_each_hot_slot() * u64::from(self.hot.and(slots).len())
@@ -58,23 +58,23 @@ impl FromStr for Demand {
     }
 }
 
-/// The work that a node has done. The counter of a slot begins at 0 when the node becomes its
-/// owner, by a move or by a failover.
+/// A node's work counters. A slot's counter starts at 0 when the node acquires the slot through a
+/// migration or failover.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Counters {
-    /// All work of its main thread, which it counts without statistics, too.
+    /// The main thread's total work, which is counted even with slot statistics disabled.
     pub busy: u64,
-    /// The work in a slot that it has always owned, and that was never hot.
+    /// The baseline: the work accumulated by a slot that was always owned and never hot.
     plain: u64,
-    /// Its slots, with the value of `plain` at their arrival.
+    /// The owned slots, with the value of `plain` when they were acquired.
     arrivals: Vec<(Slots, u64)>,
-    /// The further work in slots that are or were hot.
+    /// The work above the baseline in slots that are or were hot.
     hot: BTreeMap<u16, u64>,
     owned: Slots,
 }
 
 impl Counters {
-    /// Drops the counters of the slots that have left, and begins those of the new ones.
+    /// Drops the counters of slots that are no longer owned, and starts counters for new slots.
     pub(crate) fn follow(&mut self, owned: &Slots) {
         if self.owned == *owned {
             return;
@@ -86,7 +86,7 @@ impl Counters {
         self.owned = owned.clone();
     }
 
-    /// Counts the work of one tick. Only with statistics is it counted for each slot.
+    /// Counts one tick of work. Per-slot counters only advance if slot statistics are enabled.
     pub(crate) fn count(&mut self, demand: &Demand, has_statistics: bool) {
         self.busy += demand.work_in(&self.owned);
         if has_statistics {

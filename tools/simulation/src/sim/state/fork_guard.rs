@@ -1,4 +1,4 @@
-//! What the task that guards the forks of a primary remembers, and what waits on its connections.
+//! The state of a fork guard task, including the commands queued on its connections.
 
 use std::collections::VecDeque;
 
@@ -6,21 +6,21 @@ use valkey_cluster_operator::model::NodeId;
 use valkey_cluster_operator::model::fork_guard::{Action, ForkGuard};
 use valkey_cluster_operator::model::full_sync::GuardState;
 
-/// The task for one primary. Times are in milliseconds.
+/// The fork guard task for one primary. Times are in milliseconds.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct GuardTask {
     pub node: NodeId,
-    /// What the passes see of it.
+    /// The state that reconcile passes observe.
     pub state: GuardState,
     pub guard: ForkGuard,
-    /// What it has decided and not done yet.
+    /// Actions that the guard has decided on but not yet executed.
     pub actions: VecDeque<Action>,
-    /// When it continues.
+    /// When the task next wakes up.
     pub acts_at: i64,
-    /// The end of the time in which its process does not run.
+    /// When the task resumes after being frozen.
     pub frozen_until: i64,
-    /// When the node ends the running admission, and the pause that then begins.
+    /// When the current write window ends, and the duration of the pause that follows it.
     pub admission: Option<(i64, u64)>,
-    /// When the node runs the dead man's switch.
+    /// When the dead man's switch fires on the node.
     pub switch_at: Option<i64>,
 }

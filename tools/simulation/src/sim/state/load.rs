@@ -1,4 +1,4 @@
-//! The memory limit of a run, and what its clients ask of the nodes.
+//! A run's memory limit, data size and client load.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,17 +8,18 @@ use valkey_cluster_operator::model::{SLOTS, SlotRange, Slots};
 /// Bytes in a mebibyte.
 pub(crate) const MIB: u64 = 1 << 20;
 
-/// The number of slots, from 0 on, that a skew makes larger.
+/// A skew enlarges this many slots, starting at slot 0.
 const LARGE_SLOTS: u16 = 100;
 
-/// Nodes with a memory limit, much data and busy clients.
+/// Parameters for a run with memory-limited nodes, a large data set and busy clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Load {
     /// The memory limit of each Pod, in MiB.
     pub limit_mib: u64,
-    /// The data of each of the first shards, in percent of `maxmemory`.
+    /// The data size of each initial shard, as a percentage of `maxmemory`.
     pub filled_percent: u64,
-    /// The part of all data that the first slots have beyond their share, in percent below 100.
+    /// The percentage of all data that is concentrated in the first slots, on top of their even share.
+    /// Must be below 100.
     pub skew_percent: u64,
     /// The size of each value, in bytes.
     pub value_bytes: u64,
@@ -30,8 +31,7 @@ pub struct Load {
     pub grace_seconds: i64,
     /// Whether the nodes evict keys to make room.
     pub is_cache: bool,
-    /// Whether the first Pods have the `valkey.conf` of an earlier release, without a memory
-    /// budget.
+    /// Whether the initial Pods use an earlier release's `valkey.conf`, which has no memory budget.
     pub has_old_pods: bool,
 }
 
@@ -57,7 +57,7 @@ impl Load {
         self.limit_mib * MIB
     }
 
-    /// Returns a number in proportion to the data in these slots.
+    /// Returns a weight proportional to the amount of data in these slots.
     pub(crate) fn data_share(self, slots: &Slots) -> u64 {
         let below = |r: &SlotRange| (r.last + 1).min(LARGE_SLOTS).saturating_sub(r.first);
         let large = u64::from(slots.ranges().iter().map(below).sum::<u16>());
@@ -65,18 +65,18 @@ impl Load {
             + (u64::from(slots.len()) - large) * self.data_share_of_slot(LARGE_SLOTS)
     }
 
-    /// The same for one slot.
+    /// Returns the weight of a single slot.
     pub(crate) fn data_share_of_slot(self, slot: u16) -> u64 {
         let more = if slot < LARGE_SLOTS { self.skew_percent * u64::from(SLOTS) } else { 0 };
         (100 - self.skew_percent) * u64::from(LARGE_SLOTS) + more
     }
 
-    /// Returns the milliseconds that a copy of this many bytes takes.
+    /// Returns the milliseconds needed to transfer `bytes`.
     pub(crate) fn copy_ms(self, bytes: u64) -> i64 {
         (bytes * 1000 / (self.copy_mib * MIB)).cast_signed()
     }
 
-    /// Returns the bytes that a copy transfers in this many milliseconds.
+    /// Returns the bytes transferred in `ms` milliseconds.
     pub(crate) fn copied_in(self, ms: i64) -> u64 {
         self.copy_mib * MIB * ms.unsigned_abs() / 1000
     }

@@ -1,4 +1,5 @@
-//! The data of the world besides Kubernetes, Valkey and the clients. The other directories change it.
+//! Data types for the simulation's state, other than Kubernetes, Valkey and the clients. The logic that
+//! updates them is in the sibling modules.
 
 pub(crate) mod advice;
 pub(crate) mod checks;

@@ -1,4 +1,4 @@
-//! What an operator process knows between passes.
+//! The state that an operator process keeps between reconcile passes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -8,25 +8,25 @@ use valkey_cluster_operator::model::balance::{BalanceSettings, LoadWindow, SizeS
 use valkey_cluster_operator::model::{Moment, NodeId, Pod, PodName, Shard, Snapshot, Worker, WorkerName};
 use valkey_cluster_operator::state::history::PassHistory;
 
-/// The cluster memory of one operator process, which is lost when it ends.
+/// An operator process's in-memory state for the cluster, which is lost when the process exits.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Operator {
     pub history: PassHistory,
     pub applied: Applied,
     pub next_pass: i64,
-    /// Until this tick a failed step may still be delayed.
+    /// The tick until which a failed step may still be backing off.
     pub failures_until: Option<i64>,
-    /// It started while the API server was unreachable, and has no state.
+    /// Whether the process started during an API server outage, and so has empty caches.
     pub blind: bool,
-    /// Earlier observations, which an outdated cache may still return.
+    /// Earlier snapshots, which a stale cache may still return.
     pub past: VecDeque<Arc<Snapshot>>,
-    /// The measurement of the load, with `spec.balance`.
+    /// The load sampler, if `spec.balance` is set.
     pub load: Option<LoadWatch>,
-    /// The measurement of the sizes of the slots, while slots may have to move.
+    /// The slot size survey, while a slot migration may be needed.
     pub sizes: Option<SizeSurvey>,
 }
 
-/// The looks of an operator at the load.
+/// The state of an operator's load sampling.
 #[derive(Clone, Debug)]
 pub(crate) struct LoadWatch {
     pub since: Moment,
@@ -40,7 +40,7 @@ pub(crate) struct LoadWatch {
 /// The requested and the reported value of each setting, by node and key.
 pub(crate) type Applied = BTreeMap<(NodeId, String), (String, String)>;
 
-/// The last state of the watches before the API server became unreachable.
+/// The contents of the watch caches when the API server became unreachable.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Away {
     pub since: i64,

@@ -1,4 +1,4 @@
-//! Where an operator process runs, and what it does beside its passes.
+//! An operator process's placement and background task state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,38 +7,39 @@ use valkey_cluster_operator::model::{NodeId, PodUid, WorkerName};
 
 use crate::sim::state::operator::Away;
 
-/// The part of an operator that goes on while a pass runs.
+/// The state of the tasks that run independently of reconciliation: leader election, fences and
+/// monitors.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Process {
-    /// Its worker; `None` if it runs beside the API server.
+    /// The worker that the process runs on, or `None` for the control plane.
     pub worker: Option<WorkerName>,
-    /// Whether it has not held the Lease yet.
+    /// Whether the process is still waiting to acquire the Lease.
     pub is_standby: bool,
     /// The tick at which it last reached the API server.
     pub api_at: i64,
-    /// The last state of its watches, while its worker is cut off.
+    /// The frozen watch caches, while the process's worker is partitioned.
     pub cut_off: Option<Away>,
-    /// Until this tick it does nothing, and its connections stay open.
+    /// The tick until which the process is frozen. Its connections stay open.
     pub frozen_until: i64,
-    /// Whether it is scaled to zero.
+    /// Whether the operator is scaled to zero.
     pub is_stopped: bool,
-    /// Before this tick, it does not try to take the Lease.
+    /// The earliest tick at which it tries to acquire the Lease.
     pub asks_from: i64,
-    /// The orders of its last plan.
+    /// The fences that the latest plan requested.
     pub orders: BTreeMap<PodUid, FenceOrder>,
-    /// The tick of that plan, if it was made without the Lease.
+    /// The tick of the latest plan, if it was made without holding the Lease.
     pub planned_without_lease_at: Option<i64>,
-    /// The Pods on lost workers that this plan knew of.
+    /// The Pods that were known to be on lost workers when the latest plan was made.
     pub known_lost: BTreeSet<PodUid>,
-    /// The fences that wait on its connections.
+    /// The fences armed on this process's connections.
     pub fences: BTreeMap<NodeId, ArmedFence>,
     /// The Pods to which its monitors are connected.
     pub links: BTreeSet<PodUid>,
-    /// What its monitors have last read.
+    /// The latest monitor reading for each Pod.
     pub contacts: BTreeMap<PodUid, LastContact>,
 }
 
-/// The commands of a fence on a node.
+/// A fence whose commands are queued on a node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ArmedFence {
     pub fence: Fence,

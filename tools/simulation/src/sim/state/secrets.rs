@@ -1,4 +1,4 @@
-//! The content of the Secrets: passwords and certificates.
+//! The simulated Secrets, which hold passwords and certificates.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use valkey_cluster_operator::model::acl::{AclList, SystemUserHashes, password_di
 use valkey_cluster_operator::model::{CertificateSet, Certificates, Moment, PodUid, PublishedCertificates};
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
-/// The passwords in the Secret, represented by numbers.
+/// The system users' passwords, represented by generation numbers.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct SystemSecret {
     now: u64,
     former: Option<u64>,
-    /// Number of requests for new passwords, and the last request that was fulfilled (`made`).
+    /// The number of rotations requested. A rotation is pending while this differs from `made`.
     pub asked: u64,
     made: u64,
 }
@@ -22,7 +22,7 @@ fn digest(user: &str, number: u64) -> String {
 }
 
 impl SystemSecret {
-    /// Returns what the operator knows about the passwords.
+    /// Returns the password hashes as the operator observes them.
     pub(crate) fn accounts(&self) -> SystemUserHashes {
         SystemUserHashes {
             operator: digest("operator", self.now),
@@ -59,9 +59,9 @@ impl SystemSecret {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Secrets {
     pub certificates: Option<Certificates>,
-    /// The files in each Pod.
+    /// The certificate files mounted in each Pod.
     pub mounted: BTreeMap<PodUid, PublishedCertificates>,
-    /// When the kubelet updates the files of each Pod.
+    /// When the kubelet next refreshes each Pod's files.
     pub due: BTreeMap<PodUid, i64>,
     /// All certificates that the operator has published so far.
     pub known: Vec<CertificateSet>,

@@ -1,4 +1,4 @@
-//! The Services of single nodes and of the primary.
+//! The state of the per-node Services and the primary Service.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,22 +13,22 @@ pub(crate) struct Services {
     pub all: BTreeMap<ServiceTarget, Service>,
     /// The address of each deleted Service, with the tick at which the API server releases it.
     pub released_at: BTreeMap<IpAddr, i64>,
-    /// The number of writes so far.
+    /// The number of Service writes so far, used to generate resource versions.
     pub writes: u32,
-    /// A client without cluster mode.
+    /// The standalone (non-cluster) client.
     pub client: PlainClient,
 }
 
-/// A client of the primary Service that keeps its connection whatever the replies are.
+/// A client of the primary Service that stays connected even when it gets errors.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct PlainClient {
-    /// For how many ticks its worker keeps an outdated route.
+    /// The lag of the client's kube-proxy, in ticks.
     pub lag: i64,
-    /// Where its worker sends new connections.
+    /// The node to which the client's kube-proxy routes new connections.
     pub route: Option<NodeId>,
-    /// The last tick at which that was correct.
+    /// The last tick at which `route` was up to date.
     pub synced_at: i64,
-    /// The node that it is connected to.
+    /// The node that the client is connected to.
     pub node: Option<NodeId>,
     /// How many of its commands each node has rejected.
     pub rejections: BTreeMap<NodeId, u64>,
@@ -41,17 +41,17 @@ pub(crate) struct Service {
     pub route: Option<Route>,
     /// `publishNotReadyAddresses`.
     pub publishes_unready: bool,
-    /// The number of its last write.
+    /// The resource version.
     pub version: u32,
-    /// The Pod that it selected before that write.
+    /// The Pod that the Service selected before its last update.
     pub former: Option<(Shard, u16)>,
-    /// The tick of that write.
+    /// The tick of the last update.
     pub changed_at: i64,
 }
 
 impl Service {
-    /// Returns the Pod that kube-proxy sends connections to. It learns of a write after one to four
-    /// ticks.
+    /// Returns the Pod that kube-proxy routes connections to. Updates take one to four ticks to
+    /// propagate.
     pub(crate) fn selected(&self, now: i64) -> Option<(Shard, u16)> {
         let is_known = now > self.changed_at + i64::from(self.version % 4);
         if is_known { self.route.as_ref().map(|route| route.to) } else { self.former }

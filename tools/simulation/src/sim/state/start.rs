@@ -9,26 +9,26 @@ use crate::sim::state::load::Load;
 pub struct Start {
     /// The number of shards.
     pub shards: u16,
-    /// The number of replicas of each shard.
+    /// The number of replicas per shard.
     pub replicas: u16,
     /// The number of workers.
     pub workers: usize,
-    /// The number of zones, to which the workers belong in turn; 0: no zones.
+    /// The number of zones, or 0 for none. Workers are assigned to zones round-robin.
     pub zones: usize,
     /// Whether copies of a shard must be on different workers.
     pub strict: bool,
     /// Whether copies of a shard must be spread evenly over the zones.
     pub strict_zones: bool,
-    /// The version of Valkey.
+    /// The Valkey version.
     pub version: Version,
-    /// The seed of all random choices.
+    /// The seed for all random choices.
     pub seed: u64,
-    /// Whether new Pods get the address that was released last.
+    /// Whether new Pods reuse the most recently released IP address.
     pub reuse_addresses: bool,
     /// Whether the spec asks for Pod addresses instead of the default.
     pub pod_addresses: bool,
     /// Whether the operator uses sampled observations, as in large clusters.
     pub brief: bool,
-    /// The memory limit and the data. Without a load the nodes are nearly empty and have no limit.
+    /// The memory limit and client load. With `None`, the nodes are nearly empty and have no limit.
     pub load: Option<Load>,
 }

@@ -17,21 +17,21 @@ pub struct Trace {
     pub(crate) last_pass: String,
 }
 
-/// What has happened since the cluster was last at rest.
+/// One part of the summary, covering everything since the cluster last settled.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Part {
-    /// How often each kind of step was done.
+    /// The number of completed steps of each kind.
     pub steps: BTreeMap<StepKind, u32>,
-    /// The reasons of blocked steps.
+    /// The reasons why steps were blocked.
     pub refusals: BTreeSet<String>,
-    /// The reasons of events that warn.
+    /// The reasons of the Warning events.
     pub warnings: BTreeSet<String>,
-    /// What a user has done on the advice of the status.
+    /// The suggested fixes that the simulated user applied.
     pub remedies: Vec<String>,
 }
 
 impl Trace {
-    /// Returns a log that keeps its lines.
+    /// Returns a trace with logging enabled.
     pub fn on() -> Self {
         Self { on: true, summary: "start\n".to_owned(), ..Self::default() }
     }

@@ -1,4 +1,4 @@
-//! The Pods of backups and restores, and the storage that they use.
+//! The state of the backup and restore Pods and their storage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -18,23 +18,23 @@ pub(crate) struct Backup {
     pub bytes: PerSlot,
     /// The slots of each shard.
     pub shards: Vec<Slots>,
-    /// The place of each shard in its stream, if the cluster has a journal.
+    /// Each shard's replication stream position, if the cluster has a journal.
     pub snapshots: Vec<Snapshot>,
-    /// The version of the key that it is encrypted with.
+    /// The encryption key version.
     pub key: u32,
 }
 
 /// The counters of a node, by slot.
 pub(crate) type Counters = BTreeMap<u16, u64>;
 
-/// The journal of the present cluster.
+/// The state of the current cluster's journal.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Journal {
-    /// By replication id and offset, the counters after each change.
+    /// The counters after each change, keyed by replication ID and offset.
     pub streams: BTreeMap<String, BTreeMap<u64, Counters>>,
-    /// By replication id and time, the offset of each primary.
+    /// Each primary's offset, keyed by replication ID and time.
     pub ends: BTreeMap<String, BTreeMap<Moment, u64>>,
-    /// The memory of the running Pods.
+    /// The in-memory state of the running journal Pods.
     pub processes: BTreeMap<PodUid, JournalProcess>,
     /// The tick at which the grace period of each deleted Pod ends.
     pub grace_ends: BTreeMap<PodUid, i64>,
@@ -46,63 +46,64 @@ pub(crate) struct Journal {
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
     pub header: Header,
-    /// The version of the key that it is encrypted with.
+    /// The encryption key version.
     pub key: u32,
 }
 
-/// The memory of a Pod of the journal.
+/// A journal Pod's in-memory state.
 #[derive(Clone, Debug)]
 pub(crate) struct JournalProcess {
     pub worker: WorkerName,
     pub storage: Storage,
-    /// The version of the key that it read when it started.
+    /// The encryption key version that the Pod read at startup.
     pub key: u32,
-    /// The oldest version that the Secret had then.
+    /// The oldest key version in the Secret at startup.
     pub oldest_key: u32,
-    /// How the operator identifies its storage and keys.
+    /// The operator's fingerprint of the Pod's storage and keys.
     pub storage_id: Fingerprint,
-    /// What it would tell the operator.
+    /// The Pod's latest report for the operator.
     pub report: Option<JournalReport>,
     pub recorder: Recorder,
-    /// By replication id, the bytes that it has read since its last segment.
+    /// The byte range read since the last segment, keyed by replication ID.
     pub chunks: BTreeMap<String, Chunk>,
     /// The replication ids of the primaries that it is connected to.
     pub linked: BTreeSet<String>,
 }
 
-/// The directory of the backups. It outlasts its clusters.
+/// A backup directory. It outlives the clusters that write to it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Folder {
-    /// What the manifests say.
+    /// The catalog built from the backup manifests.
     pub catalog: Catalog,
-    /// The data of each backup, by its name.
+    /// Each backup's data, keyed by name.
     pub data: BTreeMap<String, Backup>,
-    /// The journal of the present cluster.
+    /// The current cluster's journal segments.
     pub segments: Vec<Segment>,
-    /// The names of all backups that the present cluster has made, and when.
+    /// The name and time of every backup that the current cluster has made.
     pub made: Vec<(String, Moment)>,
 }
 
 /// The state of backups and restores.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TransferWorld {
-    /// The Pods, as an observation shows them.
+    /// The transfer Pods as the operator observes them.
     pub pods: Transfers,
     /// The tick at which each Pod starts or ends.
     pub due: BTreeMap<TransferKind, i64>,
     /// The number of Pods that were created.
     pub created: u64,
-    /// The content of each storage, by its path.
+    /// The contents of each storage location, keyed by path.
     pub folders: BTreeMap<String, Folder>,
     /// How often the storage path has changed.
     pub moves: u32,
     /// The version of the current encryption key.
     pub key: u32,
-    /// The oldest version that the Secret still contains.
+    /// The oldest key version that the encryption Secret still contains.
     pub oldest_key: u32,
-    /// The `resourceVersion` of that Secret.
+    /// The encryption Secret's `resourceVersion`.
     pub key_secret_version: u32,
-    /// The number of clusters that were deleted. All have the same UID here, so this tells them apart.
+    /// The number of clusters deleted so far. Simulated clusters all have the same UID, so this tells
+    /// them apart.
     pub deleted_clusters: u32,
     /// The journal.
     pub journal: Journal,
@@ -114,16 +115,16 @@ pub(crate) struct TransferWorld {
     pub rewind: Option<String>,
     /// The acknowledged counters when the last rewind began to load.
     pub discarded: Counters,
-    /// The counters that the last restore has loaded. A higher value is the write of a client.
+    /// The counters loaded by the last restore. A higher value means that a client has written since.
     pub loaded: BTreeMap<u16, u64>,
     /// Whether the cluster was created from a backup that is not loaded yet.
     pub is_restore_owed: bool,
-    /// Whether an application writes to the server that is imported.
+    /// Whether an application is still writing to the import source.
     pub is_source_written: bool,
 }
 
 impl TransferWorld {
-    /// Returns the content of a storage.
+    /// Returns the contents of a storage location.
     pub(crate) fn folder(&self, storage: &Storage) -> &Folder {
         static EMPTY: LazyLock<Folder> = LazyLock::new(Folder::default);
         self.folders.get(&storage.path).unwrap_or(&EMPTY)
@@ -133,7 +134,7 @@ impl TransferWorld {
         self.folders.entry(storage.path.clone()).or_default()
     }
 
-    /// Returns the place of the Pod of this kind.
+    /// Returns the field that holds the Pod of this kind.
     pub(crate) fn pod_mut(&mut self, kind: TransferKind) -> &mut Option<TransferPod> {
         match kind {
             TransferKind::Backup => &mut self.pods.backup,

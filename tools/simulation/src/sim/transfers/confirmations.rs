@@ -1,4 +1,4 @@
-//! Decides which stored writes `WAITAOF` confirms, by the rule of the real journal.
+//! Decides which stored writes `WAITAOF` confirms, using the real journal's logic.
 
 use valkey_cluster_operator::model::fence::WriteCondition;
 use valkey_cluster_operator::model::lost_writes::StreamPosition;
@@ -10,7 +10,7 @@ use crate::sim::world::World;
 use crate::sim::{TICK_MS, ticks};
 
 impl World {
-    /// Returns what the journal reads about the replicas of a primary.
+    /// Returns a primary's replica information as the journal would read it.
     pub(super) fn replicas_of(&self, primary: &Node) -> Replicas {
         let timeout = ticks(i64::from(REPLICATION_TIMEOUT_S) * 1000);
         let online = primary.acknowledged.values().filter(|last| self.now - last.at < timeout);
@@ -25,13 +25,14 @@ impl World {
         }
     }
 
-    /// Confirms the writes of a stream up to this offset. Returns whether any was new.
+    /// Confirms a stream's writes up to the offset `until`. Returns whether any write was newly
+    /// confirmed.
     pub(super) fn confirm(&mut self, id: &str, until: u64) -> bool {
         let mut nodes = self.valkey.nodes.values();
         let Some(primary) = nodes.find(|n| n.of.is_none() && n.write_history.end.id == id) else {
             return false;
         };
-        // A closed shard has no clients that could wait.
+        // No client can be waiting for a confirmation on a closed shard.
         if primary.is_closed() || !self.replicas_of(primary).allow_acknowledgement() {
             return false;
         }

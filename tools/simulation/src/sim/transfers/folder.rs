@@ -1,5 +1,4 @@
-//! The storage of the backups. The lineages, the retention and the choice of a backup are those of the
-//! real Pod.
+//! Simulates backup storage, using the real code for lineages, retention and backup selection.
 
 use valkey_cluster_operator::model::ClusterKey;
 use valkey_cluster_operator::model::transfer::catalog::{self, Clocks, Lineage};
@@ -11,12 +10,13 @@ use crate::sim::state::transfers::{Backup, Folder};
 use crate::sim::world::World;
 
 impl World {
-    /// Returns the present cluster as its manifests name it.
+    /// Returns the key that identifies the current cluster in backup manifests.
     pub(super) fn maker(&self) -> ClusterKey {
         ClusterKey { uid: self.transfers.deleted_clusters.to_string(), ..self.resource.desired.key.clone() }
     }
 
-    /// Returns the storage of a task. The source of an import has the data of the user's storage.
+    /// Returns a task's storage. An import has none, so the configured backup storage stands in for its
+    /// source.
     fn storage_of(&self, task: &Task) -> Storage {
         task.work.storage().cloned().unwrap_or_else(|| self.storage())
     }
@@ -37,7 +37,7 @@ impl World {
         folder.segments.iter().any(|s| s.key < oldest && s.header.bookmark.segment >= start.bookmark.segment)
     }
 
-    /// Stores a new backup, and deletes those that have expired.
+    /// Stores a new backup and deletes expired backups.
     pub(super) fn store_backup(&mut self, task: &Task, keep: &Retention, data: Backup) -> BackedUp {
         let (cluster, now, name) = (self.maker(), self.moment(), format!("backup-{}", self.now));
         let backup = catalog::Backup {
@@ -54,7 +54,8 @@ impl World {
         };
         let storage = self.storage_of(task);
         let folder = self.transfers.folder_mut(&storage);
-        // Shards here have too few keys for the comparison, so only what the operator knows counts.
+        // Simulated shards have too few keys to detect a loss by comparing key counts, so only losses
+        // known to the operator start a new lineage.
         let (lineage, _) = folder.catalog.add(backup, &task.origin, false, &keep.released);
         folder.data.insert(name.clone(), data);
         folder.made.push((name, now));
@@ -73,15 +74,15 @@ impl World {
         result
     }
 
-    /// It is a violation if the backup that the status names for a loss is deleted, or if the status names
-    /// none although there was one.
+    /// Checks that retention keeps a backup from before the last loss, if there was one, and the backup
+    /// that `status.lastLoss` names.
     fn check_backup_before_loss(&mut self, storage: &Storage) {
         let Some(status) = &self.resource.status else { return };
         let (Some(loss), folder) = (&status.last_loss, self.transfers.folder(storage)) else { return };
         let lost_at_ms = loss.time.0.as_millisecond();
         let kept = folder.made.iter().filter(|(name, _)| folder.data.contains_key(name));
         let had_one = folder.made.iter().any(|(_, at)| at.0 < lost_at_ms);
-        // The status has whole seconds.
+        // Status timestamps are truncated to seconds.
         let has_one = kept.into_iter().any(|(_, at)| at.0 < lost_at_ms + 1000);
         let has_named = loss
             .backup
@@ -111,7 +112,8 @@ impl World {
         Ok(chosen.and_then(|backup| Some((backup.name.clone(), folder.data.get(&backup.name)?.clone()))))
     }
 
-    /// Returns what a user writes into `spec.restore`: `latest`, or the newest name if that would stop.
+    /// Returns the backup that a user would put in `spec.restore`: `latest`, or the newest backup's
+    /// name if `latest` would be rejected.
     pub(super) fn choice_of_user(&self) -> BackupChoice {
         let catalog = &self.transfers.folder(&self.storage()).catalog;
         match (catalog.latest(&self.maker(), false), catalog.newest_first().next()) {

@@ -1,4 +1,5 @@
-//! Simulates an import and a load of RDB files. Their source has the data of the newest backup.
+//! Simulates importing from a server and loading RDB files. Both use the newest backup's data as their
+//! source.
 
 use valkey_cluster_operator::model::PodUid;
 use valkey_cluster_operator::model::transfer::{
@@ -8,20 +9,21 @@ use valkey_cluster_operator::model::transfer::{
 use crate::sim::world::World;
 
 impl World {
-    /// Returns what the annotation of a new Pod says.
+    /// Returns the initial value of a transfer Pod's follow annotation.
     pub(super) fn follow_of_new_pod(&self, task: &Task) -> Follow {
         let restore = self.resource.desired.restore.as_ref().filter(|_| task.following.is_some());
         restore.map_or(Follow::Off, |restore| restore.follow)
     }
 
-    /// Changes that annotation, or returns why the step is stale.
+    /// Updates the import Pod's follow annotation. Fails if the Pod has been replaced.
     pub(crate) fn tell_import(&mut self, uid: &PodUid, follow: Follow) -> Result<(), String> {
         let pod = self.transfers.pods.restore.as_mut().filter(|pod| pod.uid == *uid);
         pod.ok_or("the Pod of the import is another one")?.follow = follow;
         Ok(())
     }
 
-    /// Lets a running import report that it follows. Returns `false` if there is none, or if it cuts over.
+    /// Makes a running import report that it is following its source. Returns `false` if no import is
+    /// running, or if it is cutting over.
     pub(super) fn import_goes_on(&mut self) -> bool {
         let is_written = self.transfers.is_source_written;
         let Some(pod) = &mut self.transfers.pods.restore else { return false };
@@ -49,7 +51,8 @@ impl World {
         true
     }
 
-    /// Loads the data. It is a violation if the source has writers, whose next writes would be left behind.
+    /// Loads the source's data. Finishing while the source still has writers is a violation, because
+    /// their later writes would be lost.
     pub(super) fn load_other_data(&mut self, task: &Task) -> Result<TransferResult, String> {
         let result = self.restore(task, &self.choice_of_user(), false)?;
         if self.transfers.is_source_written && matches!(result, TransferResult::Loaded(_)) {

@@ -1,5 +1,5 @@
-//! The Pod of the journal. What it claims, confirms and replays is decided by the real recorder and the real
-//! routes. It uses the replication ids and offsets that the nodes report.
+//! Simulates the journal Pod. The real `Recorder` and `Routes` decide what it reports, confirms and
+//! replays, based on the simulated nodes' replication IDs and offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,7 +94,7 @@ impl World {
         self.valkey.nodes.values().filter(admits).filter_map(primary).collect()
     }
 
-    /// Returns the end of a primary's stream, if that is being recorded.
+    /// Returns a primary's current stream position, if its stream is being recorded.
     fn end_of(&self, node: &Node) -> Option<StreamPosition> {
         let end = &node.write_history.end;
         self.transfers.journal.streams.contains_key(&end.id).then(|| end.clone())
@@ -150,13 +150,13 @@ impl World {
         process.report = Some(report);
     }
 
-    /// Returns the place of a backup in the journal, if it has one.
+    /// Returns the journal position at which a backup starts, if there is a journal.
     pub(super) fn journal_start(&self, task: &Task) -> Option<Start> {
         let bookmark = self.folder_of(task).segments.last()?.header.bookmark.clone();
         Some(Start { bookmark, is_extra: task.journal.as_ref()?.is_extra })
     }
 
-    /// Returns the snapshots of these primaries; none without a journal.
+    /// Returns the snapshot positions of these primaries. Empty if there is no journal.
     pub(super) fn snapshots_of(&self, primaries: &[&Node]) -> Vec<Snapshot> {
         let snapshot = |(shard, node): (usize, &&Node)| {
             let incoming =
@@ -171,8 +171,8 @@ impl World {
         primaries.iter().enumerate().filter_map(snapshot).collect()
     }
 
-    /// Brings the counters of a backup of this cluster up to a time, or else to the last stored write. It is a violation
-    /// if a confirmed one is missing then.
+    /// Replays the journal onto a backup's counters, up to `until` or else to the last stored write.
+    /// Then checks that no confirmed write is missing.
     pub(super) fn replay_journal(
         &mut self,
         name: &str,
@@ -187,7 +187,8 @@ impl World {
         self.check_refill(&task.slots, &backup.counters, &written_in);
     }
 
-    /// Returns the counters after a replay, and the stream that each comes from; `None` without a journal.
+    /// Returns the counters after a replay, and each counter's source stream. Returns `None` if there
+    /// is no journal.
     pub(super) fn replayed(
         &self,
         folder: &Folder,
@@ -215,7 +216,8 @@ impl World {
         Some((counters, written_in))
     }
 
-    /// Returns an error if a cluster at rest asks for a journal that does not work.
+    /// Returns an error if a settled cluster's journal does not match the spec, or would restore an
+    /// inconsistent state.
     pub(super) fn unfinished_journal(&self) -> Option<&'static str> {
         let is_wanted = self.resource.desired.backup.as_ref()?.journal_interval_ms.is_some();
         let report = self.transfers.pods.contact.as_ref().and_then(|contact| contact.report.as_ref());

@@ -1,5 +1,5 @@
-//! The life cycle of journal Pods: they run on workers, and a deleted one keeps recording until its
-//! successor appears in the same storage or its grace period ends.
+//! Simulates the lifecycle of journal Pods, which run on workers. A deleted Pod keeps recording until
+//! its successor starts on the same storage or its grace period ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,7 +67,8 @@ impl World {
         }
     }
 
-    /// Chooses a worker like the scheduler, which notices a lost one only once it is not Ready.
+    /// Chooses a worker like the scheduler, which keeps using a lost worker until it becomes
+    /// `NotReady`.
     fn worker_for_journal(&self, pod: &TransferPod) -> Option<WorkerName> {
         let preferred = self.transfers.journal.preferred_worker.as_ref();
         let open = self.kube.workers.iter().filter(|(_, worker)| worker.is_open()).map(|(name, _)| name);
@@ -75,8 +76,8 @@ impl World {
         open.min_by_key(|name| (avoided.contains(*name), Some(*name) != preferred)).cloned()
     }
 
-    /// Starts the process of a Pod. Its predecessor in the same storage ends at once, so that the new one
-    /// always continues from the backlogs.
+    /// Starts a journal Pod's process. Its predecessor on the same storage exits immediately, so the
+    /// new process always resumes from the replication backlogs.
     fn start_journal(&mut self, pod: &mut TransferPod) {
         let task = pod.task.as_ref().expect("it has a task");
         let storage = task.work.storage().expect("a journal has a storage");
@@ -100,7 +101,7 @@ impl World {
         pod.state = TransferState::Running(TransferProgress::default());
     }
 
-    /// Updates what the operator has heard from the active Pod.
+    /// Simulates the operator polling the active journal Pod for its report.
     pub(super) fn contact_journal(&mut self) {
         let before = self.transfers.pods.contact.take().unwrap_or_default();
         let Some((_, pod)) = self.transfers.pods.active_journal() else { return };
@@ -110,7 +111,7 @@ impl World {
         let leaders = self.processes.iter().filter(|process| !process.is_standby);
         let leader = leaders.max_by_key(|process| process.api_at).unwrap_or(&self.processes[0]);
         self.transfers.pods.contact = Some(match self.transfers.journal.processes.get(&pod.uid) {
-            // A rejecting firewall only affects the ports of Valkey.
+            // A rejecting firewall only affects Valkey's ports.
             Some(process) if !self.is_silent_to(leader, &process.worker) => {
                 JournalContact { report: process.report.clone(), silent_ms: 0 }
             }

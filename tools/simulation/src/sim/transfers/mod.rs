@@ -19,13 +19,13 @@ use valkey_cluster_operator::model::transfer::{
 
 use crate::sim::world::World;
 
-/// Ticks from the creation of a Pod to its start.
+/// Ticks that a transfer Pod takes to start.
 const STARTING: i64 = 5;
 
-/// Ticks for which a Pod runs. It reads or writes all data in the last one.
+/// Ticks for which a transfer Pod runs. It reads or writes all its data in the final tick.
 const RUNNING: i64 = 15;
 
-/// Ticks that the first backup takes after the storage has moved, as for a large data set.
+/// Ticks that the first backup takes after the storage path changes. This simulates a large data set.
 const SLOW_BACKUP: i64 = 300;
 
 const KINDS: [TransferKind; 4] = [
@@ -82,7 +82,7 @@ impl World {
                 }
                 continue;
             }
-            // A quiet plan ignores a backup, which changes the status all the same.
+            // A running backup updates the status even though the plan is quiet.
             self.watch.rounds.busy_at = self.now;
             if self.transfers.due.get(&kind).is_none_or(|due| *due > self.now) {
                 continue;
@@ -115,7 +115,7 @@ impl World {
         }
     }
 
-    /// Ends the Pod of this kind, unless there is none or it has ended.
+    /// Finishes the Pod of this kind with `result`, unless it is missing or has already finished.
     fn end_transfer(&mut self, kind: TransferKind, result: TransferResult) {
         if self.transfers.due.remove(&kind).is_none() {
             return;
@@ -127,7 +127,7 @@ impl World {
         self.wake();
     }
 
-    /// Whether a move of the storage is still under way, although the operator has nothing to do.
+    /// Whether a storage path change is still in progress, even if the operator is idle.
     pub(crate) fn is_storage_moving(&self) -> bool {
         let pods = &self.transfers.pods;
         self.transfers.moves > 0 && (pods.is_backing_up() || pods.all().any(|pod| pod.terminating))
@@ -138,7 +138,8 @@ impl World {
         last.is_some_and(|last| last.request == request)
     }
 
-    /// Returns an error if a cluster at rest has a Pod of a restore, or lacks its backup or a verification.
+    /// Returns an error if a settled cluster has an unfinished restore, verification or rewind, or a
+    /// broken journal.
     pub(crate) fn unfinished_restore(&self) -> Option<String> {
         let why = if self.transfers.is_restore_owed {
             "the backup was never loaded"

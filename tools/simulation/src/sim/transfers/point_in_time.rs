@@ -1,15 +1,15 @@
-//! Checks that a restore to a point in time takes all shards to the same moment.
+//! Checks that a point-in-time restore brings all shards to the same moment.
 
 use valkey_cluster_operator::model::transfer::journal::{Leg, Routes};
 use valkey_cluster_operator::model::{Moment, Slots};
 
 use crate::sim::world::World;
 
-/// The number of times in the newest backup's window that are tried.
+/// The number of points to test in the newest backup's recovery window.
 const SAMPLES: i64 = 6;
 
 impl World {
-    /// Remembers where each primary's stream ends now, whether or not the journal can see that.
+    /// Records each primary's actual stream offset, whether or not the journal can reach the primary.
     pub(super) fn note_stream_ends(&mut self) {
         if !self.resource.desired.has_journal() {
             return;
@@ -49,7 +49,8 @@ impl World {
         false
     }
 
-    /// The last writes of a primary that has since been replaced may have been lost, so only the others count.
+    /// Whether the replayed data differs from the primary's actual data at `time`. Primaries that have
+    /// since been replaced are exempt, because their last writes may have been lost.
     fn is_from_another_time(&self, leg: &Leg, time: Moment) -> bool {
         let (journal, last) =
             (&self.transfers.journal, leg.route.pieces.last().expect("a route has a piece"));

@@ -1,4 +1,4 @@
-//! What a user or the environment does about backups and restores.
+//! Applies a script's backup and restore actions.
 
 use valkey_cluster_operator::model::transfer::{
     BackupSettings, Consistency, Follow, KeyFilter, LATEST, PodSettings, RdbFiles, RestoreSettings,
@@ -11,7 +11,7 @@ use crate::sim::state::transfers::TransferWorld;
 use crate::sim::world::World;
 
 impl World {
-    /// Returns the storage that the user wants now.
+    /// Returns the currently configured backup storage.
     pub(super) fn storage(&self) -> Storage {
         let path = match self.transfers.moves {
             0 => "default/c".to_owned(),
@@ -96,8 +96,8 @@ impl World {
         }
     }
 
-    /// Deletes the cluster, and creates it again with `spec.restore` and this number of shards. The
-    /// new one gets healthy workers.
+    /// Deletes the cluster and recreates it on healthy workers, with `spec.restore` and this number of
+    /// shards.
     fn create_again(&mut self, shards: u16, work: Work, follow: Follow) {
         let fresh = World::new(&self.start, std::mem::take(&mut self.trace));
         let old = std::mem::replace(self, fresh);

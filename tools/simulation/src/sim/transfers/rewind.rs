@@ -1,4 +1,4 @@
-//! Rewinds: their requests, their check, and what must hold as they advance.
+//! Simulates rewinds (in-place restores to a point in time) and checks their invariants.
 
 use valkey_cluster_operator::api::rewind_status::{RewindState, RewindStatus};
 use valkey_cluster_operator::model::transfer::journal::NeededSegments;
@@ -52,7 +52,7 @@ impl World {
         TransferResult::RewindChecked(self.counters_at(to).map(drop))
     }
 
-    /// Checks a record that is about to be written.
+    /// Checks a `status.rewind` update that is about to be written.
     pub(crate) fn accept_rewind(&mut self, next: Option<&RewindStatus>) {
         let Some(next) = next else { return };
         let was_loading = self.rewind_status().is_some_and(|last| last.phase == RewindState::Loading);
@@ -77,7 +77,8 @@ impl World {
         }
     }
 
-    /// Every write that was discarded can be brought back, even after retention has run.
+    /// Checks that undoing the rewind would restore every discarded write, even after retention has
+    /// run.
     fn unrestorable_write(&self, rewind: &RewindStatus) -> Option<String> {
         let restored = match self.counters_at(Moment::from_rfc_3339(rewind.undo_to.as_ref()?)?) {
             Ok(restored) => restored,
@@ -88,13 +89,13 @@ impl World {
         Some(format!("undoing it would lose write {value} to slot {slot}"))
     }
 
-    /// No node serves data while the shards are being loaded.
+    /// Checks that no node serves data while the shards are being loaded.
     fn open_node(&self) -> Option<String> {
         let mut nodes = self.valkey.nodes.values().filter(|node| node.cluster == 0 && !node.data.is_empty());
         nodes.find(|node| !node.is_closed()).map(|node| format!("{} is open to clients", node.id))
     }
 
-    /// The shards open with exactly the data of that time.
+    /// Checks that the shards reopen with exactly the data that they had at the target time.
     fn wrong_counter(&self, rewind: &RewindStatus) -> Option<String> {
         let expected = self.counters_at(Moment::from_rfc_3339(&rewind.to)?).ok()?;
         let owners =

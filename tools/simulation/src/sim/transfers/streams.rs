@@ -1,4 +1,4 @@
-//! Remembers the data of each primary at each offset of its replication stream.
+//! Records each primary's data at every offset of its replication stream.
 
 use crate::sim::state::transfers::{Counters, Journal};
 use crate::sim::world::World;
@@ -9,8 +9,8 @@ impl World {
         self.resource.desired.backup.as_ref().is_some_and(|backup| backup.journal_interval_ms.is_some())
     }
 
-    /// Records the current data. A change that no client made, such as a migration, a flush or a load,
-    /// advances the offset here.
+    /// Records the current data. Also advances the offset for changes other than client writes, such as
+    /// a migration, flush or restore.
     pub(crate) fn record_streams(&mut self) {
         if !self.wants_journal() {
             return;
