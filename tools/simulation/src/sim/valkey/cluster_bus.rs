@@ -5,7 +5,7 @@
 //! - gossip adds an unknown id with its address, without a handshake
 //! - only MEET introduces a node that no other node knows
 //! - the higher config epoch owns a slot
-//! - a node has failed when a majority of the slot owners says so
+//! - a node is marked as failed when a majority of the slot owners suspect it
 
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -16,7 +16,7 @@ use valkey_cluster_operator::model::{NodeId, Slots};
 use crate::sim::ticks;
 use crate::sim::valkey::{Entry, Node, Valkey};
 
-/// The content of each packet.
+/// A cluster bus packet.
 #[derive(Clone, Debug)]
 struct Packet {
     from: NodeId,
@@ -29,7 +29,8 @@ struct Packet {
     gossip: Vec<(NodeId, std::net::IpAddr, bool)>,
 }
 
-/// A correction to a sender whose claim is outdated: the owner, its epoch and its slots.
+/// An UPDATE message for a sender whose slot claim is outdated: the actual owner, its epoch and its
+/// slots.
 type Update = (NodeId, u64, Slots);
 
 impl Valkey {
@@ -63,8 +64,8 @@ impl Valkey {
         }
     }
 
-    /// Completes a handshake with the node at the address. Afterwards both nodes know each other,
-    /// at the latest one tick later.
+    /// Completes a handshake with the node at the entry's address. Both nodes know each other within
+    /// one tick.
     fn shake(&mut self, id: &NodeId, placeholder: &NodeId, entry: &Entry, now: i64, rng: &mut StdRng) {
         let (worker, my_ip) = (self.nodes[id].worker.clone(), self.nodes[id].ip);
         let Some(other) = entry.ip.and_then(|ip| self.listening(ip, Some(&worker))).map(|n| n.id.clone())
@@ -90,8 +91,8 @@ impl Valkey {
         }
     }
 
-    /// Receives MEET: the receiver starts a handshake in return and accepts the gossip of the
-    /// sender at once.
+    /// Handles a MEET. The receiver starts its own handshake and immediately accepts the sender's
+    /// gossip.
     fn meet_arrives(&mut self, at: &NodeId, from: &NodeId, ip: std::net::IpAddr, now: i64, rng: &mut StdRng) {
         let packet = self.packet(from, rng);
         let placeholder = self.fresh_id(rng);
@@ -103,8 +104,8 @@ impl Valkey {
         self.gossip(at, &packet, now);
     }
 
-    /// Updates the link states. A closed connection is noticed at once, an unreachable address only
-    /// after the node timeout.
+    /// Updates the link states. A closed connection is detected immediately, but an unreachable address
+    /// only after the node timeout.
     fn bus_links(&mut self, id: &NodeId) {
         let node = &self.nodes[id];
         let link = |(peer, e): (&NodeId, &Entry)| {
@@ -154,7 +155,7 @@ impl Valkey {
 
     fn pings(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let node = &self.nodes[id];
-        // Rarer than in a real small cluster, so that nodes disagree for longer.
+        // Ping less often than a real small cluster does, so that nodes disagree for longer.
         let idle = ticks((node.timeout_ms() / 2).min(1000));
         let peers: Vec<NodeId> = node
             .view
@@ -208,7 +209,7 @@ impl Valkey {
         }
     }
 
-    /// Reads what the sender says about itself. Returns corrections for the sender.
+    /// Processes the sender's own state from a packet. Returns the updates to send back.
     fn receive(&mut self, at: &NodeId, p: &Packet, now: i64) -> Vec<Update> {
         let node = self.get_mut(at);
         node.current_epoch = node.current_epoch.max(p.current_epoch);
@@ -304,8 +305,8 @@ impl Valkey {
         }
     }
 
-    /// `clusterUpdateState`. A primary becomes available at the earliest 2 s after its start, and
-    /// clamp(timeout, 500, 5000) ms after it was last in a minority.
+    /// Models `clusterUpdateState`. A primary becomes available no sooner than 2 s after startup, and
+    /// `clamp(timeout, 500, 5000)` ms after it was last in a minority.
     fn update_state(&mut self, id: &NodeId, now: i64) {
         let node = self.get_mut(id);
         let primary = node.of.is_none();
@@ -328,7 +329,7 @@ impl Valkey {
 }
 
 impl Node {
-    /// Applies a claim to slots: those that were owned with a lower epoch get the new owner.
+    /// Applies another node's slot claim. It wins the slots whose current owner has a lower epoch.
     pub(crate) fn claim(&mut self, by: &NodeId, epoch: u64, slots: &Slots, now: i64) {
         let mut gained = Slots::none();
         let mut lost_by_primary = Slots::none();
@@ -365,7 +366,7 @@ impl Node {
         }
     }
 
-    /// Returns corrections for claims in a packet that are older than the known ones.
+    /// Returns updates for a packet's slot claims that this node knows to be outdated.
     fn contradict(&self, p: &Packet) -> Vec<Update> {
         let mut out: Vec<Update> = self
             .view

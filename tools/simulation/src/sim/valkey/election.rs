@@ -9,7 +9,7 @@ use crate::sim::ticks;
 use crate::sim::valkey::{Node, Replication, Valkey};
 
 impl Valkey {
-    /// Runs the elections of one tick.
+    /// Advances all elections by one tick.
     pub(crate) fn elections(&mut self, now: i64, rng: &mut StdRng) {
         let ids: Vec<NodeId> = self.nodes.keys().cloned().collect();
         for id in ids {
@@ -42,7 +42,8 @@ impl Valkey {
         primary.failed && !primary.slots.is_empty() && is_fit
     }
 
-    /// Returns how many replicas of the same primary have more data. Those start earlier.
+    /// Returns the replica's rank: the number of sibling replicas with more data, which start their
+    /// elections earlier.
     fn rank(&self, id: &NodeId) -> usize {
         let node = &self.nodes[id];
         let amount = |n: &Node| n.data.values().sum::<u64>();
@@ -101,7 +102,7 @@ impl Valkey {
             self.left_behind.extend(self.nodes.get(old).filter(behind_a_cut).map(|o| o.id.clone()));
         }
         let node = self.get_mut(id);
-        // The new primary informs all nodes at once.
+        // The new primary notifies all nodes immediately.
         let friends: Vec<NodeId> = node.view.keys().cloned().collect();
         for friend in friends {
             self.ping(id, &friend, now, rng);
@@ -147,11 +148,11 @@ impl Valkey {
         Ok(())
     }
 
-    /// `shutdown-on-sigterm failover` (9.0 and newer): a primary that receives SIGTERM hands over
-    /// to a replica in sync, if the majority of the slot owners can vote.
+    /// `shutdown-on-sigterm failover` (9.0 and newer): a primary that receives SIGTERM fails over to an
+    /// in-sync replica, if a majority of the slot owners can vote.
     ///
-    /// A primary without slots does so, too, and a retired replica is accepted: only automatic
-    /// elections exclude it (both observed on 9.1.2).
+    /// This also applies to a primary without slots. Retired replicas are eligible, since only
+    /// automatic elections exclude them (both observed on 9.1.2).
     pub(crate) fn hand_over(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let primary = |n: &&Node| n.of.is_none() && !n.is_blocked() && n.version >= Version::new(9, 0, 0);
         let Some(node) = self.nodes.get(id).filter(primary) else {
@@ -167,7 +168,7 @@ impl Valkey {
         let Some(replica) = replica.map(|n| n.id.clone()) else { return };
         let sees =
             |n: &&Node| n.leads() && n.view.get(&replica).is_some_and(|e| e.replica_of.as_ref() == Some(id));
-        // It has exited before the replica asks for its vote.
+        // The primary's own vote does not count, because it exits before the replica requests votes.
         if self.nodes.values().filter(reached).filter(sees).filter(|n| n.id != *id).count() < needed {
             return;
         }
@@ -176,7 +177,8 @@ impl Valkey {
         self.promote(&replica, epoch, &slots, now, rng);
     }
 
-    /// The end of a preStop hook that no operator has released: it asks the connected replicas in turn to take over.
+    /// Simulates a preStop hook that times out without being released by the operator. The hook asks
+    /// each connected replica in turn to take over.
     pub(crate) fn hand_over_from_hook(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let Some(primary) = self.nodes.get(id).filter(|node| !node.is_blocked()) else { return };
         let can_be_asked = |node: &&Node| {
@@ -194,9 +196,9 @@ impl Valkey {
         }
     }
 
-    /// `CLUSTER FAILOVER` on a replica: the primary pauses its writes, the replica reads the rest
-    /// and asks for votes, which do not require a failure. Without a majority it ends after its
-    /// time-out, and nothing has changed.
+    /// `CLUSTER FAILOVER` on a replica: the primary pauses writes, and the replica catches up and
+    /// requests votes, which are granted even though the primary has not failed. Without a majority,
+    /// the failover times out and nothing changes.
     pub(crate) fn failover(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) -> Result<bool, String> {
         let node = &self.nodes[id];
         let Some(primary) = node.of.clone() else {

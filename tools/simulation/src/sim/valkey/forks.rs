@@ -1,7 +1,7 @@
-//! Simulates the child process that copies the data for a full sync or a slot migration. A node has
-//! one at a time, for a time in proportion to the data.
+//! Simulates the child process that sends the data for a full sync or slot migration. A node has at
+//! most one child, whose run time is proportional to the data size.
 //!
-//! Only runs with a load have forks; in the others a copy takes a random time.
+//! Forks are only modelled in runs with a load. Otherwise, a transfer takes a random time.
 
 use valkey_cluster_operator::model::node::DIRECTORY;
 use valkey_cluster_operator::model::valkey_config::{COMPRESSION, SYNC_DELAY, SYNC_LOAD};
@@ -12,18 +12,18 @@ use crate::sim::state::memory::{ChildReport, Feed, Fork};
 use crate::sim::valkey::{Node, Transfer, Valkey};
 use crate::sim::{TICK_MS, ticks};
 
-/// The end of a slot migration whose fork has not begun.
+/// The `ends_at` value of a slot migration that is still waiting for its fork.
 pub(crate) const QUEUED: i64 = i64::MAX;
 
 /// The size of `/dev/shm` in a container, in bytes.
 const SHM_BYTES: u64 = 64 * MIB;
 
-/// The sizes of values for which a child that compresses takes as much memory again as it has sent,
-/// in bytes (measured on Valkey 8.1 and 9.1).
+/// The value sizes, in bytes, at which compression makes the child use as much extra memory as it has
+/// sent (measured on Valkey 8.1 and 9.1).
 const COSTLY_VALUES: std::ops::RangeInclusive<u64> = 8000..=30_000;
 
 impl Valkey {
-    /// Advances the forks by one tick: ends those that nothing needs, and starts the next.
+    /// Advances the forks by one tick, ending forks without receivers and starting any that are due.
     pub(crate) fn forks(&mut self, load: Load, now: i64) {
         for id in self.nodes.keys().cloned().collect::<Vec<_>>() {
             if self.nodes[&id].fork.is_some() {
@@ -35,8 +35,8 @@ impl Valkey {
         }
     }
 
-    /// Starts a fork for the replicas that wait, once one has waited for
-    /// `repl-diskless-sync-delay`; otherwise for the oldest slot migration.
+    /// Forks for the waiting replicas once any of them has waited for `repl-diskless-sync-delay`.
+    /// Otherwise, forks for the oldest queued slot migration.
     fn fork_if_due(&mut self, id: &NodeId, load: Load, now: i64) {
         let node = &self.nodes[id];
         let delay = node.size(SYNC_DELAY).cast_signed() * 1000 / TICK_MS;
@@ -70,12 +70,13 @@ impl Valkey {
         }
     }
 
-    /// Whether a slot migration from this node runs or is queued.
+    /// Whether a slot migration from this node is running or queued.
     pub(crate) fn is_exporting(&self, source: &NodeId) -> bool {
         self.transfers.iter().any(|t| t.source == *source && t.state == MigrationState::Running)
     }
 
-    /// Cancels a node's migrations. If it has a child, ends that and disconnects its receivers.
+    /// Cancels a node's migrations. Also kills its child process, if any, and disconnects the replicas
+    /// in a full sync.
     pub(crate) fn end_copy(&mut self, source: &NodeId, now: i64) {
         if self.get_mut(source).fork.take().is_some() {
             let replicas = self.linked_to(source).filter(|n| n.repl.is_full).map(|n| n.id.clone());
@@ -90,12 +91,12 @@ impl Valkey {
         }
     }
 
-    /// Returns the replicas that wait for a fork of this node (`wait_bgsave`).
+    /// Returns the replicas that are waiting for this node to fork (`wait_bgsave`).
     fn waiting_for<'a>(&'a self, source: &'a NodeId) -> impl Iterator<Item = &'a Node> {
         self.linked_to(source).filter(|n| n.repl.waits_since.is_some())
     }
 
-    /// Returns the replicas that a fork of this node sends its data to.
+    /// Returns the replicas that are receiving a full sync from this node.
     fn receiving_from<'a>(&'a self, source: &'a NodeId) -> impl Iterator<Item = &'a Node> {
         self.linked_to(source).filter(|n| n.repl.is_full && n.repl.sync_until.is_some())
     }
@@ -114,7 +115,7 @@ impl Valkey {
         }
     }
 
-    /// Sends the data of one tick, and ends the fork when nothing receives it any more.
+    /// Sends one tick's worth of data, and ends the fork once it has no receivers.
     fn send(&mut self, source: &NodeId, load: Load, now: i64) {
         let node = self.get_mut(source);
         let Some(fork) = &mut node.fork else { return };
@@ -138,8 +139,9 @@ impl Valkey {
 }
 
 impl Node {
-    /// Takes the first bytes of a full sync, beside the keys that the node has. Returns whether it
-    /// has a place for them: with `on-empty-db` a node with keys needs a file in its `dir`.
+    /// Records that `bytes` of a full sync have arrived, in addition to the node's existing keys.
+    /// Returns whether they can be stored: with `on-empty-db`, a non-empty node has to write them to a
+    /// file in its `dir`.
     fn receive(&mut self, bytes: u64) -> bool {
         self.repl.received = bytes;
         let needs_file = !self.data.is_empty() && !self.is_set(SYNC_LOAD, "swapdb");

@@ -1,4 +1,4 @@
-//! Simulates the memory of a node: what takes it, and the settings that limit it.
+//! Simulates a node's memory usage and the settings that limit it.
 
 use std::fmt;
 
@@ -13,8 +13,8 @@ use valkey_cluster_operator::model::{Memory, SLOTS, Slots, setting_values};
 use crate::sim::state::load::{Load, MIB};
 use crate::sim::valkey::{Node, Valkey};
 
-/// The settings that decide about memory, as the nodes of earlier releases have them. Those that
-/// follow from the limit are as in this release.
+/// The memory settings that earlier operator releases used. Settings derived from the memory limit are
+/// unchanged, and so are not listed.
 pub(crate) const EARLIER_SETTINGS: [(&str, &str); 8] = [
     (BUFFER_LIMITS, "replica 512mb 256mb 60"),
     (CLIENT_MEMORY, "0"),
@@ -26,19 +26,20 @@ pub(crate) const EARLIER_SETTINGS: [(&str, &str); 8] = [
     (SYNC_DELAY, "0"),
 ];
 
-/// Bytes of the program in `used_memory_rss`. The kernel reclaims them before it kills.
+/// Bytes of executable code in `used_memory_rss`. The kernel reclaims these pages before an OOM kill.
 const CODE_BYTES: u64 = 8 * MIB;
 
-/// Memory of a container that `maxmemory` does not count, in bytes: stacks, the shell of the hook.
+/// Container memory that does not count towards `maxmemory`, such as stacks and the preStop hook's
+/// shell, in bytes.
 const PROCESS_BYTES: u64 = 6 * MIB;
 
-/// Memory of a node without keys that `maxmemory` counts, in bytes.
+/// An empty node's `used_memory`, in bytes.
 const OWN_BYTES: u64 = 1000;
 
-/// Bytes of a key in a run without a load, whatever its value is.
+/// The fixed size of a key in runs without a load, in bytes.
 pub(crate) const KEY_BYTES: u64 = 100;
 
-/// What the memory of a container is used for, in bytes.
+/// A breakdown of a container's memory usage, in bytes.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Footprint {
     data: u64,
@@ -47,17 +48,17 @@ pub(crate) struct Footprint {
     client_buffers: u64,
     copy_on_write: u64,
     compression: u64,
-    /// What a full sync has brought so far.
+    /// The data received so far in a full sync.
     received: u64,
 }
 
 impl Footprint {
-    /// Returns the memory of the container.
+    /// Returns the container's total memory usage.
     pub(crate) fn total(&self) -> u64 {
         PROCESS_BYTES + self.data + self.backlog + self.surplus().iter().map(|(_, bytes)| bytes).sum::<u64>()
     }
 
-    /// Returns what a node at rest does not need.
+    /// Returns the temporary overheads, which an idle node does not have.
     fn surplus(&self) -> [(&'static str, u64); 5] {
         [
             ("replica buffers", self.replica_buffers),
@@ -70,7 +71,7 @@ impl Footprint {
 }
 
 impl fmt::Display for Footprint {
-    /// Names the largest surplus first, as the cause.
+    /// Lists the largest overhead first, since it is the likely cause of an OOM kill.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = self.surplus();
         parts.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
@@ -82,7 +83,7 @@ impl fmt::Display for Footprint {
 }
 
 impl Valkey {
-    /// Returns what the guard of a fork reads in `INFO`.
+    /// Returns the `INFO` fields that the fork guard reads.
     pub(crate) fn fork_sample(&self, node: &Node) -> ForkSample {
         let footprint = node.footprint();
         let server = footprint.total() - footprint.copy_on_write - footprint.compression;
@@ -106,18 +107,18 @@ impl Valkey {
 }
 
 impl Node {
-    /// Returns the bytes of keys and values that `maxmemory` has room for beside the backlog.
+    /// Returns the bytes available for keys and values: `maxmemory` minus the backlog.
     pub(crate) fn capacity(&self) -> u64 {
         self.size(MAXMEMORY).saturating_sub(self.size(BACKLOG))
     }
 
-    /// Returns what the memory of its container is used for.
+    /// Returns a breakdown of the container's memory usage.
     pub(crate) fn footprint(&self) -> Footprint {
         let backlog = self.size(BACKLOG).min(self.stream.at.offset);
         Footprint {
             data: self.memory.data,
             backlog,
-            // The backlog is the newest part of the same buffer.
+            // The backlog shares the replication buffer, so do not count it twice.
             replica_buffers: self.stream.unsent_bytes().saturating_sub(backlog),
             client_buffers: self.memory.unread,
             copy_on_write: self.fork.map_or(0, |fork| fork.copied_on_write),
@@ -126,21 +127,21 @@ impl Node {
         }
     }
 
-    /// Returns what `INFO memory` says. No write is refused for lack of memory in this world.
+    /// Returns the node's `INFO memory` figures. Simulated nodes never reject writes with OOM errors.
     pub(crate) fn reported_memory(&self, load: Option<Load>) -> Memory {
         let data = if load.is_some() { self.memory.data } else { KEY_BYTES * self.data.len() as u64 };
         let used = OWN_BYTES + data + self.footprint().backlog;
         Memory { used, data, limit: self.size(MAXMEMORY), evicts: self.evicts(), ..Memory::default() }
     }
 
-    /// Returns the number of its keys: the counters, and the values of the load. A stray write
-    /// leaves at least one.
+    /// Returns the key count, including the counters and the load's keys. A node with an unreplicated
+    /// write has at least one key.
     pub(crate) fn key_count(&self, load: Option<Load>) -> u64 {
         let keys = self.data.len() as u64 + load.map_or(0, |load| self.memory.data / load.value_bytes);
         keys.max(u64::from(self.stream.stray_write != 0))
     }
 
-    /// Returns the bytes of keys and values in some of its slots.
+    /// Returns the size of the data in a subset of the node's slots, in bytes.
     pub(crate) fn bytes_in(&self, slots: &Slots, load: Load) -> u64 {
         part_of(
             self.memory.data,
@@ -154,7 +155,7 @@ impl Node {
         !self.is_set("maxmemory-policy", "noeviction")
     }
 
-    /// Returns the hard limit of the buffer for a replica, which is never below the backlog.
+    /// Returns the hard limit on a replica's output buffer, which is at least the backlog size.
     pub(crate) fn replica_buffer_limit(&self) -> u64 {
         let words = self.config.get(BUFFER_LIMITS).map_or("", String::as_str).split(' ');
         let hard = words.skip_while(|class| !["replica", "slave"].contains(class)).nth(1);
@@ -162,12 +163,12 @@ impl Node {
         hard.unwrap_or(u64::MAX).max(self.size(BACKLOG))
     }
 
-    /// Returns the bytes that all clients may hold together.
+    /// Returns the combined limit on all client buffers, in bytes.
     pub(crate) fn client_buffer_limit(&self) -> u64 {
         Some(self.size(CLIENT_MEMORY)).filter(|bytes| *bytes > 0).unwrap_or(u64::MAX)
     }
 
-    /// Returns the value of a setting that is a size or a number; 0 if the node has none.
+    /// Returns a size or numeric setting, or 0 if it is not set.
     pub(crate) fn size(&self, key: &str) -> u64 {
         self.config.get(key).and_then(|value| setting_values::parse_bytes(value)).unwrap_or(0)
     }

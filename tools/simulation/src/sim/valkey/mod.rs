@@ -28,15 +28,15 @@ use crate::sim::state::demand::{Counters, Demand};
 use crate::sim::state::load::Load;
 use crate::sim::state::memory::{Fork, Stream, Taken};
 
-/// The cause of a process's end. Data may be lost if the environment ends it, but not if the
-/// operator does.
+/// Who terminated a process. Data loss is tolerated if the environment did, but not if the operator
+/// did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cause {
     Environment,
     Operator,
 }
 
-/// An entry about another node in `CLUSTER NODES`.
+/// A peer's entry in `CLUSTER NODES`.
 #[derive(Clone, PartialEq, Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "they are the flags of a line of CLUSTER NODES")]
 pub struct Entry {
@@ -45,11 +45,11 @@ pub struct Entry {
     pub(crate) announced: Option<IpAddr>,
     pub(crate) replica_of: Option<NodeId>,
     pub(crate) slots: Slots,
-    /// The slots that it is still listed with, although its last packet did not claim them
-    /// (`owner_not_claiming_slot`). Any other claim wins them, whatever its epoch.
+    /// Slots still attributed to the peer although its last packet did not claim them
+    /// (`owner_not_claiming_slot`). Any other node can claim them, regardless of epoch.
     pub(crate) unclaimed: Slots,
     pub(crate) epoch: u64,
-    /// The id is a placeholder until the handshake is complete.
+    /// Whether the handshake is still in progress, in which case the ID is a placeholder.
     pub(crate) handshake: bool,
     /// Whether the handshake was started by `CLUSTER MEET` on this node.
     pub(crate) meets: bool,
@@ -58,7 +58,7 @@ pub struct Entry {
     pub(crate) failed_at: i64,
     /// Whether the bus connection is open.
     pub(crate) connected: bool,
-    /// For how many ticks a ping would not have been answered.
+    /// The number of consecutive ticks for which the peer has been unresponsive.
     pub(crate) silent_ticks: i64,
     pub(crate) since: i64,
     pub(crate) heard: i64,
@@ -93,7 +93,8 @@ impl Entry {
         }
     }
 
-    /// Whether no ping has waited long: one is sent within 0.3 s, and is late 0.25 s after that.
+    /// Whether the peer has no overdue ping. A ping is sent within 0.3 s and becomes overdue 0.25 s
+    /// later.
     pub(crate) fn answers(&self) -> bool {
         self.silent_ticks < crate::sim::ticks(600)
     }
@@ -110,9 +111,9 @@ pub struct Replication {
     pub(crate) sync_until: Option<i64>,
     /// Whether the primary has refused a partial sync.
     pub(crate) is_full: bool,
-    /// Since when the replica waits for the fork of a full sync.
+    /// When the replica started waiting for its primary to fork for a full sync.
     pub(crate) waits_since: Option<i64>,
-    /// Bytes that a running full sync has brought.
+    /// Bytes received so far in the current full sync.
     pub(crate) received: u64,
     pub(crate) loading: bool,
     pub(crate) down_since: i64,
@@ -120,7 +121,7 @@ pub struct Replication {
     pub(crate) synced: bool,
 }
 
-/// What a primary last heard from a replica.
+/// The last acknowledgement that a primary received from a replica.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Acknowledgement {
     pub ip: IpAddr,
@@ -134,13 +135,13 @@ pub(crate) struct Acknowledgement {
 pub struct Node {
     /// The node id.
     pub id: NodeId,
-    /// 0 is the cluster of the run; other numbers are foreign clusters.
+    /// 0 for the cluster under test. Other numbers are foreign clusters.
     pub(crate) cluster: u8,
     pub(crate) uid: PodUid,
     pub(crate) worker: WorkerName,
     pub(crate) ip: IpAddr,
     pub(crate) started: i64,
-    /// The version of Valkey.
+    /// The Valkey version.
     pub version: Version,
     /// The id of its primary; `None` on a primary.
     pub of: Option<NodeId>,
@@ -153,18 +154,18 @@ pub struct Node {
     pub(crate) last_vote: u64,
     /// The other nodes in its `CLUSTER NODES`.
     pub view: BTreeMap<NodeId, Entry>,
-    /// Forgotten ids, and until when gossip does not add them again.
+    /// Forgotten node IDs, each with the tick until which gossip cannot re-add it.
     pub(crate) banned: BTreeMap<NodeId, i64>,
     pub(crate) state_ok: bool,
     pub(crate) minority_at: i64,
-    /// Its settings, by their names in `CONFIG GET`.
+    /// The node's settings, keyed by their `CONFIG GET` names.
     pub config: BTreeMap<String, String>,
     pub(crate) admitted: bool,
     /// The output of `ACL LIST`.
     pub users: AclList,
     /// The password for the connection to its primary.
     pub(crate) primary_password: String,
-    /// Counters by slot: one in each slot that clients write to.
+    /// The clients' counters, keyed by slot.
     pub(crate) data: BTreeMap<u16, u64>,
     /// Number of writes to keys that were dropped. The replication offset includes them.
     pub(crate) dropped: u64,
@@ -174,28 +175,28 @@ pub struct Node {
     /// The link to its primary.
     pub repl: Replication,
     pub(crate) stream: Stream,
-    /// The writes of the clients' counters, as its replication stream has them.
+    /// The replication position and history for the clients' counter writes.
     pub(crate) write_history: WriteHistory,
-    /// How often a replica has asked it to hand over.
+    /// The number of planned failovers that replicas have requested from this node.
     pub(crate) hand_overs: u64,
     /// Its replicas, each with its last acknowledgement.
     pub(crate) acknowledged: BTreeMap<NodeId, Acknowledgement>,
-    /// Until this tick, `maxclients` is used up.
+    /// The tick until which `maxclients` is exhausted.
     pub(crate) no_connections_until: i64,
     /// When an operator last renewed its fence.
     pub(crate) fence_renewed_at: Option<i64>,
-    /// When it was last promoted, if Valkey's own election did that.
+    /// When the node was last promoted, if that was by an automatic election.
     pub(crate) elected_at: Option<i64>,
     /// When it last resumed after a stall.
     pub(crate) resumed_at: Option<i64>,
-    /// Since when it has keys that only a full sync can bring up to date.
+    /// When the node's data became so stale that it needs a full sync.
     pub(crate) stale_since: Option<i64>,
     pub(crate) memory: Taken,
     pub(crate) counters: Counters,
     pub(crate) fork: Option<Fork>,
-    /// The tick at which the script ends that blocks it.
+    /// The tick at which the script that is blocking the node finishes.
     pub(crate) script_until: Option<i64>,
-    /// The end of `CLIENT PAUSE WRITE`, in milliseconds.
+    /// When the current `CLIENT PAUSE WRITE` expires, in milliseconds.
     pub(crate) paused_until_ms: i64,
     pub(crate) election_at: Option<i64>,
     pub(crate) dies_at: Option<(i64, Cause)>,
@@ -226,12 +227,12 @@ impl Node {
         self.of.is_none() && !self.slots.is_empty()
     }
 
-    /// Whether it lists this id, after a completed handshake.
+    /// Whether the node has completed a handshake with this peer.
     pub(crate) fn knows(&self, id: &NodeId) -> bool {
         self.view.get(id).is_some_and(|e| !e.handshake)
     }
 
-    /// Returns the number of known slot owners, including itself. These can vote.
+    /// Returns the number of voters, which are the known slot owners, including this node.
     pub(crate) fn voters(&self) -> usize {
         self.view.values().filter(|e| !e.slots.is_empty()).count() + usize::from(self.leads())
     }
@@ -243,39 +244,39 @@ pub struct Valkey {
     /// All processes by node id.
     pub nodes: BTreeMap<NodeId, Node>,
     pub(crate) cut: BTreeSet<WorkerName>,
-    /// Those of the cut-off workers that answer with resets, and still reach the API server.
+    /// The partitioned workers that respond with TCP resets and can still reach the API server.
     pub(crate) rejecting: BTreeSet<WorkerName>,
     /// Whether a client waits in `BLPOP` on every node.
     pub(crate) has_blocked_clients: bool,
-    /// Those of the cut-off workers that still reach each other.
+    /// The partitioned workers that can still reach each other.
     pub(crate) cut_together: BTreeSet<WorkerName>,
-    /// Pairs of workers: the first cannot open connections to the second, which can still reach it.
+    /// One-way partitions. The first worker cannot connect to the second, but the reverse direction
+    /// works.
     pub(crate) one_way_cuts: BTreeSet<(WorkerName, WorkerName)>,
     /// Workers that only the operator cannot reach.
     pub(crate) hidden: BTreeSet<WorkerName>,
     /// When the last partition ended.
     pub(crate) healed_at: i64,
-    /// Primaries behind a partition with half-migrated slots, whose replicas were elected a moment
-    /// ago.
+    /// Partitioned primaries with half-migrated slots that have just been replaced by a replica.
     pub(crate) left_behind: Vec<NodeId>,
     /// Slot migrations, the newest first.
     pub(crate) transfers: Vec<Transfer>,
-    /// The slot with a key that cannot move key by key.
+    /// The slot that has a key too large for a key-by-key migration.
     pub(crate) large_key: Option<u16>,
-    /// Whether open slots have too many keys on their target to be rolled back.
+    /// Whether half-migrated slots have too many keys on their target to be rolled back.
     pub(crate) has_large_slots: bool,
-    /// Addresses on workers without power, where connections time out.
+    /// Addresses on powered-off workers. Connections to them time out.
     pub(crate) dark: BTreeSet<IpAddr>,
-    /// The memory limit and the data, if the run has them.
+    /// The memory limit and client load, if the run has a load.
     pub(crate) load: Option<Load>,
-    /// What the clients ask of each slot. Without it they cause no work that counts.
+    /// The client demand per slot. With `None`, the work counters stay at zero.
     pub(crate) demand: Option<Demand>,
-    /// The time of the load in milliseconds, which is finer than the ticks.
+    /// A millisecond clock for the load, which needs a finer resolution than ticks.
     pub(crate) clock_ms: i64,
     next: u64,
 }
 
-/// The error reply to a refused command.
+/// A command's error reply.
 pub(crate) type Refusal = String;
 
 /// A migration started by `CLUSTER MIGRATESLOTS`.
@@ -291,31 +292,30 @@ pub(crate) struct Transfer {
 }
 
 impl Valkey {
-    /// Returns an id that no other node has. The order of the ids is random, like that of real
-    /// ones.
+    /// Returns a unique node ID. Like real IDs, these sort in random order.
     pub(crate) fn fresh_id(&mut self, rng: &mut StdRng) -> NodeId {
         self.next += 1;
         let letter = char::from(b'a' + rng.random_range(0..26u8));
         NodeId::new(format!("{letter}{:03}", self.next))
     }
 
-    /// Returns the process that listens at an address and can be reached from a worker (`None`:
-    /// from the operator and the clients).
+    /// Returns the node that listens on `ip`, if it is reachable from the worker `from`. `None` stands
+    /// for the operator and the clients.
     pub(crate) fn listening(&self, ip: IpAddr, from: Option<&WorkerName>) -> Option<&Node> {
         self.nodes.values().find(|n| n.ip == ip).filter(|n| self.replies(n, from))
     }
 
-    /// Whether a node replies to what comes from a worker.
+    /// Whether a node responds to requests from the given worker.
     pub(crate) fn replies(&self, node: &Node, from: Option<&WorkerName>) -> bool {
         !node.is_blocked() && self.reach(&node.worker, from)
     }
 
-    /// Whether a node runs and learns nothing of the others: it is cut off or blocked.
+    /// Whether a running node is out of contact with its peers, because it is partitioned or blocked.
     pub(crate) fn is_absent(&self, node: &Node) -> bool {
         !self.replies(node, None)
     }
 
-    /// Whether a node holds back the writes of its clients.
+    /// Whether client writes are paused on a node.
     pub(crate) fn is_paused(&self, node: &Node) -> bool {
         self.clock_ms < node.paused_until_ms
     }
@@ -431,8 +431,7 @@ impl Valkey {
             return Err(format!("Unknown node {id}"));
         }
         node.drop_entry(id, now);
-        // Gossip distributes the ban (7.2 and newer): within a second all nodes have removed the
-        // id.
+        // Gossip propagates the ban (7.2 and newer), so all nodes remove the ID within a second.
         let friends: Vec<NodeId> =
             node.view.iter().filter(|(_, e)| !e.handshake).map(|(i, _)| i.clone()).collect();
         for friend in friends {
@@ -470,7 +469,7 @@ impl Valkey {
     }
 }
 
-/// Returns a value as the server shows it: sizes in bytes.
+/// Normalizes a value as `CONFIG GET` does, by converting sizes to bytes.
 pub(crate) fn as_shown_by_server(value: &str) -> String {
     match value.strip_suffix("mb").map(str::parse::<u64>) {
         Some(Ok(n)) => (n << 20).to_string(),

@@ -1,5 +1,5 @@
-//! Simulates replication. Links depend on the address, not on the id: a replica copies the process
-//! that listens there, if its replication user is enabled.
+//! Simulates replication. Replicas connect by address rather than node ID, so they sync from whichever
+//! node listens there, provided that its replication user is enabled.
 
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -30,14 +30,14 @@ impl Valkey {
         let linked = node.repl.partner.as_ref() == Some(&source.id);
         let is_known = !node.is_marked_stale() && source.takes(&node.primary_password);
         let welcome = linked || (is_known && source.speaks_tls() == node.speaks_tls());
-        // A process that does not accept replicas replies WRONGPASS or NOPERM, and so does one of
-        // another cluster.
+        // A node replies WRONGPASS or NOPERM if it has replication disabled or belongs to another
+        // cluster.
         (source.admitted && welcome && serves && source.cluster == node.cluster && source.id != *id)
             .then_some(source)
     }
 
     fn copy(&mut self, id: &NodeId, source: &NodeId, now: i64, rng: &mut StdRng) {
-        // Removed from the map while it changes, so that its source can be read at the same time.
+        // Take the replica out of the map, so that it can be mutated while its source is borrowed.
         let mut node = self.nodes.remove(id).expect("just listed");
         if node.repl.partner.as_ref() == Some(source) {
             node.copy(&self.nodes[source], now);
@@ -50,13 +50,14 @@ impl Valkey {
         self.nodes.insert(id.clone(), node);
     }
 
-    /// `PSYNC`: the replica continues, or needs a full sync. Under a load that waits for a fork.
+    /// Simulates `PSYNC`, which results in a partial or full sync. Under load, a full sync waits for a
+    /// fork.
     fn connect(&mut self, node: &mut Node, source: &NodeId, now: i64, rng: &mut StdRng) {
         let has_load = self.load.is_some();
         let source = self.get_mut(source);
         node.repl.partner = Some(source.id.clone());
-        // Without a load a full sync is harmless, and the first primary of a shard always takes
-        // one.
+        // Without a load, full syncs are harmless, so a node that has never synced, such as a shard's
+        // original primary, always does a full sync.
         let may_continue = node.repl.synced || has_load || node.stream.stray_write != 0;
         if may_continue && node.lineage == source.lineage && source.can_continue(node) {
             node.repl.sync_until = Some(now);
@@ -96,7 +97,7 @@ impl Node {
         }
     }
 
-    /// Applies all writes of the source.
+    /// Applies all of the source's writes.
     fn catch_up(&mut self, source: &Node) {
         if self.data != source.data {
             self.data.clone_from(&source.data);

@@ -1,22 +1,22 @@
-//! Simulates long scripts: the node replies to nothing and reads nothing until its script ends.
-//! That is so below `busy-reply-threshold`, and also stands for a fork or a slow command.
+//! Simulates long-running Lua scripts, during which a node neither reads nor replies. This matches
+//! Valkey's behaviour below `busy-reply-threshold`, and also models a slow fork or command.
 //!
-//! Observed on 9.1.2: a primary that is deposed meanwhile ends the script with an error. It keeps
-//! what the script has written, passes it to no replica, and continues with a partial sync.
+//! Observed on 9.1.2: if a primary is deposed during a script, the script fails with an error. The node
+//! keeps the script's writes without replicating them, and rejoins with a partial sync.
 
 use valkey_cluster_operator::model::NodeId;
 
 use crate::sim::valkey::{Node, Valkey};
 
 impl Node {
-    /// Whether a script runs.
+    /// Whether a script is blocking the node.
     pub(crate) fn is_blocked(&self) -> bool {
         self.script_until.is_some()
     }
 }
 
 impl Valkey {
-    /// Ends the scripts whose time is over.
+    /// Finishes the scripts that are due to end.
     pub(crate) fn end_scripts(&mut self, now: i64) {
         let over = self.nodes.values().filter(|n| n.script_until.is_some_and(|until| until <= now));
         let over: Vec<(NodeId, bool)> = over.map(|n| (n.id.clone(), self.is_deposed(n))).collect();
@@ -30,7 +30,7 @@ impl Valkey {
         }
     }
 
-    /// Whether another node has taken the slots that this one believes to own.
+    /// Whether another node has taken over slots that this node still claims.
     fn is_deposed(&self, node: &Node) -> bool {
         let mut rivals = self.nodes.values().filter(|n| n.cluster == node.cluster && n.epoch > node.epoch);
         rivals.any(|n| n.slots.overlaps(&node.slots))

@@ -1,8 +1,8 @@
-//! Simulates slot migrations with live data: migrations of whole slots, and key-by-key migrations.
+//! Simulates atomic and key-by-key slot migrations of live data.
 //!
-//! Measured on 9.1.2: if one end of a slot migration is lost or fails over, the slots stay at the
-//! source, and the target keeps nothing. Measured on 8.0.1: a half-migrated slot survives a
-//! failover, and references follow the new primary.
+//! Measured on 9.1.2: if either end of an atomic migration is lost or fails over, the slots stay on the
+//! source and the target keeps nothing. Measured on 8.0.1: a half-migrated slot survives a failover,
+//! and the other end's migration state then points to the new primary.
 
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -15,7 +15,7 @@ use crate::sim::valkey::{Node, Refusal, Transfer, Valkey};
 
 /// Maximum number of slots that one call migrates.
 const STRETCH: usize = 1500;
-/// Maximum number of slots that are opened together.
+/// Maximum number of slots that are marked as migrating in one batch.
 const GROUP: usize = 64;
 
 impl Valkey {
@@ -52,7 +52,7 @@ impl Valkey {
 
     /// Advances the slot migrations by one tick.
     pub(crate) fn transfers(&mut self, now: i64, rng: &mut StdRng) {
-        // Under a load a migration takes many more ticks.
+        // Migrations take far longer under load, so use a lower failure probability per tick.
         let risk = if self.load.is_some() { 0.001 } else { 0.01 };
         for i in 0..self.transfers.len() {
             let t = self.transfers[i].clone();
@@ -87,17 +87,17 @@ impl Valkey {
         (apart || !target.admitted || !source.admitted).then_some("the connection was lost")
     }
 
-    /// Whether the data of these slots takes the target above its `maxmemory`.
+    /// Whether the migrated data would push the target over its `maxmemory`.
     fn overfills(&self, t: &Transfer) -> bool {
         let (source, target) = (&self.nodes[&t.source], &self.nodes[&t.target]);
         self.load
             .is_some_and(|load| target.memory.data + source.bytes_in(&t.slots, load) > target.size(MAXMEMORY))
     }
 
-    /// Moves the slots and their data to the target at once, with an epoch above all others.
+    /// Atomically moves the slots and their data to the target, which gets the highest epoch.
     fn hand_over_slots(&mut self, t: &Transfer, now: i64, rng: &mut StdRng) {
         let epoch = self.nodes.values().map(|n| n.current_epoch.max(n.epoch)).max().unwrap_or(0) + 1;
-        // The target does not pass on what it evicts during an import (before 9.0.7 and 9.1.3).
+        // The target does not replicate evictions during an import (before 9.0.7 and 9.1.3).
         if self.overfills(t) {
             self.get_mut(&t.target).stream.stray_write = now;
         }
@@ -144,8 +144,9 @@ impl Valkey {
         }
     }
 
-    /// Runs one step of a key-by-key migration. Slots are opened in groups, and a slot with keys
-    /// needs several calls. With `may_time_out`, the caller sometimes disconnects before a reply.
+    /// Runs one step of a key-by-key migration. Slots are marked as migrating in batches, and a slot
+    /// with keys needs several calls. With `may_time_out`, the caller occasionally disconnects before
+    /// the reply.
     pub(crate) fn migrate_by_key(
         &mut self,
         on: &NodeId,
@@ -155,7 +156,7 @@ impl Valkey {
         now: i64,
         rng: &mut StdRng,
     ) -> Result<(), Refusal> {
-        // Measured: `MIGRATE` from 9.1.2 to 8.1.1.
+        // Older versions reject the newer payload format (measured with `MIGRATE` from 9.1.2 to 8.1.1).
         let refuses =
             self.nodes[on].version >= SLOT_MIGRATION_SINCE && self.nodes[to].version < SLOT_MIGRATION_SINCE;
         let mut said = Ok(());
@@ -169,8 +170,8 @@ impl Valkey {
             let (open, new): (Vec<u16>, Vec<u16>) = group.iter().copied().partition(is_open);
             let arriving = Some((false, on.clone()));
             if cut_short && !new.is_empty() {
-                // The replicas reply after the operator has disconnected, so that the primary does
-                // not execute the commands.
+                // The replicas apply `SETSLOT`, but the operator disconnects before they acknowledge
+                // it, so the primary never applies it.
                 for slot in new {
                     self.pass_on(to, slot, arriving.as_ref());
                 }
@@ -226,8 +227,8 @@ impl Valkey {
         }
     }
 
-    /// Returns the keys of open slots to their source, and closes them. Like the operator, it deletes
-    /// the keys from the target only when the replicas of the source have them.
+    /// Moves the keys of half-migrated slots back to the source, and marks the slots stable. Like the
+    /// operator, it deletes the keys from the target only once the source's replicas have them.
     pub(crate) fn roll_back(&mut self, on: &NodeId, to: &NodeId, slots: &Slots) -> Result<(), Refusal> {
         if self.has_large_slots {
             return Err("the target has too many keys of the slot already".into());
@@ -251,8 +252,8 @@ impl Valkey {
         self.get_mut(id).set_open(slot, state);
     }
 
-    /// `CLUSTER SETSLOT … NODE` on the target of imported slots: the target and its replicas own
-    /// them, with a new epoch.
+    /// `CLUSTER SETSLOT … NODE` on an importing node, whose shard takes ownership of the slots with a
+    /// new epoch.
     pub(crate) fn claim_imported_slots(
         &mut self,
         on: &NodeId,
@@ -289,7 +290,7 @@ impl Valkey {
     }
 }
 
-/// Returns the open slots that a node reports.
+/// Returns the migrating and importing slots that a node reports.
 pub(crate) fn open_slots(node: &Node) -> OpenSlots {
     let mut out = OpenSlots::default();
     for (slot, (outgoing, other)) in &node.open {

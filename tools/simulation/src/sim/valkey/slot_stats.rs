@@ -1,4 +1,4 @@
-//! Simulates `CLUSTER SLOT-STATS`, and the time of the main thread.
+//! Simulates `CLUSTER SLOT-STATS` and the main thread's CPU time.
 
 use valkey_cluster_operator::model::balance::{CommandTime, Reading, SlotStats, part_of};
 use valkey_cluster_operator::model::valkey_config::SLOT_STATISTICS;
@@ -7,17 +7,17 @@ use crate::sim::TICK_MS;
 use crate::sim::state::demand::WORK;
 use crate::sim::valkey::{Node, Valkey};
 
-/// The time that all main threads together work in one tick, in microseconds: two cores.
+/// The combined CPU time of all main threads per tick, in microseconds. Equivalent to two CPUs.
 const BUSY_US: u64 = 200_000;
 
-/// The part of that which the statistics show, in microseconds. They omit input and output.
+/// The part of [`BUSY_US`] that appears in slot statistics, which exclude I/O, in microseconds.
 const COMMANDS_US: u64 = BUSY_US / 4;
 
-/// The traffic of all clients in one tick, in bytes.
+/// The total client traffic per tick, in bytes.
 const NETWORK_BYTES: u64 = 7_000_000;
 
 impl Valkey {
-    /// Lets each primary that serves its clients do their work for one tick.
+    /// Adds one tick of client demand to each serving primary's counters.
     pub(crate) fn serve_demand(&mut self) {
         let Some(demand) = &self.demand else { return };
         for node in self.nodes.values_mut() {
@@ -57,12 +57,12 @@ impl Valkey {
 }
 
 impl Node {
-    /// Whether it counts the work in each slot.
+    /// Whether slot statistics are enabled.
     pub(crate) fn has_statistics(&self) -> bool {
         self.is_set(SLOT_STATISTICS, "yes")
     }
 
-    /// Whether its version crashes after a failover while it has statistics.
+    /// Whether this Valkey version crashes after a failover if slot statistics are enabled.
     pub(crate) fn crashes_with_statistics(&self) -> bool {
         matches!((self.version.major, self.version.minor, self.version.patch), (8, 0, ..=2) | (8, 1, 0))
     }

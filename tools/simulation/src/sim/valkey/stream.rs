@@ -1,7 +1,7 @@
-//! Simulates the replication stream in bytes: the backlog, the buffers for replicas that do not
-//! read, and who may continue without a full sync.
+//! Simulates the size of the replication stream: the backlog, the output buffers of stalled replicas,
+//! and whether a partial sync is possible.
 //!
-//! Only runs with a load have bytes in their streams.
+//! In runs without a load, the streams stay empty.
 
 use valkey_cluster_operator::model::NodeId;
 use valkey_cluster_operator::model::valkey_config::BACKLOG;
@@ -10,12 +10,12 @@ use crate::sim::state::memory::Feed;
 use crate::sim::ticks;
 use crate::sim::valkey::{Node, Valkey};
 
-/// Milliseconds after which a primary closes the link to a silent replica (`repl-timeout`).
+/// Milliseconds after which a primary disconnects an unresponsive replica (`repl-timeout`).
 const TIMEOUT_MS: i64 = 20_000;
 
 impl Node {
-    /// Whether this node still has all writes that the replica lacks, and the replica has no
-    /// others.
+    /// Whether a partial sync is possible: this node still buffers every write that the replica lacks,
+    /// and the replica has not diverged.
     pub(crate) fn can_continue(&self, replica: &Node) -> bool {
         let (own, wanted) = (&self.stream, replica.stream.at);
         let is_prefix =
@@ -27,8 +27,7 @@ impl Node {
 }
 
 impl Valkey {
-    /// Notes what the replicas have read, and closes the links of those that are gone or have been
-    /// silent for too long.
+    /// Records how far each replica has read, and disconnects replicas that are gone or have timed out.
     pub(crate) fn feed_replicas(&mut self, now: i64) {
         let reading = self.nodes.values().filter(|n| n.repl.up).filter_map(|n| {
             let feed = Feed { ip: n.ip, sent: n.stream.at.offset, heard: now };
@@ -66,7 +65,7 @@ impl Valkey {
         }
     }
 
-    /// Closes all links of a primary, and writes more than its backlog holds.
+    /// Disconnects all of a primary's replicas and overflows its backlog with writes.
     pub(crate) fn burst(&mut self, source: &NodeId, now: i64) {
         for replica in self.nodes[source].stream.feeds.keys().cloned().collect::<Vec<_>>() {
             self.disconnect(source, &replica, now);

@@ -1,5 +1,5 @@
-//! Simulates the users of the nodes and the passwords in the Secret. The operator cannot manage a
-//! node that accepts none of its passwords.
+//! Simulates the nodes' ACL users and the passwords in the Secret. The operator cannot manage a node
+//! that accepts none of its passwords.
 
 use valkey_cluster_operator::model::NodeId;
 use valkey_cluster_operator::model::acl::{
@@ -32,8 +32,8 @@ impl Node {
 }
 
 impl World {
-    /// Sets or removes a user of the spec, which needs no password unless it is named `generated`. The server may
-    /// refuse the rule.
+    /// Sets or removes a user in the spec. The user has no password unless it is named `generated`. The
+    /// server may reject the rule.
     pub(crate) fn user(&mut self, name: &str, rule: Option<&str>) {
         let desired = &mut self.resource.desired;
         match rule {
@@ -62,7 +62,7 @@ impl World {
             applied.insert(key, (rules_text(rules), encode_refusal("unknown command")));
             return Err("unknown command".to_owned());
         }
-        // No user has selectors here. Rules that revoke earlier ones are shown as they were given.
+        // Simulated users have no selectors. Rules that revoke earlier rules are listed verbatim.
         let plain: Vec<String> = rules.iter().filter(|rule| *rule != "clearselectors").cloned().collect();
         let line = expected_line(&plain).unwrap_or_else(|| plain[1..].join(" "));
         applied.insert(key, (rules_text(rules), line.clone()));

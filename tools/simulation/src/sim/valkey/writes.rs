@@ -1,4 +1,4 @@
-//! Simulates what decides whether a primary accepts a write, and the history of its writes.
+//! Simulates the conditions under which a primary accepts writes, and its replication history.
 
 use valkey_cluster_operator::model::NodeId;
 use valkey_cluster_operator::model::fence::WriteCondition;
@@ -10,13 +10,13 @@ use crate::sim::valkey::{Acknowledgement, Node, Valkey};
 /// Bytes of one write in the replication stream.
 const WRITE_BYTES: u64 = 50;
 
-/// Milliseconds by which Valkey notices at the latest that the lag of a replica is too high, counted
-/// from its last acknowledgement before the tick in which it is lost.
+/// The longest that Valkey takes to notice a lagging replica, in milliseconds beyond the allowed lag.
+/// Counted from the last acknowledgement before the tick in which the replica is lost.
 const LAG_NOTICED_MS: i64 = 1_900;
 
 impl Valkey {
-    /// Notes which replicas acknowledge. A primary learns at once of a link that is closed, and only
-    /// by the lag of one that is cut.
+    /// Records replica acknowledgements. A primary detects a closed link immediately, but detects a
+    /// partition only through the growing lag.
     pub(crate) fn acknowledge(&mut self, now: i64) {
         let linked = self.nodes.values().filter(|n| n.repl.up);
         let sent_by = |n: &Node| Acknowledgement { ip: n.ip, at: now, offset: n.write_history.end.offset };
@@ -42,7 +42,7 @@ impl Valkey {
 }
 
 impl Node {
-    /// Whether it answers writes with `NOREPLICAS`.
+    /// Whether the node rejects writes with `NOREPLICAS`.
     pub(crate) fn lacks_replicas(&self, now: i64) -> bool {
         let Some(condition) = WriteCondition::in_settings(&self.config).filter(|c| c.lag_s > 0) else {
             return false;
@@ -52,7 +52,7 @@ impl Node {
         (good as u64) < condition.replicas
     }
 
-    /// Whether it accepts writes to its slots from a client that reaches it.
+    /// Whether the node accepts writes to its slots, assuming that a client can reach it.
     pub(crate) fn accepts_writes(&self, now: i64) -> bool {
         self.leads() && self.state_ok && !self.is_blocked() && !self.is_closed() && !self.lacks_replicas(now)
     }
@@ -63,7 +63,7 @@ impl Node {
         self.write_history.changes += 1;
     }
 
-    /// Begins a replication stream of its own.
+    /// Switches to a new replication ID on promotion.
     pub(crate) fn branch_history(&mut self, epoch: u64) {
         let history = &mut self.write_history;
         history.branch = Some(history.end.clone());
@@ -77,8 +77,8 @@ impl Node {
         known.any(|end| end.id == position.id && end.offset >= position.offset)
     }
 
-    /// Takes over the replication stream of its primary. That is a partial sync if the primary has all
-    /// writes of this node.
+    /// Adopts the primary's replication history. This is a partial sync if the primary has all of this
+    /// node's writes.
     pub(crate) fn follow_history(&mut self, primary: &Node) {
         let end = &primary.write_history.end;
         if self.write_history.end == *end {
