@@ -1,4 +1,4 @@
-//! Warnings about what an administrator has changed by hand, and the operator undoes.
+//! Warnings about manual changes that the operator reverts.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::api::{State, StatusReason, ValkeyClusterStatus};
 use crate::model::{NodeStep, Outcome, Snapshot, Step, StepResult, Target, acl};
 use crate::view::ClusterView;
 
-/// Returns the warnings of a pass.
+/// Returns the warnings for manual changes reverted in this pass.
 pub(super) fn undone_changes(
     v: &ClusterView<'_>,
     status: &ValkeyClusterStatus,
@@ -21,7 +21,7 @@ pub(super) fn undone_changes(
     all
 }
 
-/// Returns a warning for each user that had a password which did not come from the spec.
+/// Returns a warning for each user whose manually added password was removed.
 fn removed_passwords<'s>(s: &Snapshot, steps: impl Iterator<Item = &'s Step>) -> Vec<Problem> {
     let mut pods: BTreeMap<(&str, bool), Vec<String>> = BTreeMap::new();
     for step in steps {
@@ -47,8 +47,9 @@ fn allows_any_password(rules: &[String]) -> bool {
     rules.iter().any(|rule| rule == "nopass")
 }
 
-/// Whether the rules remove a password, and either open the user or were set on this node before. A
-/// new password in a Secret does neither.
+/// Whether applying `rules` removes a manually added password. That is assumed if they remove a
+/// password and either contain `nopass` or were already applied to this node, which rules out a
+/// password change in a Secret.
 fn removes_foreign_password(s: &Snapshot, on: &Target, user: &str, rules: &[String]) -> bool {
     let shown = s.valkey.nodes.get(&on.uid).and_then(|seen| seen.reported()?.users.as_ref()?.get(user));
     let is_kept = |hash: &str| rules.iter().any(|rule| rule.strip_prefix('#') == Some(hash));
@@ -67,8 +68,8 @@ fn restored_slots(step: &Step) -> Option<Problem> {
     Some(Problem::new(StatusReason::SlotsRestored, message))
 }
 
-/// Returns a warning if slots have left their shard in a cluster that was Ready and has the same spec,
-/// and have to move back.
+/// Warns if slots must be moved back after being moved manually: they changed shards while the cluster
+/// was Ready and its spec was unchanged.
 fn moved_slots(
     v: &ClusterView<'_>,
     status: &ValkeyClusterStatus,
@@ -95,8 +96,8 @@ fn moved_slots(
     Some(Problem::new(StatusReason::SlotsMovedByHand, message))
 }
 
-/// Whether a node itself reports a slot migration, or slots that the status lists for another shard.
-/// A wait alone proves nothing: the plan also waits while primaries are silent.
+/// Whether a node reports a slot migration, or owns slots that the status assigns to another shard. A
+/// `MovingSlots` wait is not proof, because the plan also waits while primaries are unresponsive.
 fn have_slots_changed_shards(v: &ClusterView<'_>) -> bool {
     let listed = &v.snapshot.recorded.slots;
     v.responding().any(|(member, node)| {

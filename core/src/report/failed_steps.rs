@@ -1,4 +1,4 @@
-//! Steps that have failed, and the reasons that users see for them.
+//! Maps failed steps to status reasons.
 
 use super::health::Health;
 use crate::api::StatusReason;
@@ -15,15 +15,16 @@ pub(super) fn just_failed(done: &[StepResult]) -> impl Iterator<Item = StepFailu
     })
 }
 
-/// Returns the steps whose last attempt has failed, whether this pass has repeated or delayed them.
+/// Returns the steps whose last attempt failed, whether they were retried in this pass or are backing
+/// off.
 pub(super) fn failing_steps(health: &Health<'_, '_>) -> impl Iterator<Item = StepFailure> {
     let delayed = health.plan.blocked.iter().filter_map(|blocked| blocked.failure.clone());
     delayed.chain(just_failed(health.done))
 }
 
-/// Returns the reason for a failed step if it needs a user at once: a quota, a policy
-/// or a webhook refuses it, or a key is too large to move. `None` for steps on a node, which
-/// usually recover by themselves.
+/// Returns the status reason for a failure that needs immediate user action, such as a rejection by a
+/// quota, policy or webhook, or a key that is too large to move. Returns `None` for most Valkey
+/// commands, whose failures are usually transient.
 pub(super) fn reason_of(failure: &StepFailure) -> Option<StatusReason> {
     Some(match failure.kind {
         _ if failure.is_for_address => StatusReason::AddressUnusable,

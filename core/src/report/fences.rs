@@ -8,7 +8,7 @@ use crate::plan::analysis::fences::is_closed;
 use crate::plan::analysis::safe_fences::recorded_fence;
 use crate::view::Member;
 
-/// Returns the names of the primaries with such a fence.
+/// Returns the names of the primaries whose fence is still tripped.
 pub(super) fn tripped_primaries(health: &Health<'_, '_>) -> Vec<String> {
     let v = health.view;
     let primaries = v.shards().filter_map(|(shard, _)| v.primary(shard));
@@ -17,7 +17,7 @@ pub(super) fn tripped_primaries(health: &Health<'_, '_>) -> Vec<String> {
     tripped.map(|(member, _)| member.pod.name.to_string()).collect()
 }
 
-/// Returns a message about them, if there are any.
+/// Returns the `FenceTripped` message, if any fence is still tripped.
 pub(super) fn tripped_fences(health: &Health<'_, '_>) -> Option<String> {
     let pods = tripped_primaries(health);
     (!pods.is_empty()).then(|| {
@@ -34,7 +34,8 @@ fn has_tripped(health: &Health<'_, '_>, member: &Member<'_>, node: &NodeReport) 
     if !is_closed(v, node) {
         return false;
     }
-    // A recorded fence is always set, and also rejects writes for a moment after a planned failover.
+    // A recorded fence is always in force, and briefly rejects writes after a planned failover too. So
+    // only count it while a member is unresponsive.
     if v.snapshot.desired.failover.is_safe || recorded_fence(v.snapshot, member) > 0 {
         return matches!(node.write_refusal(), Some(WriteRefusal::TooFewReplicas { .. }))
             && v.members(member.pod.shard)

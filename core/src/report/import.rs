@@ -4,7 +4,8 @@ use super::types::api_count;
 use crate::api::import_status::{ImportStatus, ReadinessReport};
 use crate::model::transfer::{Findings, ImportReport, Readiness};
 
-/// Returns the status for the report of the Pod. Without a report, it keeps only what stays true.
+/// Converts the import Pod's report to a status. Without a report, keeps the previous status but clears
+/// its transient problems.
 pub(super) fn import_status(
     report: Option<ImportReport>,
     before: Option<ImportStatus>,
@@ -28,7 +29,7 @@ pub(super) fn import_status(
     Some(ImportStatus { readiness, source_replicas, source_problem, cut_over_refused: refusal, last_restart })
 }
 
-/// Reads back what the next Pod goes on with.
+/// Reads the findings back from the status, so that the next import Pod can continue from them.
 pub(super) fn recorded_findings(status: &ImportStatus) -> Findings {
     let readiness = Readiness {
         cross_slot_commands: status.readiness.cross_slot_commands.unsigned_abs(),

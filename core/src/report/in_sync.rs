@@ -35,7 +35,7 @@ pub fn in_sync_status(sets: &InSyncSets) -> Vec<InSyncShard> {
     sets.iter().map(entry).collect()
 }
 
-/// Reads the sets back. Entries that were edited into nonsense are left out.
+/// Parses `status.inSync`, skipping invalid entries left by manual edits.
 pub fn recorded_in_sync(status: &[InSyncShard]) -> InSyncSets {
     status
         .iter()

@@ -1,4 +1,4 @@
-//! The status of the continuous backup, with its condition, events and gauge.
+//! Builds the continuous backup status, condition, events and gauge.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
@@ -19,9 +19,9 @@ use crate::plan::analysis::journal::{
 use crate::resources::labels::transfer_pod_name;
 use crate::view::ClusterView;
 
-/// The milliseconds by which the last restorable time has to advance before the status is written for it.
+/// How far the last restorable time must advance to trigger a status update, in milliseconds.
 const SHOWN_STEP_MS: i64 = 30_000;
-/// The milliseconds beyond the interval for which writes may wait, as during a failover.
+/// Tolerated lag beyond the journal interval, for example during a failover, in milliseconds.
 const TOLERATED_LAG_MS: u64 = 15_000;
 
 const RECORDING: &str = "Recording";
@@ -44,11 +44,11 @@ pub(super) fn continuous_status(
     {
         (status.last_error, status.last_run) = (Some(why), Some(run));
     } else if let Some(report) = journal_report(s).filter(|report| report.has_begun) {
-        // A failed Pod that is still there would count again.
+        // Keep the record while the failed Pod exists, or its failure would be counted again.
         if s.kubernetes.transfers.journals.iter().flatten().all(|pod| pod.result().is_none()) {
             (status.last_error, status.last_run) = (None, None);
         }
-        // The status describes the storage that a refill reads.
+        // During a storage change, keep describing the old storage, which refills still read from.
         if !is_changing_storage(s) {
             show_windows(&mut status, report);
             record_last_segment(&mut status, report, &s.recorded.journal);
@@ -57,8 +57,9 @@ pub(super) fn continuous_status(
     Some(status)
 }
 
-/// Records a segment whenever the restorable time changes, and all of them while a shard may be lost. A new Pod's
-/// segments count only once its journal is whole, or they would hide a missing end of the previous run.
+/// Records the last segment whenever the restorable time changes, and on every new segment while a
+/// shard may be lost. A new Pod's segments only count once its journal is complete; otherwise they
+/// would hide a truncated previous run.
 fn record_last_segment(status: &mut ContinuousStatus, report: &JournalReport, before: &JournalRecord) {
     let Some(last) = &report.last_segment else { return };
     let is_same_run = before.last_segment.as_ref().is_some_and(|known| known.run == last.run);
@@ -74,13 +75,14 @@ fn parse_segment(text: &str) -> Option<SegmentId> {
     Some(SegmentId { run: run.to_owned(), sequence: sequence.parse().ok()? })
 }
 
-/// Rounds a window inwards, because the status has whole seconds.
+/// Rounds a window inwards, because status timestamps have one-second resolution.
 fn rounded(window: &Span) -> Option<(Time, Time)> {
     let (from, until) = (api_time(window.from.plus_ms(999)), api_time(window.until));
     (from <= until).then_some((from, until))
 }
 
-/// Returns the cluster's own windows, preceded by those of earlier clusters with its name.
+/// Returns the cluster's own recovery windows, preceded by those of earlier clusters with the same
+/// name.
 fn rounded_windows(report: &JournalReport) -> Vec<(Time, Time)> {
     let Some((first, _)) = report.windows.iter().find_map(rounded) else { return Vec::new() };
     let earlier = report.earlier_windows.iter().filter(|window| window.until < moment_of(&first));
@@ -94,7 +96,7 @@ fn show_windows(status: &mut ContinuousStatus, report: &JournalReport) {
     if windows.is_empty() && (report.wants_backup.is_some() || !report.windows.is_empty()) {
         (status.first_restorable_time, status.gaps, status.flushes) = (None, Vec::new(), Vec::new());
     }
-    // A new Pod has not read the backups yet.
+    // A new journal Pod reports no windows until it has read the backups.
     let (Some((first, _)), Some((_, last))) = (windows.first(), windows.last()) else { return };
     let pairs = windows.iter().zip(windows.iter().skip(1));
     let gaps =
@@ -116,7 +118,7 @@ fn show_windows(status: &mut ContinuousStatus, report: &JournalReport) {
     }
 }
 
-/// Reads back what later passes need.
+/// Reads the journal state back from the status.
 pub(super) fn recorded_journal(status: &ValkeyClusterStatus) -> JournalRecord {
     let Some(status) = status.backup.as_ref().and_then(|backup| backup.continuous.as_ref()) else {
         return JournalRecord::default();
@@ -128,7 +130,7 @@ pub(super) fn recorded_journal(status: &ValkeyClusterStatus) -> JournalRecord {
     }
 }
 
-/// Returns the condition `ContinuousBackupReady`: whether it holds, its reason and its message.
+/// Returns the `ContinuousBackupReady` condition's status, reason and message.
 pub(super) fn journal_readiness(
     v: &ClusterView<'_>,
     status: &ContinuousStatus,
@@ -156,7 +158,7 @@ pub(super) fn journal_readiness(
     let is_running = |state: &TransferState| matches!(state, TransferState::Running(_));
     let has_pod = s.kubernetes.transfers.journals.iter().flatten().any(|pod| is_running(&pod.state));
     match previous.and_then(condition_in) {
-        // A failover, or a Pod that takes over from another, changes nothing.
+        // Stay ready during a failover, or while one journal Pod takes over from another.
         Some(before) if has_pod && before.reason == RECORDING => {
             (true, before.reason.clone(), before.message.clone())
         }
@@ -168,7 +170,7 @@ pub(super) fn journal_readiness(
     }
 }
 
-/// Returns why writes are not stored, unless the journal is only starting.
+/// Returns why writes are not being stored; `None` if the journal is healthy or still starting.
 fn interruption(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option<String> {
     let (s, pods) = (v.snapshot, &v.snapshot.kubernetes.transfers);
     if let Some(old) = too_old_version(v) {
@@ -208,7 +210,7 @@ fn condition_in(status: &ValkeyClusterStatus) -> Option<&Condition> {
     status.conditions.iter().find(|condition| condition.type_ == CONTINUOUS_BACKUP_READY)
 }
 
-/// Returns the event of a journal that has just been interrupted, or has begun to work.
+/// Returns an event when the journal is interrupted or starts recording.
 pub(super) fn journal_event(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
@@ -222,11 +224,11 @@ pub(super) fn journal_event(
     Some(EventNote { warning, reason, note: now.message.clone(), pod: None })
 }
 
-/// Returns the age in seconds of the oldest write that cannot be restored yet. Without a word from the Pod,
-/// that is any write since the last restorable time.
+/// Returns the age in seconds of the oldest write that cannot be restored yet. Without a report from
+/// the journal Pod, measures from the last restorable time.
 pub(super) fn journal_lag(s: &Snapshot, status: &ValkeyClusterStatus) -> Option<i64> {
     let continuous = status.backup.as_ref()?.continuous.as_ref()?;
-    // A new cluster has no writes of its own while it is loaded.
+    // A new cluster has no client writes during its initial restore.
     if s.recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create) {
         return None;
     }

@@ -1,5 +1,5 @@
-//! Causes that keep the operator or clients from connecting to nodes that are running. They are reported first,
-//! because they explain the other problems.
+//! Problems that lock the operator or clients out of running nodes. They are reported first, because
+//! they explain the other problems.
 
 use super::types::{Problem, api_time};
 use crate::api::StatusReason;
@@ -7,7 +7,7 @@ use crate::model::{Observed, ProbeFailure};
 use crate::resources::valkey_conf::SOCKET;
 use crate::view::{ClusterView, Member};
 
-/// Returns the problem of an expired certificate.
+/// Reports an expired certificate.
 pub(super) fn expired_certificate(v: &ClusterView<'_>) -> Option<Problem> {
     let at = api_time(v.snapshot.certificate_expired_at()?).0;
     let is_renewed = v.snapshot.secrets.certificates.as_ref()?.wanted.is_ok();

@@ -1,5 +1,5 @@
-//! Losses of data: which steps accept one, which former primaries have returned with one, and the
-//! trace that it leaves in the status.
+//! Detects data loss, from steps that accept it and from former primaries that return with unreplicated
+//! writes, and records it in `status.lastLoss`.
 
 use super::types::{api_time, moment_of};
 use crate::api::StatusReason;
@@ -11,11 +11,11 @@ use crate::model::{ApiStep, Moment, NodeStep, Outcome, PodName, Shard, Slots, St
 use crate::plan::analysis::closed_shards::closed_shards;
 use crate::view::{ClusterView, Member};
 
-/// Losses of the same kind within this many seconds are one: shards that die together are
-/// restarted in several passes.
+/// Losses of the same kind within this many seconds are merged, because shards that die together are
+/// recovered over several passes.
 const TOGETHER_S: i64 = 60;
 
-/// Seconds by which another process may have found and reported the same loss earlier.
+/// Window for deduplicating a loss that another operator Pod detected and reported first, in seconds.
 const SAME_FINDING_S: i64 = 5;
 
 /// A loss that this pass reports.
@@ -23,11 +23,11 @@ pub(super) struct Loss {
     pub(super) reason: StatusReason,
     slots: Slots,
     pub(super) message: String,
-    /// The Pod that serves the slots now, if it is only one.
+    /// The Pod that now serves the slots, if there is exactly one.
     pub(super) pod: Option<PodName>,
 }
 
-/// Returns the losses of a pass. `last` is the one that the status has.
+/// Returns the losses to report in this pass. `last` is the current `status.lastLoss`.
 pub(super) fn new_losses(v: &ClusterView<'_>, done: &[StepResult], last: Option<&DataLoss>) -> Vec<Loss> {
     let found = v.snapshot.history.losses.found.iter().filter(|lost| !is_reported(lost, last));
     let accepted = done.iter().filter(|result| result.outcome == Outcome::Done);
@@ -48,7 +48,8 @@ fn is_reported(writes: &LostWrites, last: Option<&DataLoss>) -> bool {
     later_s > 0 || (is_same && later_s >= -SAME_FINDING_S)
 }
 
-/// Returns the loss in a shard's in-sync set, unless the status has it or a later one.
+/// Returns the loss recorded in a shard's in-sync set, unless the status already shows it or a later
+/// loss.
 fn recorded_loss(
     v: &ClusterView<'_>,
     shard: Shard,
@@ -56,7 +57,7 @@ fn recorded_loss(
     last: Option<&DataLoss>,
 ) -> Option<Loss> {
     let (missing, slots) = (set.loss.as_ref()?, v.snapshot.recorded.slots.get(&shard)?);
-    // A record from a clock that was ahead would otherwise be reported in every pass.
+    // Skip a record dated in the future (clock skew), which would otherwise be reported in every pass.
     if missing.since > v.snapshot.now {
         return None;
     }
@@ -139,7 +140,7 @@ fn loss_of_step(v: &ClusterView<'_>, result: &StepResult) -> Option<Loss> {
     Some(Loss { reason, slots, message, pod: step.member().map(|(pod, _)| pod.clone()) })
 }
 
-/// Returns the last loss of the cluster, given the one before this pass and the newest backup.
+/// Returns the new `status.lastLoss`, given its previous value and this pass's losses.
 pub(super) fn last_loss(
     before: Option<&DataLoss>,
     losses: &[Loss],

@@ -1,4 +1,4 @@
-//! Warnings about modules that are not loaded, or that work only in part in this cluster.
+//! Warnings about modules that are not loaded or only partially work in this cluster.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,8 @@ use crate::model::Desired;
 use crate::model::modules::{BUNDLE, SEARCH, USE_COORDINATOR, uses_coordinator};
 use crate::view::ClusterView;
 
-/// Returns a message if the image is the bundle, whose entry point would have loaded its modules.
+/// Warns if the `valkey-bundle` image runs without modules. The operator bypasses the image's
+/// entrypoint, which would have loaded them.
 pub(super) fn modules_not_loaded(desired: &Desired) -> Option<String> {
     let name = desired.template.image.rsplit('/').next()?.split([':', '@']).next()?;
     (name == BUNDLE && desired.template.modules.is_empty()).then(|| {

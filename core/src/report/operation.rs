@@ -1,4 +1,4 @@
-//! Current operation of the operator, with a counter that only grows.
+//! Builds `status.operation`, whose progress counter never goes backwards.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -68,8 +68,8 @@ fn paused_operation(health: &Health<'_, '_>, previous: Option<&ValkeyClusterStat
     Some(Operation { progress: STAGE.to_owned(), ..operation })
 }
 
-/// Returns the progress in bytes. It is computed again only when slots have moved, not after every
-/// write of a client.
+/// Returns the progress in bytes. It is only recomputed when slots have moved, so client writes do not
+/// change the status.
 fn byte_progress(v: &ClusterView<'_>, before: Option<&Operation>, done: i64, since: &Time) -> OperationBytes {
     let known = before.and_then(|b| Some((b.done, b.bytes?)));
     if let Some((_, bytes)) = known.filter(|(slots, _)| *slots == done) {
@@ -94,7 +94,7 @@ fn operation_kind(
     }
     let v = health.view;
     let before = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
-    // An operation that started with dropped keys keeps this name to its end.
+    // An operation that began with a purge stays `Purging` until it completes.
     if purge::is_purge_pending(v)
         || (before == Some(OperationKind::Purging) && health.without_primary.is_empty())
     {
@@ -125,8 +125,8 @@ fn operation_kind(
         return OperationKind::Rebalancing;
     }
     let spec_changed = previous.is_some_and(|p| p.observed_generation != Some(s.desired.generation));
-    // Copies that are missing directly after a change of the spec never existed. At any other time
-    // they were lost.
+    // Members that are missing right after a spec change indicate a scale-out. At any other time they
+    // were lost, so this is a repair.
     match before {
         _ if !health.without_primary.is_empty() => OperationKind::Repairing,
         // The last slots of the removed shards have moved; the remaining shards still have to be
@@ -149,8 +149,8 @@ fn operation_kind(
     }
 }
 
-/// Returns the kind of operation while members are replaced, or while the last replaced members
-/// stop.
+/// Returns the operation kind while members are being replaced, or while the last old members shut
+/// down.
 fn replacement_kind(
     health: &Health<'_, '_>,
     previous: Option<&ValkeyClusterStatus>,
@@ -182,7 +182,7 @@ fn replacement_kind(
     }
 }
 
-/// Returns how many members still have to be replaced or resized, the number of all members, and the unit.
+/// Returns the number of members left to replace or resize, the total member count, and the unit.
 fn replacement_counts(v: &ClusterView<'_>) -> (i64, i64, &'static str) {
     let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
     let is_left = |m: &&Member<'_>| {
@@ -192,7 +192,7 @@ fn replacement_counts(v: &ClusterView<'_>) -> (i64, i64, &'static str) {
     (count(v.all_members().filter(is_left).count()), count(v.snapshot.desired.members()), "pods")
 }
 
-/// Returns how much of the stage is left, its total, and the unit.
+/// Returns the stage's remaining work, its total work, and the unit.
 fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static str) {
     let v = health.view;
     let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
@@ -262,7 +262,7 @@ fn count_surplus_members(v: &ClusterView<'_>, shard: crate::model::Shard) -> usi
     v.staying(shard).count().saturating_sub(wanted)
 }
 
-/// Returns how many nodes know all other nodes that reply, and are known to them.
+/// Counts the nodes that know, and are known by, all other responsive nodes.
 fn joined_nodes(v: &ClusterView<'_>) -> usize {
     let all: Vec<_> = v.responding().filter(|(m, _)| m.is_staying()).map(|(_, n)| n).collect();
     all.iter().filter(|a| all.iter().all(|b| a.id == b.id || ClusterView::know_each_other(a, b))).count()

@@ -1,4 +1,4 @@
-//! Reads from the status where the data of a cluster comes from.
+//! Derives the origin of a cluster's data from its status.
 
 use super::types::moment_of;
 use crate::api::StatusReason;
@@ -7,10 +7,10 @@ use crate::api::transfer_status::LastRestore;
 use crate::model::Moment;
 use crate::model::transfer::{LineageCause, Origin, fingerprint_of};
 
-/// Returns the origin of the data after this loss and this restore.
+/// Returns the data's origin, given the last data loss and the last restore.
 ///
-/// Manifests have the mark. If it is ever computed differently, each cluster that has had a loss or a
-/// restore begins a new lineage.
+/// The `mark` is stored in backup manifests. Changing how it is computed would start a new lineage for
+/// every cluster that has had a loss or a restore.
 pub fn origin_of(loss: Option<&DataLoss>, restore: Option<&LastRestore>) -> Origin {
     let cause = match (loss, restore) {
         (None, None) => return Origin::default(),

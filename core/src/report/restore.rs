@@ -1,4 +1,5 @@
-//! The record of the closed shards. Writing it closes them, and removing it opens them.
+//! Maintains `status.restore`. Writing this record closes shards to clients, and removing it reopens
+//! them.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +30,7 @@ pub(super) fn restore_status(
     let Some(mut status) = previous.and_then(|previous| previous.restore.clone()) else {
         return (first_record(health), last);
     };
-    // The users of a paused cluster would stay closed all the same.
+    // Keep the record while paused, because the operator could not restore the users' access anyway.
     if s.desired.paused {
         return (Some(status), last);
     }
@@ -75,7 +76,8 @@ fn last_restore(v: &ClusterView<'_>, closed: RestoreStatus, mut loaded: Loaded) 
     }
 }
 
-/// Returns the record that closes shards: all of a new cluster with `spec.restore`, or lost ones.
+/// Returns the initial record, which closes either all shards of a new cluster with `spec.restore`, or
+/// the lost shards.
 fn first_record(health: &Health<'_, '_>) -> Option<RestoreStatus> {
     let s = health.view.snapshot;
     let is_new = !s.recorded.formation_started && !has_lost_its_status(health.view);
@@ -87,7 +89,8 @@ fn first_record(health: &Health<'_, '_>) -> Option<RestoreStatus> {
     (!shards.is_empty()).then(|| new_record(reason, &shards, s.now))
 }
 
-/// Returns the record that closes all shards, if a rewind starts loading or changes its time in this pass.
+/// Returns a record that closes all shards, if a rewind starts loading or changes its target time in
+/// this pass.
 pub(super) fn closed_for_rewind(v: &ClusterView<'_>, rewind: Option<&RewindStatus>) -> Option<RestoreStatus> {
     let s = v.snapshot;
     let rewind =
@@ -116,8 +119,8 @@ fn shard_indexes(shards: &BTreeSet<Shard>) -> Vec<i32> {
     shards.iter().map(|shard| shard.0.into()).collect()
 }
 
-/// Returns what the shards have if they may open. Otherwise records a run that has ended, so that
-/// the next one starts.
+/// Returns the restore result if the shards can be opened. Otherwise records any finished run, so that
+/// the next attempt can start.
 fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Option<Loaded> {
     let (v, s) = (health.view, health.view.snapshot);
     let Some(load) = wanted_load(v) else {
@@ -135,7 +138,7 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
     let mut layout = Vec::new();
     status.last_error = match result {
         TransferResult::Loaded(loaded) => {
-            // A primary that is silent for a moment has not lost its keys: wait for it.
+            // A briefly unresponsive primary has not lost its keys, so wait for it.
             let (slots, owners) = closed_owners(v)?;
             if slots == task.slots && owners == loaded.owners && load.follow != Follow::On {
                 let must_wait =
@@ -161,7 +164,7 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
     None
 }
 
-/// Reads back the closed shards.
+/// Parses `status.restore`.
 pub(super) fn recorded_restore(status: &RestoreStatus) -> RestoreRecord {
     let entry = |entry: &ShardSlots| Some((Shard(entry.shard.try_into().ok()?), entry.slots.parse().ok()?));
     RestoreRecord {
@@ -177,7 +180,7 @@ pub(super) fn recorded_restore(status: &RestoreStatus) -> RestoreRecord {
     }
 }
 
-/// Returns the problem of a serving cluster with closed shards.
+/// Reports shards that are closed for a refill or a rewind.
 pub(super) fn refilling_problem(v: &ClusterView<'_>) -> Option<Problem> {
     if let Some(rewind) = v.snapshot.rewind().filter(|_| v.snapshot.is_closed_for_rewind()) {
         let message =
@@ -202,7 +205,7 @@ pub(super) fn ignored_restore(s: &Snapshot) -> Option<String> {
     })
 }
 
-/// Returns the event of shards that this pass has opened.
+/// Returns the event for a restore that finished in this pass.
 pub(super) fn opening_event(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,

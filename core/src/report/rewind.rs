@@ -1,4 +1,5 @@
-//! Advances the record of a rewind. The operator acts on a phase only after the status with it has been written.
+//! Advances the rewind state machine in `status.rewind`. The operator only acts on a phase after it has
+//! been persisted.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +13,17 @@ use crate::model::transfer::{RewindPhase, RewindRecord, RewindRequest, TransferR
 use crate::model::{Moment, Snapshot, StepKind};
 use crate::plan::analysis::rewind::{closed_offsets, new_request, obstacle, time_covering, wanted_check};
 
-/// How long a request waits for an obstacle to clear, in milliseconds. It must not take effect hours later.
+/// How long a blocked request waits before it is rejected, in milliseconds. A rewind must not take
+/// effect hours later.
 const CHECKING_MS: i64 = 300_000;
-/// How often a long check or backup renews that time, in milliseconds.
+/// How often a long-running check or backup resets the [`CHECKING_MS`] timeout, in milliseconds.
 const RENEWAL_MS: i64 = 60_000;
 /// How long clients may be locked out without progress, in milliseconds.
 const CLOSING_MS: i64 = 120_000;
 /// How far the requested time may be ahead of the operator's clock, in milliseconds.
 const CLOCK_SKEW_MS: i64 = 5_000;
 
-/// Returns `status.rewind` after this pass. `is_open` says that no shard is left to load.
+/// Returns `status.rewind` after this pass. `is_open` means that no shard is left to load.
 pub(super) fn rewind_status(
     health: &Health<'_, '_>,
     is_open: bool,
@@ -47,7 +49,7 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
                     record.since = s.now;
                 }
             }
-            // A paused cluster could not be reopened.
+            // Stay in this phase while paused, because the operator could not reopen the cluster.
             RewindPhase::Closing(_) if s.desired.paused => {}
             RewindPhase::Closing(offsets) => advance_closing(health, record, &offsets),
             RewindPhase::Loading if is_open => record.phase = RewindPhase::Done,
@@ -66,26 +68,29 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
     }
 }
 
-/// Whether the rewind has been waiting for a Pod that is still at work. Reading or taking a large backup may take hours.
+/// Whether the rewind is waiting for a long-running transfer Pod. Reading or taking a large backup can
+/// take hours.
 fn is_long_transfer_running(s: &Snapshot, record: &RewindRecord) -> bool {
     let Some(pod) = &s.kubernetes.transfers.backup else { return false };
     matches!(pod.state, TransferState::Running(_))
         && pod.task.as_ref().is_some_and(|task| s.now.since(task.order.at.max(record.since)) > RENEWAL_MS)
 }
 
-/// A request waits for a running load, because it cannot be checked until the journal records again.
+/// Whether a new request can replace the last one. It waits for a load in progress, because it cannot
+/// be checked until the journal is recording again. A failing load can be replaced.
 fn can_replace(s: &Snapshot, last: Option<&RewindRecord>, request: &RewindRequest) -> bool {
     let Some(loading) = last.filter(|last| last.phase == RewindPhase::Loading) else { return true };
     let has_failed = s.recorded.restore.as_ref().is_some_and(|restore| restore.error.is_some());
     has_failed && Some(request.to) <= loading.undo_to
 }
 
-/// Records a new request, which uses up its number.
+/// Records a new request. Its number cannot be reused afterwards.
 fn accept(s: &Snapshot, request: RewindRequest, last: Option<&RewindRecord>) -> RewindRecord {
     let undo_to = last.and_then(|last| last.undo_to);
     let mut refill_to = last.and_then(|last| last.refill_to);
     let phase = if last.is_some_and(|last| last.phase == RewindPhase::Loading) {
-        // The shards have nothing left to lose, and this is the way out of a load that keeps failing.
+        // Skip the checks: the shards have no data left to lose, and a new request is how users recover
+        // from a load that keeps failing.
         refill_to = Some(request.to);
         RewindPhase::Loading
     } else if request.to.since(s.now) > CLOCK_SKEW_MS {
@@ -96,15 +101,15 @@ fn accept(s: &Snapshot, request: RewindRequest, last: Option<&RewindRecord>) -> 
     RewindRecord { request, phase, since: s.now, undo_to, refill_to }
 }
 
-/// Returns the refusal of a rewind that waiting would not help.
+/// Rejects a rewind if waiting would not make it possible.
 fn refusal(s: &Snapshot) -> Option<RewindPhase> {
     let why = if s.requests.rewind.is_none() {
         "its annotation was removed"
     } else if !s.recorded.formation_complete {
-        // The numbers that were used may have been erased with the status.
+        // The record of used request numbers may have been erased along with the status.
         "the cluster is new or has lost its status"
     } else if s.recorded.image.is_none() {
-        // Releases without this field ignore the annotation, so it could be of any age.
+        // Releases that predate `status.image` ignore the annotation, so it could be arbitrarily old.
         "it was requested before the operator and its CRD were upgraded"
     } else if !s.desired.has_journal() {
         "the cluster has no continuous backup; restore a backup into a new cluster instead"
@@ -131,7 +136,8 @@ fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase
                 return RewindPhase::Closing(BTreeMap::new());
             }
             TransferResult::RewindChecked(Err(why)) => return RewindPhase::Refused(why),
-            // Retrying a check that ran long enough to renew the time could go on forever.
+            // Do not retry a check that ran long enough to reset the timeout, or it could repeat
+            // forever.
             TransferResult::Failed(why)
                 if ended.run.pod_uid.is_empty() || ended.task.order.at < record.since =>
             {
@@ -164,7 +170,8 @@ fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded:
         record.phase =
             RewindPhase::Refused(obstacle.unwrap_or("the last writes were not stored in time").to_owned());
     } else if !offsets.keys().eq(recorded.keys()) {
-        // The nodes have just closed, or something has happened that may have let a write through.
+        // Record new offsets: the nodes have just been closed, or a write may have slipped through
+        // since.
         record.phase = RewindPhase::Closing(offsets);
     } else if let Some(time) = time_covering(s, recorded).filter(|_| !recorded.is_empty()) {
         record.phase = RewindPhase::Loading;
@@ -173,7 +180,8 @@ fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded:
     }
 }
 
-/// Includes a migration that this pass has started, which the snapshot does not show.
+/// Returns what blocks the rewind, including a slot migration that started in this pass and is not in
+/// the snapshot yet.
 fn current_obstacle(health: &Health<'_, '_>, record: &RewindRecord) -> Option<&'static str> {
     let mut kinds = health.plan.steps.iter().map(|proposal| proposal.step.kind());
     if kinds.any(|kind| matches!(kind, StepKind::MigrateSlots | StepKind::MigrateSlotsByKey)) {
@@ -233,7 +241,7 @@ pub(super) fn recorded_rewind(status: &RewindStatus) -> Option<RewindRecord> {
     })
 }
 
-/// Returns a message while the annotation is ignored, or its request was refused.
+/// Returns a message while the rewind annotation is ignored or its request has been rejected.
 pub(super) fn ignored_rewind(s: &Snapshot) -> Option<String> {
     let key = &s.desired.key;
     let remove =

@@ -1,17 +1,15 @@
-//! Adds the related fields of the spec to the messages of Kubernetes about Pods that it does not
-//! accept. Pure.
+//! Adds the relevant spec fields to Kubernetes scheduling and admission errors. Does no I/O.
 
 use crate::model::{Scheduling, SpreadMode};
 
-/// Returns the message of Kubernetes, followed by the fields of the spec that it is about.
+/// Appends the relevant spec fields to a Kubernetes error message.
 pub(super) fn with_related_fields(words: &str, scheduling: &Scheduling) -> String {
     let fields = related_fields(words, scheduling);
     if fields.is_empty() { words.to_owned() } else { format!("{words} (see {})", fields.join(" and ")) }
 }
 
-/// Returns the fields that the message is about. The texts are those of the scheduler's plugins
-/// (`pkg/scheduler/framework/plugins` of Kubernetes 1.29 to 1.35) and of the admission of
-/// priorities.
+/// Returns the spec fields relevant to a message. The matched phrases come from the scheduler plugins
+/// (`pkg/scheduler/framework/plugins` in Kubernetes 1.29 to 1.35) and the Priority admission plugin.
 fn related_fields(words: &str, scheduling: &Scheduling) -> Vec<&'static str> {
     let Scheduling { node_selector, affinity, topology_spread_constraints, node, zone, pinned, .. } =
         scheduling;
@@ -46,8 +44,8 @@ fn related_fields(words: &str, scheduling: &Scheduling) -> Vec<&'static str> {
     asked.into_iter().filter(|(speaks, _)| *speaks).map(|(_, field)| field).collect()
 }
 
-/// Returns the scheduler's first sentence about a transfer Pod, followed by what to do. Its other
-/// sentences are about preemption.
+/// Returns the first sentence of the scheduler's message about a transfer Pod, followed by the fix. The
+/// remaining sentences are only about preemption.
 pub fn explain_unscheduled_transfer(message: &str) -> String {
     let verdict = message.split(". ").next().unwrap_or_default().trim_end_matches('.');
     let says = |words: &str| verdict.to_lowercase().contains(words);

@@ -1,4 +1,4 @@
-//! Steps that fail again and again, and waits that last longer than their stage should.
+//! Detects stalled reconciliation: steps that keep failing, and stages that take too long.
 
 use super::failed_steps::{failing_steps, reason_of};
 use super::health::Health;
@@ -7,19 +7,22 @@ use crate::api::StatusReason;
 use crate::model::{BlockReason, NodeStep, Outcome, Shard, Stage, Step};
 use crate::view::ClusterView;
 
-/// How long steps may fail without any progress, in milliseconds: five attempts.
+/// How long steps may keep failing before they are reported, in milliseconds. This allows five
+/// attempts.
 const FAILING_MS: i64 = 15_000;
 /// How long most stages may last without progress, in seconds.
 const USUAL_S: i64 = 60;
-/// The same for stages that wait for a kubelet or for DNS caches, which take up to two minutes.
+/// Stall timeout in seconds for stages that wait for a kubelet or DNS caches, which can take up to two
+/// minutes.
 const SLOW_S: i64 = 180;
-/// The same while a node fills its search indexes, which does not depend on the size of the data alone.
+/// Stall timeout in seconds while a node builds its search indexes, which cannot be estimated from the
+/// data size alone.
 const INDEXING_S: i64 = 3600;
-/// Slowest copy of data that counts as normal, in bytes per second: a twentieth of what small
-/// values reach on two cores.
+/// The slowest transfer rate that counts as normal, in bytes per second. This is 5% of the throughput
+/// with small values on two cores.
 const SLOWEST_COPY: u64 = 2_000_000;
 
-/// Returns the problem of a step without a reason of its own that keeps failing.
+/// Reports a step that keeps failing and has no more specific status reason.
 pub(super) fn failing_step(health: &Health<'_, '_>) -> Option<Problem> {
     standstill_s(health)?;
     let failure = failing_steps(health).filter(|failure| reason_of(failure).is_none()).min()?;
@@ -27,7 +30,7 @@ pub(super) fn failing_step(health: &Health<'_, '_>) -> Option<Problem> {
     Some(Problem::new(StatusReason::StepFails, message))
 }
 
-/// Returns the problem of a change that keeps being undone.
+/// Reports a change that something else keeps reverting.
 pub(super) fn undone_step(v: &ClusterView<'_>) -> Option<Problem> {
     let step = v.snapshot.history.repeats.undone()?;
     let subject = match step {
@@ -42,21 +45,21 @@ pub(super) fn undone_step(v: &ClusterView<'_>) -> Option<Problem> {
     Some(Problem::new(StatusReason::StepFails, message))
 }
 
-/// Returns the problem of a cluster whose plans have had nothing new for too long.
+/// Reports a cluster whose plan has made no progress for too long.
 pub(super) fn no_progress(health: &Health<'_, '_>) -> Option<Problem> {
     let (lasted_s, patience_s) = (standstill_s(health)?, patience_s(health));
     let what = (lasted_s >= patience_s).then(|| standstill_cause(health)).flatten()?;
     Some(Problem::new(StatusReason::NoProgress, format!("No progress for longer than expected: {what}")))
 }
 
-/// Returns for how many seconds there has been no progress, from [`FAILING_MS`] on.
+/// Returns the seconds since the last progress; `None` until [`FAILING_MS`] has passed.
 fn standstill_s(health: &Health<'_, '_>) -> Option<i64> {
     let s = health.view.snapshot;
     let ms = s.history.progress.standstill_ms(health.plan, s.desired.generation, s.now, FAILING_MS)?;
     Some(ms / 1000)
 }
 
-/// Returns how many seconds the slowest of the present waits may take.
+/// Returns the longest stall timeout among the current waits, in seconds.
 fn patience_s(health: &Health<'_, '_>) -> i64 {
     let v = health.view;
     let largest = v.responding().filter_map(|(_, node)| node.memory).map(|memory| memory.data).max();
@@ -66,7 +69,7 @@ fn patience_s(health: &Health<'_, '_>) -> i64 {
         Stage::Syncing | Stage::HandingOver if is_indexing => INDEXING_S,
         Stage::Syncing | Stage::MovingSlots => copy_s.saturating_add(2 * USUAL_S),
         Stage::AddingPods | Stage::LoadingCertificates | Stage::SwitchingEndpoints => SLOW_S,
-        // Its Pod has time limits of its own, and an import waits for its cutover.
+        // The restore Pod has its own timeouts, and an import waits indefinitely for its cutover.
         Stage::Restoring => i64::MAX,
         _ => USUAL_S,
     };
@@ -75,7 +78,7 @@ fn patience_s(health: &Health<'_, '_>) -> i64 {
     health.plan.waiting.iter().map(|waiting| of_stage(waiting.stage)).chain(ending).max().unwrap_or(USUAL_S)
 }
 
-/// Returns what does not go on, with its Pods and a remedy.
+/// Describes what is stalled, the affected Pods and a remedy.
 fn standstill_cause(health: &Health<'_, '_>) -> Option<String> {
     describe_skipped_step(health)
         .or_else(|| describe_wait(health))
@@ -109,7 +112,8 @@ fn describe_repeated_step(health: &Health<'_, '_>) -> Option<String> {
     Some(format!("{activity} has no lasting effect; stop the tool or client that is reverting it"))
 }
 
-/// Names the Pods of a shard, or of the cluster, that are not in service; else those of the shard.
+/// Lists the Pods that are not in service, within `shard` if given. If all are in service, lists them
+/// all.
 fn concerned_pods(v: &ClusterView<'_>, shard: Option<Shard>) -> String {
     let concerned =
         || v.all_members().map(|m| m.pod).filter(|pod| shard.is_none_or(|shard| pod.shard == shard));

@@ -1,4 +1,4 @@
-//! Events for the steps of a pass: one for each kind of step, and warnings for rejected steps.
+//! Events for executed steps: one per kind of step, plus warnings for rejected steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,12 +15,12 @@ use crate::model::{
 /// Maximum length of a list in a note, in bytes, so that the whole note fits into an event.
 const LISTED: usize = 900;
 
-/// Steps of one kind: the start of the sentence, the changed objects, and the Pod if it is the only
-/// one.
+/// The steps of one kind: the message prefix, the changed objects, and the Pod if exactly one was
+/// affected.
 type StepsOfKind = (&'static str, Vec<String>, Option<PodName>);
 
-/// Returns one event for each kind of step, with all objects that it changed. A large cluster
-/// changes much at the same time.
+/// Returns one event per kind of step, listing all affected objects. Batching matters because a large
+/// cluster changes many objects at once.
 pub(super) fn step_events(done: &[StepResult], previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
     let new = previous.is_none_or(|p| !p.formed);
     let mut kinds: BTreeMap<(usize, &str), StepsOfKind> = BTreeMap::new();
@@ -39,8 +39,7 @@ pub(super) fn step_events(done: &[StepResult], previous: Option<&ValkeyClusterSt
     kinds.into_iter().map(one).collect()
 }
 
-/// Returns the events of a formation with the reasons of the valkey-io operator: the same steps in
-/// numbers.
+/// Returns summary events that count the formation steps, using the valkey-io operator's event reasons.
 pub(super) fn formation_events(
     done: &[StepResult],
     previous: Option<&ValkeyClusterStatus>,
@@ -62,7 +61,7 @@ pub(super) fn formation_events(
     all.into_iter().filter(|(count, ..)| *count > 0).map(|(_, reason, note)| normal_event(reason, note))
 }
 
-/// Lists as many items as an event has room for, and the number of the others.
+/// Joins as many items as fit in an event, followed by "and N more".
 fn list_within_limit(items: &[String]) -> String {
     let mut text = String::new();
     for (at, item) in items.iter().enumerate() {
@@ -74,10 +73,10 @@ fn list_within_limit(items: &[String]) -> String {
     text
 }
 
-/// The rank among the events of the pass, the reason, and the two parts of the sentence.
+/// The event's sort order within the pass, its reason, the message prefix, and the affected object.
 type StepEvent = (usize, &'static str, &'static str, String);
 
-/// Returns the event for a step; `None` for steps that users do not need to know.
+/// Returns the event for a step; `None` for steps that users do not need to know about.
 fn event_for_step(p: &Proposal, new: bool) -> Option<StepEvent> {
     match &p.step {
         Step::Api(step) => event_for_api_step(step, p, new),
@@ -117,7 +116,7 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
             Work::CheckRewind { to, .. } => {
                 (9, "VerificationStarted", "Started checking a rewind to", to.rfc_3339())
             }
-            // The condition says when it works.
+            // The `ContinuousBackupReady` condition reports when the journal is recording.
             Work::Journal { .. } => return None,
             Work::Restore { .. } | Work::LoadFiles(_) | Work::Import(_) => {
                 (9, "RestoreStarted", "Started loading slots", task.slots.to_string())
@@ -174,8 +173,7 @@ fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
         NodeStep::AllowTermination { on, .. } => {
             (7, "PodReleased", "Allowed termination of", on.pod.to_string())
         }
-        // Without the number of slots: the status contains it, and each new number would be another
-        // event.
+        // Omit the slot count. It is in the status, and every new value would create a separate event.
         NodeStep::MigrateSlots { on, to, .. } | NodeStep::MigrateSlotsByKey { on, to, .. } => {
             let what = format!("from shard {} to shard {}", on.shard, to.shard);
             (5, "SlotsMigrating", "Migrating slots", what)
@@ -224,7 +222,7 @@ fn tls_switch_event(nodes: usize, to: TlsMode) -> StepEvent {
 
 fn apply_reason(object: Object, new: bool) -> Option<&'static str> {
     Some(match (object, new) {
-        // The budgets only follow the shards, whose changes have their own events.
+        // Disruption budgets only change along with the shards, which have their own events.
         (Object::Budget | Object::Endpoints, _) => return None,
         (Object::Secret, true) => "SecretCreated",
         (Object::Secret, false) => "SecretUpdated",
@@ -237,7 +235,7 @@ fn apply_reason(object: Object, new: bool) -> Option<&'static str> {
     })
 }
 
-/// Returns the only Pod that the step changes.
+/// Returns the Pod that the step changes, if there is exactly one.
 fn pod_of(step: &Step) -> Option<&PodName> {
     match step {
         Step::Api(
@@ -268,8 +266,8 @@ fn setting_names(settings: &BTreeMap<String, String>) -> String {
     settings.keys().map(String::as_str).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns a warning for steps that Kubernetes refuses, and for settings and users that a node
-/// refuses. Other failures are normal during changes and are only logged.
+/// Returns a warning for steps that Kubernetes rejects, and for settings and users that a node rejects.
+/// Other failures are normal during changes and are only logged.
 pub(super) fn failure_event(d: &StepResult) -> Option<Note> {
     let Outcome::Failed(error) = &d.outcome else { return None };
     let step = &d.proposal.step;

@@ -1,5 +1,5 @@
-//! Topology in the status: which Pods serve which slots, and on which workers. It is recorded once
-//! the formation is complete, and kept from then on.
+//! Builds `status.topology`: which Pods serve which slots, and on which workers. It is first recorded
+//! when formation completes, and kept from then on.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +8,12 @@ use crate::api::{MemberRef, ReplicaRef, ShardTopology, ValkeyClusterStatus};
 use crate::model::{Role, Shard};
 use crate::view::Member;
 
-/// Bytes that the names of workers may take, of the 1.5 MiB that etcd allows for an object. That is
-/// enough for 6,000 Pods with names of 63 characters, but a name can have 253.
+/// Size budget for worker names in bytes, out of etcd's 1.5 MiB object limit. It covers 6,000 Pods with
+/// 63-character worker names, but names can be up to 253 characters long.
 const MOST_WORKER_BYTES: usize = 384 << 10;
 
-/// Returns the shards in their order. The list is empty before the formation is complete, so an
-/// entry means that data may exist.
+/// Returns the shards, sorted by index. The list is empty until formation completes, so any entry means
+/// that data may exist.
 pub(super) fn cluster_topology(
     health: &Health<'_, '_>,
     previous: Option<&ValkeyClusterStatus>,
@@ -30,7 +30,7 @@ pub(super) fn cluster_topology(
     within_size_limit(known.map(|shard| shard_topology(health, shard, before)).collect())
 }
 
-/// Leaves out all workers if their names are too long.
+/// Omits all worker names if together they exceed the size budget.
 fn within_size_limit(mut topology: Vec<ShardTopology>) -> Vec<ShardTopology> {
     let workers = topology.iter_mut().flat_map(|shard| {
         let primary = shard.primary.iter_mut().map(|primary| &mut primary.worker);
@@ -43,8 +43,8 @@ fn within_size_limit(mut topology: Vec<ShardTopology>) -> Vec<ShardTopology> {
     topology
 }
 
-/// Whether an unwanted shard is still listed. It is, until nodes that reply own all slots: its
-/// primary may only be unreachable.
+/// Whether a shard that is being removed should still be listed. It stays until responsive nodes own
+/// all slots, because its primary may just be unreachable.
 fn is_still_listed(health: &Health<'_, '_>, shard: Shard, before: &[ShardTopology]) -> bool {
     let recorded = || before.iter().any(|t| t.shard == i32::from(shard.0) && !t.slots.is_empty());
     health.view.primary(shard).is_some() || (!are_all_slots_owned(health) && recorded())
@@ -71,7 +71,8 @@ fn shard_topology(health: &Health<'_, '_>, shard: Shard, before: &[ShardTopology
     }
 }
 
-/// Returns the replicas. A known one that is unreachable stays in the list, as not in sync.
+/// Returns a shard's replicas. A previously listed replica that is unreachable is kept and marked as
+/// out of sync.
 fn replica_refs(health: &Health<'_, '_>, shard: Shard, last: Option<&ShardTopology>) -> Vec<ReplicaRef> {
     let in_sync = health.view.synced_replicas(shard);
     let known =
@@ -109,10 +110,10 @@ mod tests {
 
     /// The default of etcd's `--max-request-bytes`.
     const ETCD_LIMIT: usize = 1536 << 10;
-    /// Bytes that have to remain for the metadata, the spec, the conditions and the messages.
+    /// Bytes reserved for the metadata, spec, conditions and messages.
     const REST: usize = 256 << 10;
 
-    /// Returns the entry in `managedFields` for an applied value of this schema.
+    /// Builds the `managedFields` entry that server-side apply would record for this value.
     fn managed_fields(schema: &Value, value: &Value) -> Value {
         let mut fields = Map::new();
         for (name, part) in value.as_object().into_iter().flatten() {
@@ -125,7 +126,7 @@ mod tests {
         fields.into()
     }
 
-    /// Returns the topology of the largest cluster, in which no two adjacent slots have one owner.
+    /// Returns the topology of the largest allowed cluster, with maximally fragmented slots.
     fn largest(copies: u16, worker: &str) -> Vec<ShardTopology> {
         let cluster = "c".repeat(api::MAX_NAME);
         let shard = |shard: u16| {
@@ -146,7 +147,7 @@ mod tests {
     fn the_status_of_the_largest_cluster_fits_into_etcd() {
         let crd = json!(api::crd());
         let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
-        // Seven copies: each shard has a replacement.
+        // Seven copies means that every shard also has a replacement Pod.
         for (copies, length, has_workers) in [(6, 63, true), (7, 56, true), (7, 253, false)] {
             let topology = largest(copies, &"w".repeat(length));
             assert_eq!(!topology[0].replicas[0].worker.is_empty(), has_workers);

@@ -1,4 +1,4 @@
-//! What the reports of backups and restores have in common: the end of a run, and its progress.
+//! Helpers shared by backup and restore reporting: finished runs and progress.
 
 use super::types::{api_count, api_time, moment_of};
 use crate::api::transfer_status::TransferRun;
@@ -10,7 +10,7 @@ use crate::model::transfer::{
 use crate::model::{ApiStep, Moment, Outcome, Snapshot, Step, StepResult};
 use crate::plan::analysis::transfers::is_recorded;
 
-/// A run whose end the status does not have yet.
+/// A finished run that is not recorded in the status yet.
 pub(super) struct EndedRun<'a> {
     pub(super) task: &'a Task,
     pub(super) result: TransferResult,
@@ -18,8 +18,8 @@ pub(super) struct EndedRun<'a> {
     pub(super) run: TransferRun,
 }
 
-/// Returns the run of the wanted work that has ended since `last`: a Pod, or the attempt to create one.
-/// A Pod that was deleted has not failed, and is simply started again.
+/// Returns a matching run that has ended since `last`: either a finished Pod or a failed attempt to
+/// create one. A deleted Pod does not count as a failure, and is simply recreated.
 pub(super) fn ended_run<'a>(
     s: &'a Snapshot,
     done: &'a [StepResult],
@@ -50,7 +50,8 @@ pub(super) fn ended_run<'a>(
     Some(EndedRun { task, result, run })
 }
 
-/// Returns what helps if the API server has refused a Pod for a quota, its service account, or its CPU or memory.
+/// Suggests a fix if the API server rejected a Pod because of a quota, its service account, or its CPU
+/// or memory.
 fn refusal_hint(error: &str, kind: TransferKind) -> &'static str {
     match kind {
         _ if error.contains(EXCEEDED_QUOTA) => "; raise that ResourceQuota",
@@ -69,7 +70,7 @@ fn has_failed(result: &TransferResult) -> bool {
     matches!(result, TransferResult::Failed(_))
 }
 
-/// Reads back a run that the status records.
+/// Reads a run back from the status.
 pub(super) fn recorded_run(run: &TransferRun) -> LastRun {
     LastRun {
         pod: run.pod_uid.clone(),
@@ -79,7 +80,7 @@ pub(super) fn recorded_run(run: &TransferRun) -> LastRun {
     }
 }
 
-/// Returns the progress of the Pod of this kind, unless there is none or it has ended.
+/// Returns a transfer Pod's progress; `None` if the Pod does not exist or has finished.
 pub(super) fn progress_of(s: &Snapshot, kind: TransferKind) -> Option<TransferProgress> {
     match &s.kubernetes.transfers.of(kind)?.state {
         TransferState::Pending(_) => Some(TransferProgress::default()),
@@ -106,7 +107,7 @@ pub(super) fn progress_text(progress: &TransferProgress) -> String {
     }
 }
 
-/// Returns the operation of a transfer with this progress.
+/// Builds `status.operation` from a transfer's progress.
 pub(super) fn transfer_operation(
     kind: OperationKind,
     progress: &TransferProgress,

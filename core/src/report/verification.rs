@@ -1,4 +1,4 @@
-//! The result of the verification of a backup.
+//! Reports backup verification results.
 
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
 use crate::api::transfer_status::{BackupStatus, LastVerification, VerificationResult};
@@ -72,7 +72,7 @@ pub(super) fn recorded_verification(last: &LastVerification) -> VerificationReco
     VerificationRecord { request: last.request.clone(), run: recorded_run(&last.run) }
 }
 
-/// Returns the event of a verification that has ended in this pass.
+/// Returns the event for a verification that finished in this pass.
 pub(super) fn verification_event(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
