@@ -1,12 +1,11 @@
-//! Reads directories of text files, and compares each file with a generated text.
+//! Reads directories of test case files, and compares each file with its regenerated contents.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::golden;
 
-/// Returns the `.txt` files in a directory, sorted. `folder` is a path from the root of the
-/// repository.
+/// Returns the `.txt` files in a directory, sorted. `folder` is relative to the repository root.
 fn files(folder: &str) -> Vec<PathBuf> {
     let folder = crate::root().join(folder);
     let mut files: Vec<PathBuf> = fs::read_dir(&folder).unwrap().map(|f| f.unwrap().path()).collect();
@@ -20,15 +19,15 @@ fn name(file: &Path) -> String {
     file.file_stem().unwrap().to_string_lossy().into_owned()
 }
 
-/// Returns the names, without extension, and the texts of the `.txt` files in a directory. `folder` is
-/// a path from the root of the repository.
+/// Returns the stem and contents of each `.txt` file in a directory. `folder` is relative to the
+/// repository root.
 pub fn read_text_files(folder: &str) -> Vec<(String, String)> {
     files(folder).iter().map(|file| (name(file), fs::read_to_string(file).unwrap())).collect()
 }
 
-/// Generates every `.txt` file in a directory and compares it. `folder` is a path from the root of the
-/// repository. `answer` gets the name without extension and the current text, and returns the whole
-/// new text. Files with an error are never rewritten.
+/// Regenerates every `.txt` file in a directory and asserts that it is unchanged. `folder` is relative
+/// to the repository root. `answer` maps a file's stem and current contents to its new contents. If
+/// that fails, the file is never rewritten.
 pub fn compare_with_generated(folder: &str, answer: impl Fn(&str, &str) -> Result<String, String>) {
     let wrong = |file: &PathBuf| {
         let name = name(file);

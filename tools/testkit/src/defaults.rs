@@ -1,5 +1,4 @@
-//! Defaults for the simulated clusters of all tests: a worker without restrictions, a minimal spec,
-//! and the short reply of a node.
+//! Shared fixtures for simulated clusters: a schedulable worker, a minimal spec and a node summary.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -7,10 +6,10 @@ use valkey_cluster_core::model::node::ClusterCounters;
 use valkey_cluster_core::model::node_summary::{NodeSummary, ProbeResult};
 use valkey_cluster_core::model::{ClusterKey, Desired, NodeId, NodeReport, Role, Worker, WorkerName, Zone};
 
-/// The start of clusters with a date, in milliseconds: 2026-01-02T03:04:05Z.
+/// The start time for tests that need a real date, in Unix milliseconds: 2026-01-02T03:04:05Z.
 pub const START: i64 = 1_767_323_045_000;
 
-/// Returns a worker that accepts members.
+/// Returns a healthy, schedulable worker.
 pub fn worker(name: &str, zone: Option<Zone>) -> Worker {
     Worker {
         name: WorkerName::new(name),
@@ -28,7 +27,7 @@ pub fn worker(name: &str, zone: Option<Zone>) -> Worker {
     }
 }
 
-/// Returns the first spec of a cluster of this size.
+/// Returns a minimal generation 1 spec for a cluster of this size.
 pub fn desired(shards: u16, replicas: u16) -> Desired {
     Desired {
         key: ClusterKey { namespace: "default".into(), name: "c".into(), uid: "uid-c".into() },
@@ -41,8 +40,8 @@ pub fn desired(shards: u16, replicas: u16) -> Desired {
     }
 }
 
-/// Returns the short reply of a node with this full report. `address_of` returns the address under
-/// which the node lists another one.
+/// Reduces a node's full report to a summary. `address_of` looks up a peer's address in the node's peer
+/// list.
 pub fn brief(
     report: NodeReport,
     numbers: ClusterCounters,

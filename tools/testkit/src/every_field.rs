@@ -1,12 +1,12 @@
-//! Valid specs that together have every field of the schema. Each object that they name begins with
-//! `valkey-`, and no two fields name the same one.
+//! Valid specs that together set every field in the schema. Every referenced object's name starts with
+//! `valkey-`, and no two fields refer to the same object.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use valkey_cluster_core::api;
 
-/// Returns the specs that a shared cluster can permit.
+/// Returns the specs that a multi-tenant Kubernetes cluster can allow.
 pub fn permitted_specs() -> Vec<Value> {
     let mut all = vec![pod_spec(), placed_spec(), network_spec(), valkey_io_spec(), import_spec()];
     for place in ["s3", "gcs", "workloadIdentity", "azure", "persistentVolumeClaim"] {
@@ -24,7 +24,7 @@ pub fn permitted_specs() -> Vec<Value> {
     all
 }
 
-/// Returns the specs that open the network, which a shared cluster refuses.
+/// Returns the specs with unrestricted network rules, which a multi-tenant Kubernetes cluster rejects.
 pub fn open_network_specs() -> [Value; 3] {
     let everywhere = json!([{ "ipBlock": { "cidr": "0.0.0.0/0" } }]);
     let rules = json!([{ "to": everywhere, "ports": [{ "port": 1, "endPort": 65535, "protocol": "TCP" }] }]);
@@ -100,7 +100,7 @@ fn placed_spec() -> Value {
     })
 }
 
-/// Returns a user with these fields besides those that both notations have.
+/// Returns a user with these fields, plus the fields common to `spec.users` and `spec.acl.users`.
 fn user(mut fields: Value) -> Value {
     let common = json!({
         "permissions": "+info", "commands": { "allow": ["@read"], "deny": ["keys"] }, "channels": { "patterns": ["a"] },
@@ -184,7 +184,7 @@ fn storage(place: &str, purpose: &str) -> Value {
     storage
 }
 
-/// Returns the JSON pointer and the value of each text, number, truth value and empty object.
+/// Returns the JSON pointer and value of every scalar, empty array and empty object.
 pub fn leaves(value: &Value) -> Vec<(String, &Value)> {
     let parts: Vec<(String, &Value)> = match value {
         Value::Object(fields) => fields.iter().map(|(key, part)| (key.replace('/', "~1"), part)).collect(),
@@ -201,7 +201,7 @@ pub fn leaves(value: &Value) -> Vec<(String, &Value)> {
     all
 }
 
-/// Returns the fields of the schema that none of the specs has, such as `spec.a[].b`.
+/// Returns the schema fields that none of the specs sets, as paths such as `spec.a[].b`.
 pub fn fields_without_example() -> BTreeSet<String> {
     let crd = serde_json::to_value(api::crd()).unwrap();
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];

@@ -1,15 +1,15 @@
-//! Compares texts with files that hold what is expected.
+//! Compares test output with golden files.
 //!
-//! With `UPDATE_EXPECTED=1` every test program writes the new texts instead (`just bless`). Read
-//! the difference before you commit it: it is a change of behaviour.
+//! With `UPDATE_EXPECTED=1` (`just bless`), tests rewrite the golden files instead. Review the diff
+//! before you commit it, because it shows a change in behaviour.
 
 use std::fs;
 use std::path::Path;
 
-/// Number of lines shown of a difference.
+/// The number of lines to show for a mismatch.
 const SHOWN: usize = 12;
 
-/// Checks that a file contains this text. `file` is a path from the root of the repository.
+/// Asserts that a golden file matches `text`. `file` is relative to the repository root.
 #[track_caller]
 pub fn check(file: &str, text: &str) {
     if let Err(difference) = compare(&crate::root().join(file), text) {
@@ -17,10 +17,10 @@ pub fn check(file: &str, text: &str) {
     }
 }
 
-/// Compares a text with a file. A missing file counts as empty.
+/// Compares `text` with a file. A missing file counts as empty.
 ///
 /// # Errors
-/// The first difference, unless `UPDATE_EXPECTED` is set: then the text is written to the file.
+/// Returns the first difference. If `UPDATE_EXPECTED` is set, rewrites the file instead.
 pub(crate) fn compare(file: &Path, text: &str) -> Result<(), String> {
     let expected = fs::read_to_string(file).unwrap_or_default();
     if expected == text {
@@ -33,7 +33,7 @@ pub(crate) fn compare(file: &Path, text: &str) -> Result<(), String> {
     Err(difference(text, &expected))
 }
 
-/// Describes the first difference between two texts, with the title of its case.
+/// Describes the first mismatch, including the title of the test case that contains it.
 fn difference(is: &str, was: &str) -> String {
     let same = is.lines().zip(was.lines()).take_while(|(a, b)| a == b).count();
     let title = is.lines().take(same).filter(|line| line.starts_with("case ")).last().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! What the tests of several crates share. It needs no Kubernetes and no operator, and only the
-//! module [`valkey`] needs a Valkey server.
+//! Test helpers shared by several crates. None of them need Kubernetes or the operator, and only the
+//! [`valkey`] module needs a Valkey server.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -35,8 +35,8 @@ pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tools/testkit is two folders below")
 }
 
-/// Returns a directory in memory if the machine has one: a node replies to each change of the
-/// topology after it has synced `nodes.conf`, which takes seconds on a disk that a compiler uses.
+/// Returns a tmpfs directory if available. A node fsyncs `nodes.conf` before replying to any topology
+/// change, which can take seconds while a build keeps the disk busy.
 fn memory_dir() -> PathBuf {
     let shared = Path::new("/dev/shm");
     if shared.is_dir() { shared.to_owned() } else { std::env::temp_dir() }

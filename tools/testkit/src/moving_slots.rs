@@ -1,4 +1,4 @@
-//! Four shards between which slots move, for the tests of the status and of the metrics.
+//! Four-shard fixtures at different stages of scaling, for the status and metrics tests.
 
 use valkey_cluster_core::model::{Moment, Slots, Snapshot};
 
@@ -8,17 +8,17 @@ use crate::plan_world;
 /// Bytes in each slot.
 pub const SLOT_BYTES: u64 = 192 * 1024;
 
-/// Three shards own all slots; the fourth owns none yet.
+/// The start of a scale-out: three shards own all slots, and the fourth owns none yet.
 pub const OUT: [&str; 4] = ["0-5460", "5461-10921", "10922-16383", ""];
-/// The fourth shard owns half of its share.
+/// Halfway through a scale-out: the fourth shard owns half of its share.
 pub const HALF_OUT: [&str; 4] = ["1365-5460", "6144-10921", "10922-16383", "0-1364,5461-6143"];
-/// Four balanced shards.
+/// The start of a scale-in: four balanced shards.
 pub const IN: [&str; 4] = ["0-4095", "4096-8191", "8192-12287", "12288-16383"];
-/// The fourth shard has given away half of its slots.
+/// Halfway through a scale-in: the fourth shard has given away half of its slots.
 pub const HALF_IN: [&str; 4] = ["0-4095,12288-13652", "4096-8191,13653-14335", "8192-12287", "14336-16383"];
 
-/// Returns four complete shards with these slots and with the changes of further lines, `ms`
-/// milliseconds after the start.
+/// Returns a snapshot of four healthy shards that own these slots, `ms` milliseconds after the start.
+/// `more` holds extra [`plan_world`] lines to apply.
 pub fn world(owners: [&str; 4], more: &[&str], ms: i64) -> Snapshot {
     let mut lines = vec!["cluster 4x1 healthy".to_owned()];
     for (shard, slots) in owners.iter().enumerate() {

@@ -1,6 +1,6 @@
-//! Generates `ValkeyCluster` objects that the CRD schema accepts: nulls, numbers, empty values, and
-//! any content where the schema allows unknown fields. The object follows from a series of choices,
-//! so that a seed or a fuzzer controls it.
+//! Generates `ValkeyCluster` objects that the CRD schema accepts, including nulls, extreme numbers,
+//! empty values, and arbitrary content where the schema allows unknown fields. A sequence of choices
+//! determines each object, so a seed or a fuzzer can drive the generator.
 
 use serde_json::{Map, Value, json};
 
@@ -9,16 +9,16 @@ use serde_json::{Map, Value, json};
 pub struct Made {
     /// The `ValkeyCluster`.
     pub object: Value,
-    /// Whether it has content in a part that the schema leaves open. Such content may be invalid in
-    /// a Pod.
+    /// Whether the object has arbitrary content where the schema preserves unknown fields. Such content
+    /// may be invalid in a Pod.
     pub wild: bool,
 }
 
-/// Values for strings without further restrictions.
+/// Sample values for unconstrained strings.
 const WORDS: [&str; 12] =
     ["", "a", "0", "1", "-1", "25%", "1Gi", "yes", "null", "a.b/c", "a b\tc\nd", "\u{fffd}é\u{1f600}"];
 
-/// Names of fields that occur in parts of a Pod or of a NetworkPolicy.
+/// Field names that occur in Pod and NetworkPolicy specs.
 const FIELDS: [&str; 24] = [
     "podSelector",
     "namespaceSelector",
@@ -74,7 +74,7 @@ impl Maker<'_> {
             return self.one(words);
         }
         if schema["x-kubernetes-int-or-string"] == true {
-            // `IntOrString` of Kubernetes holds an `int32`, and validation rules limit the value.
+            // A Kubernetes `IntOrString` holds an `int32`, and validation rules limit the value.
             let number = json!({"format": "int32"});
             return if (self.choose)(2) == 0 { self.number(&number) } else { self.text() };
         }

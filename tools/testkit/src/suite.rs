@@ -1,11 +1,11 @@
-//! How strictly tests with real servers judge times. Counts are always exact.
+//! Timing tolerances for tests with real servers. Counts are always checked exactly.
 
-/// Whether `SUITE=full` asks for the figures themselves, which need an idle machine.
+/// Whether `SUITE=full` is set. It enforces time limits strictly, which needs an idle machine.
 pub fn is_full_suite() -> bool {
     std::env::var("SUITE").is_ok_and(|suite| suite == "full")
 }
 
-/// Returns the factor by which a time may exceed its figure.
+/// Returns the factor by which a measured duration may exceed its limit.
 pub fn time_slack() -> u32 {
     if is_full_suite() { 1 } else { 10 }
 }

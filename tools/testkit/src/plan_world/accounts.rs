@@ -1,4 +1,4 @@
-//! Parses the lines about users and their passwords.
+//! Parses the test case lines for users and passwords.
 
 use valkey_cluster_core::model::acl::{Passwords, User, expected_line};
 use valkey_cluster_core::model::generated_secret::GeneratedSecret;
@@ -8,8 +8,9 @@ use valkey_cluster_core::plan::analysis::users;
 use super::base::NOW;
 use super::words::Done;
 
-/// Adds a user to the spec and to every node. With `missing` its passwords cannot be found.
-/// With `databases=0,1` as last word, the spec limits it to these, and the nodes do not yet.
+/// Adds a user to the spec and to every node. With `missing`, the user's passwords cannot be found. A
+/// trailing `databases=0,1` restricts the user to those databases in the spec, but not yet on the
+/// nodes.
 pub(super) fn user(s: &mut Snapshot, name: &str, words: &[&str]) {
     let ids = words.last().and_then(|word| word.strip_prefix("databases="));
     let databases = ids.map(|ids| ids.split(',').filter_map(|id| id.parse().ok()).collect());

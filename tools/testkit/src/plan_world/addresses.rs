@@ -1,4 +1,4 @@
-//! Parses the lines about stable addresses, and about the connections of clients.
+//! Parses the test case lines for stable addresses and client connections.
 
 use valkey_cluster_core::model::addresses::activity::{Activity, ClientSample};
 use valkey_cluster_core::model::addresses::announcement::{HOST_NAME, address_settings};
@@ -53,7 +53,7 @@ pub(super) fn addresses(s: &mut Snapshot, word: &str) -> Done {
     Ok(())
 }
 
-/// Adds a Service that leads to the first member of its shard, unless it exists.
+/// Adds a Service that routes to its shard's first member, unless the Service already exists.
 fn add_service(s: &mut Snapshot, target: ServiceTarget) {
     let (to, holder) = match target {
         ServiceTarget::Member(shard, _) => ((shard, 0), None),
@@ -96,7 +96,8 @@ pub(super) fn address(s: &mut Snapshot, at: &str, word: &str) -> Done {
     Ok(())
 }
 
-/// Makes the member hold and announce the address, with its name if it has one.
+/// Routes the Service to the member and makes the member announce its address. A member with a hostname
+/// also announces the Service's hostname.
 fn settle(s: &mut Snapshot, member: Place, target: ServiceTarget) -> Done {
     add_service(s, target);
     *route(s, target)? = Route { to: member, holder: Some(holder(member)) };

@@ -1,4 +1,4 @@
-//! Parses the lines about certificates and TLS modes.
+//! Parses the test case lines for certificates and TLS modes.
 
 use valkey_cluster_core::model::certificates::CertificateLogin;
 use valkey_cluster_core::model::{
@@ -8,8 +8,8 @@ use valkey_cluster_core::model::{
 use super::nodes::{node, speaks, trust};
 use super::words::{Done, pair};
 
-/// Applies one word of a `tls` line. Every node uses the given certificates, unless a `node` line
-/// changes it.
+/// Applies one word of a `tls` line. Every node uses the `given=` certificates, unless a `node` line
+/// overrides them.
 pub(super) fn tls(s: &mut Snapshot, word: &str) -> Done {
     s.desired
         .template
@@ -51,8 +51,8 @@ pub(super) fn tls(s: &mut Snapshot, word: &str) -> Done {
             all.published.as_mut().ok_or("given comes first")?.previous = Some(trust(value)?);
         }
         ("missing", "") => all.missing = true,
-        // The spec as it is planned for while the certificate for a cluster without TLS cannot be
-        // used.
+        // While a plaintext cluster's first certificate is invalid, the planner sees a spec without
+        // TLS.
         ("asis", "") => s.desired.template.tls = None,
         ("off", "") => {
             s.desired.template.tls = None;

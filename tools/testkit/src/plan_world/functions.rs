@@ -1,5 +1,5 @@
-//! Parses the lines about function libraries: `functions agreed name=state …` and `functions
-//! <s>-<i> name=state …`, with `deleted` if some were deleted.
+//! Parses the test case lines for function libraries: `functions agreed name=state …` and
+//! `functions <s>-<i> name=state …`. Add `deleted` if libraries were deleted on that node.
 
 use valkey_cluster_core::model::Snapshot;
 use valkey_cluster_core::model::functions::{Libraries, NodeLibraries};

@@ -1,4 +1,4 @@
-//! Parses what the spec and the nodes have to do with host names.
+//! Parses the test case lines for hostnames in the spec and on the nodes.
 
 use valkey_cluster_core::model::addresses::announcement::{ENDPOINT_TYPE, HOST_NAME};
 use valkey_cluster_core::model::{Observed, PodUid, Snapshot};
@@ -6,7 +6,7 @@ use valkey_cluster_core::resources::labels;
 
 use super::base::acquaint;
 
-/// Sets how far a cluster is on its way to host names.
+/// Sets the stage that the cluster has reached in switching to hostnames.
 pub(super) fn names(s: &mut Snapshot, state: &str) -> Result<(), String> {
     if state == "off" {
         s.desired.host_names = None;
@@ -25,7 +25,7 @@ pub(super) fn names(s: &mut Snapshot, state: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Sets what a node refers clients to, and whether it has a host name.
+/// Sets whether a node announces a hostname, and whether it redirects clients by IP or by hostname.
 pub(super) fn refers(s: &mut Snapshot, uid: &PodUid, to: &str) -> Result<(), String> {
     let domain = labels::host_domain(&s.desired).ok_or("the spec does not ask for host names")?;
     let pod = s.kubernetes.pods.values().find(|pod| pod.uid == *uid).ok_or("no such Pod")?;

@@ -1,4 +1,4 @@
-//! Parses the lines about in-sync sets and confirmed writes.
+//! Parses the test case lines for in-sync sets and confirmed writes.
 
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::journal::ConfirmedBranch;
@@ -37,7 +37,7 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
     Ok(())
 }
 
-/// Executes the planned change, as if that had happened a minute ago.
+/// Applies the planned in-sync set changes, backdated by a minute.
 fn record(s: &mut Snapshot) -> Done {
     for proposal in plan(s, &FailureBackoff::default()).steps {
         let Step::Api(ApiStep::RecordInSync(changes)) = proposal.step else { continue };

@@ -1,4 +1,4 @@
-//! Parses the lines about `spec.balance`, the measured load and `status.balance`.
+//! Parses the test case lines for `spec.balance`, the measured load and `status.balance`.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::words::{Done, pair, parse};
 const DEFAULTS: BalanceSettings =
     BalanceSettings { by: Measure::Traffic, is_automatic: true, tolerance_percent: 25, window_ms: 300_000 };
 
-/// Changes `spec.balance`. Nodes have the statistics on, unless the case says otherwise.
+/// Changes `spec.balance`. Nodes have slot statistics enabled, unless the case says otherwise.
 pub(super) fn balance(s: &mut Snapshot, word: &str) -> Done {
     let settings = s.desired.balance.get_or_insert(DEFAULTS);
     match pair(word) {
@@ -39,7 +39,7 @@ pub(super) fn balance(s: &mut Snapshot, word: &str) -> Done {
     Ok(())
 }
 
-/// Changes the measured load. Numbers of slots that a line does not name stay as they are.
+/// Changes the measured load. Slots that the line does not mention keep their values.
 pub(super) fn load(s: &mut Snapshot, what: &str, words: &[&str]) -> Done {
     if let ("unknown", [ms]) = (what, words) {
         s.valkey.load = LoadObservation { since: s.now.plus_ms(-parse::<i64>(ms)?), latest: None };
@@ -72,7 +72,7 @@ pub(super) fn load(s: &mut Snapshot, what: &str, words: &[&str]) -> Done {
     Ok(())
 }
 
-/// Changes the measured sizes of the slots. Without such a line, those of a node are equal.
+/// Changes the measured slot sizes. By default, all slots on a node have the same size.
 pub(super) fn sizes(s: &mut Snapshot, what: &str, words: &[&str]) -> Done {
     let sizes = Arc::make_mut(&mut s.valkey.sizes.latest);
     match (what, words) {
@@ -94,7 +94,7 @@ fn owners(s: &Snapshot) -> Layout {
     owned.filter(|(_, slots)| !slots.is_empty()).collect()
 }
 
-/// Applies words of the form `<slots>=<number of each>`.
+/// Applies words of the form `<slots>=<value per slot>`.
 fn changed(numbers: &PerSlot, words: &[&str]) -> Result<PerSlot, String> {
     let mut all: Vec<(u16, u64)> = (0..SLOTS).map(|slot| (slot, numbers.of(slot))).collect();
     for (which, number) in words.iter().map(|word| pair(word)) {

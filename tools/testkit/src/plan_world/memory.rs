@@ -1,4 +1,4 @@
-//! Parses the lines about the cluster memory, and about how other nodes see a node.
+//! Parses the test case lines for the operator's observation history, and for how peers see a node.
 
 use valkey_cluster_core::model::LeadershipState;
 use valkey_cluster_core::model::fence::LastContact;
@@ -13,11 +13,10 @@ use valkey_cluster_core::model::{
 use super::base::{NOW, ip, node_id, pod_name};
 use super::words::{Done, parse, place};
 
-/// Changes the cluster memory: `lost`, `refused w1 [<ms ago>]`, `home 1-0 w2`,
-/// `headless <ms ago>`, `flight
-/// <id> <ms ago> [<first ms ago>]`, `silent 1-0 <ms ago>`, `name <pod> <ms ago>`, `sync
-/// <bytes> <ms>`, `stalled 0-0 1-0`, `deposed 1-0`, `behind 1-1`, `failures 1-0 <count> <ms ago>`, `guard 1-0
-/// <state>`, `unacknowledged 1-0`.
+/// Applies a `past` line to the observation history: `lost`, `refused w1 [<ms ago>]`, `home 1-0 w2`,
+/// `headless <ms ago>`, `flight <id> <ms ago> [<first ms ago>]`, `silent 1-0 <ms ago>`,
+/// `name <pod> <ms ago>`, `sync <bytes> <ms>`, `stalled 0-0 1-0`, `deposed 1-0`, `behind 1-1`,
+/// `failures 1-0 <count> <ms ago>`, `guard 1-0 <state>`, `unacknowledged 1-0`.
 pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
     let ago = |text: &str| Ok::<_, String>(Moment(NOW - parse::<i64>(text)?));
     match words {
@@ -82,7 +81,8 @@ fn id_at(text: &str) -> Result<NodeId, String> {
     place(text).map(|(shard, index)| node_id(shard, index))
 }
 
-/// Parses the state of a guard: `allows`, `slows`, or why it has ended: `lost`, `slow`.
+/// Parses a fork guard's state: `allows` or `slows` if it is running, and `lost` or `slow` if it has
+/// failed.
 fn guard(shard: Shard, state: &str) -> Result<GuardState, String> {
     let failure = match state {
         "allows" | "slows" => None,
@@ -99,7 +99,7 @@ fn guard(shard: Shard, state: &str) -> Result<GuardState, String> {
     })
 }
 
-/// Records that every node has refused this value.
+/// Records that every node has rejected this setting value.
 pub(super) fn refused(s: &mut Snapshot, (key, value): (&str, &str), says: &str) {
     for node in s.valkey.nodes.values().filter_map(Observed::reported) {
         let answer = (value.to_owned(), acl::encode_refusal(says));
@@ -107,7 +107,7 @@ pub(super) fn refused(s: &mut Snapshot, (key, value): (&str, &str), says: &str) 
     }
 }
 
-/// Changes how all other nodes list this one.
+/// Changes this node's entry in every other node's peer list.
 pub(super) fn change_lines_about(s: &mut Snapshot, (shard, index): (Shard, u16), change: fn(&mut Peer)) {
     let id = node_id(shard, index);
     for seen in s.valkey.nodes.values_mut() {
@@ -119,7 +119,7 @@ pub(super) fn change_lines_about(s: &mut Snapshot, (shard, index): (Shard, u16),
     }
 }
 
-/// Records that the key-by-key migration between these members has failed for a minute.
+/// Records that the key-by-key migration between these members has been failing for a minute.
 fn stall(s: &mut Snapshot, source: (Shard, u16), target: (Shard, u16)) {
     let end = |(shard, index)| Target {
         pod: pod_name(shard, index),

@@ -1,9 +1,9 @@
-//! Parses the words about modules.
+//! Parses the Valkey module lists in test cases.
 
 use valkey_cluster_core::model::NodeReport;
 use valkey_cluster_core::model::modules::{Module, ModuleOptions, ON_WRITE_ERROR};
 
-/// Loads `<name>[:<options>],…` on a node. A module declares everything, unless its options are
+/// Loads `<name>[:<options>],…` on a node. A module declares all capabilities, unless its options are
 /// `io` (only `handle-io-errors`) or `none`.
 pub(super) fn load_modules(n: &mut NodeReport, list: &str) -> Result<(), String> {
     let parse = |text: &str| {

@@ -1,4 +1,4 @@
-//! Applies the words of a plan case that describe one node.
+//! Parses the `node` lines of a planner test case.
 
 use valkey_cluster_core::model::node::{PRIMARY_USER, STALE_USER};
 use valkey_cluster_core::model::{

@@ -1,4 +1,4 @@
-//! Parses the lines about the placement of members and about requested hand-overs.
+//! Parses the test case lines for member placement and planned failover requests.
 
 use valkey_cluster_core::model::{HandOverRequest, Snapshot, SpreadMode, Zone};
 

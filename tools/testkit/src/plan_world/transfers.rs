@@ -1,4 +1,4 @@
-//! Parses the lines about backups and restores, and executes the steps that they need.
+//! Parses the test case lines for backups and restores, and applies the related steps to a snapshot.
 
 use valkey_cluster_core::model::balance::Layout;
 use valkey_cluster_core::model::transfer::journal::JournalReport;
@@ -81,7 +81,8 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
     Ok(())
 }
 
-/// Lets the Pod of the journal report that it follows all primaries with slots, except as the words say.
+/// Sets the journal Pod's report. By default it follows every primary with slots, and `words` modify
+/// that.
 fn journal(s: &mut Snapshot, words: &[&str]) -> Done {
     let nodes = s.valkey.nodes.values().filter_map(Observed::reported);
     let followed =
@@ -108,7 +109,7 @@ fn journal(s: &mut Snapshot, words: &[&str]) -> Done {
     Ok(())
 }
 
-/// Records a rewind to a second ago, which is yet to be checked.
+/// Records a rewind to one second ago, in the `Checking` phase.
 fn start_rewind(s: &mut Snapshot) {
     let request = RewindRequest { uid: s.desired.key.uid.clone(), number: 1, to: s.now.plus_ms(-1000) };
     s.requests.rewind = Some(request.to_string());
@@ -198,7 +199,7 @@ fn transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> Done {
             report.refusal = report.source_problem.clone().filter(|_| pod.follow == Follow::Off);
             pod.state = TransferState::Running(progress);
         }
-        // It was started by a release that does not check the cutover.
+        // The Pod was started by a release that does not check the cutover.
         ("unchecked", "") => pod.task.as_mut().ok_or("it has no task")?.following = None,
         ("failed", "") => pod.state = TransferState::Ended(TransferResult::Failed("it says why".to_owned())),
         ("succeeded", "") => pod.state = TransferState::Ended(success(s, &pod)?),
@@ -213,7 +214,7 @@ fn transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> Done {
     Ok(())
 }
 
-/// Returns the result of a Pod that has read or loaded the present primaries of its slots.
+/// Returns a successful result for a transfer Pod, based on the current owners of its slots.
 fn success(s: &Snapshot, pod: &TransferPod) -> Result<TransferResult, String> {
     let task = pod.task.as_ref().ok_or("it has no task")?;
     if let Work::Verify { name, .. } = &task.work {
@@ -254,8 +255,8 @@ fn execute_planned(s: &mut Snapshot, is_chosen: impl Fn(&Step) -> bool) -> Done 
     if steps.is_empty() { Err("the plan has no such step".to_owned()) } else { Ok(()) }
 }
 
-/// Executes a step about transfers, users, settings, gates or lost slots. Returns `false` for any
-/// other step, which changes nothing.
+/// Applies a step that affects transfers, users, settings, readiness gates or lost slots. Ignores any
+/// other step and returns `false`.
 pub fn execute(s: &mut Snapshot, step: &Step) -> bool {
     match step {
         Step::Api(ApiStep::StartTransfer(task)) => {

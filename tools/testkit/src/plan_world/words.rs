@@ -1,4 +1,4 @@
-//! Reads single words of a plan case.
+//! Helpers for parsing individual words in a planner test case.
 
 use valkey_cluster_core::model::Shard;
 

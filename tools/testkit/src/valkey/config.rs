@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use valkey_cluster_core::resources::Credentials;
 use valkey_cluster_core::resources::valkey_conf::{PRIMARY_FILE, USERS_FILE};
 
-/// The name of the configuration file in the directory of a server.
+/// The name of the configuration file in a server's directory.
 pub(super) const CONFIG_FILE: &str = "valkey.conf";
 
-/// A node without persistence, as in a Pod.
+/// The default configuration. As in a Pod, persistence is off.
 const DEFAULTS: &str = "\
 protected-mode no
 cluster-enabled yes
@@ -21,7 +21,7 @@ save \"\"
 repl-diskless-sync-delay 0
 ";
 
-/// What a test adds to the default configuration of a node.
+/// A test's additions to the default node configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Config {
     lines: Vec<String>,
@@ -37,14 +37,14 @@ impl Config {
         Self { lines, files, arguments: Vec::new() }
     }
 
-    /// Adds lines of `valkey.conf`, which override the defaults.
+    /// Appends lines to `valkey.conf`, overriding the defaults.
     #[must_use]
     pub fn with_lines(mut self, lines: &str) -> Self {
         self.lines.push(lines.to_owned());
         self
     }
 
-    /// Sets the text of the ACL file.
+    /// Sets the contents of the ACL file.
     #[must_use]
     pub fn with_acl(mut self, acl: &str) -> Self {
         self.files.insert(USERS_FILE.to_owned(), acl.into());
@@ -58,7 +58,7 @@ impl Config {
         self
     }
 
-    /// Returns the files of the node at this address, by their names.
+    /// Returns the configuration files for the node at this address, keyed by file name.
     pub(super) fn files_for(&self, addr: SocketAddr) -> BTreeMap<String, Vec<u8>> {
         let (ip, port, lines) = (addr.ip(), addr.port(), self.lines.join("\n"));
         let text = format!("port {port}\ncluster-announce-ip {ip}\n{DEFAULTS}{lines}\n");

@@ -1,15 +1,16 @@
-//! Joins empty servers into a cluster without the operator, so that a test does not depend on it.
+//! Forms a cluster from empty servers, for tests that should not depend on the operator.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// Timeout for a reply or a handshake, whatever else the machine does.
+/// Timeout for a reply or handshake. Generous enough for a heavily loaded machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// Pause between two checks for a completed handshake.
+/// The polling interval while waiting for a handshake.
 const POLL: Duration = Duration::from_millis(5);
 
-/// Assigns slots and roles, and introduces all nodes to each other. It does not wait until they agree.
+/// Assigns slots and roles, and introduces all nodes to each other. Does not wait for their views to
+/// converge.
 ///
 /// `ranges` holds the first and last slot of each shard. `nodes` lists the primaries first, and then
 /// their replicas, shard by shard.
@@ -49,7 +50,7 @@ fn run(node: SocketAddr, command: &str) {
     assert_eq!(one_line_reply(node, command), "+OK", "{node}: {command}");
 }
 
-/// Sends a command, and returns its reply without the header of a bulk string.
+/// Sends a command and returns the first line of the reply, skipping any bulk string header.
 fn one_line_reply(node: SocketAddr, command: &str) -> String {
     let mut stream = TcpStream::connect(node).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();

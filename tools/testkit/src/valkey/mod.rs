@@ -21,14 +21,14 @@ pub use self::subnet::Subnet;
 /// The client port of servers that do not run as Pods. Their bus port is 10,000 higher.
 pub const PORT: u16 = 7000;
 
-/// Returns the `valkey-server` programs that `VALKEY_SERVERS` lists, separated by colons. Tests
-/// that need them are ignored by default, so that none passes without a server.
+/// Returns the `valkey-server` binaries in the colon-separated `VALKEY_SERVERS` variable. Tests that
+/// need them are ignored by default, rather than passing silently without a server.
 pub fn real_programs() -> Vec<String> {
     let list = std::env::var("VALKEY_SERVERS").expect("VALKEY_SERVERS must list valkey-server programs");
     list.split(':').map(str::to_owned).collect()
 }
 
-/// Returns the [`real_programs`] by their versions.
+/// Returns the [`real_programs`], keyed by version.
 pub fn programs_by_version() -> BTreeMap<Version, String> {
     real_programs().into_iter().map(|program| (version_of(&program), program)).collect()
 }

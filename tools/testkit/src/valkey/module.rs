@@ -1,9 +1,9 @@
-//! Compiles `note_module.c`, a module of Valkey with one data type. That file describes its use.
+//! Compiles `note_module.c`, a Valkey test module with one data type. See that file for usage.
 
 use std::path::Path;
 use std::process::Command;
 
-/// Writes the shared object of the module to this path. Needs `gcc`.
+/// Compiles the module into a shared object at this path. Requires `gcc`.
 pub fn compile_note_module(to: &Path) {
     let source = crate::root().join("tools/testkit/src/valkey/note_module.c");
     let mut gcc = Command::new("gcc");

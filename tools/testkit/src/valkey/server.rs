@@ -1,4 +1,4 @@
-//! One `valkey-server` process: starts it, signals it, and removes it with its files.
+//! Starts, signals and cleans up a `valkey-server` process.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -9,19 +9,19 @@ use std::time::{Duration, Instant};
 
 use super::config::{CONFIG_FILE, Config};
 
-/// Limit for the first reply of a server, which takes 10 ms on an idle machine.
+/// Timeout for a server's first reply, which takes 10 ms on an idle machine.
 const START: Duration = Duration::from_secs(10);
-/// Limit for one `PING`.
+/// Timeout for one `PING`.
 const PING: Duration = Duration::from_millis(500);
-/// Pause between two attempts to reach a server that starts.
+/// The polling interval while a server is starting.
 const RETRY: Duration = Duration::from_millis(5);
-/// The file in the directory of a server that gets its output.
+/// The name of the log file in a server's directory.
 const LOG: &str = "log";
-/// How many lines of the log explain a failure.
+/// The number of log lines to include in a failure message.
 const LOG_TAIL: usize = 30;
 
-/// A real Valkey server. When it is dropped, the process is killed and its directory is removed.
-/// After a panic the directory stays, for the log.
+/// A real Valkey server. Dropping it kills the process and removes its directory. After a panic, the
+/// directory is kept so that the log can be inspected.
 #[derive(Debug)]
 pub struct Server {
     /// The address that it binds.
@@ -51,8 +51,8 @@ impl Server {
         server
     }
 
-    /// Starts a command that has all its settings, in an empty directory that `prepare` fills.
-    /// Without a network namespace, the server also has to bind its own address.
+    /// Spawns a fully configured command in a fresh directory, which `prepare` populates. Servers share
+    /// a network namespace, so this adds arguments that bind each server to its own address.
     pub fn spawn(mut command: Command, addr: SocketAddr, prepare: impl FnOnce(&Path)) -> Self {
         let dir = server_dir(addr);
         let _ = fs::remove_dir_all(&dir);
@@ -66,34 +66,34 @@ impl Server {
         Self { ip: addr.ip(), port: addr.port(), dir, command, child, exit_status: None }
     }
 
-    /// Returns the address for clients.
+    /// Returns the client address.
     pub fn addr(&self) -> SocketAddr {
         SocketAddr::new(self.ip, self.port)
     }
 
-    /// Returns the directory with its files.
+    /// Returns the server's working directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Whether it is known to have ended, by [`Server::kill`] or [`Server::poll_exit`].
+    /// Whether [`Server::kill`] or [`Server::poll_exit`] has seen the process exit.
     pub fn has_ended(&self) -> bool {
         self.exit_status.is_some()
     }
 
-    /// Returns its exit status if it has ended.
+    /// Returns the exit status, if the process has exited.
     pub fn poll_exit(&mut self) -> Option<ExitStatus> {
         self.exit_status = self.child.try_wait().unwrap();
         self.exit_status
     }
 
-    /// Kills it as a crash does, even if it is suspended, and waits for its end.
+    /// Sends SIGKILL, which also works on a suspended process, and waits for the exit.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
         self.exit_status = self.child.wait().ok();
     }
 
-    /// Sends a signal, such as `STOP`, `CONT` or `TERM`, unless it has ended.
+    /// Sends a signal, such as `STOP`, `CONT` or `TERM`, unless the process has exited.
     pub fn signal(&self, name: &str) {
         if !self.has_ended() {
             let sent = Command::new("kill").args(["-s", name, &self.child.id().to_string()]).status();
@@ -101,13 +101,14 @@ impl Server {
         }
     }
 
-    /// Kills it and starts it again with its files, so that it keeps its id and loses its keys.
+    /// Kills the server and restarts it in the same directory, so it keeps its node ID but loses its
+    /// keys.
     pub fn restart_keeping_id(&mut self) {
         self.start_again();
         self.wait_for_reply();
     }
 
-    /// The same, without waiting until it has loaded its files.
+    /// Like [`Server::restart_keeping_id`], but does not wait for the server to finish loading.
     pub fn start_again(&mut self) {
         self.kill();
         (self.child, self.exit_status) = (self.command.spawn().unwrap(), None);
@@ -141,7 +142,7 @@ impl Drop for Server {
     }
 }
 
-/// Whether a server replies to `PING`. A request to log in counts as well.
+/// Whether a server replies to `PING`. A `NOAUTH` error counts as a reply.
 fn replies_to_ping(addr: SocketAddr) -> io::Result<bool> {
     let mut stream = TcpStream::connect_timeout(&addr, PING)?;
     stream.set_read_timeout(Some(PING))?;

@@ -3,14 +3,14 @@
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// The second and third byte of the first subnet, 127.100.0.0/24.
+/// The second and third octets of the first subnet, 127.100.0.0/24.
 const FIRST: u16 = u16::from_be_bytes([100, 0]);
-/// How many subnets a claim tries.
+/// The number of subnets to try before giving up.
 const ATTEMPTS: usize = 1000;
-/// The last byte and the port that the owner of a subnet binds. The kernel releases this claim
-/// however the process ends.
+/// The last octet and port that a test binds to reserve a subnet. The kernel releases the socket no
+/// matter how the process exits.
 const CLAIM: (u8, u16) = (254, 6378);
-/// How many addresses of a subnet are checked for servers that a killed test has left.
+/// The number of addresses per subnet to check for servers left behind by a killed test.
 const CHECKED: u8 = 10;
 
 /// A subnet of 253 loopback addresses, which is reserved until this is dropped.
@@ -24,7 +24,7 @@ pub struct Subnet {
 impl Subnet {
     /// Claims a subnet for servers with this client port.
     pub fn claim(port: u16) -> Self {
-        // A process does not use a subnet twice: a client of an earlier test may still reconnect.
+        // Never reuse a subnet within a process, because an earlier test's client may still reconnect.
         static NEXT: AtomicU16 = AtomicU16::new(FIRST);
         let mut numbers = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed)).take(ATTEMPTS);
         let free = numbers.find_map(|number| Self::try_claim(number, port));
@@ -37,7 +37,7 @@ impl Subnet {
         is_free.then_some(Self { number, used: 0, _claim: claim })
     }
 
-    /// Returns an address that it has not returned before.
+    /// Returns the next unused address.
     pub fn next_ip(&mut self) -> IpAddr {
         self.used += 1;
         assert!(self.used < CLAIM.0, "a test can start at most 253 servers in a subnet");
