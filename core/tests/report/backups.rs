@@ -1,4 +1,4 @@
-//! Tests backups over several passes: when they are made, and what the status says.
+//! Tests backup scheduling and status over several reconciliation passes.
 
 use valkey_cluster_core::api::transfer_status::VerificationResult;
 use valkey_cluster_core::model::history::QuotaRefusals;
@@ -17,7 +17,7 @@ const NOTHING: [&str; 0] = [];
 const SUCCEEDED: &str = "transfer backup succeeded";
 const FAILED: &str = "transfer backup failed";
 
-/// Returns a cluster whose first backup runs.
+/// Returns a cluster whose first backup is in progress.
 fn running() -> Passes {
     Passes::new(&["cluster 3x1 healthy", "backup"])
 }
@@ -172,7 +172,7 @@ fn task_of(c: &Passes) -> &Task {
     c.snapshot.kubernetes.transfers.backup.as_ref().unwrap().task.as_ref().unwrap()
 }
 
-/// Ends the Pod with this result, and returns the steps about transfers that follow.
+/// Finishes the backup Pod with this result, and returns the resulting transfer steps.
 fn end_with(c: &mut Passes, result: TransferResult) -> Vec<String> {
     c.snapshot.kubernetes.transfers.backup.as_mut().unwrap().state = TransferState::Ended(result);
     c.after(&[])

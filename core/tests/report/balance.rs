@@ -8,7 +8,7 @@ use valkey_cluster_core::report::recorded_state;
 use super::clusters::{planned, said};
 use super::passes::Passes;
 
-/// Three slots of shard 0 that a round spreads.
+/// Three hot slots in shard 0, which rebalancing spreads across the shards.
 const TENANTS: &str = "load weights 0-16383=1000 100,200,300=3000000";
 const HOT_KEY: &str = "load weights 0-16383=1000 100=90000000";
 const EVEN: &str = "load weights 0-16383=5000";
@@ -25,7 +25,7 @@ fn cluster(lines: &[&str]) -> Passes {
     Passes::new(&[&["cluster 3x1 healthy", "balance by=Traffic", "all nodes data=10000"], lines].concat())
 }
 
-/// Applies these lines, and returns whether the next pass has written the status or an event.
+/// Applies these changes, and returns whether the next pass updates the status or emits an event.
 fn writes(c: &mut Passes, lines: &[&str]) -> bool {
     let before = (c.status.clone(), c.events.len());
     c.change(lines);
@@ -287,7 +287,7 @@ fn nothing_stays_after_the_field_is_removed() {
     assert!(said(&c.snapshot, None).load.is_none());
 }
 
-/// Returns a cluster whose slots have reached the layout of a round.
+/// Returns a cluster that has completed a rebalancing round.
 fn after_a_round() -> Passes {
     let layout = "layout Load 0-199,201-299,301-5460 300,5461-10921 200,10922-16383 reached=1000";
     let mut c = cluster(&[&[EVEN, layout][..], &MOVED].concat());

@@ -1,4 +1,4 @@
-//! Tests what the disruption budgets protect, and what the status says of a drain that waits.
+//! Tests what the disruption budgets protect, and how the status reports a blocked drain.
 
 use testkit::plan_world::parse_world;
 use valkey_cluster_core::model::{Object, Outcome, Snapshot, StepKind, StepResult};

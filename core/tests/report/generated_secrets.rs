@@ -1,4 +1,4 @@
-//! Tests the life of a generated Secret over several passes.
+//! Tests the lifecycle of a generated Secret over several reconciliation passes.
 
 use k8s_openapi::api::core::v1::Secret;
 use valkey_cluster_core::model::acl::{Passwords, User, password_digests};
@@ -27,7 +27,7 @@ impl Namespace {
         this
     }
 
-    /// Runs passes in which any new password is this one.
+    /// Reconciles until stable, using `password` whenever a new password is generated.
     fn settle(&mut self, password: &str) {
         let desired = self.cluster.snapshot.desired.clone();
         let binding = Binding { desired: &desired, user: USER, ca: None };

@@ -1,4 +1,4 @@
-//! Tests that the status keeps the last loss of data.
+//! Tests that the status retains the most recent data loss.
 
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::{NodeStep, Plan, Proposal, Reason};
@@ -7,7 +7,7 @@ use valkey_cluster_core::view::ClusterView;
 
 use super::clusters::{done, formed, healthy, id, said};
 
-/// Returns the status after these slots were lost, so many seconds after the start.
+/// Returns the status after `slots` are lost, `seconds` into the test.
 fn after_loss(slots: &str, seconds: i64, previous: &ValkeyClusterStatus) -> ValkeyClusterStatus {
     let mut s = formed(1);
     s.now = s.now.plus_ms(seconds * 1000);

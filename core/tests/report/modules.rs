@@ -1,4 +1,4 @@
-//! Tests the warnings about modules. None of them ends Ready.
+//! Tests the module warnings, none of which affects readiness.
 
 use valkey_cluster_core::api::State;
 use valkey_cluster_core::model::Snapshot;
@@ -6,7 +6,8 @@ use valkey_cluster_core::model::modules::{Module, ModuleOptions};
 
 use super::clusters::{change, formed, healthy, places, said};
 
-/// Returns the message of a condition of a Ready cluster, if it has this condition and its event.
+/// Returns a notice's message, if present. Asserts that the cluster is Ready and that the notice comes
+/// with an event.
 fn notice(s: &Snapshot, type_: &str) -> Option<String> {
     let report = said(s, Some(&healthy()));
     assert_eq!(report.status.state, Some(State::Ready));

@@ -1,4 +1,4 @@
-//! Runs several passes over a cluster in the words of the plan cases.
+//! Runs several reconciliation passes on a cluster described in the syntax of the planner's test cases.
 
 use testkit::plan_world::{change_world, execute, parse_world};
 use valkey_cluster_core::api::{State, ValkeyClusterStatus};
@@ -10,7 +10,7 @@ use valkey_cluster_core::view::history::record_snapshot;
 
 use super::clusters::planned;
 
-/// Passes after which everything that a change causes has happened. Each takes a second.
+/// Number of passes for a change to take full effect. Each pass advances the clock by one second.
 const SETTLED: usize = 6;
 
 pub(crate) struct Passes {
@@ -18,7 +18,7 @@ pub(crate) struct Passes {
     pub(crate) status: ValkeyClusterStatus,
     /// The reasons of all events so far.
     pub(crate) events: Vec<String>,
-    /// Why the API server refuses to create the Pod of a transfer.
+    /// If set, the API server rejects transfer Pods with this error.
     pub(crate) refusal: Option<&'static str>,
 }
 
@@ -35,7 +35,8 @@ impl Passes {
         change_world(&mut self.snapshot, lines).unwrap();
     }
 
-    /// Plans, executes what the plan cases can, and reports. Returns the planned steps.
+    /// Runs one pass: plans, executes the steps that the test world supports, and reports. Returns the
+    /// planned steps.
     pub(crate) fn pass(&mut self) -> Vec<Step> {
         let mut history = self.snapshot.history.clone();
         record_snapshot(&mut history, &self.snapshot);
@@ -59,7 +60,7 @@ impl Passes {
         plan.steps.into_iter().map(|proposal| proposal.step).collect()
     }
 
-    /// Applies these lines and lets the cluster settle. Returns the steps about transfers.
+    /// Applies these changes and lets the cluster settle. Returns the transfer steps that were planned.
     pub(crate) fn after(&mut self, lines: &[&str]) -> Vec<String> {
         self.change(lines);
         let is_transfer = |step: &Step| {
@@ -73,7 +74,7 @@ impl Passes {
         self.snapshot.now = self.snapshot.now.plus_ms(seconds * 1000);
     }
 
-    /// Forgets all that the operator has only in its memory.
+    /// Clears the operator's in-memory state.
     pub(crate) fn restart_operator(&mut self) {
         self.snapshot.history = ObservationHistory::default();
         self.snapshot.valkey.applied.clear();
@@ -93,7 +94,7 @@ impl Passes {
         self.events.iter().filter(|event| *event == reason).count()
     }
 
-    /// Returns the nodes on which this user has keys, such as `n0-0 n0-1`.
+    /// Returns the nodes on which this user has key access, such as `n0-0 n0-1`.
     pub(crate) fn nodes_open_to(&self, user: &str) -> String {
         let nodes = self.snapshot.valkey.nodes.values().filter_map(Observed::reported);
         let open =

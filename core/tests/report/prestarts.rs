@@ -1,4 +1,5 @@
-//! Tests that a lack of room for prestarted Pods is no problem of the cluster, and ends prestarts.
+//! Tests that a lack of capacity for prestarted Pods suspends prestarting without degrading the
+//! cluster.
 
 use testkit::plan_world::{change_world, parse_world};
 use valkey_cluster_core::model::{FailureBackoff, Outcome, Snapshot, StepKind, StepResult};
@@ -8,7 +9,7 @@ use valkey_cluster_core::view::history::record_snapshot;
 
 use super::clusters::{planned, said};
 
-/// Returns an upgrade whose first replacement syncs.
+/// Returns a cluster in a rolling update, whose first replacement is syncing.
 fn upgrading() -> Snapshot {
     let old = ["pod 0-0 revision=old", "pod 0-1 revision=old", "pod 1-0 revision=old"];
     parse_world(&[&["cluster 2x1 healthy", "member 0-2", "node 0-2 link=syncing"][..], &old].concat())

@@ -1,4 +1,4 @@
-//! Tests that a primary which refuses writes is not healthy.
+//! Tests that a primary that rejects writes is reported as unhealthy.
 
 use valkey_cluster_core::api::State;
 use valkey_cluster_core::model::NodeReport;

@@ -1,5 +1,5 @@
-//! Tests restores, imports and refills over several passes: shards are closed until they have all
-//! keys, and never while they have keys of users.
+//! Tests restores, imports and refills over several reconciliation passes. Shards stay closed until
+//! they are fully loaded, and shards with live data are never closed.
 
 use testkit::plan_world::parse_world;
 use valkey_cluster_core::api::ValkeyClusterStatus;
@@ -13,10 +13,10 @@ const STOP: &str = "stop restore";
 const NOTHING: [&str; 0] = [];
 const SUCCEEDED: &str = "transfer restore succeeded";
 const ALL: &str = "n0-0 n0-1 n1-0 n1-1 n2-0 n2-1";
-/// The replica of shard 1 takes the place of its primary.
+/// Shard 1 fails over to its replica.
 const FAILOVER: [&str; 3] = ["pod 1-0 absent", "node 1-1 primary=5461-10921 epoch=9", "known"];
 
-/// Returns a new cluster with this `spec.restore`, whose Pod has just started.
+/// Returns a new cluster with this `spec.restore`, whose restore Pod has just started.
 fn loading(restore: &str) -> Passes {
     let mut c = Passes::new(&["cluster 3x1 fresh", restore, "backup"]);
     assert!(c.status.restore.is_some() && !c.status.formed, "the record comes first");

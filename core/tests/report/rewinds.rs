@@ -36,7 +36,7 @@ fn request(c: &mut Passes, number: i64, to: Moment) -> Vec<String> {
     c.after(&[])
 }
 
-/// Returns a cluster whose rewind number 2 was checked with this result.
+/// Returns a cluster in which the check for rewind request 2 has finished with `result`.
 fn checked(result: Result<(), String>) -> Passes {
     let mut c = recording();
     assert_eq!(request(&mut c, 2, TIME), ["check the rewind"]);

@@ -1,4 +1,4 @@
-//! Tests what the status says about slots that move.
+//! Tests how the status reports slot migration progress.
 
 use testkit::moving_slots::{HALF_IN, HALF_OUT, IN, OUT, SLOT_BYTES, world};
 
@@ -14,7 +14,7 @@ fn slots_move_to_a_new_shard() {
     golden("18-moving-out", &half);
     let bytes = half.status.operation.as_ref().unwrap().bytes.unwrap();
     assert_eq!(bytes.done, i64::try_from(2048 * SLOT_BYTES).unwrap());
-    // Neither writes by clients nor time without progress change the counters.
+    // Client writes and elapsed time alone do not change the counters.
     let later = world(HALF_OUT, &["node 1-0 job=3-0:6144-6825", "node 2-0 data=9"], 9000);
     assert_eq!(said(&later, Some(&half.status)).status.operation, half.status.operation);
     assert!(said(&world(IN, &[], 12_000), Some(&half.status)).status.operation.is_none(), "all has moved");

@@ -1,4 +1,4 @@
-//! Tests that a step which keeps failing, and a wait without an end, become reasons of `Degraded`.
+//! Tests that a repeatedly failing step or a stalled wait makes the cluster `Degraded`.
 
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::{Outcome, Snapshot, StepResult};
@@ -6,7 +6,7 @@ use valkey_cluster_core::report::report;
 
 use super::clusters::{change, formed, healthy, planned};
 
-/// Returns the status after a pass each second, whose steps all have this outcome.
+/// Runs one pass per second, giving every step this outcome, and returns the final status.
 fn after(mut s: Snapshot, seconds: i64, outcome: &Outcome) -> ValkeyClusterStatus {
     let mut status = healthy();
     for _ in 0..seconds {
