@@ -1,4 +1,4 @@
-//! The clusters that this process knows, with the nodes to ask.
+//! Lists the clusters and nodes to scrape.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -20,27 +20,27 @@ use crate::valkey::protocol::node_metrics::NodeLabels;
 /// Namespace and name of a cluster.
 pub type Name = (String, String);
 
-/// The clusters that pages show.
+/// The source of cluster data for the metrics endpoints.
 pub trait Inventory: Send + Sync {
-    /// Whether the clusters are known.
+    /// Whether the caches have synced.
     fn is_ready(&self) -> bool;
-    /// Whether this process leads.
+    /// Whether this process is the leader.
     fn leads(&self) -> bool;
     /// Returns the names of all clusters, sorted.
     fn names(&self) -> Vec<Name>;
-    /// Returns the nodes of a cluster; `None` while there is no access to them.
+    /// Returns a cluster's nodes, or `None` until its credentials are known.
     fn cluster(&self, name: &Name) -> Option<Cluster>;
-    /// Returns the load of a cluster; `None` while this process does not know it.
+    /// Returns a cluster's load, or `None` if this process has not measured it.
     fn load(&self, name: &Name) -> Option<Arc<LoadFacts>>;
-    /// Returns what opens connections to the nodes.
+    /// Returns the connector for node connections.
     fn connector(&self) -> &dyn Connector;
 }
 
-/// The clusters in the caches of the operator.
+/// An inventory backed by the operator's caches.
 pub struct OperatorInventory {
-    /// Context of the passes.
+    /// The controller context.
     pub ctx: Arc<Ctx>,
-    /// Whether the caches are filled.
+    /// Whether the caches have synced.
     pub ready: Readiness,
 }
 

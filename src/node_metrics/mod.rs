@@ -1,8 +1,8 @@
-//! Metrics of Valkey nodes: those of all clusters in the operator, and those of one node in the
-//! subcommand `exporter`.
+//! Valkey node metrics. The operator serves them for all clusters, and the `exporter` subcommand for a
+//! single node.
 //!
-//! The operator asks the nodes at the moment of a scrape. It needs no exporter in their Pods, and
-//! keeps no values between scrapes. The families are in
+//! The operator queries the nodes at scrape time, so it needs no exporter sidecar and caches nothing
+//! between scrapes. The metric families are defined in
 //! [`protocol::node_metrics`](crate::valkey::protocol::node_metrics).
 
 pub mod exporter;

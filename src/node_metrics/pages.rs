@@ -1,8 +1,8 @@
-//! Pages of the operator with metrics of nodes, the load of slots, and the targets for Prometheus.
+//! HTTP endpoints for node metrics, slot load and Prometheus service discovery.
 //!
-//! Every replica of the operator can ask the nodes of one cluster, so a scrape through the Service
-//! succeeds also while the leader changes. The page with all clusters is for scrapes of each Pod:
-//! only the leader shows nodes there, or Prometheus would get every series twice.
+//! Every operator Pod serves the per-cluster endpoints, so scrapes through the Service keep working
+//! during a leader change. The all-clusters endpoint is meant for per-Pod scrapes, so only the leader
+//! reports nodes there; otherwise Prometheus would get every series twice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,21 +19,21 @@ use super::scrape::{Cluster, scrape_nodes};
 use crate::telemetry::http::{Page, Pages};
 use crate::valkey::protocol::node_metrics::Detail;
 
-/// Nodes on all pages that exist at the same time, also on those that clients have not read yet. A
-/// node takes 9 KB.
+/// Maximum number of nodes across all in-flight responses, including responses that clients have yet to
+/// read. Each node takes 9 KB.
 const NODES: u32 = 2000;
-/// The same with all families. With 40 commands a node then takes 150 KB, so these are 200 MB of
-/// the 512 MiB that the Pod of the operator may use.
+/// The node limit with [`Detail::All`]. A node with statistics for 40 commands takes 150 KB, so this
+/// allows 200 MB of the operator's 512 MiB memory limit.
 const DETAILED_NODES: u32 = 1333;
-/// Time that a scrape waits while there are too many.
+/// How long a scrape waits for capacity when the node limit is reached.
 const TURN: Duration = Duration::from_secs(2);
-/// Similar names in the answer for an unknown cluster.
+/// Number of similar names suggested for an unknown cluster.
 const SIMILAR: usize = 3;
-/// Longest path in bytes, without `/metrics/`: a namespace has at most 63 characters, and a cluster
-/// 40.
+/// Maximum path length in bytes, excluding `/metrics/`. A namespace has at most 63 characters, and a
+/// cluster name 40.
 const LONGEST: usize = 200;
 
-/// Pages below `/metrics/`.
+/// The endpoints under `/metrics/`.
 pub struct NodePages<I> {
     inventory: I,
     detail: Option<Detail>,
@@ -41,7 +41,7 @@ pub struct NodePages<I> {
 }
 
 impl<I: Inventory> NodePages<I> {
-    /// Returns the pages with this detail; `None` switches them off.
+    /// Creates the endpoints. A `detail` of `None` disables node metrics.
     pub fn new(inventory: I, detail: Option<Detail>) -> Self {
         let turns = Arc::new(Semaphore::new(detail.map_or(0, most_nodes) as usize));
         Self { inventory, detail, turns }
@@ -118,10 +118,10 @@ impl<I: Inventory> Pages for NodePages<I> {
 
 const OFF: &str = "node metrics are disabled; start the operator with --node-metrics=basic";
 const NO_LOAD: &str = "no load data for this cluster; only the leader measures load, if spec.balance is set";
-/// A page without series: a scrape of it succeeds.
+/// The standby's response, which has no series but still counts as a successful scrape.
 const STANDBY: &str = "# This operator replica is on standby. The leader serves the node metrics.\n";
 
-/// Returns how many nodes all pages may have together.
+/// Returns the maximum number of nodes across all in-flight responses.
 fn most_nodes(detail: Detail) -> u32 {
     match detail {
         Detail::Basic => NODES,
@@ -129,7 +129,7 @@ fn most_nodes(detail: Detail) -> u32 {
     }
 }
 
-/// A page until its last byte is sent.
+/// A response body that holds its permit until the last byte is sent.
 struct Held {
     text: String,
     _turn: OwnedSemaphorePermit,
@@ -145,7 +145,7 @@ fn error_page(status: StatusCode, sentence: &str) -> Page {
     Page::sentence(status, format!("{sentence}\n"))
 }
 
-/// Returns the sentence about an unknown cluster, with the most similar names.
+/// Returns the error message for an unknown cluster, suggesting similar names.
 fn unknown_cluster_message(wanted: &str, names: &[Name]) -> String {
     let mut similar: Vec<(usize, String)> = names
         .iter()
@@ -160,9 +160,9 @@ fn unknown_cluster_message(wanted: &str, names: &[Name]) -> String {
     }
 }
 
-/// Returns one target for each cluster
-/// (<https://prometheus.io/docs/prometheus/latest/http_sd/>). It is the address at which Prometheus
-/// has asked for this list, so it can be reached and stays the same when the leader changes.
+/// Returns one target per cluster (<https://prometheus.io/docs/prometheus/latest/http_sd/>). Targets
+/// use the request's `Host` header, an address that Prometheus can reach and that survives leader
+/// changes.
 fn discovery_targets(names: &[Name], host: &str) -> Page {
     if host.is_empty() {
         return error_page(

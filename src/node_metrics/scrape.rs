@@ -1,4 +1,4 @@
-//! Asks nodes for their metrics, in parallel and in limited time.
+//! Scrapes nodes concurrently, with a deadline.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
@@ -15,32 +15,32 @@ use crate::valkey::protocol::node_metrics::{Detail, NodeLabels, NodeMetrics};
 use crate::valkey::protocol::reply::Reply;
 use crate::valkey::{CommandTimeouts, ConnectOptions, ConnectionPool, Connector};
 
-/// Time for all nodes.
+/// Timeout for the whole scrape.
 const SCRAPE: Duration = Duration::from_secs(2);
-/// Time that a node has to reply, with the time for connecting.
+/// Per-node timeout, including connection setup.
 const REPLY: Duration = Duration::from_secs(1);
-/// Nodes that are asked at the same time.
+/// Maximum number of nodes queried concurrently.
 const AT_ONCE: usize = 64;
 
-/// A node to ask.
+/// A node to scrape.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// Labels of its metrics.
+    /// The node's metric labels.
     pub member: NodeLabels,
-    /// Its address and client port; `None` if its Pod does not run.
+    /// The node's client address, or `None` if its Pod is not running.
     pub address: Option<SocketAddr>,
     /// Whether the operator has an open connection to it.
     pub connected: bool,
 }
 
-/// The nodes of a cluster, with the access to them.
+/// A cluster's nodes and connection settings.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     /// All nodes.
     pub nodes: Vec<Node>,
     /// Credentials and encryption.
     pub access: ConnectOptions,
-    /// Connections that observations of this cluster keep.
+    /// The connection pool shared with this cluster's reconciliation.
     pub kept: ConnectionPool,
 }
 
@@ -48,14 +48,14 @@ enum Answer {
     /// `INFO` and `CLUSTER INFO`.
     Replies(String, String),
     Silent,
-    /// There was too little time.
+    /// The scrape's deadline cut the query short.
     Unknown,
 }
 
-/// Returns the metrics of all nodes as text. Nodes without a reply are down.
+/// Returns all nodes' metrics in Prometheus text format. Unresponsive nodes are reported as down.
 ///
-/// Nodes with an open connection are asked first, so that unreachable ones do not take their time.
-/// If time is over before all of them have replied, the others are left out: they are not down.
+/// Connected nodes are queried first, so that unreachable nodes cannot use up the time. Connected nodes
+/// that miss the overall deadline are omitted rather than reported as down.
 pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detail: Detail) -> String {
     let (page, end) = (Mutex::new(NodeMetrics::new(detail)), Instant::now() + SCRAPE);
     let mut nodes: Vec<(&Cluster, &Node)> =
@@ -66,7 +66,7 @@ pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detai
         let page = &page;
         let add = async move {
             let answer = cluster.ask(node, connector, detail, end).await;
-            // The text is written as replies arrive, so that they need not be kept.
+            // Render each reply as it arrives, to avoid buffering them all.
             match &answer {
                 Answer::Replies(info, cluster) => lock(page).add_node(Some(&node.member), info, cluster),
                 Answer::Silent => lock(page).add_silent(Some(&node.member)),
@@ -93,8 +93,8 @@ impl Cluster {
         }
         let replies = async {
             match self.replies(address, connector, detail).await {
-                // The process behind the kept connection has ended. A new connection shows whether
-                // another one listens.
+                // The pooled connection's server has exited. Reconnect in case another process is
+                // listening at this address.
                 Err(ValkeyError::Reset) => self.replies(address, connector, detail).await,
                 replies => replies,
             }
@@ -115,7 +115,8 @@ impl Cluster {
         connector: &dyn Connector,
         detail: Detail,
     ) -> Result<(String, String), ValkeyError> {
-        // The limits of observations, since a kept connection is used with its own limits only.
+        // Use the same timeouts as observation, because a pooled connection is only reused if its
+        // timeouts match.
         let access = ConnectOptions { limits: CommandTimeouts::brief(), ..self.access.clone() };
         let node = self.kept.connector(connector).connect(address, &access).await?;
         let burst = [[&["INFO"], detail.sections()].concat(), vec!["CLUSTER", "INFO"]];

@@ -1,19 +1,20 @@
-//! How the server of a Pod ended: when, after how long, and whether it was killed. Without I/O.
+//! Derives from a Pod's status when its server exited, how long it ran and whether it was killed.
+//! Performs no I/O.
 //!
-//! Kubernetes does not always report this. A container that the runtime could not start began in
-//! 1970 (`StartError`). A container whose state was lost, or whose Pod was evicted or not admitted,
-//! has no times at all.
+//! Kubernetes does not always report this. A container that failed to start (`StartError`) has a start
+//! time in 1970. There are no timestamps at all if the container's state was lost, or its Pod was
+//! evicted or rejected by the kubelet.
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::model::{Moment, Phase};
 
-/// Exit code of a process that was ended by SIGKILL: 128 + 9. A process that is killed for lack of
-/// memory has it with any reason (`OOMKilled`, `Error`, `ContainerStatusUnknown`).
+/// Exit code after SIGKILL: 128 + 9. An OOM kill produces this code whichever reason is reported
+/// (`OOMKilled`, `Error` or `ContainerStatusUnknown`).
 const SIGKILL: i32 = 137;
 
-/// Returns the phase of a Pod whose server has ended.
+/// Returns the phase of a Pod whose server has exited.
 pub(super) fn phase_after_exit(status: &PodStatus, end: Option<&ContainerStateTerminated>) -> Phase {
     let known = |t: Option<&Time>| t.map(moment_of);
     let at = known(end.and_then(|e| e.finished_at.as_ref())).unwrap_or_else(|| last_change(status));
@@ -25,14 +26,14 @@ pub(super) fn phase_after_exit(status: &PodStatus, end: Option<&ContainerStateTe
     Phase::Finished { at, ran_ms: at.since(from).max(0) }
 }
 
-/// Whether the kernel killed the server for lack of memory, or the kubelet evicted its Pod.
+/// Whether the server was OOM-killed or the kubelet evicted its Pod.
 pub(super) fn was_killed(status: &PodStatus, end: Option<&ContainerStateTerminated>) -> bool {
     let by_signal =
         |e: &ContainerStateTerminated| e.exit_code == SIGKILL || e.reason.as_deref() == Some("OOMKilled");
     end.is_some_and(by_signal) || status.reason.as_deref() == Some("Evicted")
 }
 
-/// Returns the newest time in the status.
+/// Returns the latest timestamp in the status.
 fn last_change(status: &PodStatus) -> Moment {
     let changes = status.conditions.iter().flatten().filter_map(|c| c.last_transition_time.as_ref());
     changes.chain(&status.start_time).map(moment_of).max().unwrap_or_default()
@@ -48,8 +49,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the end of the server in seconds after 03:04:00, its duration in seconds, and
-    /// whether it was killed.
+    /// Returns the server's exit time in seconds after 03:04:00, its run time in seconds, and whether
+    /// it was killed.
     #[allow(clippy::needless_pass_by_value)] // `json!` returns values
     fn read(end: serde_json::Value, status: serde_json::Value) -> (i64, i64, bool) {
         let status: PodStatus = serde_json::from_value(status).unwrap();

@@ -1,4 +1,5 @@
-//! A failed read does not end the pass: it is reported, and blocks what depends on it.
+//! Handles failed API reads. They do not abort the pass, but are reported and block the steps that
+//! depend on them.
 
 use crate::error::Error;
 use crate::model::FailedRead;

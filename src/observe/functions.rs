@@ -1,5 +1,5 @@
-//! Function libraries of the slot owners. Their texts are read only from nodes on which libraries
-//! were changed.
+//! Observes the function libraries on the slot owners. Source code is only fetched from nodes whose
+//! libraries have changed.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -17,20 +17,20 @@ use crate::valkey::connection::{ConnectOptions, Connection, Connector};
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{commands, functions};
 
-/// Time between two reads, in milliseconds.
+/// Minimum interval between reads, in milliseconds.
 const INTERVAL_MS: i64 = 1_000;
 
-/// Time without changes after which a difference counts as permanent, in milliseconds. Clients
-/// change one primary after another.
+/// How long a mismatch must stay unchanged to count as permanent, in milliseconds. Brief mismatches are
+/// normal, because clients update one primary at a time.
 const SETTLED_MS: i64 = 5_000;
 
-/// Permission that the operator needs to read libraries, as in the rules of its user. Nodes that an
-/// earlier operator has set up get it first.
+/// The ACL rule that the operator's user needs to list libraries. Nodes set up by an earlier release
+/// must be granted it first.
 const REQUIRED_PERMISSION: &str = "+function|list";
 
-/// Access to the slot owners.
+/// Settings for connecting to the slot owners.
 pub struct OwnerAccess<'a> {
-    /// Options of the connections.
+    /// Connection options.
     pub access: &'a ConnectOptions,
     /// Opens connections.
     pub connector: &'a dyn Connector,
@@ -38,8 +38,8 @@ pub struct OwnerAccess<'a> {
     pub port: u16,
 }
 
-/// Reads the libraries of the slot owners, if it is time and one of them has or had libraries.
-/// `agreed` contains their last common libraries.
+/// Reads the slot owners' libraries if a read is due and any owner has or had libraries. `agreed` is
+/// the last set that all owners had in common.
 pub async fn observe_libraries(
     owners: &[(IpAddr, &NodeReport)],
     agreed: Libraries,
@@ -84,7 +84,7 @@ pub async fn observe_libraries(
         watched.since = now;
     }
     if !is_whole {
-        // Keep what was read, so that it is not read again.
+        // Cache the partial results to avoid fetching them again.
         watched.read.extend(read);
         return unchanged;
     }
@@ -99,7 +99,7 @@ pub async fn observe_libraries(
     functions
 }
 
-/// Returns the libraries of a node. Returns the known ones if there was no change since then.
+/// Returns a node's libraries, reusing `known` if the node's command counters show no change.
 pub(crate) async fn read_libraries(
     node: &dyn Connection,
     known: Option<&(Trace, NodeLibraries)>,
@@ -113,7 +113,7 @@ pub(crate) async fn read_libraries(
         return Ok((trace, held.clone()));
     }
     let libraries = functions::library_digests(&functions::list_libraries(node).await?);
-    // Deletions before the first read, or on a node that did not own slots then, do not count.
+    // Ignore deletions from before the first read, or from before the node owned slots.
     let deleted = known.is_some_and(|(before, held)| held.deleted || trace.1 > before.1);
     Ok((trace, NodeLibraries { libraries, deleted }))
 }

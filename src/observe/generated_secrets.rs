@@ -1,4 +1,4 @@
-//! Reads the Secrets in which the operator generates passwords.
+//! Reads the Secrets that hold operator-generated passwords.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
@@ -9,7 +9,7 @@ use crate::resources::generated_secret::{Binding, valid_passwords};
 use crate::state::KnownCredentials;
 use crate::state::context::Ctx;
 
-/// Adds the state and the passwords of each generated Secret. An urgent pass uses only what is already known.
+/// Adds each generated Secret's state and passwords. An urgent pass uses only cached data.
 pub(super) async fn add_generated_secrets(
     ctx: &Ctx,
     desired: &Desired,
@@ -27,7 +27,8 @@ pub(super) async fn add_generated_secrets(
         }
         let ca = known.certificates.server_ca_bundle();
         let Some(live) = known.generated_secrets.get(name) else {
-            // An application starts as soon as the Secret exists, so it must have the CA from the beginning.
+            // Applications start as soon as the Secret exists, so it must include the CA from the
+            // start.
             if !is_urgent && (desired.template.tls.is_none() || ca.is_some()) {
                 secrets.generated.insert(user.clone(), GeneratedSecret::Missing);
             }
@@ -46,7 +47,8 @@ pub(super) async fn add_generated_secrets(
     }
 }
 
-/// Reads the Secret unless the watch shows the known version. The watch alone never proves that it is missing.
+/// Reads the Secret unless the watch shows that it is unchanged. Only a live read can confirm that it
+/// is missing.
 async fn refresh(ctx: &Ctx, namespace: &str, name: &str, known: &mut KnownCredentials) -> kube::Result<()> {
     if let (Some(watched), Some(read)) = (ctx.secret_meta(namespace, name), known.generated_secrets.get(name))
         && watched.metadata.resource_version == read.metadata.resource_version

@@ -1,5 +1,5 @@
-//! Keeps the load of a cluster with `spec.balance` measured, and the sizes of slots that may have to
-//! move, and adds them to the snapshot.
+//! Runs background measurements and adds their results to the snapshot: the load of clusters with
+//! `spec.balance`, and the sizes of slots that may need to migrate.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::state::load_watch::{LoadOrder, LoadWatch};
 
-/// Adds the last measured load. Only the leader measures, and only a cluster that has formed.
+/// Adds the latest load measurement. Only the leader measures load, and only after the cluster has
+/// formed.
 pub(super) fn add_load(ctx: &Ctx, s: &mut Snapshot, memory: &mut ClusterMemory) {
     let measures = s.recorded.formation_complete && s.leadership != LeadershipState::Standby;
     let (Some(settings), Some(access), true) = (s.desired.balance, memory.access(), measures) else {
@@ -29,7 +30,7 @@ pub(super) fn add_load(ctx: &Ctx, s: &mut Snapshot, memory: &mut ClusterMemory) 
     s.valkey.load = memory.load.get_or_insert_with(start).renew(order);
 }
 
-/// Adds the measured sizes of the slots, whatever `spec.balance` says. Only the leader measures.
+/// Adds the measured slot sizes, regardless of `spec.balance`. Only the leader measures them.
 pub(super) fn add_sizes(ctx: &Ctx, s: &mut Snapshot, memory: &mut ClusterMemory) {
     let measures = s.leadership != LeadershipState::Standby && SizeSurvey::is_needed(s);
     let Some(access) = memory.access().filter(|_| measures) else {

@@ -1,4 +1,4 @@
-//! Compares the objects of a cluster with those that its spec asks for.
+//! Compares a cluster's live Kubernetes objects with the desired state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -16,7 +16,7 @@ use crate::resources::addresses::name_slices;
 use crate::resources::{self, disruption_budgets, labels, ownership};
 use crate::state::context::Ctx;
 
-/// A kind of object that the operator keeps for a cluster.
+/// An object kind that the operator manages for a cluster.
 trait Owned:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned
 {
@@ -34,16 +34,16 @@ impl<K> Owned for K where
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Comparison {
     Same,
-    /// It is missing or differs.
+    /// The object is missing or has drifted.
     Outdated,
-    /// It is not in the cache, and reading it failed.
+    /// The object is not cached, and the live read failed.
     Unknown(FailedRead),
-    /// It is not the operator's, as the sentence says.
+    /// The object belongs to someone else. The message describes the conflict.
     Foreign(String),
 }
 
-/// Adds to the snapshot which of the operator's objects are missing or differ from the desired
-/// state, and why an object with one of their names must be left alone.
+/// Records in the snapshot which managed objects are missing or have drifted, and any ownership
+/// conflict.
 pub(super) async fn add_outdated_objects(ctx: &Ctx, s: &mut Snapshot) {
     let desired = &s.desired;
     let (namespace, name) = (&desired.key.namespace, labels::common_name(&desired.key.name));
@@ -78,8 +78,8 @@ pub(super) async fn add_outdated_objects(ctx: &Ctx, s: &mut Snapshot) {
     s.kubernetes.conflicting_manager = foreign;
 }
 
-/// Compares one object. The caches contain only objects with the operator's label, so a missing one
-/// is read from the API server.
+/// Compares one object. A cache miss falls back to the API server, because the caches only hold objects
+/// with the operator's label.
 async fn compare_object<K: Owned>(
     ctx: &Ctx,
     desired: &Desired,
@@ -109,7 +109,7 @@ async fn compare_object<K: Owned>(
     conflict.map_or(Comparison::Outdated, Comparison::Foreign)
 }
 
-/// Compares an object that the spec may not want. It should not exist then.
+/// Compares an optional object, which should not exist if `wanted` is `None`.
 async fn compare_optional<K: Owned>(
     ctx: &Ctx,
     desired: &Desired,
@@ -123,7 +123,7 @@ async fn compare_optional<K: Owned>(
     }
 }
 
-/// Compares the `NetworkPolicies` of members and of transfers.
+/// Compares the `NetworkPolicies` for member and transfer Pods.
 async fn compare_policies(ctx: &Ctx, desired: &Desired) -> Comparison {
     let cached = |name: fn(&str) -> String| ctx.policy(&desired.key.namespace, &name(&desired.key.name));
     let wanted = resources::build_network_policy(desired);
@@ -144,8 +144,8 @@ async fn compare_disruption_budgets(ctx: &Ctx, s: &Snapshot) -> Comparison {
     worst
 }
 
-/// Returns the names of the `PodDisruptionBudgets` that are not wanted, the highest shard first.
-/// Deleting them in this order leaves no gap, so the search can end at the first missing one.
+/// Returns the names of surplus `PodDisruptionBudgets`, highest shard first. Deleting them in this
+/// order leaves no gaps, so the search can stop at the first missing budget.
 pub(crate) fn surplus_budgets(ctx: &Ctx, s: &Snapshot) -> Vec<String> {
     let (key, shards) = (&s.desired.key, disruption_budgets::shard_count(s));
     let first = if s.desired.budget { shards } else { 0 };
@@ -167,8 +167,7 @@ fn compare_endpoint_slices(ctx: &Ctx, s: &Snapshot) -> Comparison {
     if outdated.is_empty() && surplus.is_empty() { Comparison::Same } else { Comparison::Outdated }
 }
 
-/// Returns the `EndpointSlices` that are missing or differ, and the names of those that are not
-/// wanted.
+/// Returns the missing or drifted `EndpointSlices`, and the names of surplus slices.
 pub(crate) fn endpoint_slice_changes(ctx: &Ctx, s: &Snapshot) -> (Vec<EndpointSlice>, Vec<String>) {
     let own = ctx.stores.endpoint_slices.of(&s.desired.key);
     let mut live: BTreeMap<String, _> = own.into_iter().map(|slice| (slice.name_any(), slice)).collect();

@@ -1,5 +1,5 @@
-//! Finds out why a Pod does not start if Kubernetes reports the reason only in an event, such as a
-//! memory limit that is too small for the start, or a missing volume.
+//! Diagnoses Pod startup failures that Kubernetes only reports in events, such as a missing volume or a
+//! memory limit too low to start the container.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use crate::model::{Moment, Phase, Pod, PodName, PodProblem, PodUid};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 
-/// Events are read for a Pod that has not started after this time, in milliseconds.
+/// How long a Pod must be pending before its events are read, in milliseconds.
 const SLOW_START_MS: i64 = 10_000;
-/// Time until events are read again, in milliseconds. The API server reads all events of the
-/// namespace for each request, and Pods start slowly when it is busy.
+/// Minimum interval between event reads, in milliseconds. Each request makes the API server scan all
+/// events in the namespace, and a busy API server slows down Pod startup.
 const AGAIN_MS: i64 = 5_000;
 
-/// Adds the newest Warning event to Pods that do not start and show no reason. A failed read is
+/// Attaches the latest Warning event to each stuck Pod whose status gives no reason. Read errors are
 /// ignored.
 pub(super) async fn explain_slow_starts(
     ctx: &Ctx,
@@ -36,7 +36,7 @@ pub(super) async fn explain_slow_starts(
     let uids: Vec<&PodUid> = slow.iter().map(|pod| &pod.uid).collect();
     let (read, known) = &memory.slow_starts;
     let is_due = |uid: &&PodUid| now.since(*read) >= AGAIN_MS || !known.contains_key(uid);
-    // A standby writes no status.
+    // A standby does not write the status, so it does not need the events.
     if uids.iter().any(is_due) && ctx.leadership.holds_lease() {
         let events = read_warnings(ctx, namespace, &uids).await;
         let problems = uids.into_iter().map(|uid| (uid.clone(), newest_problem(&events, uid))).collect();
@@ -52,7 +52,7 @@ fn slow_start() -> PodProblem {
     PodProblem { reason: "SlowStart".to_owned(), message: "it has not started after 10 s".to_owned() }
 }
 
-/// Returns Warning events, among them those of these Pods, with one request.
+/// Lists these Pods' Warning events in a single request. The result may include other Pods' events.
 async fn read_warnings(ctx: &Ctx, namespace: &str, pods: &[&PodUid]) -> Vec<Event> {
     let api: Api<Event> = Api::namespaced(ctx.clients.api.clone(), namespace);
     let about = match pods {

@@ -1,5 +1,5 @@
-//! Identifies the member of a Pod by its owner and its name, which cannot change. Labels contain
-//! the same for watches and selectors, but users may change or remove them. Pure.
+//! Identifies a member Pod by its owner and name, which cannot change. Labels repeat this identity for
+//! watches and selectors, but users can edit or remove them. Performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +11,15 @@ use crate::resources::labels::{ADDED_METADATA, VERSION, member_labels, shard_and
 use crate::resources::metadata::decode_added;
 use crate::resources::pod::requested_image;
 
-/// Returns the labels that are missing or differ from what the Pod should have. Empty for a Pod
-/// that is not a member.
+/// Returns the correct values for the Pod's missing or altered labels. Empty if the Pod is not a
+/// member.
 pub fn altered_labels(pod: &Pod) -> BTreeMap<String, String> {
     let (Some(owner), Some(place)) = (owning_cluster(pod), shard_and_index(&pod.name_any())) else {
         return BTreeMap::new();
     };
     let Some(image) = requested_image(pod) else { return BTreeMap::new() };
     let mut wanted = member_labels(&owner.name, &owner.uid, image, place);
-    // Each pass does this for every Pod, so the note is parsed only if it mentions the label.
+    // This runs for every Pod in every pass, so only parse the annotation if it mentions the label.
     let note = pod.annotations().get(ADDED_METADATA).filter(|note| note.contains(VERSION));
     wanted.extend(note.and_then(|note| decode_added(note).labels.remove_entry(VERSION)));
     wanted.retain(|key, value| pod.labels().get(key) != Some(value));

@@ -23,7 +23,8 @@ fn resize_condition(pod: &Pod) -> Option<ResizeCondition> {
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     let find = |name: &str| conditions.iter().find(|c| c.type_ == name && c.status == "True");
     let condition = find("PodResizePending").or_else(|| find("PodResizeInProgress"))?;
-    // Since Kubernetes 1.34, a condition says which request it answers.
+    // Since Kubernetes 1.34, `observedGeneration` identifies the resize request that a condition refers
+    // to.
     let is_current = condition.observed_generation.is_none_or(|seen| Some(seen) >= pod.metadata.generation);
     Some(ResizeCondition {
         is_infeasible: is_current && condition.reason.as_deref() == Some("Infeasible"),
@@ -39,9 +40,9 @@ fn server_of(spec: &PodSpec) -> Option<&Container> {
     spec.containers.iter().find(|c| c.name == SERVER)
 }
 
-/// Returns the lowest of the requested limit of the server, the limit that its kubelet has applied,
-/// and the limit of the whole Pod. The first two differ during a resize in place, and a lower limit
-/// is applied only when the server uses less.
+/// Returns the lowest of the server container's requested memory limit, its applied limit, and the
+/// Pod-level limit. The first two differ during an in-place resize, and the kubelet only applies a
+/// lower limit once usage is below it.
 pub(super) fn memory_limit(spec: &PodSpec, status: &PodStatus) -> Option<u64> {
     let asked = server_of(spec).and_then(|c| c.resources.as_ref());
     let in_force = server_status(status).and_then(|c| c.resources.as_ref());

@@ -1,4 +1,4 @@
-//! Observes nodes that others list, but for which the cache has no Pod.
+//! Observes podless nodes: nodes that appear in their peers' node lists but have no Pod in the cache.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,15 +15,16 @@ use crate::state::context::Ctx;
 use crate::valkey::ConnectOptions;
 use crate::view::{ClusterView, history};
 
-/// Adds the podless nodes to the snapshot. One that turns out to have a Pod is added as a member.
+/// Adds the podless nodes to the snapshot. A node that turns out to have a Pod is added as a member
+/// instead.
 pub(super) async fn add_podless_nodes(ctx: &Ctx, s: &mut Snapshot, memory: &ClusterMemory, urgent: bool) {
     let Some(access) = memory.access() else { return };
     s.valkey.podless_nodes = probe_podless_nodes(ctx, s, &access).await;
     add_unwatched_members(ctx, s, &access, urgent).await;
 }
 
-/// Observes the addresses of nodes without a Pod that are listed, or whose worker has returned: a
-/// node that replies there is alive.
+/// Probes podless nodes that peers still list or whose worker has come back, to check whether they are
+/// alive.
 async fn probe_podless_nodes(
     ctx: &Ctx,
     s: &Snapshot,
@@ -34,8 +35,8 @@ async fn probe_podless_nodes(
     let listed =
         view.listed_ids_without_reply().iter().filter_map(|id| Some((*id, view.peer_lists().address(id)?)));
     for (id, ip) in history::returned_nodes(&view).chain(listed) {
-        // A Pod's node at this address has just failed to reply: another attempt would cost the
-        // pass another timeout.
+        // If a member at this address was just unreachable, reuse that result rather than wait for
+        // another timeout.
         let asked = view.members_at(ip).iter().find(|m| matches!(m.observed, Observed::Unreachable(_)));
         match asked {
             Some(m) => drop(known.insert(id.clone(), m.observed.clone())),
@@ -50,10 +51,11 @@ async fn probe_podless_nodes(
     seen
 }
 
-/// Adds members whose Pods are not in the cache. The watch selects Pods by a label that a user may
-/// have removed; their nodes reply with the names of the Pods.
+/// Adds members whose Pods are missing from the cache, for example because a user removed the label
+/// that the watch selects on. Each node reports its Pod name, so the Pod can be fetched directly.
 ///
-/// The API server is not asked while a dead primary is missing (`urgent`).
+/// Skipped during an `urgent` failover if a podless node is unresponsive, to avoid waiting for the API
+/// server.
 async fn add_unwatched_members(ctx: &Ctx, s: &mut Snapshot, access: &ConnectOptions, urgent: bool) {
     let (answering, silent): (Vec<_>, Vec<_>) =
         s.valkey.podless_nodes.iter().partition(|(_, node)| node.reported().is_some());
@@ -80,7 +82,8 @@ async fn add_unwatched_members(ctx: &Ctx, s: &mut Snapshot, access: &ConnectOpti
             None
         });
         let ours = live.filter(|p| owning_cluster(p).is_some_and(|o| o.uid == s.desired.key.uid));
-        // A new Pod may have the name of one that was deleted by force and still runs.
+        // Compare addresses, because a new Pod may reuse the name of a force-deleted Pod that is still
+        // running.
         let at = probes.iter().find(|p| p.uid == id).map(|p| p.addr.ip());
         if let Some(pod) = ours.as_ref().and_then(kubernetes::observed_pod).filter(|pod| pod.ip == at) {
             s.valkey.podless_nodes.remove(&NodeId::new(id.as_str()));

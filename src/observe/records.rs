@@ -1,5 +1,5 @@
-//! Reads what the `ValkeyCluster` holds besides its spec: the records of earlier passes in the
-//! status, and the requests of users in annotations.
+//! Reads a `ValkeyCluster`'s status and annotations, which hold the state recorded by earlier passes
+//! and users' requests.
 
 use std::collections::BTreeSet;
 
@@ -15,18 +15,19 @@ use crate::state::context::Ctx;
 /// Maximum number of nodes in an annotation.
 const MAX_LISTED_NODES: usize = 100;
 
-/// The characters of a request for a backup or a verification that count. The status repeats them.
+/// Maximum length of a request annotation, such as a backup or verification request. Longer values are
+/// truncated, because the status echoes them.
 const LONGEST_REQUEST: usize = 256;
 
-/// Returns the records of the last status. The marks of the formation are never taken back, so that
-/// they count wherever they stand: in what this process has written, or in what the watch shows.
+/// Returns the state recorded in the latest status. The formation flags are never cleared, so they
+/// count if set in either this process's last write or the cached object.
 pub(super) fn last_recorded_state(cluster: &ValkeyCluster, published: &mut LastPublished) -> RecordedState {
     let mut recorded = published.last_status(cluster).map(recorded_state).unwrap_or_default();
     let watched = cluster.status.as_ref();
     let watched_sets = watched.map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default();
     published.in_sync.take_if(|own| *own == watched_sets);
     recorded.in_sync = published.in_sync.clone().unwrap_or(watched_sets);
-    // A backup has to know of a loss even if the status with it could not be written.
+    // Backups must account for a data loss even if writing it to the status failed.
     let restore = published.last_status(cluster).and_then(|status| status.last_restore.as_ref());
     recorded.origin = origin_of(published.last_loss(cluster), restore);
     recorded.formation_started |= published.formed || watched.is_some_and(|status| status.formed);
@@ -34,7 +35,7 @@ pub(super) fn last_recorded_state(cluster: &ValkeyCluster, published: &mut LastP
     recorded
 }
 
-/// Whether the Secret contains the copy of `status.formed`, for a status that was lost.
+/// Whether the Secret has the annotation that mirrors `status.formed` in case the status is lost.
 pub(super) fn is_marked_as_formed(ctx: &Ctx, key: &ClusterKey) -> bool {
     let name = labels::secret_name(&key.name);
     ctx.secret_meta(&key.namespace, &name).is_some_and(|s| {
@@ -49,7 +50,7 @@ pub(super) fn agreed_functions(cluster: &ValkeyCluster, published: &LastPublishe
     Functions { agreed: agreed.unwrap_or_default(), ..Functions::default() }
 }
 
-/// Returns what the annotations request.
+/// Returns the requests that users made through annotations.
 pub(super) fn user_requests(cluster: &ValkeyCluster, published: &LastPublished) -> UserRequests {
     let wanted = cluster.annotations().get(annotations::HAND_OVER);
     let request = |name: &str| {
@@ -67,8 +68,8 @@ pub(super) fn user_requests(cluster: &ValkeyCluster, published: &LastPublished) 
     }
 }
 
-/// Returns the nodes that an annotation lists. Users write the ids one by one, so
-/// the list is cut at a number that no user needs.
+/// Returns the node IDs listed in an annotation. Users enter them individually, so the cap is far above
+/// any realistic need.
 fn listed_nodes(cluster: &ValkeyCluster, annotation: &str) -> BTreeSet<NodeId> {
     let text = cluster.annotations().get(annotation).map(String::as_str).unwrap_or_default();
     let ids = text.split([',', ' ']).map(str::trim).filter(|id| !id.is_empty()).take(MAX_LISTED_NODES);

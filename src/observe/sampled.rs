@@ -1,8 +1,8 @@
-//! Observes a large cluster: a summary of every node, and full reports of a few (see
-//! `state::sampling` for the selection).
+//! Observes a large cluster by fetching a summary from every node and full reports from a sample
+//! (chosen in `state::sampling`).
 //!
-//! The connections are kept between observations, because opening one takes longer than all
-//! requests on it.
+//! Connections are pooled between observations, because connecting takes longer than the queries
+//! themselves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -25,35 +25,35 @@ use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::reply::Reply;
 use crate::valkey::protocol::{ClusterInfo, Info, Replication, SLOT_STATS, parse_owned_slots};
 
-/// Options for requests to the nodes of a cluster.
+/// Options for querying a cluster's nodes.
 pub struct ProbeOptions<'a> {
     /// Settings to read.
     pub settings: &'a [String],
-    /// Options of the connections.
+    /// Connection options.
     pub access: &'a ConnectOptions,
     /// Opens connections.
     pub connector: &'a dyn Connector,
-    /// Connections that are kept.
+    /// The connection pool.
     pub kept: &'a ConnectionPool,
-    /// Where the nodes run that announce stable addresses.
+    /// Pod addresses of the nodes that announce stable addresses.
     pub pod_addresses: &'a PodAddresses,
     /// Timeouts and parallelism.
     pub bounds: ProbeLimits,
-    /// Size from which a cluster is sampled, and the size of the sample.
+    /// The sampling threshold and sample size.
     pub sampling: Sampling,
 }
 
-/// Facts for an observation besides the nodes.
+/// Cluster state that influences which nodes are sampled.
 pub struct ProbeContext<'a> {
-    /// Time of the pass, which is read once.
+    /// The pass's start time.
     pub now: Moment,
     /// Shard of each Pod.
     pub shards: &'a ShardMembership,
-    /// Pods whose nodes have been unreachable for long.
+    /// Pods whose nodes have been unreachable for a long time.
     pub long_silent: &'a BTreeSet<PodUid>,
 }
 
-/// Returns the reports of all nodes. Lists that are not requested are inferred.
+/// Returns a report for every node, inferring the peer lists of nodes outside the sample.
 pub async fn observe_sampled(
     probes: &[Probe],
     looks: &mut ReportSampler,
@@ -81,11 +81,11 @@ pub async fn observe_sampled(
     seen
 }
 
-/// Extent of a request.
+/// How much to query from a node.
 #[derive(Clone, Copy)]
 enum Depth {
     Whole,
-    /// Only a summary; for a slot owner with its slots and its memory.
+    /// A summary only. For a slot owner, it includes slots and memory usage.
     Brief {
         leads: bool,
     },
@@ -105,8 +105,8 @@ impl ProbeOptions<'_> {
 
     async fn one(&self, addr: SocketAddr, access: &ConnectOptions, depth: Depth) -> ProbeResult {
         let answer = match self.ask(addr, access, depth).await {
-            // The process behind the kept connection has ended. A new connection shows whether
-            // another one listens.
+            // The pooled connection's server has exited. Reconnect in case another process is listening
+            // at this address.
             Err(ValkeyError::Reset) => self.ask(addr, access, depth).await,
             answer => answer,
         };
@@ -127,7 +127,7 @@ impl ProbeOptions<'_> {
             match read_summary(node.as_ref(), self.settings, leads).await {
                 Ok(brief) => return Ok(ProbeResult::Summary(Box::new(brief))),
                 Err(why) if why.is_connection() => return Err(why),
-                // The node does not know these commands, or does not allow them for this user.
+                // The node does not support or permit these commands, so fall back to a full report.
                 Err(_) => {}
             }
         }
@@ -137,7 +137,7 @@ impl ProbeOptions<'_> {
     }
 }
 
-/// Reads the summary of a node in one burst of commands.
+/// Reads a node's summary with one pipeline.
 async fn read_summary(
     node: &dyn Connection,
     asked: &[String],

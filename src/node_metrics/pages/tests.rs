@@ -42,8 +42,8 @@ impl Inventory for Clusters {
     }
 }
 
-/// Returns pages with the cluster `shop/cache`, whose only node is down, and with `shop/new`, to
-/// which there is no access yet.
+/// Returns endpoints for two clusters: `shop/cache`, whose only node is down, and `shop/new`, whose
+/// credentials are not known yet.
 fn pages(leads: bool, detail: Option<Detail>) -> NodePages<Clusters> {
     let name = |name: &str| ("shop".to_owned(), name.to_owned());
     let all = BTreeMap::from([(name("cache"), Some(cluster(&[None]))), (name("new"), None)]);
@@ -112,7 +112,7 @@ async fn pages_are_off_or_not_ready() {
     assert!(status == 404 && text.contains("--node-metrics=basic"), "{status} {text}");
     let mut early = pages(true, Some(Detail::Basic));
     early.inventory.ready = false;
-    // An empty list of targets would end all scrapes.
+    // An empty target list would stop all scrapes.
     assert_eq!(get(&early, "/metrics/targets").await.0, 503);
 }
 
@@ -141,7 +141,7 @@ async fn a_load_that_is_not_known_is_not_found() {
     }
 }
 
-/// Clients that do not read their pages keep no more than these in memory.
+/// Clients that never read their responses can only hold a bounded amount of memory.
 #[tokio::test(start_paused = true)]
 async fn pages_that_no_client_reads_are_limited() {
     let mut pages = pages(true, Some(Detail::Basic));

@@ -5,7 +5,7 @@ use super::*;
 use crate::valkey::FredConnector;
 use crate::valkey::testing::{SILENCE, TinyServer, bulk, recorded};
 
-/// Starts a node that replies like a recorded one.
+/// Starts a mock node that serves recorded replies.
 async fn node(what: &str) -> TinyServer {
     node_at("127.0.0.1:0", what).await
 }
@@ -73,23 +73,24 @@ fn identity(role: &str) -> String {
     format!(r#"{usual},{own},role="{role}""#)
 }
 
-/// Returns the CPU time of this process in seconds, the simulated nodes included.
+/// Returns this process's CPU time in seconds, including the mock nodes.
 fn cpu_seconds() -> f64 {
     let stat = fs::read_to_string("/proc/self/stat").unwrap();
     let fields: Vec<f64> = stat.rsplit(')').next().unwrap().split(' ').flat_map(str::parse).collect();
-    // User and system time in ticks of 10 ms. The first field after the name has no number.
+    // User and system time, in 10 ms ticks. The state field after the name is not numeric, so parsing
+    // skips it.
     (fields[10] + fields[11]) / 100.0
 }
 
-/// Prints the bytes and the time of a scrape:
-/// `NODES=1500 cargo test --lib node_metrics -- --nocapture many_nodes`.
+/// Prints a scrape's size and duration: `NODES=1500 cargo test --lib node_metrics -- --nocapture
+/// many_nodes`.
 #[tokio::test(flavor = "multi_thread")]
 #[allow(clippy::print_stdout, clippy::cast_precision_loss, reason = "a measurement")]
 async fn a_scrape_of_many_nodes() {
     let count: usize = std::env::var("NODES").map_or(150, |n| n.parse().unwrap());
     let primary = node_at("0.0.0.0:0", "everything-primary").await;
     let replica = node_at("0.0.0.0:0", "everything-replica").await;
-    // Each node has an address of its own, and so a connection.
+    // Give each node its own address, and therefore its own connection.
     let address = |index: usize| {
         let ip = Ipv4Addr::from(0x7F40_0001 + u32::try_from(index).unwrap());
         let server = if index.is_multiple_of(3) { &primary } else { &replica };

@@ -1,4 +1,5 @@
-//! Observes the Services, and where the addresses and hostnames that clients are given really lead.
+//! Observes the Services, and checks where the addresses and hostnames announced to clients actually
+//! route.
 
 pub(super) mod probes;
 pub(super) mod services;

@@ -1,4 +1,4 @@
-//! Function libraries of real nodes while a client changes them one after another.
+//! Tests library observation against real nodes while a client updates one node at a time.
 //!
 //! Ignored by default. Run them with:
 //! `VALKEY_SERVERS=/path/valkey-server[:…] cargo test --lib -- --ignored on_real_servers`.
@@ -15,7 +15,7 @@ use crate::resources::Credentials;
 use crate::valkey::FredConnector;
 use crate::valkey::testing::{REAL_PORTS, start_server};
 
-/// Two primaries with half of the slots each. They do not have to know each other.
+/// Two primaries with half of the slots each. They need not be joined into a cluster.
 struct Pair {
     servers: [Server; 2],
     _subnet: Subnet,
@@ -66,7 +66,7 @@ impl Pair {
         seen.iter().filter_map(|(uid, seen)| Some((ip(uid), seen.reported()?.clone()))).collect()
     }
 
-    /// Runs an observation at this time. Keeps the common libraries, as the status does.
+    /// Runs an observation at time `ms` and remembers the agreed libraries, as the status would.
     async fn look(&mut self, ms: i64) -> Functions {
         let seen = self.seen().await;
         let owners: Vec<_> = seen.iter().map(|(ip, n)| (*ip, n)).collect();
@@ -77,7 +77,7 @@ impl Pair {
         found
     }
 
-    /// Returns how often the texts of libraries were read.
+    /// Returns the total number of `FUNCTION LIST` calls.
     async fn reads(&self) -> u64 {
         let mut reads = 0;
         for i in 0..2 {
@@ -115,7 +115,7 @@ async fn changes_of_functions_are_seen_and_given_time_on_real_servers() {
         }
         assert_eq!(pair.reads().await, reads, "nothing was changed, and nothing is read again");
 
-        // Replace the library by a text of the same length on one node.
+        // On one node, replace the library with different code of the same length.
         pair.load(0, "two").await;
         for (ms, settled) in [(50_000, false), (54_999, false), (56_000, true)] {
             let seen = pair.look(ms).await;
@@ -126,7 +126,7 @@ async fn changes_of_functions_are_seen_and_given_time_on_real_servers() {
         let seen = pair.look(60_000).await;
         assert_eq!((changes(&seen), seen.settled), (vec![("lib", Newest::Is(&two))], false));
 
-        // The client continues, so that both nodes have the library. Then it is deleted on one.
+        // The client updates the second node, then deletes the library from it.
         pair.load(1, "two").await;
         pair.look(70_000).await;
         assert_eq!(pair.agreed["lib"], two);
