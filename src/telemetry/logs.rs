@@ -1,4 +1,4 @@
-//! Format and levels of the log, which goes to standard error.
+//! Configures the log format and levels. Logs go to standard error.
 
 use std::io::IsTerminal;
 
@@ -18,10 +18,10 @@ pub enum Format {
 pub struct Level(String);
 
 impl Level {
-    /// Parses log levels, so that a mistake is reported at the start.
+    /// Validates a log filter, so that mistakes are reported at startup.
     ///
     /// # Errors
-    /// A message for the user if the text is not a list of levels.
+    /// Returns a user-facing message if the filter is invalid.
     pub fn parse(text: &str) -> Result<Self, String> {
         match EnvFilter::try_new(text) {
             Ok(_) => Ok(Self(text.to_owned())),

@@ -1,9 +1,8 @@
-//! All metrics of the operator, and their page. They are kept in memory; only `process` reads
-//! `/proc/self`.
+//! The operator's metrics registry. Values are kept in memory; only `process` reads `/proc/self`.
 //!
 //! Names follow the Prometheus conventions (<https://prometheus.io/docs/practices/naming/>): base
-//! units, `_total` on counters. The series of a `ValkeyCluster` have its namespace and name as
-//! labels and are removed with it.
+//! units, and `_total` on counters. Per-cluster series are labelled with the `ValkeyCluster`'s
+//! namespace and name, and are removed when it is deleted.
 
 use std::time::{Duration, Instant};
 
@@ -20,24 +19,25 @@ use super::process::Process;
 use super::slot_migrations::Migrations;
 use super::slot_traffic::Moved;
 
-// Help texts, which docs/reference/metrics.md shows, too. Short ones stand beside their names.
+// These help texts also appear in docs/reference/metrics.md. Shorter texts are inline in
+// `Metrics::new`.
 const RECONCILE_ERRORS_HELP: &str =
     "Failed reconciliations. The reason is the error type, such as `api_conflict` or `valkey`.";
 const STEPS_HELP: &str =
     "Steps attempted, by outcome: `done`, `failed` or `stale` (the step no longer applied).";
 
-/// Part of a pass that is timed separately.
+/// A separately timed phase of a reconcile pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// Reads the caches of Kubernetes objects and every Valkey node.
+    /// Reads the Kubernetes caches and queries every Valkey node.
     Observe,
     /// Evaluates the rules and limits, without I/O.
     Plan,
-    /// Executes the steps behind their guards.
+    /// Checks the guards and executes the steps.
     Execute,
 }
 
-/// Times the parts of a pass, one after another.
+/// Times the consecutive phases of a pass.
 #[derive(Debug)]
 pub struct PartTimer<'a> {
     seconds: &'a HistogramVec,
@@ -45,7 +45,7 @@ pub struct PartTimer<'a> {
 }
 
 impl PartTimer<'_> {
-    /// Records the time since the end of the previous part as the duration of this one.
+    /// Records the time since the previous phase ended as this phase's duration.
     pub fn finish(&mut self, part: Part) {
         let began = std::mem::replace(&mut self.began, Instant::now());
         self.seconds.with_label_values(&[part.label()]).observe((self.began - began).as_secs_f64());
@@ -87,9 +87,9 @@ impl Metrics {
     /// as scrapers expect).
     ///
     /// # Errors
-    /// If a name is not valid or is used twice, which is a mistake in this file.
+    /// Fails if a metric name is invalid or duplicated, which is a bug.
     pub fn new() -> prometheus::Result<Self> {
-        // A prefix of the registry would also be added to `process_*`.
+        // Do not set a registry-wide prefix, because it would also apply to `process_*`.
         let registry = Registry::new();
         let count = |name: &str, help: &str| IntCounter::with_opts(metric_opts(name, help));
         let by =
@@ -141,10 +141,10 @@ impl Metrics {
         Ok(this)
     }
 
-    /// Returns the collectors of all metrics, also of those that have no series yet.
+    /// Returns all collectors, including those without any series yet.
     ///
     /// # Errors
-    /// If a name is not valid, which is a mistake in this file.
+    /// Fails if a metric name is invalid, which is a bug.
     pub fn collectors(&self) -> prometheus::Result<Vec<Box<dyn Collector>>> {
         let version = IntGaugeVec::new(
             metric_opts("build_info", "Always 1. The label gives the operator version."),
@@ -170,7 +170,7 @@ impl Metrics {
         Ok(all.into_iter().chain(self.migrations.collectors()).chain(self.gauges.collectors()).collect())
     }
 
-    /// Counts a pass that has ended. `reason` is the label of its error (see `Error::reason`).
+    /// Records a completed pass. `reason` labels its error, if any (see `Error::reason`).
     pub fn reconciled(&self, took: Duration, reason: Option<&'static str>) {
         self.reconciles.inc();
         self.reconcile_seconds.observe(took.as_secs_f64());
@@ -179,17 +179,17 @@ impl Metrics {
         }
     }
 
-    /// Counts an error of a pass, or of a write that it has left behind.
+    /// Counts an error from a pass, or from a background write that the pass queued.
     pub fn count_error(&self, reason: &'static str) {
         self.reconcile_errors.with_label_values(&[reason]).inc();
     }
 
-    /// Starts to time the parts of a pass.
+    /// Starts timing the phases of a pass.
     pub fn part_timer(&self) -> PartTimer<'_> {
         PartTimer { seconds: &self.part_seconds, began: Instant::now() }
     }
 
-    /// Counts a step by its kind, the reason of its rule and its outcome.
+    /// Counts a step by kind, reason and outcome.
     pub fn step(&self, step: &str, why: &str, outcome: &str) {
         self.steps.with_label_values(&[step, why, outcome]).inc();
     }
@@ -209,28 +209,28 @@ impl Metrics {
         self.forced_failovers.with_label_values(&cluster_labels(namespace, cluster, &[])).inc();
     }
 
-    /// Counts a loss of data: slots that start again without keys.
+    /// Counts a data loss, in which slots restart without their keys.
     pub fn shard_lost(&self, namespace: &str, cluster: &str) {
         self.shards_lost.with_label_values(&cluster_labels(namespace, cluster, &[])).inc();
     }
 
-    /// Counts an intended removal of all keys of a cluster.
+    /// Counts a requested purge of all keys in a cluster.
     pub fn keys_purged(&self, namespace: &str, cluster: &str) {
         self.purges.with_label_values(&cluster_labels(namespace, cluster, &[])).inc();
     }
 
-    /// Adds what has moved between shards since the last observation.
+    /// Records the slots migrated since the last observation.
     pub fn moved(&self, namespace: &str, cluster: &str, moved: &Moved) {
         self.migrations.count(namespace, cluster, moved);
     }
 
-    /// Sets whether this process may act.
+    /// Sets whether this process is the leader.
     pub fn set_leader(&self, leads: bool) {
         self.leader.set(i64::from(leads));
     }
 
-    /// Shows the counters of a cluster as 0 until they count: Prometheus sees an increase only
-    /// between two values, and an alert about the first event would be missing.
+    /// Initializes a cluster's counters to 0. Prometheus needs two samples to detect an increase, so
+    /// alerts would otherwise miss the first event.
     pub fn see_cluster(&self, namespace: &str, cluster: &str) {
         self.deletions.unmark(namespace, cluster);
         for counter in self.counters_of_clusters() {
@@ -243,12 +243,13 @@ impl Metrics {
         losses.into_iter().chain(self.migrations.of_clusters())
     }
 
-    /// Publishes the gauges of the newest pass and removes series that no longer apply.
+    /// Publishes the latest pass's gauges and removes stale series.
     pub fn show_cluster(&self, namespace: &str, cluster: &str, gauges: &ClusterGauges) {
         self.gauges.show(namespace, cluster, gauges);
     }
 
-    /// Publishes the conditions of the newest status. An invalid spec has these, but no gauges.
+    /// Publishes the latest status conditions. A cluster with an invalid spec has conditions but no
+    /// other gauges.
     pub fn show_conditions(&self, namespace: &str, cluster: &str, conditions: &[Condition]) {
         self.gauges.show_conditions(namespace, cluster, conditions);
     }
@@ -268,10 +269,10 @@ impl Metrics {
         self.deletions.mark(namespace, cluster);
     }
 
-    /// Returns the text for a scrape.
+    /// Encodes all metrics in the Prometheus text format.
     ///
     /// # Errors
-    /// If a collector returns something that has no text form.
+    /// Fails if a collector returns a metric that cannot be encoded.
     pub fn encode(&self) -> prometheus::Result<String> {
         self.deletions.remove_old_marks();
         TextEncoder::new().encode_to_string(&self.registry.gather())

@@ -2,24 +2,24 @@
 
 use prometheus::{HistogramOpts, Opts};
 
-/// Returns the options of a metric, whose name gets the prefix of the operator.
+/// Returns metric options, adding the operator's prefix to the name.
 pub(super) fn metric_opts(name: &str, help: &str) -> Opts {
     Opts::new(format!("valkey_operator_{name}"), help)
 }
 
-/// Returns the options of a histogram of durations in seconds.
+/// Returns the options for a duration histogram in seconds.
 pub(super) fn seconds_histogram(name: &str, help: &str) -> HistogramOpts {
     HistogramOpts::from(metric_opts(name, help)).buckets(SECONDS.to_vec())
 }
 
-/// Buckets from 1 ms (one exchange with a node) to the longest wait that a pass allows.
+/// Buckets from 1 ms (one round trip to a node) up to the longest timeout in a pass.
 const SECONDS: [f64; 13] = [0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0];
 
-/// Returns the names of the labels of a metric about one cluster, and `more` after them.
+/// Returns the label names for a per-cluster metric, followed by `more`.
 ///
-/// Each name is there twice. Published dashboards expect `namespace` and `cluster`, but Thanos and
-/// `OpenShift` overwrite these with labels of their own. The alerts and dashboards of this project
-/// use those with the prefix.
+/// The namespace and name are each exported twice. Third-party dashboards expect `namespace` and
+/// `cluster`, but Thanos and `OpenShift` overwrite those labels. This project's alerts and dashboards
+/// therefore use the `valkey_` variants.
 pub(super) fn cluster_label_names<'a>(more: &[&'a str]) -> Vec<&'a str> {
     [&["namespace", "cluster", "valkey_namespace", "valkey_cluster"], more].concat()
 }

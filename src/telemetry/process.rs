@@ -1,8 +1,8 @@
-//! Collector of the `process_*` metrics. Reads only `/proc`.
+//! Collects the `process_*` metrics from `/proc`.
 //!
-//! The metrics are those of every Prometheus client. The collector of the Rust crate is not used:
-//! it counts CPU time in whole seconds, so that an almost idle process shows no use for minutes.
-//! Its dependencies also take longer to compile than the rest of that crate.
+//! These are the standard Prometheus client metrics. The `prometheus` crate's own collector counts CPU
+//! time in whole seconds, so a mostly idle process would show no usage for minutes. Its dependencies
+//! also take longer to compile than the rest of that crate.
 
 use std::fs;
 
@@ -19,8 +19,7 @@ const START: (&str, &str) =
     ("process_start_time_seconds", "Start time of the process since unix epoch in seconds.");
 const THREADS: (&str, &str) = ("process_threads", "Number of OS threads in the process.");
 
-/// Ticks per second if the kernel does not report them: `USER_HZ` on all architectures of Rust's
-/// Linux targets.
+/// Fallback for clock ticks per second. This is `USER_HZ` on all of Rust's Linux targets.
 const TICKS: u64 = 100;
 /// Page size in bytes if the kernel does not report it.
 const PAGE: u64 = 4096;
@@ -91,7 +90,7 @@ impl Collector for Process {
     }
 }
 
-/// Exact up to 2^53: more ticks than in millions of years, and more bytes than any machine has.
+/// Converts to `f64`, which is exact up to 2^53 and so covers any realistic tick or byte count.
 #[allow(clippy::cast_precision_loss)]
 fn as_float(value: u64) -> f64 {
     value as f64
@@ -103,7 +102,7 @@ struct Stat {
     /// User and system time of all threads, in ticks.
     used: u64,
     threads: u64,
-    /// Start of the process in ticks after boot.
+    /// Process start time, in ticks since boot.
     started: u64,
     virtual_bytes: u64,
     resident_pages: u64,
@@ -115,7 +114,7 @@ impl Stat {
     fn read(stat: &str) -> Option<Self> {
         let (_, after) = stat.rsplit_once(')')?;
         let fields: Vec<&str> = after.split_whitespace().collect();
-        // Fields are numbered as in the manual, where the first field after the name is field 3.
+        // Fields are numbered as in the man page, where the first field after the name is field 3.
         let field = |number: usize| fields.get(number.checked_sub(3)?)?.parse::<u64>().ok();
         Some(Self {
             used: field(14)?.checked_add(field(15)?)?,
@@ -127,19 +126,18 @@ impl Stat {
     }
 }
 
-/// Returns the soft limit of open files from `/proc/PID/limits`; `None` without a limit.
+/// Returns the soft open file limit from `/proc/PID/limits`, or `None` if it is unlimited.
 fn most_files(limits: &str) -> Option<u64> {
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// Returns the boot time in seconds since 1970, from `/proc/stat`.
+/// Returns the boot time in Unix seconds, from `/proc/stat`.
 fn boot_time(stat: &str) -> Option<u64> {
     stat.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()
 }
 
-/// Returns a value of the auxiliary vector, which consists of pairs of machine words: key and
-/// value.
+/// Looks up a key in the auxiliary vector, which is a list of word-sized key-value pairs.
 fn auxiliary_value(auxv: &[u8], wanted: u64) -> Option<u64> {
     let word = |bytes: &[u8]| match bytes.len() {
         8 => bytes.try_into().ok().map(u64::from_ne_bytes),

@@ -1,4 +1,4 @@
-//! Metrics of moved slots.
+//! Slot migration metrics.
 
 use prometheus::core::Collector;
 use prometheus::{Histogram, IntCounterVec};
@@ -6,8 +6,7 @@ use prometheus::{Histogram, IntCounterVec};
 use super::naming::{cluster_label_names, cluster_labels, metric_opts, seconds_histogram};
 use super::slot_traffic::Moved;
 
-/// Slots and bytes that moved to another shard, and the slot migrations that moved them (Valkey 9.0
-/// and later).
+/// Metrics for migrated slots and bytes, and for atomic migration jobs (Valkey 9.0 and later).
 #[derive(Clone)]
 pub(super) struct Migrations {
     slots: IntCounterVec,
@@ -20,7 +19,7 @@ impl Migrations {
     /// Creates the metrics.
     ///
     /// # Errors
-    /// If a name is not valid or is used twice, which is a mistake in this file.
+    /// Fails if a metric name is invalid or duplicated, which is a bug.
     pub(super) fn new() -> prometheus::Result<Self> {
         let of_cluster =
             |name: &str, help: &str| IntCounterVec::new(metric_opts(name, help), &cluster_label_names(&[]));
@@ -51,12 +50,12 @@ impl Migrations {
         ]
     }
 
-    /// Returns the counters of each cluster.
+    /// Returns the per-cluster counters.
     pub(super) fn of_clusters(&self) -> [&IntCounterVec; 3] {
         [&self.slots, &self.bytes, &self.failures]
     }
 
-    /// Adds what has moved.
+    /// Records migrated slots and finished jobs.
     pub(super) fn count(&self, namespace: &str, cluster: &str, moved: &Moved) {
         let of = cluster_labels(namespace, cluster, &[]);
         if moved.slots > 0 {

@@ -1,6 +1,6 @@
-//! Slots that move between shards from one observation to the next, and slot migrations that end.
+//! Detects migrated slots and finished migration jobs by comparing consecutive observations.
 //!
-//! Only the metrics use this. No decision depends on it, and a restart begins with an empty state.
+//! Only metrics use this state. No decision depends on it, and it is lost on restart.
 
 use std::collections::BTreeMap;
 
@@ -17,18 +17,18 @@ type MigrationKey = (NodeId, NodeId, Slots);
 /// Last known slots and slot migrations of one cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SlotTraffic {
-    /// Last known slots of each shard, and the bytes of an average slot.
+    /// Each shard's last known slots and average slot size in bytes.
     owners: BTreeMap<Shard, (Slots, u64)>,
-    /// Running slot migrations with their start.
+    /// Migrations in progress, with their start times.
     running: BTreeMap<MigrationKey, Moment>,
 }
 
-/// What has moved since the previous observation.
+/// Migration activity since the previous observation.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Moved {
-    /// Slots that another shard owns now.
+    /// Number of slots that changed shards.
     pub slots: u64,
-    /// Bytes of these slots, from the average slot of the shard that owned them.
+    /// Size of these slots in bytes, estimated from the source shard's average slot size.
     pub bytes: u64,
     /// Durations of completed slot migrations, in milliseconds.
     pub jobs_ms: Vec<i64>,
@@ -44,7 +44,7 @@ impl SlotTraffic {
         }
     }
 
-    /// Returns what has moved since the previous observation.
+    /// Returns the migration activity since the previous observation.
     pub fn see(&mut self, s: &Snapshot) -> Moved {
         let mut moved = Moved::default();
         self.slots(s, &mut moved);
@@ -66,7 +66,7 @@ impl SlotTraffic {
         }
         for (shard, (slots, _)) in &now {
             for (other, (had, average)) in self.owners.iter_mut().filter(|(other, _)| *other != shard) {
-                // A node that still claims slots has not given them up.
+                // Do not count slots that the old owner still claims.
                 let kept = now.get(other).map_or_else(Slots::none, |(kept, _)| kept.clone());
                 let gone = had.and(slots).minus(&kept);
                 moved.slots += u64::from(gone.len());
@@ -74,7 +74,7 @@ impl SlotTraffic {
                 *had = had.minus(&gone);
             }
         }
-        // Keep the last known slots of a shard that does not reply.
+        // Keep an unresponsive shard's last known slots.
         self.owners.extend(now);
         self.owners.retain(|_, (slots, _)| !slots.is_empty());
     }
@@ -87,7 +87,7 @@ impl SlotTraffic {
                 let key = (node.id.clone(), other, job.slots.clone());
                 match job.state {
                     MigrationState::Running => drop(self.running.entry(key).or_insert(s.now)),
-                    // The newest slot migration comes first: it is the one that was started last.
+                    // Jobs are listed newest first, so the first entry wins.
                     state => drop(ended.entry(key).or_insert(state)),
                 }
             }

@@ -1,7 +1,7 @@
-//! Clock of the passes. It follows the clock of the machine but never jumps.
+//! The reconciliation clock, which follows the system clock but never jumps.
 //!
-//! After the machine's clock was set, this clock runs at 0.5 to 1.5 times the normal speed until
-//! both agree. Otherwise a wait (for a reply, or after a failure) could end at once or start again.
+//! When the system clock is stepped, this clock runs at 0.5 to 1.5 times normal speed until they agree.
+//! Otherwise a timeout or backoff could expire immediately or restart.
 
 use std::sync::Mutex;
 use std::time::Instant;
@@ -11,7 +11,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::mutex::lock;
 use crate::model::Moment;
 
-/// Never returns an earlier time than before. There is one clock for the whole process.
+/// A process-wide clock that never goes backwards.
 #[derive(Debug, Default)]
 pub struct Clock(Mutex<Option<Reading>>);
 
@@ -28,7 +28,7 @@ impl Clock {
         self.read(Instant::now(), Moment(Timestamp::now().as_millisecond()))
     }
 
-    /// Returns the time for a reading of the monotonic clock and one of the machine's clock.
+    /// Computes the time from readings of the monotonic clock and the system clock.
     fn read(&self, at: Instant, machine: Moment) -> Moment {
         let mut last_reading = lock(&self.0);
         let now = match *last_reading {
@@ -57,8 +57,8 @@ mod tests {
 
     const START: i64 = 1_767_323_045_000;
 
-    /// Reads the clock every `step` ms while the machine's clock is wrong by `off(passed)` ms.
-    /// Returns the times relative to the start.
+    /// Reads the clock every `step` ms while the system clock is off by `off(passed)` ms. Returns the
+    /// times relative to the start.
     fn read_clock(step: u64, count: u64, off: impl Fn(u64) -> i64) -> Vec<i64> {
         let (clock, begun) = (Clock::default(), Instant::now());
         let read = |i: u64| {

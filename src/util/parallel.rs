@@ -1,13 +1,12 @@
-//! Runs futures in parallel, with a limit.
+//! Runs futures with bounded concurrency.
 
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 
-/// Runs all tasks, at most `at_once` at the same time. Returns their results in the order of the
-/// tasks.
+/// Runs up to `at_once` tasks concurrently, and returns the results in input order.
 ///
-/// The tasks are boxed: the compiler cannot see that a stream of borrowing closures may move
-/// between threads (<https://github.com/rust-lang/rust/issues/102211>).
+/// The tasks are boxed because the compiler cannot prove that a stream of borrowing closures is `Send`
+/// (<https://github.com/rust-lang/rust/issues/102211>).
 pub(crate) async fn join_limited<T: Send>(tasks: Vec<BoxFuture<'_, T>>, at_once: usize) -> Vec<T> {
     stream::iter(tasks).buffered(at_once.max(1)).collect().await
 }

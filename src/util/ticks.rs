@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Returns the latest of the ticks that follow `first` at intervals of `step`, which must not be zero.
+/// Returns the most recent tick in the series `first + n * step`. `step` must not be zero.
 pub(crate) fn last_tick(first: Instant, step: Duration) -> Instant {
     let now = Instant::now();
     let offset = (now - first).as_nanos() % step.as_nanos();

@@ -1,4 +1,4 @@
-//! Tests of the page of metrics.
+//! Tests the `/metrics` output.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ fn series_of_a(metrics: &Metrics) -> Vec<String> {
     page(metrics).lines().filter(|line| line.contains(r#"cluster="a""#)).map(str::to_owned).collect()
 }
 
-/// All that is left of the deleted cluster `a`.
+/// The only series that remains after cluster `a` is deleted.
 const DELETED: [&str; 1] = [r#"valkey_operator_cluster_deleted{cluster="a",namespace="ns"} 1"#];
 
 fn gauges(blocked: &[(&str, i64)]) -> ClusterGauges {
