@@ -74,10 +74,10 @@ impl LoadMetrics {
                 self.shards.remove_label_values(&cluster_labels(namespace, cluster, &[&shard.to_string()]));
         }
         *shown = shards;
-        let of = cluster_labels(namespace, cluster, &[]);
+        let labels = cluster_labels(namespace, cluster, &[]);
         let Some(now) = now else {
-            let _ = self.hottest.remove_label_values(&of);
-            let _ = self.hottest_slot.remove_label_values(&of);
+            let _ = self.hottest.remove_label_values(&labels);
+            let _ = self.hottest_slot.remove_label_values(&labels);
             return;
         };
         for (shard, ratio) in &now.shards {
@@ -85,8 +85,8 @@ impl LoadMetrics {
                 .with_label_values(&cluster_labels(namespace, cluster, &[&shard.to_string()]))
                 .set(f64::from(*ratio) / 1000.0);
         }
-        self.hottest.with_label_values(&of).set(f64::from(now.hottest) / 1000.0);
-        self.hottest_slot.with_label_values(&of).set(now.hottest_slot.into());
+        self.hottest.with_label_values(&labels).set(f64::from(now.hottest) / 1000.0);
+        self.hottest_slot.with_label_values(&labels).set(now.hottest_slot.into());
     }
 }
 

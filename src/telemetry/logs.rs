@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_level_is_checked_when_it_is_given() {
+    fn rejects_invalid_level() {
         assert!(Level::parse("info").is_ok());
         assert!(Level::parse("info,kube=debug").is_ok());
         let refusal = Level::parse("info,kube=loud").unwrap_err();

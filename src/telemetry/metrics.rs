@@ -94,7 +94,7 @@ impl Metrics {
         let count = |name: &str, help: &str| IntCounter::with_opts(metric_opts(name, help));
         let by =
             |name: &str, help: &str, labels: &[&str]| IntCounterVec::new(metric_opts(name, help), labels);
-        let lossy =
+        let per_cluster =
             |name: &str, help: &str| IntCounterVec::new(metric_opts(name, help), &cluster_label_names(&[]));
         let this = Self {
             reconciles: count("reconciles_total", "Completed reconciliations, including failed ones.")?,
@@ -117,15 +117,18 @@ impl Metrics {
                 "Kubernetes objects that could not be read. Each one is logged.",
                 &["kind"],
             )?,
-            forced_failovers: lossy(
+            forced_failovers: per_cluster(
                 "forced_failovers_total",
                 "Failovers forced by this operator Pod, whether leader or standby.",
             )?,
-            shards_lost: lossy(
+            shards_lost: per_cluster(
                 "shards_lost_total",
                 "Number of times a shard lost its keys or latest writes. Alert on any increase.",
             )?,
-            purges: lossy("purges_total", "Number of times `spec.purgeKeysOnRebalance` deleted all keys.")?,
+            purges: per_cluster(
+                "purges_total",
+                "Number of times `spec.purgeKeysOnRebalance` deleted all keys.",
+            )?,
             migrations: Migrations::new()?,
             leader: IntGauge::with_opts(metric_opts(
                 "leader",
@@ -233,14 +236,14 @@ impl Metrics {
     /// alerts would otherwise miss the first event.
     pub fn see_cluster(&self, namespace: &str, cluster: &str) {
         self.deletions.unmark(namespace, cluster);
-        for counter in self.counters_of_clusters() {
+        for counter in self.cluster_counters() {
             drop(counter.with_label_values(&cluster_labels(namespace, cluster, &[])));
         }
     }
 
-    fn counters_of_clusters(&self) -> impl Iterator<Item = &IntCounterVec> {
+    fn cluster_counters(&self) -> impl Iterator<Item = &IntCounterVec> {
         let losses = [&self.forced_failovers, &self.shards_lost, &self.purges];
-        losses.into_iter().chain(self.migrations.of_clusters())
+        losses.into_iter().chain(self.migrations.per_cluster_counters())
     }
 
     /// Publishes the latest pass's gauges and removes stale series.
@@ -262,7 +265,7 @@ impl Metrics {
     /// Removes all series of a deleted cluster, and marks it as deleted.
     pub fn forget_cluster(&self, namespace: &str, cluster: &str) {
         // An error means that the series does not exist.
-        for counter in self.counters_of_clusters() {
+        for counter in self.cluster_counters() {
             let _ = counter.remove_label_values(&cluster_labels(namespace, cluster, &[]));
         }
         self.gauges.forget(namespace, cluster);

@@ -12,7 +12,7 @@ use prometheus::{Counter, Gauge, Opts};
 
 const CPU: (&str, &str) = ("process_cpu_seconds_total", "Total user and system CPU time spent in seconds.");
 const OPEN_FILES: (&str, &str) = ("process_open_fds", "Number of open file descriptors.");
-const MOST_FILES: (&str, &str) = ("process_max_fds", "Maximum number of open file descriptors.");
+const MAX_FILES: (&str, &str) = ("process_max_fds", "Maximum number of open file descriptors.");
 const VIRTUAL: (&str, &str) = ("process_virtual_memory_bytes", "Virtual memory size in bytes.");
 const RESIDENT: (&str, &str) = ("process_resident_memory_bytes", "Resident memory size in bytes.");
 const START: (&str, &str) =
@@ -37,7 +37,7 @@ pub(super) struct Process {
 impl Process {
     pub(super) fn new() -> Self {
         let auxv = fs::read("/proc/self/auxv").unwrap_or_default();
-        let all = [CPU, OPEN_FILES, MOST_FILES, VIRTUAL, RESIDENT, START, THREADS];
+        let all = [CPU, OPEN_FILES, MAX_FILES, VIRTUAL, RESIDENT, START, THREADS];
         let describe = |(name, help): (&str, &str)| {
             Desc::new(name.to_owned(), help.to_owned(), Vec::new(), std::collections::HashMap::new()).ok()
         };
@@ -51,12 +51,12 @@ impl Process {
     /// Returns the gauges whose values the kernel reports.
     fn gauges(&self, stat: Option<&Stat>) -> Vec<((&'static str, &'static str), f64)> {
         let open = fs::read_dir("/proc/self/fd").ok().and_then(|files| u64::try_from(files.count()).ok());
-        let most = fs::read_to_string("/proc/self/limits").ok().and_then(|limits| most_files(&limits));
+        let limit = fs::read_to_string("/proc/self/limits").ok().and_then(|limits| max_files(&limits));
         let booted = fs::read_to_string("/proc/stat").ok().and_then(|stat| boot_time(&stat));
         let started = booted.zip(stat).map(|(booted, stat)| booted + stat.started / self.ticks);
         let values = [
             (OPEN_FILES, open),
-            (MOST_FILES, most),
+            (MAX_FILES, limit),
             (VIRTUAL, stat.map(|stat| stat.virtual_bytes)),
             (RESIDENT, stat.map(|stat| stat.resident_pages * self.page)),
             (START, started),
@@ -127,7 +127,7 @@ impl Stat {
 }
 
 /// Returns the soft open file limit from `/proc/PID/limits`, or `None` if it is unlimited.
-fn most_files(limits: &str) -> Option<u64> {
+fn max_files(limits: &str) -> Option<u64> {
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
     line.split_whitespace().next()?.parse().ok()
 }
@@ -138,7 +138,7 @@ fn boot_time(stat: &str) -> Option<u64> {
 }
 
 /// Looks up a key in the auxiliary vector, which is a list of word-sized key-value pairs.
-fn auxiliary_value(auxv: &[u8], wanted: u64) -> Option<u64> {
+fn auxiliary_value(auxv: &[u8], key: u64) -> Option<u64> {
     let word = |bytes: &[u8]| match bytes.len() {
         8 => bytes.try_into().ok().map(u64::from_ne_bytes),
         4 => bytes.try_into().ok().map(u32::from_ne_bytes).map(u64::from),
@@ -146,7 +146,7 @@ fn auxiliary_value(auxv: &[u8], wanted: u64) -> Option<u64> {
     };
     let size = size_of::<usize>();
     let mut pairs = auxv.chunks_exact(2 * size).map(|pair| pair.split_at(size));
-    let (_, value) = pairs.find(|(kind, _)| word(kind) == Some(wanted))?;
+    let (_, value) = pairs.find(|(kind, _)| word(kind) == Some(key))?;
     word(value).filter(|value| *value > 0)
 }
 
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fields_are_found_behind_any_name() {
+    fn parses_stat_with_parentheses_in_name() {
         let text = "7 (a) b (c) S 1 7 7 0 -1 4194304 100 0 0 0 123 45 6 7 20 0 9 0 1000 8192 3 1";
         let stat = Stat { used: 168, threads: 9, started: 1000, virtual_bytes: 8192, resident_pages: 3 };
         assert_eq!(Stat::read(text), Some(stat));
@@ -163,22 +163,22 @@ mod tests {
     }
 
     #[test]
-    fn limits_and_boot_time_are_read_from_their_lines() {
+    fn parses_limits_and_boot_time() {
         let limits = "Limit  Soft Limit  Hard Limit  Units\nMax open files            1024                 4096                 files\n";
-        assert_eq!(most_files(limits), Some(1024));
-        assert_eq!(most_files("Max open files   unlimited   unlimited   files\n"), None);
+        assert_eq!(max_files(limits), Some(1024));
+        assert_eq!(max_files("Max open files   unlimited   unlimited   files\n"), None);
         assert_eq!(boot_time("cpu 1 2\nbtime 1700000000\n"), Some(1_700_000_000));
     }
 
     #[test]
-    fn the_length_of_a_tick_is_read_from_the_kernel() {
+    fn reads_tick_rate_from_kernel() {
         let auxv = fs::read("/proc/self/auxv").unwrap();
         assert_eq!(auxiliary_value(&auxv, AT_CLKTCK), Some(TICKS));
         assert_eq!(auxiliary_value(&[], AT_CLKTCK), None);
     }
 
     #[test]
-    fn every_metric_has_the_value_of_the_kernel() {
+    fn metrics_match_kernel_values() {
         let process = Process::new();
         assert_eq!(process.desc().len(), 7);
         let families = process.collect();

@@ -21,11 +21,11 @@ impl Migrations {
     /// # Errors
     /// Fails if a metric name is invalid or duplicated, which is a bug.
     pub(super) fn new() -> prometheus::Result<Self> {
-        let of_cluster =
+        let per_cluster_counter =
             |name: &str, help: &str| IntCounterVec::new(metric_opts(name, help), &cluster_label_names(&[]));
         Ok(Self {
-            slots: of_cluster("migrated_slots_total", "Slots migrated to another shard.")?,
-            bytes: of_cluster(
+            slots: per_cluster_counter("migrated_slots_total", "Slots migrated to another shard.")?,
+            bytes: per_cluster_counter(
                 "migrated_bytes_total",
                 "Bytes migrated, estimated from the average slot size.",
             )?,
@@ -33,7 +33,7 @@ impl Migrations {
                 "migration_job_duration_seconds",
                 "Duration of Valkey's native slot migrations, as observed by the operator.",
             ))?,
-            failures: of_cluster(
+            failures: per_cluster_counter(
                 "migration_job_failures_total",
                 "Native slot migrations that failed, leaving their slots in place.",
             )?,
@@ -51,19 +51,19 @@ impl Migrations {
     }
 
     /// Returns the per-cluster counters.
-    pub(super) fn of_clusters(&self) -> [&IntCounterVec; 3] {
+    pub(super) fn per_cluster_counters(&self) -> [&IntCounterVec; 3] {
         [&self.slots, &self.bytes, &self.failures]
     }
 
     /// Records migrated slots and finished jobs.
     pub(super) fn count(&self, namespace: &str, cluster: &str, moved: &Moved) {
-        let of = cluster_labels(namespace, cluster, &[]);
+        let labels = cluster_labels(namespace, cluster, &[]);
         if moved.slots > 0 {
-            self.slots.with_label_values(&of).inc_by(moved.slots);
-            self.bytes.with_label_values(&of).inc_by(moved.bytes);
+            self.slots.with_label_values(&labels).inc_by(moved.slots);
+            self.bytes.with_label_values(&labels).inc_by(moved.bytes);
         }
         if moved.failed > 0 {
-            self.failures.with_label_values(&of).inc_by(moved.failed);
+            self.failures.with_label_values(&labels).inc_by(moved.failed);
         }
         for ms in &moved.jobs_ms {
             let whole = u32::try_from((*ms).max(0)).unwrap_or(u32::MAX);

@@ -92,7 +92,7 @@ impl SlotTraffic {
                 }
             }
         }
-        let there: Vec<&NodeId> =
+        let responsive: Vec<&NodeId> =
             s.valkey.nodes.values().filter_map(Observed::reported).map(|n| &n.id).collect();
         self.running.retain(|key, since| match ended.get(key) {
             Some(MigrationState::Done) => {
@@ -104,7 +104,7 @@ impl SlotTraffic {
                 false
             }
             Some(MigrationState::Running) => true,
-            None => there.contains(&&key.0),
+            None => responsive.contains(&&key.0),
         });
     }
 }

@@ -36,8 +36,8 @@ impl Clock {
             Some(last) => {
                 let passed = at.saturating_duration_since(last.at).as_millis();
                 let passed = i64::try_from(passed).unwrap_or(i64::MAX / 2);
-                let wanted = machine.0.saturating_sub(last.now.0);
-                last.now.plus_ms(wanted.clamp(passed / 2, passed + passed / 2))
+                let gap = machine.0.saturating_sub(last.now.0);
+                last.now.plus_ms(gap.clamp(passed / 2, passed + passed / 2))
             }
         };
         // Keep the last reading if the time has not advanced. Otherwise many readings within a
@@ -70,12 +70,12 @@ mod tests {
     }
 
     #[test]
-    fn a_correct_machine_clock_is_returned_as_it_is() {
+    fn follows_steady_system_clock() {
         assert_eq!(read_clock(250, 4, |_| 0), [0, 250, 500, 750, 1000]);
     }
 
     #[test]
-    fn a_jump_of_an_hour_is_followed_slowly() {
+    fn slews_after_clock_jump() {
         const HOUR: i64 = 3_600_000;
         for off in [HOUR, -HOUR] {
             let readings = read_clock(1000, 10_000, |passed| if passed < 5000 { 0 } else { off });
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn frequent_readings_advance_as_much_as_few() {
+    fn frequent_reads_do_not_stall_clock() {
         let readings = read_clock(1, 1000, |passed| if passed == 0 { 0 } else { -1_000_000 });
         let last = *readings.last().unwrap();
         assert!((450..=500).contains(&last), "{last} ms of 1000");

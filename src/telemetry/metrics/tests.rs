@@ -34,7 +34,7 @@ fn gauges(blocked: &[(&str, i64)]) -> ClusterGauges {
 }
 
 #[test]
-fn a_cluster_is_shown_replaced_and_forgotten() {
+fn replaces_and_removes_cluster_gauges() {
     let metrics = Metrics::new().unwrap();
     metrics.show_cluster("ns", "a", &gauges(&[("Foreign", 2), ("Silent", 1)]));
     metrics.show_cluster("ns", "b", &gauges(&[]));
@@ -61,7 +61,7 @@ fn a_cluster_is_shown_replaced_and_forgotten() {
 }
 
 #[test]
-fn what_moves_is_counted_by_cluster() {
+fn counts_migrations_per_cluster() {
     let metrics = Metrics::new().unwrap();
     metrics.moved("ns", "still", &Moved::default());
     metrics.moved("ns", "a", &Moved { slots: 100, bytes: 4096, jobs_ms: vec![250, 1500], failed: 0 });
@@ -80,7 +80,7 @@ fn what_moves_is_counted_by_cluster() {
 }
 
 #[test]
-fn counters_of_a_cluster_start_at_zero_and_end_with_it() {
+fn initializes_and_removes_cluster_counters() {
     let metrics = Metrics::new().unwrap();
     let series = |name: &str| format!(r#"valkey_operator_{name}_total{{cluster="a",namespace="ns"}}"#);
     metrics.see_cluster("ns", "a");
@@ -96,7 +96,7 @@ fn counters_of_a_cluster_start_at_zero_and_end_with_it() {
 }
 
 #[test]
-fn names_and_types_follow_the_conventions() {
+fn follows_prometheus_conventions() {
     let metrics = Metrics::new().unwrap();
     metrics.reconciled(Duration::from_millis(3), None);
     metrics.reconciled(Duration::from_millis(3), Some("api_conflict"));
@@ -129,7 +129,7 @@ fn names_and_types_follow_the_conventions() {
 }
 
 #[test]
-fn every_metric_of_a_cluster_has_labels_that_no_target_has() {
+fn cluster_metrics_have_prefixed_labels() {
     for collector in Metrics::new().unwrap().collectors().unwrap() {
         for family in collector.desc() {
             let has = |name: &str| family.variable_labels.iter().any(|label| label == name);
@@ -140,7 +140,7 @@ fn every_metric_of_a_cluster_has_labels_that_no_target_has() {
 }
 
 #[test]
-fn conditions_are_shown_while_the_status_has_them() {
+fn condition_series_mirror_status() {
     let metrics = Metrics::new().unwrap();
     let condition = |(type_, status): (&str, &str)| -> Condition {
         let time = "2026-01-01T00:00:00Z";
@@ -161,7 +161,7 @@ fn conditions_are_shown_while_the_status_has_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_cluster_is_marked_for_15_minutes_or_until_it_exists_again() {
+async fn deletion_marker_ends_on_expiry_or_recreation() {
     let metrics = Metrics::new().unwrap();
     metrics.forget_cluster("ns", "a");
     tokio::time::advance(Duration::from_mins(14)).await;
