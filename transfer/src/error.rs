@@ -1,4 +1,4 @@
-//! Errors as sentences for the status, and the attempts that follow one.
+//! Transfer errors, whose messages appear in the status, and the retry loop for transient errors.
 
 use std::time::Duration;
 
@@ -7,43 +7,43 @@ use valkey_cluster_core::model::transfer::Division;
 use valkey_cluster_core::protocol::error::ValkeyError;
 use valkey_cluster_core::protocol::rdb::{RdbError, unknown_release_warning};
 
-/// The pauses before the second and further attempts. Together they outlast an election.
+/// Delays between attempts. Their sum is longer than a failover election.
 const PAUSES: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
 
-/// Why a transfer has not succeeded.
+/// Why a transfer failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
-    /// Something has changed under it, such as a primary. Another attempt may succeed.
+    /// A transient error, such as a failover during the transfer. A retry may succeed.
     #[error("{0}")]
     Interrupted(String),
-    /// Another attempt of this Pod would fail in the same way.
+    /// A permanent error. Retrying in this Pod would fail in the same way.
     #[error("{0}")]
     Refused(String),
     /// A journal segment is encrypted with a key that this Pod does not have.
     #[error("{0}")]
     UnknownKey(String),
-    /// The storage has not answered, or only with failures, for as long as a request may take.
+    /// The storage was unresponsive or kept failing until the retries timed out.
     #[error("{0}")]
     Unreachable(String),
-    /// A file of a backup is missing, or is not what was written.
+    /// A backup file is missing or corrupt.
     #[error("{0}")]
     Damaged(String),
-    /// The operator has to move the slots of the closed shards first, which are empty.
+    /// The operator must first reassign slots among the closed shards, which are still empty.
     #[error("the data requires a different slot layout")]
     NeedsLayout(Division),
 }
 
-/// The result of a part of a transfer.
+/// The result of a transfer operation.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    /// Returns the same kind of error with `context` before its sentence.
+    /// Prefixes the error message with `context`.
     pub(crate) fn within(self, context: impl std::fmt::Display) -> Self {
         self.reworded(|why| format!("{context}: {why}"))
     }
 
-    /// Adds the likely cause to a broken snapshot of a server that is newer than the reader. The server
-    /// itself only closes the connection.
+    /// Adds the likely cause to an interrupted snapshot if the server is newer than the RDB reader
+    /// supports. The server itself just closes the connection.
     pub(crate) fn in_snapshot_of(self, version: Option<Version>) -> Self {
         match (&self, version.and_then(unknown_release_warning)) {
             (Self::Interrupted(_), Some(warning)) => self.reworded(|why| format!("{why}; {warning}")),
@@ -70,20 +70,20 @@ impl From<ValkeyError> for Error {
 }
 
 impl From<std::io::Error> for Error {
-    /// Keeps an error of this crate that has passed through a reader or writer.
+    /// Converts an I/O error, unwrapping it if it carries one of this crate's errors.
     fn from(error: std::io::Error) -> Self {
         use std::io::ErrorKind::{InvalidData, TimedOut, UnexpectedEof, WouldBlock};
         error.downcast::<Self>().unwrap_or_else(|error| match error.kind() {
             TimedOut | WouldBlock => Self::Interrupted("timed out waiting for a reply".to_owned()),
             UnexpectedEof => Self::Interrupted("the connection was closed".to_owned()),
-            // A certificate, or bytes that are not of the protocol.
+            // An invalid certificate or a protocol error.
             InvalidData => Self::Refused(error.to_string()),
             _ => Self::Interrupted(without_number(&error)),
         })
     }
 }
 
-/// Returns the words of the operating system without the `(os error 113)` that Rust adds.
+/// Returns an OS error message without the `(os error 113)` suffix that Rust adds.
 pub(crate) fn without_number(error: impl std::fmt::Display) -> String {
     let text = error.to_string();
     text.rsplit_once(" (os error ").map_or(text.as_str(), |(words, _)| words).to_owned()
@@ -99,8 +99,8 @@ impl From<RdbError> for Error {
     }
 }
 
-/// Runs `attempt`, and up to three more times while it is interrupted. What is interrupted every
-/// time is refused, so that nested attempts do not multiply.
+/// Runs `attempt`, retrying `Interrupted` errors up to three times. The last error becomes `Refused`,
+/// so that nested retry loops do not multiply.
 pub(crate) fn with_attempts<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let mut pauses = PAUSES.into_iter();
     loop {

@@ -1,8 +1,7 @@
-//! Encrypts parts with ChaCha20-Poly1305.
+//! Encrypts snapshot parts with ChaCha20-Poly1305.
 //!
-//! Each snapshot has a key of its own, derived with HKDF-SHA256 from the user's key and a random
-//! salt. The number of a part is its nonce, and its name is authenticated with it, so that parts
-//! cannot be exchanged.
+//! Each snapshot has its own key, derived with HKDF-SHA256 from the user's key and a random salt. The
+//! part number is the nonce and the part name is the associated data, so parts cannot be swapped.
 
 use std::fmt;
 
@@ -13,10 +12,10 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use super::manifest::Encryption;
 use crate::error::{Error, Result};
 
-/// The shortest key, in bytes. It is not stretched as a password would be.
+/// Minimum key length in bytes. Keys are not stretched, so they must be strong.
 const SHORTEST: usize = 32;
 
-/// The keys of a user. They are never printed.
+/// The user's encryption keys, which are redacted in debug output.
 #[derive(Clone)]
 pub struct Keys {
     current: Vec<u8>,
@@ -30,8 +29,8 @@ impl fmt::Debug for Keys {
 }
 
 impl Keys {
-    /// Takes the key for new backups, and others for reading. White space at the end of a key does
-    /// not count, because editors add a newline.
+    /// Creates a key set from the key for new backups and older keys for decryption. Trailing
+    /// whitespace is ignored, because editors add a newline.
     ///
     /// # Errors
     /// If the current key is too short.
@@ -46,7 +45,7 @@ impl Keys {
         Ok(Self { current, former: former.iter().map(|key| key.trim_ascii_end().to_vec()).collect() })
     }
 
-    /// Returns what the manifest of a new backup says.
+    /// Returns the encryption metadata for a new backup's manifest.
     pub(crate) fn encryption(&self) -> Result<Encryption> {
         Ok(Encryption { key_id: id_of(&self.current)? })
     }
@@ -59,12 +58,12 @@ impl Keys {
         Ok((Cipher::derive(&self.current, &salt)?, salt))
     }
 
-    /// Returns the cipher of an existing snapshot; `None` if its key is not among these.
+    /// Returns the cipher for an existing snapshot, or `None` if its key is unavailable.
     pub(super) fn cipher_for(&self, encryption: &Encryption, salt: &str) -> Option<Cipher> {
         Cipher::derive(self.with_id(&encryption.key_id)?, salt).ok()
     }
 
-    /// Whether the key with this id is among these.
+    /// Whether the key with this ID is available.
     pub(crate) fn has(&self, key_id: &str) -> bool {
         self.with_id(key_id).is_some()
     }
@@ -101,12 +100,12 @@ impl Cipher {
         Ok(Self(LessSafeKey::new(key.map_err(cannot_encrypt)?)))
     }
 
-    /// Encrypts a part. `name` is its path in the directory of its backup.
+    /// Encrypts a part. `name` is its path within the backup directory.
     pub(super) fn seal(&self, number: u64, name: &str, bytes: &mut Vec<u8>) -> Result<()> {
         self.0.seal_in_place_append_tag(nonce_of(number), Aad::from(name), bytes).map_err(cannot_encrypt)
     }
 
-    /// Decrypts a part; `None` if it is not what was sealed.
+    /// Decrypts a part. Returns `None` if authentication fails.
     pub(super) fn open<'a>(&self, number: u64, name: &str, bytes: &'a mut [u8]) -> Option<&'a [u8]> {
         self.0.open_in_place(nonce_of(number), Aad::from(name), bytes).ok().map(|plain| &*plain)
     }

@@ -5,8 +5,8 @@
 //! journal/UID8/trims/RUN_SEQUENCE_TIME
 //! ```
 //!
-//! A directory has a hundred segments, so that the last one is found with a few requests, and old ones are
-//! deleted together.
+//! A run is the series of segments written by one journal Pod. Segments are grouped into directories of
+//! 100, so that finding the last segment takes few requests, and old segments can be deleted in bulk.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::ops::{ControlFlow, RangeInclusive};
@@ -27,17 +27,17 @@ use super::names::OF_UID;
 use crate::error::{Error, Result};
 use crate::parallel::map_parallel;
 
-/// The most bytes of streams in one segment.
+/// Maximum amount of replication stream data per segment, in bytes.
 pub(crate) const LARGEST_SEGMENT: usize = 16 << 20;
-/// The most bytes that a segment may unpack to, with its header.
+/// Maximum decompressed size of a segment, including its header, in bytes.
 const LARGEST_CONTENT: u64 = 128 << 20;
-/// The segments in one directory.
+/// Number of segments per directory.
 const IN_FOLDER: u64 = 100;
-/// The level of zstd. A client may be waiting for the segment.
+/// zstd compression level. Favours speed, because a client may be waiting for the segment to be stored.
 const LEVEL: i32 = 1;
-/// How many damaged segments at the end of a run are passed over to find a header.
+/// Maximum number of damaged segments to skip at the end of a run when looking for a header.
 const PASSED_OVER: u64 = 8;
-/// The memory of the Pod for each segment that is read at a time, in bytes.
+/// Memory budget per concurrent segment read, in bytes.
 const MEMORY_OF_READ: u64 = 128 << 20;
 
 /// Consecutive segments of one run.
@@ -59,14 +59,15 @@ impl Archive {
 }
 
 impl Journal<'_> {
-    /// Returns the names of the runs, the oldest first.
+    /// Returns the run names, oldest first.
     pub(crate) fn runs(&self) -> Result<Vec<String>> {
         let mut folders = self.archive.storage.list(&self.root)?.folders;
         folders.retain(|name| number_of_run(name).is_some());
         Ok(folders)
     }
 
-    /// Returns the name for a run after these. It has a random part, because two Pods may start at once.
+    /// Returns a name for the next run. It has a random suffix, because two Pods may start
+    /// simultaneously.
     pub(crate) fn run_after(runs: &[String]) -> Result<String> {
         let number = runs.last().and_then(|last| number_of_run(last)).unwrap_or(0) + 1;
         let mut random = [0; 4];
@@ -80,7 +81,7 @@ impl Journal<'_> {
         format!("{}/{}", self.root, name_of(id))
     }
 
-    /// Returns the number of the last segment of a run, if it has one.
+    /// Returns the sequence number of a run's last segment, or `None` if the run is empty.
     pub(crate) fn last_in(&self, run: &str) -> Result<Option<u64>> {
         let (storage, run) = (&self.archive.storage, format!("{}/{run}", self.root));
         for folder in storage.list(&run)?.folders.iter().rev() {
@@ -92,7 +93,7 @@ impl Journal<'_> {
         Ok(None)
     }
 
-    /// Returns the last header of these runs that can be read, and whether damaged segments follow it.
+    /// Returns the last readable header in these runs, and whether damaged segments follow it.
     pub(crate) fn last_header(&self, runs: &[String]) -> Result<(Option<Header>, bool)> {
         let mut is_damaged = false;
         for run in runs.iter().rev() {
@@ -108,8 +109,9 @@ impl Journal<'_> {
         Ok((None, is_damaged))
     }
 
-    /// Returns the header after which a Pod continues. No replay gets past a segment that is damaged or whose
-    /// key is gone, so the header then has no stream to continue, and the next backup comes after a gap.
+    /// Returns the header from which a new Pod resumes. A replay cannot cross a segment that is damaged
+    /// or whose key is missing. In that case the header has no streams to resume, which leaves a gap
+    /// until the next backup.
     pub(crate) fn header_to_continue(&self, runs: &[String]) -> Result<Option<Header>> {
         let readable = match self.last_header(runs) {
             Ok((last, false)) => return Ok(last),
@@ -122,7 +124,8 @@ impl Journal<'_> {
         Ok(Some(header))
     }
 
-    /// Returns the file of a segment. `chunks` has the bytes that the header lists, in pieces of any size.
+    /// Encodes a segment file. `chunks` holds the stream data that the header describes, split
+    /// arbitrarily.
     pub(crate) fn pack(&self, header: &Header, chunks: &[Vec<u8>]) -> Result<Vec<u8>> {
         let (line, mut encoder) = (json_line(header), zstd::Encoder::new(Vec::new(), LEVEL)?);
         encoder.include_checksum(true)?;
@@ -144,7 +147,7 @@ impl Journal<'_> {
         self.archive.storage.put(&self.path_of(id), file)
     }
 
-    /// Reads a segment, and checks that it is as it was written.
+    /// Reads a segment and verifies its integrity.
     pub(crate) fn read(&self, id: &SegmentId) -> Result<Segment> {
         let segment = self.unpack(id, |packed| {
             let size = get_frame_content_size(packed).ok().flatten().filter(|size| *size <= LARGEST_CONTENT);
@@ -154,7 +157,7 @@ impl Journal<'_> {
         self.check_name(id, &segment.header).map(|()| segment)
     }
 
-    /// Like [`Self::read`], without the memory for its bytes.
+    /// Like [`Self::read`], but discards the stream data to save memory.
     pub(crate) fn read_header(&self, id: &SegmentId) -> Result<Header> {
         let header = self.unpack(id, |packed| {
             let mut line = Vec::new();
@@ -177,7 +180,8 @@ impl Journal<'_> {
         }
     }
 
-    /// Reads and decrypts a segment, and passes its zstd frame on. An error of `parse` says what is damaged.
+    /// Reads and decrypts a segment, and passes its zstd frame to `parse`. Parse errors are reported as
+    /// damage.
     fn unpack<T>(
         &self,
         id: &SegmentId,
@@ -208,7 +212,8 @@ impl Journal<'_> {
         parse(packed).map_err(|why| damaged(&why))
     }
 
-    /// Returns the segments that should exist from `first` on, up to `last` or else to the end.
+    /// Returns the segment ranges expected from `first` to `last`, or to the end of the journal if
+    /// `last` is `None`.
     pub(crate) fn stretches(&self, first: &SegmentId, last: Option<&SegmentId>) -> Result<Vec<Stretch>> {
         let end_of = |run: &String| match last {
             Some(last) if last.run == *run => Ok(Some(last.sequence)),
@@ -224,7 +229,7 @@ impl Journal<'_> {
         Ok(all)
     }
 
-    /// Passes segments to `take` in their order, until it has enough. The next ones are read meanwhile.
+    /// Passes segments to `take` in order until it returns `Break`, prefetching in the background.
     pub(crate) fn read_all<T: Send>(
         &self,
         stretches: &[Stretch],
@@ -240,7 +245,7 @@ impl Journal<'_> {
             scope.spawn(move || {
                 loop {
                     let batch: Vec<SegmentId> = ids.by_ref().take(at_a_time).collect();
-                    // An error comes after the segments before it.
+                    // Wrap each result, so that the segments before a failed read are still delivered.
                     let results = map_parallel(&batch, at_a_time, |id, _| Ok(read(self, id)));
                     if batch.is_empty() || sender.send(results).is_err() {
                         return;
@@ -258,7 +263,7 @@ impl Journal<'_> {
         })
     }
 
-    /// Returns the places from which segments may have been deleted.
+    /// Returns the trim markers: positions after which retention may have deleted segments.
     pub(crate) fn trims(&self) -> Result<Vec<Bookmark>> {
         let files = self.archive.storage.list(&format!("{}/trims", self.root))?.files;
         Ok(files.iter().filter_map(|name| parse_trim(name)).collect())
@@ -272,7 +277,7 @@ impl Journal<'_> {
         format!("{}/trims/{}_{}_{}", self.root, segment.run, segment.sequence, at.0)
     }
 
-    /// Deletes the directories in which no segment is needed, the oldest first.
+    /// Deletes the directories that contain no needed segments, oldest first.
     pub(crate) fn delete_all_but(&self, needed: &NeededSegments) -> Result<()> {
         let storage = &self.archive.storage;
         for run in self.runs()? {
@@ -297,7 +302,7 @@ impl Journal<'_> {
     }
 }
 
-/// Returns the path of a segment in the journal of its cluster.
+/// Returns a segment's path relative to the journal root.
 fn name_of(id: &SegmentId) -> String {
     format!("{}/{:08}/{:010}.seg", id.run, id.sequence / IN_FOLDER, id.sequence)
 }

@@ -1,5 +1,5 @@
-//! `manifest.json`: what a backup consists of. Later releases read every field of it, and ignore
-//! fields that they do not know.
+//! `manifest.json`, which describes a backup's contents. Future releases must keep reading every field,
+//! and unknown fields are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,36 +18,36 @@ use crate::error::{Error, Result};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
-    /// The version of the format; see [`Manifest::FORMAT`].
+    /// The format version. See [`Manifest::FORMAT`].
     pub format: u32,
-    /// The cluster that has made it.
+    /// The cluster that created the backup.
     pub cluster: ClusterKey,
     /// When its first snapshot was requested.
     pub started_at: Timestamp,
     /// When its last part was stored.
     pub finished_at: Timestamp,
-    /// What its shards have in common.
+    /// Whether the snapshots are consistent per shard or across the cluster.
     pub consistency: Consistency,
-    /// How its parts are encrypted, if they are.
+    /// Encryption metadata, or `None` if the backup is unencrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
-    /// The numeric settings of modules that the spec of the cluster had.
+    /// The numeric module settings from the cluster's spec.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub module_settings: BTreeMap<String, String>,
-    /// The history of data that it belongs to. The first releases wrote none.
+    /// The lineage that the backup belongs to. Absent in manifests from early releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<Lineage>,
-    /// What was known about the other backups in the directory.
+    /// Metadata about the other backups in the directory, as of this backup.
     #[serde(default)]
     pub ledger: Ledger,
-    /// Where its replay begins, if the cluster had a journal.
+    /// The journal position at which replay starts, if the cluster had a journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<Start>,
-    /// One snapshot for each shard. Together they have all slots.
+    /// One snapshot per shard. Together they cover all slots.
     pub shards: Vec<ShardFile>,
 }
 
-/// The encryption of a backup.
+/// A backup's encryption metadata.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Encryption {
@@ -59,39 +59,40 @@ pub struct Encryption {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ShardFile {
-    /// The name of its directory: the place of the shard in the order of the slots.
+    /// The shard's index in slot order, which is also its directory name.
     pub shard: usize,
     /// The slots that it owns.
     pub slots: Slots,
-    /// The partly migrated slots of other shards of which it has keys (format 2). If the owner has
-    /// the same key, that one counts. Keys of any other slots are leftovers, and do not count.
+    /// Other shards' slots that this shard was importing (format 2). If the owner has the same key, the
+    /// owner's copy wins. Keys in slots that are neither owned nor imported are leftovers and are
+    /// ignored.
     #[serde(default, skip_serializing_if = "Slots::is_empty")]
     pub imported_slots: Slots,
-    /// The version of the node that has written it.
+    /// The Valkey version that wrote the snapshot.
     pub server_version: String,
-    /// The version of its RDB.
+    /// The RDB format version.
     pub rdb_version: u16,
     /// The replication id at the time of the snapshot.
     pub replication_id: String,
     /// The replication offset of the snapshot.
     pub offset: u64,
-    /// Its files.
+    /// The stored part files.
     #[serde(flatten)]
     pub stored: StoredParts,
-    /// The number of its keys.
+    /// The number of keys.
     pub keys: u64,
-    /// The highest number of a database with keys, plus 1.
+    /// The highest non-empty database index, plus 1.
     pub databases: u64,
-    /// The size of its largest value in the RDB.
+    /// The serialized size of the largest value.
     pub largest_value: u64,
-    /// The memory that its keys took on the node.
+    /// The dataset's memory usage on the node.
     pub dataset_bytes: u64,
-    /// The size of the names and values in each of its own and imported slots, in the RDB.
+    /// The serialized size of the keys and values in each owned or imported slot.
     pub slot_bytes: Vec<u64>,
-    /// The names of the modules of the node.
+    /// The modules loaded on the node.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub modules: BTreeSet<String>,
-    /// The types of modules of which it has keys.
+    /// The module data types that occur in the snapshot.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub module_types: BTreeSet<String>,
 }
@@ -99,13 +100,13 @@ pub struct ShardFile {
 /// The files of one snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StoredParts {
-    /// Their number.
+    /// The number of parts.
     pub parts: u64,
-    /// Their size in bytes.
+    /// The total size in bytes.
     pub bytes: u64,
-    /// The SHA-256 of all of them in order, in hexadecimal digits.
+    /// The hex-encoded SHA-256 of the concatenated parts.
     pub sha256: String,
-    /// The salt of their key in hexadecimal digits, if they are encrypted.
+    /// The hex-encoded key derivation salt, if the parts are encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub salt: Option<String>,
 }
@@ -114,8 +115,8 @@ impl Manifest {
     /// The highest format that this release reads and writes.
     pub const FORMAT: u32 = 2;
 
-    /// Returns the format for these snapshots. Earlier releases can read a backup unless they would
-    /// leave out keys.
+    /// Returns the lowest format that can represent these snapshots, so that older releases can read
+    /// the backup unless they would miss keys.
     pub(crate) fn lowest_format_for(shards: &[ShardFile]) -> u32 {
         if shards.iter().all(|shard| shard.imported_slots.is_empty()) { 1 } else { 2 }
     }
@@ -142,7 +143,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Returns its entry in the catalog. `stored_at` is the time of its file.
+    /// Returns the backup's catalog entry. `stored_at` is the manifest file's timestamp.
     pub(crate) fn as_backup(&self, name: String, stored_at: Moment) -> Backup {
         let sum = |of: fn(&ShardFile) -> u64| self.shards.iter().map(of).fold(0, u64::saturating_add);
         Backup {
@@ -159,7 +160,7 @@ impl Manifest {
         }
     }
 
-    /// Returns its shards, as far as a replay depends on them.
+    /// Returns the snapshot metadata that a journal replay needs.
     pub(crate) fn snapshots(&self) -> Vec<Snapshot> {
         let snapshot = |file: &ShardFile| Snapshot {
             shard: file.shard,
@@ -181,7 +182,7 @@ impl Manifest {
     }
 }
 
-/// Adds up numbers by slot. A partly migrated slot has keys in two files.
+/// Sums values by slot, because a partially migrated slot has keys in two snapshots.
 pub(crate) fn sum_by_slot(numbers: impl Iterator<Item = (u16, u64)>) -> PerSlot {
     let mut sums: BTreeMap<u16, u64> = BTreeMap::new();
     for (slot, number) in numbers {
@@ -196,12 +197,12 @@ impl ShardFile {
         files.iter().map(|file| file.keys).fold(0, u64::saturating_add)
     }
 
-    /// Returns the slots whose keys count.
+    /// Returns the owned and imported slots.
     pub(crate) fn slots_with_keys(&self) -> Slots {
         self.slots.or(&self.imported_slots)
     }
 
-    /// Estimates the memory that its keys need in each of these slots, in bytes.
+    /// Estimates the memory needed for each owned or imported slot, in bytes.
     pub(crate) fn memory_by_slot(&self) -> Vec<(u16, u64)> {
         let all = self.slot_bytes.iter().copied().fold(0, u64::saturating_add);
         let memory = self.slot_bytes.iter().map(|bytes| part_of(self.dataset_bytes, *bytes, all));

@@ -1,4 +1,4 @@
-//! Backups in a storage: their names and their files.
+//! Names, reads and writes the backups in a storage location.
 //!
 //! docs/reference/backup-format.md describes the format.
 
@@ -31,22 +31,22 @@ use crate::parallel::{locked, map_parallel};
 use crate::progress::Progress;
 use crate::storage::Storage;
 
-/// The file whose existence makes a directory a backup.
+/// The file that marks a backup as complete.
 const MANIFEST: &str = "manifest.json";
-/// Manifests that are read at the same time.
+/// Maximum number of concurrent manifest reads.
 const MANIFEST_READERS: usize = 16;
-/// Snapshots that are verified at the same time.
+/// Maximum number of snapshots to verify concurrently.
 const VERIFIED_STREAMS: usize = 4;
 
-/// The backups in one directory of a storage.
+/// The backups in one storage directory.
 pub struct Archive {
-    /// The files of the directory.
+    /// The storage backend, rooted at the directory.
     pub storage: Box<dyn Storage>,
-    /// The directory as messages name it.
+    /// The directory's display name for messages.
     pub folder: String,
-    /// The keys; `None` if new backups are not encrypted.
+    /// The encryption keys, or `None` if new backups are unencrypted.
     pub keys: Option<Keys>,
-    /// The memory limit of the Pod in bytes, which decides how many parts are in flight.
+    /// The Pod's memory limit in bytes, which determines how many parts are in flight.
     pub memory_limit: u64,
 }
 
@@ -67,7 +67,7 @@ impl Archive {
         Ok(self.stored_manifest(name)?.map(|(manifest, _)| manifest))
     }
 
-    /// Also returns when it was written, by the clock of the storage.
+    /// Returns a backup's manifest and the storage's timestamp for it.
     fn stored_manifest(&self, name: &str) -> Result<Option<(Manifest, Moment)>> {
         let Some(file) = self.storage.get(&format!("{name}/{MANIFEST}"))? else { return Ok(None) };
         Ok(Some((Manifest::parse(&file.bytes)?, file.stored_at)))
@@ -76,7 +76,7 @@ impl Archive {
     /// Reads the manifests of all backups.
     ///
     /// # Errors
-    /// If the storage cannot be reached. One manifest that cannot be read is only noted.
+    /// Fails if the storage is unreachable. An unreadable manifest is recorded in the catalog instead.
     pub fn catalog(&self) -> Result<Catalog> {
         let ledger = Mutex::new(Ledger::default());
         let read = map_parallel(self.names()?, MANIFEST_READERS, |name, _| {
@@ -102,7 +102,7 @@ impl Archive {
         Ok(Catalog::new(backups, ledger.into_inner().unwrap_or_else(PoisonError::into_inner), unreadable))
     }
 
-    /// Prepares to write the snapshot of a shard, in place of what an earlier attempt has stored.
+    /// Prepares to write a shard's snapshot, deleting any parts from an earlier attempt.
     pub(crate) fn create_parts<'a>(
         &'a self,
         name: &'a str,
@@ -124,7 +124,7 @@ impl Archive {
         Parts::open(&*self.storage, self.keys.as_ref(), name, manifest, file, window)
     }
 
-    /// Reads these snapshots of a backup, and checks that each byte is as it was written.
+    /// Reads these snapshots and verifies their integrity.
     pub(crate) fn verify(
         &self,
         name: &str,
@@ -142,7 +142,8 @@ impl Archive {
         verified.map(drop)
     }
 
-    /// Makes a backup complete, and reads its manifest back. Returns the time of the storage.
+    /// Completes a backup by writing its manifest and reading it back. Returns the storage's timestamp
+    /// for the file.
     pub(crate) fn write_manifest(&self, name: &str, manifest: &Manifest) -> Result<Moment> {
         let path = format!("{name}/{MANIFEST}");
         let json = serde_json::to_vec(manifest).map_err(|error| Error::Refused(error.to_string()))?;
@@ -152,7 +153,7 @@ impl Archive {
             .ok_or_else(|| Error::Damaged(format!("{path} does not match what was written")))
     }
 
-    /// Deletes the parts without a manifest that the cluster with this UID has left.
+    /// Deletes the incomplete backups left behind by the cluster with this UID.
     pub(crate) fn delete_leftovers(&self, names: &[BackupName], uid: &str, catalog: &Catalog) -> Result<()> {
         let own = names.iter().filter(|name| name.is_of(uid)).map(BackupName::to_string);
         let mut incomplete =
@@ -160,7 +161,7 @@ impl Archive {
         incomplete.try_for_each(|name| self.delete(&name))
     }
 
-    /// Deletes a backup. The manifest goes first, so that no damaged backup is ever listed.
+    /// Deletes a backup, starting with the manifest so that a partially deleted backup is never listed.
     pub(crate) fn delete(&self, name: &str) -> Result<()> {
         self.storage.delete(&format!("{name}/{MANIFEST}"))?;
         self.storage.delete_folder(name)

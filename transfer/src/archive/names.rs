@@ -8,12 +8,12 @@ use jiff::tz::Offset;
 
 /// The format of the time in a name.
 const TIME: &str = "%Y%m%dT%H%M%SZ";
-/// How many characters of the cluster's UID a name has.
+/// Length of the cluster UID prefix in a name.
 pub(super) const OF_UID: usize = 8;
-/// The seconds by which the clocks of two workers may differ without being wrong.
+/// Tolerated clock skew between workers, in seconds.
 const SKEW_S: i64 = 60;
 
-/// The name of a backup. Names are ordered by their times.
+/// A backup name. Names sort by timestamp.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct BackupName {
     time: Timestamp,
@@ -21,9 +21,9 @@ pub(crate) struct BackupName {
 }
 
 impl BackupName {
-    /// Returns the name for a backup that begins now, given the existing ones in ascending order. It is
-    /// after those of the same second and of clocks that are a little ahead. A name that is far in the
-    /// future is ignored, so that the others go on telling the time.
+    /// Returns the name for a new backup. `existing` must be sorted. The new name sorts after names
+    /// from the same second or from a slightly fast clock. Names far in the future are ignored, so that
+    /// they do not skew all later timestamps.
     pub(crate) fn next(existing: &[Self], uid: &str, now: Timestamp) -> Self {
         let mut second = now.as_second();
         for other in existing.iter().map(|name| name.time.as_second()) {
@@ -34,7 +34,7 @@ impl BackupName {
         Self { time: Timestamp::from_second(second).unwrap_or(now), uid: uid.chars().take(OF_UID).collect() }
     }
 
-    /// Parses the name of a directory; `None` if it is not that of a backup.
+    /// Parses a directory name. Returns `None` if it is not a backup name.
     pub(crate) fn parse(folder: &str) -> Option<Self> {
         let (time, uid) = folder.split_once('-')?;
         let time = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
@@ -42,7 +42,7 @@ impl BackupName {
             .filter(|name| uid.len() <= OF_UID && name.to_string() == folder)
     }
 
-    /// Whether the cluster with this UID has made it.
+    /// Whether the cluster with this UID created the backup.
     pub(crate) fn is_of(&self, uid: &str) -> bool {
         self.uid.chars().eq(uid.chars().take(OF_UID))
     }

@@ -1,7 +1,7 @@
-//! Stores a snapshot as small files, and reads it back: no multipart uploads, and the same code for
-//! a bucket and a volume.
+//! Stores a snapshot as small files, called parts, and reads it back. This avoids multipart uploads,
+//! and works the same for buckets and volumes.
 //!
-//! Several parts are on their way at a time, so that the latency of a storage does not add up.
+//! Several parts are transferred concurrently to hide storage latency.
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead, Read, Write};
@@ -17,12 +17,12 @@ use crate::error::{Error, Result};
 use crate::parallel::{Stop, joined};
 use crate::storage::Storage;
 
-/// The bytes of the snapshot in one part.
+/// Uncompressed size of a part, in bytes.
 const PART: usize = 8 << 20;
-/// The level of zstd. The fork of the node lasts until the last part is read, so speed comes first.
+/// zstd compression level. Favours speed, because the node's fork lasts until the last part is read.
 const LEVEL: i32 = 1;
 
-/// How many parts of one snapshot are on their way to or from the storage at a time.
+/// The number of concurrent part uploads or downloads per snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Window(u64);
 
@@ -30,17 +30,19 @@ impl Window {
     /// Four parts hide a latency of 100 ms at 300 MB/s for each shard.
     const WIDEST: u64 = 4;
 
-    /// Returns the window of each stream of a backup or a verification. The Pod needs 64 MiB besides.
+    /// Returns the per-stream window for a backup or verification, reserving 64 MiB for the rest of the
+    /// process.
     pub(crate) fn for_copying(memory_limit: u64, streams: usize) -> Self {
         Self::within(memory_limit.saturating_sub(64 << 20), streams)
     }
 
-    /// Returns the window of each stream of a restore. The Pod needs 256 MiB besides, and its values.
+    /// Returns the per-stream window for a restore, reserving 256 MiB plus room for the largest value.
     pub(crate) fn for_loading(memory_limit: u64, streams: usize, largest_value: u64) -> Self {
         Self::within(memory_limit.saturating_sub(256 << 20).saturating_sub(largest_value), streams)
     }
 
-    /// A part may take twice its size, while it is compressed or collected.
+    /// Returns the largest window that fits. A part can use twice its size during compression or
+    /// download.
     fn within(spare_bytes: u64, streams: usize) -> Self {
         Self((spare_bytes / (streams.max(1) * 2 * PART) as u64).clamp(1, Self::WIDEST))
     }
@@ -57,7 +59,7 @@ pub(crate) struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// Prepares to write the snapshot of a shard, with a salt that no earlier attempt had.
+    /// Prepares to write a shard's snapshot. Each attempt gets a fresh salt.
     pub(crate) fn create(
         storage: &'a dyn Storage,
         keys: Option<&Keys>,
@@ -88,13 +90,13 @@ impl<'a> Parts<'a> {
         Ok(Self { storage, backup, shard: file.shard, window, cipher: cipher.transpose()?, stored })
     }
 
-    /// Returns the path of a part in the directory of its backup.
+    /// Returns a part's path within the backup directory.
     fn name_of(&self, number: u64) -> String {
         let suffix = if self.cipher.is_some() { ".enc" } else { "" };
         format!("{}/{number:06}.zst{suffix}", self.shard)
     }
 
-    /// Stores all that `write` writes.
+    /// Splits the output of `write` into parts and uploads them.
     pub(crate) fn store<T>(
         self,
         write: impl FnOnce(&mut dyn Write) -> Result<T>,
@@ -105,14 +107,14 @@ impl<'a> Parts<'a> {
             let mut writer = PartWriter { part: Vec::with_capacity(PART), sender };
             let written = write(&mut writer).and_then(|result| Ok(writer.flush().map(|()| result)?));
             drop(writer);
-            // If the storage has failed, that is why the writer has.
+            // Report an upload error first, because it also makes the writer fail.
             let stored = joined(upload)?;
             Ok((written?, stored))
         })
     }
 
-    /// Compresses the parts in order, and uploads each on a thread of its own. One slow request therefore
-    /// holds up no other.
+    /// Compresses the parts in order and uploads each on its own thread, so that a slow request does
+    /// not block the others.
     fn upload(self, parts: Receiver<Vec<u8>>) -> Result<StoredParts> {
         let (mut compressor, mut hash) = (Compressor::new(LEVEL)?, Context::new(&SHA256));
         compressor.include_checksum(true)?;
@@ -133,7 +135,7 @@ impl<'a> Parts<'a> {
                 (stored.parts, stored.bytes) = (number + 1, stored.bytes + bytes.len() as u64);
                 let (path, report) = (self.path_of(number), report.clone());
                 scope.spawn(move || {
-                    // Without a result, this loop would wait forever.
+                    // Report panics as errors, or the loop would wait forever for the result.
                     let result = catch_unwind(AssertUnwindSafe(|| storage.put(&path, bytes)));
                     drop(report.send(
                         result.unwrap_or_else(|_| Err(Error::Refused("an upload panicked".to_owned()))),
@@ -173,13 +175,14 @@ impl<'a> Parts<'a> {
         })
     }
 
-    /// Reads all parts, and checks that they are those that were stored. Calls `passed` for each.
+    /// Reads all parts and verifies their integrity. Calls `passed` after each part.
     pub(crate) fn verify(&self, stop: &Stop, passed: impl Fn()) -> Result<()> {
         let mut hash = Context::new(&SHA256);
         self.download_all(|number, mut bytes| {
             stop.check()?;
             hash.update(&bytes);
-            // The hash does not cover the salt, and whoever can change a part can change the hash.
+            // Also decrypt, because the hash does not cover the salt, and anyone who can modify a part
+            // can modify the hash.
             self.decrypt(number, &mut bytes)?;
             passed();
             Ok(())
@@ -196,7 +199,7 @@ impl<'a> Parts<'a> {
         cipher.open(number, &self.name_of(number), bytes).ok_or_else(|| self.damaged_part(number))
     }
 
-    /// Returns the bytes of a part in `plain`, which has room for them.
+    /// Decrypts and decompresses a part into `plain`, which must have enough capacity.
     fn decode(&self, number: u64, mut bytes: Vec<u8>, mut plain: Vec<u8>) -> Result<Vec<u8>> {
         let decoded =
             Decompressor::new()?.decompress_to_buffer(self.decrypt(number, &mut bytes)?, &mut plain);
@@ -207,8 +210,8 @@ impl<'a> Parts<'a> {
         Error::Damaged(format!("{} is damaged", self.path_of(number)))
     }
 
-    /// Lets `read` read the snapshot. Two buffers take turns, since the allocator would keep more
-    /// and more of new ones.
+    /// Streams the snapshot to `read`. Alternates between two buffers, because allocating a buffer per
+    /// part makes the allocator retain ever more memory.
     pub(crate) fn load<T>(&self, read: impl FnOnce(PartReader) -> Result<T>) -> Result<T> {
         let ((sender, receiver), (used, buffers)) = (sync_channel(0), channel());
         std::thread::scope(|scope| {
@@ -228,7 +231,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Cuts a snapshot into parts.
+/// Splits a snapshot into parts.
 struct PartWriter {
     part: Vec<u8>,
     sender: SyncSender<Vec<u8>>,
@@ -249,12 +252,12 @@ impl Write for PartWriter {
     }
 }
 
-/// Joins parts to a snapshot.
+/// Reads a snapshot's parts as one stream.
 pub(crate) struct PartReader {
     part: Vec<u8>,
     consumed: usize,
     receiver: Receiver<Result<Vec<u8>>>,
-    /// Takes the buffer of a part that was read.
+    /// Returns consumed buffers to the download thread for reuse.
     used: Sender<Vec<u8>>,
 }
 
@@ -263,7 +266,7 @@ impl BufRead for PartReader {
         if self.consumed == self.part.len()
             && let Ok(next) = self.receiver.recv()
         {
-            // Nobody takes the buffer after the last part.
+            // The receiver is gone after the last part.
             let _ = self.used.send(std::mem::replace(&mut self.part, next.map_err(io::Error::other)?));
             self.consumed = 0;
         }

@@ -1,4 +1,4 @@
-//! Reads the journal after a backup once, which checks every byte, and plans its replay.
+//! Scans the journal from a backup onwards, verifying every segment and planning the replay.
 
 use std::ops::ControlFlow;
 
@@ -13,21 +13,21 @@ use super::{Archive, Manifest};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
-/// What the journal has after a backup.
+/// The result of a journal scan.
 #[derive(Default)]
 pub(crate) struct Scan {
     pub(crate) replay: Replay,
     /// The intact segments that the replay reads.
     pub(crate) stretches: Vec<Stretch>,
-    /// The header of the last of them.
+    /// The header of the last intact segment.
     pub(crate) last: Option<Header>,
-    /// The newest Valkey that has written to them.
+    /// The newest Valkey version recorded in these segments.
     pub(crate) version: Option<Version>,
-    /// The highest memory usage in them.
+    /// The peak memory usage recorded in these segments.
     pub(crate) peak_memory: PeakMemory,
-    /// What is wrong with the next one.
+    /// Why the scan stopped early, if the next segment is missing or damaged.
     pub(crate) damage: Option<String>,
-    /// The highest count of all segments in their bookmarks. Overlapping runs repeat a few counts.
+    /// The highest cumulative segment count seen in a bookmark. Overlapping runs repeat a few counts.
     highest_count: u64,
 }
 
@@ -36,12 +36,13 @@ impl Scan {
         self.stretches.iter().map(|(_, range)| range.end() - range.start() + 1).sum()
     }
 
-    /// Returns the last time at which the intact segments have all slots.
+    /// Returns the latest time up to which the intact segments cover all slots.
     pub(crate) fn complete_until(&self) -> Option<Moment> {
         self.last.as_ref()?.timeline.complete_until
     }
 
-    /// A listing does not show that the end of a run is missing, but the next run continues its count of segments.
+    /// Detects missing segments at the end of a run. A directory listing cannot reveal them, but the
+    /// next run continues the cumulative segment count.
     fn check_follows(&self, header: &Header) -> Result<()> {
         if self.last.is_some() && header.bookmark.segments > self.highest_count.saturating_add(1) {
             return Err(Error::Damaged(format!(
@@ -67,8 +68,8 @@ impl Scan {
 }
 
 impl Archive {
-    /// Plans the replay of some slots up to `until`, or else up to the last stored write. It ends early at
-    /// a segment that is missing or damaged.
+    /// Plans the replay of `slots` up to `until`, or up to the last stored write if it is `None`. Stops
+    /// early at a missing or damaged segment.
     pub(crate) fn scan(
         &self,
         (manifest, start): (&Manifest, &Start),

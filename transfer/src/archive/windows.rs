@@ -1,4 +1,5 @@
-//! The times that can be restored. A restore and the status both use this, so that they agree.
+//! Computes point-in-time recovery windows. Restores and the status share this code, so that they
+//! agree.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +26,8 @@ impl Archive {
             .collect())
     }
 
-    /// Returns the windows of other clusters with this cluster's name, as far as the available keys decrypt them.
+    /// Returns the windows of earlier clusters with the same name, skipping any that the available keys
+    /// cannot decrypt.
     pub(crate) fn windows_of_predecessors(
         &self,
         catalog: &Catalog,

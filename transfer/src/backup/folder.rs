@@ -1,5 +1,5 @@
-//! Enters a new backup into its directory: gives it a lineage, deletes what has expired, and reports what
-//! is left.
+//! Registers a new backup in its directory: assigns its lineage, deletes expired backups, and reports
+//! the remaining ones.
 
 use jiff::Timestamp;
 use valkey_cluster_core::model::Moment;
@@ -11,10 +11,10 @@ use crate::error::Result;
 
 /// How many backups the status lists. Their entries have to fit into a termination message.
 const LISTED: usize = 20;
-/// How far a name may be ahead of the clocks before it is reported, in milliseconds.
+/// How far in the future a backup name's timestamp may be before it is reported, in milliseconds.
 const FUTURE_MS: i64 = 3_600_000;
 
-/// A directory whose newest backup is that of the task.
+/// The backup directory, after this task's backup has been added.
 pub(super) struct Folder<'a> {
     archive: &'a Archive,
     task: &'a Task,
@@ -24,8 +24,8 @@ pub(super) struct Folder<'a> {
 }
 
 impl<'a> Folder<'a> {
-    /// Writes the manifest of a backup whose parts are stored. The directory is read only now, because another
-    /// cluster may have written to it meanwhile.
+    /// Writes the manifest once a backup's parts are stored. Reads the catalog as late as possible,
+    /// because another cluster may have written to the directory during the backup.
     pub(super) fn with_new_backup(
         archive: &'a Archive,
         task: &'a Task,
@@ -68,7 +68,8 @@ impl<'a> Folder<'a> {
         }
     }
 
-    /// Stops at the first refusal. The oldest go first, and a lock on them ends first.
+    /// Deletes expired backups, oldest first. Stops at the first error, because if a backup is still
+    /// under a retention lock, newer backups are too.
     fn delete_expired(&mut self) -> Result<()> {
         let cluster = &self.task.cluster;
         let has_journal = self.catalog.made_by(cluster).any(|backup| backup.journal.is_some());
@@ -91,7 +92,8 @@ impl<'a> Folder<'a> {
         Ok(())
     }
 
-    /// A backup that cannot be read may need any segment, and a running journal needs its last one.
+    /// Whether it is safe to prune the journal. An unreadable backup might need any segment, and an
+    /// active journal needs its last segment.
     fn knows_needed_segments(&self) -> bool {
         let cluster = &self.task.cluster;
         let is_own = |name: &String| BackupName::parse(name).is_some_and(|name| name.is_of(&cluster.uid));

@@ -1,8 +1,8 @@
 //! Runs the [`ForkGuard`] for a backup, and yields to full syncs and slot migrations.
 //!
-//! When a replica forks, the writes that duplicate its pages come from its primary. The guard then
+//! When a replica forks, the writes that cause copy-on-write come from its primary. The guard then
 //! watches the replica's memory and throttles the primary's clients. It runs here rather than in the
-//! operator because it must also own the write pause of a cluster-wide snapshot.
+//! operator because it must also own the write pause for a cluster-wide snapshot.
 
 use std::collections::BTreeSet;
 use std::net::{Shutdown, TcpStream};
@@ -21,12 +21,12 @@ use crate::error::{Error, Result};
 use crate::node::{Access, Connection};
 use crate::parallel::Stop;
 
-/// The memory of a node without a limit, in bytes.
+/// Stand-in memory limit for a node that has none, in bytes.
 const UNLIMITED: u64 = 1 << 60;
 
 /// The nodes of a shard, while one of them forks for a backup.
 pub(super) struct GuardedNodes {
-    /// The node that takes the writes.
+    /// The primary, whose clients are throttled.
     pub(super) primary: Connection,
     /// The node that forks, unless that is the primary.
     pub(super) replica: Option<Connection>,
@@ -37,16 +37,16 @@ pub(super) struct GuardedNodes {
     switch_commands: Burst,
     access: Access,
     guard: ForkGuard,
-    /// Whether the nodes have a memory limit. Only then do their syncs wait for a guard.
+    /// Whether the nodes have a memory limit. Full syncs only wait for a fork guard if they do.
     has_memory_limit: bool,
     /// Whether the snapshot was requested.
     is_requested: bool,
-    /// Whether the primary copies its data for a replica or a slot migration, or is about to.
+    /// Whether the primary has a full sync or slot migration in progress or pending.
     has_competing_fork: bool,
     began: Instant,
 }
 
-/// What the guard has to know of the shard.
+/// The shard details that the guard needs.
 #[derive(Clone, Copy)]
 pub(super) struct ShardFacts<'a> {
     pub(super) access: &'a Access,
@@ -92,7 +92,7 @@ impl GuardedNodes {
         Ok(this)
     }
 
-    /// Guards the fork until it has ended, or until its snapshot `is_read`.
+    /// Guards the fork until it exits, or until `is_read` signals that the snapshot has been read.
     pub(super) fn watch(&mut self, is_read: &Stop) -> Result<()> {
         self.is_requested = true;
         let needs_guard = self.has_memory_limit || self.replica.is_none();
@@ -117,7 +117,8 @@ impl GuardedNodes {
         self.carry_out(actions)
     }
 
-    /// Whether writers were delayed for seconds longer than the progress of the copy justifies.
+    /// Whether writers have been throttled for several seconds longer than the snapshot's progress
+    /// justifies.
     pub(super) fn has_delayed_in_vain(&self) -> bool {
         self.guard.is_behind()
     }
@@ -134,7 +135,7 @@ impl GuardedNodes {
         Ok(())
     }
 
-    /// Reads the nodes, and gives up if the backup is in the way of another copy.
+    /// Samples the nodes. Fails if the backup would obstruct a full sync or slot migration.
     fn read(&mut self) -> Result<Reading> {
         let at_ms = self.elapsed_ms();
         let mut reading = guard_commands::reading_of(&self.primary.info(&SECTIONS)?, at_ms);
@@ -202,7 +203,7 @@ impl GuardedNodes {
         Ok(())
     }
 
-    /// A node ends its fork when the last reader is gone.
+    /// Closes the snapshot connection. The node kills its fork when the last reader disconnects.
     fn end_copy(&self) {
         drop(self.stream.shutdown(Shutdown::Both));
     }
@@ -217,8 +218,8 @@ impl GuardedNodes {
 }
 
 impl Drop for GuardedNodes {
-    /// Leaves the nodes as they were. If one does not reply, its pause runs out, and the operator
-    /// restores its settings.
+    /// Restores the nodes' original state. If a node is unresponsive, its pause expires and the
+    /// operator restores its settings.
     fn drop(&mut self) {
         for action in self.guard.leave() {
             let _ = self.act(action);
@@ -226,7 +227,7 @@ impl Drop for GuardedNodes {
     }
 }
 
-/// Sends commands together. Only the last one has to succeed.
+/// Sends commands in a pipeline. Only the last command has to succeed.
 fn send(node: &mut Connection, burst: &Burst) -> Result<()> {
     node.send_all(burst.iter().map(Vec::as_slice))?;
     for _ in 1..burst.len() {

@@ -1,5 +1,5 @@
-//! Makes a backup: stores a snapshot of every shard, reads them back, writes the manifest, and only then
-//! deletes old backups.
+//! Takes a backup: stores a snapshot of every shard, verifies the snapshots, writes the manifest, and
+//! only then deletes old backups.
 
 mod folder;
 mod guarded_nodes;
@@ -28,15 +28,15 @@ use crate::node::{Access, Connection, find_shards, read_snapshot};
 use crate::parallel::{Stop, joined, map_parallel};
 use crate::progress::Progress;
 
-/// Shards that are read at the same time, unless all have to be of one moment.
+/// Maximum number of shards to read concurrently. A cluster-wide snapshot reads all shards at once.
 const STREAMS: usize = 8;
 
-/// Backs up the cluster of the task. Either all of it is stored and was read back, or nothing stays.
-/// Also returns for how long writes were paused to have one moment for all shards.
+/// Backs up the task's cluster. The backup is either stored and verified completely, or deleted. For a
+/// cluster-wide snapshot, also returns how long writes were paused.
 ///
 /// # Errors
-/// If the storage refuses or returns other bytes, if slots move, or if a shard cannot be read in four
-/// attempts.
+/// Fails if the storage rejects or corrupts the data, if slots move, or if a shard cannot be read in
+/// four attempts.
 pub fn back_up(
     task: &Task,
     access: &Access,
@@ -72,7 +72,7 @@ pub fn back_up(
     Ok((folder.clean_up(), pause))
 }
 
-/// Says what a damage means in a backup that was written a moment ago.
+/// Reports damage to a freshly written backup as a storage problem.
 fn as_lost_upload(error: Error) -> Error {
     match error {
         Error::Damaged(why) => Error::Refused(format!(
@@ -83,14 +83,15 @@ fn as_lost_upload(error: Error) -> Error {
     }
 }
 
-/// A storage that forbids deletions still takes backups.
+/// Logs a cleanup error instead of failing, so that backups still work on storage that forbids
+/// deletion.
 fn log_failed_cleanup(result: Result<()>) {
     if let Err(error) = result {
         tracing::warn!(%error, "failed to delete an incomplete backup");
     }
 }
 
-/// One backup that is being made.
+/// A backup in progress.
 struct Run<'a> {
     task: &'a Task,
     access: &'a Access,
@@ -100,12 +101,13 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Returns the last segment of the journal. It has to be asked for before the first fork.
+    /// Returns the journal's last segment, where replay will start. Must be called before the first
+    /// fork.
     fn journal_start(&self) -> Result<Option<Start>> {
         let Some(link) = &self.task.journal else { return Ok(None) };
         let journal = self.archive.journal_of(&self.task.cluster);
         let last = match journal.last_header(&journal.runs()?) {
-            // A journal that cannot be read must not prevent snapshots as well.
+            // An unreadable journal must not prevent the backup.
             Err(Error::Refused(why) | Error::UnknownKey(why)) => {
                 tracing::warn!(why, "taking a backup without a journal");
                 None
@@ -116,10 +118,11 @@ impl Run<'_> {
         Ok(last.map(|last| Start { bookmark: last.bookmark, is_extra: link.is_extra }))
     }
 
-    /// Stores a snapshot of every shard. Also returns the pause of the writes, if there was one.
+    /// Stores a snapshot of every shard. Also returns how long writes were paused, if at all.
     fn store_shards(&self, consistency: Consistency) -> Result<(Vec<ShardFile>, Option<Duration>)> {
         let shards = with_attempts(|| survey_shards(self.task, self.access))?;
-        // Otherwise a key of a partly migrated slot could move between two snapshots, and be in neither.
+        // Open slots require a cluster-wide snapshot. Otherwise a key could migrate between two
+        // snapshots and be missing from both.
         if consistency == Consistency::Cluster || shards.iter().any(|shard| !shard.open_slots.is_empty()) {
             return with_attempts(|| self.store_one_moment()).map(|(files, pause)| (files, Some(pause)));
         }
@@ -131,7 +134,8 @@ impl Run<'_> {
         Ok((files?, None))
     }
 
-    /// Stores snapshots that all shards take at one moment. Also returns the pause of the writes.
+    /// Stores a cluster-wide snapshot, taken on all shards at the same point in time. Also returns how
+    /// long writes were paused.
     fn store_one_moment(&self) -> Result<(Vec<ShardFile>, Duration)> {
         let shards = survey_shards(self.task, self.access)?;
         self.begin_copying(&shards);
@@ -151,7 +155,8 @@ impl Run<'_> {
         self.progress.begin(TransferPhase::Copying, shards.iter().map(|shard| shard.keys).sum());
     }
 
-    /// Opens the present nodes of a shard. Other snapshots rely on its having the noted slots.
+    /// Connects to a shard's current nodes. Its slots must be unchanged since the survey, or the
+    /// snapshots would not fit together.
     fn open_present_nodes(&self, noted: &SurveyedShard) -> Result<Source> {
         let slots = &noted.nodes.slots;
         match &find_shards(&self.task.seeds, self.access, slots)?[..] {
@@ -177,7 +182,7 @@ impl Run<'_> {
                 .archive
                 .create_parts(self.name, shard, window)
                 .and_then(|parts| parts.store(|copy| self.count_keys(&mut stream, copy, &mut file, stop)));
-            // A node ends its fork when the last reader is gone.
+            // The node kills its fork when the last reader disconnects.
             drop(handle.shutdown(Shutdown::Both));
             is_read.request();
             (stored, joined(guarding))
@@ -189,7 +194,7 @@ impl Run<'_> {
                 let cause = if matches!(error, Error::Interrupted(_)) { guarded.err() } else { None };
                 let error =
                     match cause.unwrap_or_else(|| error.in_snapshot_of(file.server_version.parse().ok())) {
-                        // Another attempt would delay the writers again.
+                        // Do not retry, because that would throttle the writers again.
                         Error::Interrupted(why) if has_delayed_in_vain => {
                             Error::Refused(format!("{why}: {}", GuardFailure::SlowStorage))
                         }
@@ -200,7 +205,8 @@ impl Run<'_> {
         }
     }
 
-    /// Reads a snapshot to its end, which checks it, and notes what it has.
+    /// Parses and validates a snapshot while writing it to `copy`, and records its statistics in
+    /// `file`.
     fn count_keys(
         &self,
         stream: &mut Connection,

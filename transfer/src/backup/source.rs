@@ -1,4 +1,4 @@
-//! Chooses the node whose snapshot stands for a shard, and makes it fork.
+//! Chooses which of a shard's nodes to back up, and starts its snapshot.
 
 use std::collections::BTreeSet;
 use std::thread::sleep;
@@ -16,9 +16,9 @@ use crate::node::{
     Access, Connection, PSYNC, introduce_replica, own_id, own_line, read_full_resync, request_snapshot,
 };
 
-/// How long a replica may take to receive what its primary has written.
+/// Timeout for a replica to catch up with its primary.
 const CATCH_UP: Duration = Duration::from_millis(500);
-/// How long a node may take to fork after it was allowed to.
+/// Timeout for a node to fork once the guard allows it.
 const FORKING: Duration = Duration::from_secs(5);
 
 /// A node that is about to fork for a backup.
@@ -26,26 +26,26 @@ pub(super) struct Source {
     shard: SurveyedShard,
     stream: Connection,
     guard: GuardedNodes,
-    /// What the node has said about itself.
+    /// The node's `INFO` reply.
     info: Info,
-    /// The modules of the primary, which the node has too.
+    /// The primary's modules, all of which are also loaded on the chosen node.
     modules: BTreeSet<String>,
 }
 
-/// A snapshot that has begun.
+/// A snapshot in progress.
 pub(super) struct Snapshot {
     pub(super) stream: Connection,
     pub(super) guard: GuardedNodes,
-    /// What is known of it before it is read.
+    /// The manifest entry, whose statistics are filled in as the snapshot is read.
     pub(super) file: ShardFile,
 }
 
 impl Source {
-    /// Takes a replica that is in sync, or else the primary. A reader of a primary would delay
-    /// full syncs and slot migrations, and its fork would delay the clients.
+    /// Chooses an in-sync replica, falling back to the primary. Backing up a primary delays full syncs
+    /// and slot migrations, and its fork delays clients.
     ///
-    /// A replica that lacks a module seems to be in sync, but has none of that module's keys. The
-    /// guard of a replica needs a slot that is not being migrated.
+    /// Skips replicas that lack a module, because they appear in sync but have none of that module's
+    /// keys. Guarding a replica also requires at least one slot that is not being migrated.
     pub(super) fn open(shard: SurveyedShard, access: &Access, memory: Option<NodeMemory>) -> Result<Self> {
         let mut primary = Connection::open(&shard.nodes.primary, access)?;
         check_slots(&mut primary, &shard)?;
@@ -105,10 +105,10 @@ impl Source {
     }
 }
 
-/// Makes all sources fork while no primary takes writes. Also returns how long writes were paused.
+/// Forks all sources while writes are paused on every primary. Also returns the duration of the pause.
 ///
-/// The pause is not trusted, since it may run out or be lifted by others. The proof is that no
-/// primary has changed between two readings, one before the first fork and one after the last.
+/// The pause could expire or be lifted by another client. To verify consistency, each primary's role
+/// and change counter are compared before the first fork and after the last.
 pub(super) fn snapshots_at_one_moment(mut sources: Vec<Source>) -> Result<(Vec<Snapshot>, Duration)> {
     let began = Instant::now();
     sources.iter_mut().try_for_each(|source| source.guard.pause_for_snapshot())?;
@@ -132,8 +132,8 @@ pub(super) fn snapshots_at_one_moment(mut sources: Vec<Source>) -> Result<(Vec<S
     Ok((snapshots.collect::<Result<_>>()?, pause))
 }
 
-/// Checks that the primary still has exactly the noted slots, of which the same ones are open. The
-/// keys of any other open slot could be in no snapshot.
+/// Checks that the primary's owned and open slots are unchanged since the survey. Keys in a newly
+/// opened slot could be missing from every snapshot.
 fn check_slots(primary: &mut Connection, shard: &SurveyedShard) -> Result<()> {
     if own_line(primary, &shard.nodes)?.open_slots == shard.open_slots {
         return Ok(());
@@ -141,7 +141,7 @@ fn check_slots(primary: &mut Connection, shard: &SurveyedShard) -> Result<()> {
     Err(primary.failure(Error::Refused("slots are moving to or from it".to_owned())))
 }
 
-/// Waits until the replica has all writes that its primary had when it gave this report.
+/// Waits until the replica reaches the offset in the primary's `INFO` reply.
 fn wait_for_writes(replica: &mut Connection, primary: &Info) -> Result<()> {
     let began = Instant::now();
     while began.elapsed() < CATCH_UP {

@@ -1,4 +1,4 @@
-//! Finds the nodes that have keys: the owners of the slots, and the targets of partly migrated ones.
+//! Finds the nodes that hold keys: the slot owners, and the targets of unfinished slot migrations.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use crate::error::{Error, Result};
 use crate::node::{Access, Connection, ShardNodes, find_shard_without_slots, find_shards, own_line};
 use crate::parallel::map_parallel;
 
-/// Primaries that are asked at the same time.
+/// Maximum number of primaries to query concurrently.
 const PARALLEL: usize = 8;
 
-/// A shard, as its primary has described it.
+/// A shard's state, as reported by its primary.
 #[derive(Clone)]
 pub(super) struct SurveyedShard {
     pub(super) nodes: ShardNodes,
@@ -32,21 +32,21 @@ impl SurveyedShard {
         self.open_slots.iter().filter(move |open| open.direction == direction)
     }
 
-    /// Returns the slots of other shards of which it has received keys.
+    /// Returns the slots that the shard is importing.
     pub(super) fn imported_slots(&self) -> Slots {
         self.open_towards(Direction::Importing).map(|open| open.slot).collect()
     }
 
-    /// Returns the slots of which it has all keys.
+    /// Returns the owned slots that are not being migrated.
     pub(super) fn whole_slots(&self) -> Slots {
         self.nodes.slots.minus(&self.open_towards(Direction::Migrating).map(|open| open.slot).collect())
     }
 }
 
-/// Returns the shards in the order of their slots, and then the targets that own no slot yet.
+/// Returns the shards in slot order, followed by migration targets that own no slots yet.
 ///
 /// # Errors
-/// If a primary does not reply, or if a slot is open on only one end of its migration.
+/// Fails if a primary is unresponsive, or if a slot is open on only one side of its migration.
 pub(super) fn survey_shards(task: &Task, access: &Access) -> Result<Vec<SurveyedShard>> {
     let owners = find_shards(&task.seeds, access, &task.slots)?;
     let mut shards = map_parallel(owners, PARALLEL, |nodes, _| SurveyedShard::read(nodes, access))?;
@@ -65,7 +65,7 @@ pub(super) fn survey_shards(task: &Task, access: &Access) -> Result<Vec<Surveyed
     Err(Error::Refused("slots are moving, and the source and target disagree about the migration".to_owned()))
 }
 
-/// Returns the slot, the source and the target of each migration, as one of its ends reports it.
+/// Returns each migration's slot, source and target, as reported by the side that `direction` selects.
 fn migrations(shards: &[SurveyedShard], direction: Direction) -> BTreeSet<(u16, &NodeId, &NodeId)> {
     let mut all = BTreeSet::new();
     for shard in shards {
