@@ -1,7 +1,7 @@
-//! Repeats a command whose keys are in several slots, which no node of a cluster runs.
+//! Replays a cross-slot command, which a cluster node would reject.
 //!
-//! Its keys are copied into one slot, where it runs, and then they are copied back. That takes as long as
-//! the keys are large.
+//! The keys are copied into one slot, the command runs on the copies, and the results are copied back.
+//! The time this takes is proportional to the size of the keys.
 
 use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::protocol::writes::{Words, is_one_of};
@@ -10,10 +10,10 @@ use crate::error::Result;
 use crate::load::Writer;
 use crate::node::Value;
 
-/// The start of the names of the copies. They exist only while the cluster is closed.
+/// Name prefix for the temporary copies. They only exist while the cluster is closed to clients.
 const COPY: &str = "{valkey-operator:import}:";
 
-/// Runs a command that has its keys in these places among its words.
+/// Runs a cross-slot command. `places` holds the indexes of the keys in `words`.
 pub(super) fn repeat_across_slots(
     words: &[&[u8]],
     places: &[usize],
@@ -46,10 +46,11 @@ pub(super) fn repeat_across_slots(
     Ok(())
 }
 
-/// The list to take an element from and the command for that, and the same for the list that gets it.
+/// The source list, pop command, destination list and push command.
 type ListMove<'a> = (&'a [u8], &'static [u8], &'a [u8], &'static [u8]);
 
-/// Recognises the commands of reliable queues, which are frequent and have long lists.
+/// Splits `RPOPLPUSH` and `LMOVE` into a pop and a push. Queues use these commands often, on lists that
+/// are too long to copy.
 fn as_list_move<'a>(words: &[&'a [u8]]) -> Option<ListMove<'a>> {
     match words {
         [name, from, to] if is_one_of(name, &["RPOPLPUSH"]) => Some((from, b"RPOP", to, b"LPUSH")),
@@ -62,7 +63,7 @@ fn as_list_move<'a>(words: &[&'a [u8]]) -> Option<ListMove<'a>> {
     }
 }
 
-/// Gives `to` the value and the expiry of `from`, or deletes it if there is no such key.
+/// Copies the value and expiry of `from` to `to`, or deletes `to` if `from` does not exist.
 fn copy_key(from: &[u8], to: &[u8], call: &mut impl FnMut(&[u8], &[&[u8]]) -> Result<Value>) -> Result<()> {
     let Value::Text(payload) = call(from, &[b"DUMP", from])? else {
         return call(to, &[b"UNLINK", to]).map(drop);

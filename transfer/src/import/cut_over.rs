@@ -1,4 +1,4 @@
-//! The checks before an import ends: the writers have stopped, and both sides have the same data.
+//! Cutover checks: the source's writers have stopped, and both sides have the same data.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::SeqCst;
@@ -16,44 +16,45 @@ use crate::load::Targets;
 
 /// How long a stream may make no progress before the comparison stops waiting for it.
 const STALLED: Duration = Duration::from_secs(5);
-/// The same for the stream of a silent source, which only applies what has arrived.
+/// The stall timeout if the source is unresponsive, in which case the stream only drains buffered
+/// writes.
 const DRAINED: Duration = Duration::from_millis(500);
-/// Time between two looks at whether the streams have caught up.
+/// Interval for checking whether the streams have caught up.
 const POLL: Duration = Duration::from_millis(2);
-/// The pause after a comparison that has failed.
+/// Delay before retrying a failed comparison.
 const AGAIN: Duration = Duration::from_secs(2);
 
-/// What has become of a request to cut over.
+/// The decision on a cutover request.
 pub(super) enum Verdict {
     /// It is too early to tell.
     Undecided,
-    /// The import goes on following, for this reason.
+    /// The cutover is rejected for this reason, and the import keeps following.
     Refused(String),
-    /// The streams are held, and may end.
+    /// The cutover may proceed. The streams are paused and can be stopped.
     Done(Outcome),
 }
 
-/// What a cutover has found.
+/// The results of the cutover checks.
 #[derive(Default)]
 pub(super) struct Outcome {
-    /// What was compared; `None` if the source could not be asked.
+    /// A summary of the comparison, or `None` if the source could not be queried.
     pub(super) comparison: Option<String>,
-    /// Why it would have been refused.
+    /// The check that failed, if any. A forced cutover proceeds regardless.
     pub(super) objection: Option<String>,
 }
 
-/// One request to cut over.
+/// The state of a cutover request.
 pub(super) struct CutOver<'a> {
     sources: &'a Sources<'a>,
     targets: &'a Targets<'a>,
     lanes: &'a [Lane],
-    /// How long there has to be no write.
+    /// How long the sources must go without writes.
     idle: Duration,
-    /// The offset of each source when it was first seen after the request.
+    /// Each source's first observed offset after the request.
     asked_at: Vec<Option<u64>>,
-    /// The keys that have differed. Another sample might miss them.
+    /// Keys that differed earlier. They are always rechecked, because a new sample might miss them.
     different: BTreeSet<SampledKey>,
-    /// Why the last comparison has failed, and when.
+    /// Why and when the last comparison failed.
     failure: Option<(String, Instant)>,
 }
 
@@ -71,7 +72,7 @@ impl<'a> CutOver<'a> {
         Self { sources, targets, lanes, idle, asked_at, different: BTreeSet::new(), failure: None }
     }
 
-    /// Decides with sightings that were made after the request.
+    /// Decides whether to cut over. The observations must be more recent than the request.
     pub(super) fn decide(
         &mut self,
         sightings: &[Sighting],
@@ -83,7 +84,8 @@ impl<'a> CutOver<'a> {
         }
         if is_forced {
             let mut outcome = self.compare(watch)?;
-            // Nobody has waited for the next write, so the last one counts even if it was before the request.
+            // A forced cutover does not wait for further writes, so a recent write counts even if it
+            // preceded the request.
             if self
                 .lanes
                 .iter()
@@ -106,7 +108,7 @@ impl<'a> CutOver<'a> {
             return Ok(Verdict::Refused(why.clone()));
         }
         let outcome = self.compare(watch)?;
-        // The streams have caught up meanwhile, and may have had a write.
+        // Check again, because the streams may have delivered a write while catching up.
         let verdict = match (self.wait_for_writers(), outcome.objection.clone()) {
             (None, None) => return Ok(Verdict::Done(outcome)),
             (Some(verdict), _) => verdict,
@@ -119,7 +121,8 @@ impl<'a> CutOver<'a> {
         Ok(verdict)
     }
 
-    /// Returns `None` if no source has had a write for long enough.
+    /// Returns `None` once all sources have been idle for long enough, and otherwise the verdict to
+    /// report.
     fn wait_for_writers(&self) -> Option<Verdict> {
         if self.is_written() {
             return Some(Verdict::Refused(
@@ -129,7 +132,8 @@ impl<'a> CutOver<'a> {
         self.lanes.iter().any(|lane| lane.last_write().1.elapsed() < self.idle).then_some(Verdict::Undecided)
     }
 
-    /// Whether a recent write was made after the request. Earlier ones may still be on their way.
+    /// Whether a recent write was made after the cutover request. Earlier writes do not count, even if
+    /// they arrive late.
     fn is_written(&self) -> bool {
         self.lanes.iter().zip(&self.asked_at).any(|(lane, asked_at)| {
             let (offset, seen) = lane.last_write();
@@ -137,7 +141,7 @@ impl<'a> CutOver<'a> {
         })
     }
 
-    /// Compares both sides, and leaves the streams held at the offsets at which it has counted the keys.
+    /// Compares both sides, and leaves the streams paused at the offsets where the keys were counted.
     fn compare(&mut self, watch: &mut Watch<'_>) -> Result<Outcome> {
         let mut sampler = Sampler::new(self.sources, self.targets);
         let are_all_replying = watch.look()?.iter().all(|sighting| sighting.state.is_some());
@@ -175,15 +179,15 @@ impl<'a> CutOver<'a> {
         Ok(Outcome { comparison: Some(comparison), objection: problem.or(difference) })
     }
 
-    /// Lets each stream run exactly to the offset that its source has now.
+    /// Advances each stream exactly to its source's current offset.
     fn catch_up(&self, watch: &mut Watch<'_>) -> Result<Vec<Sighting>> {
-        // First, so that no stream is beyond that offset.
+        // Pause the streams before reading the offsets, so that no stream overshoots.
         for lane in self.lanes {
             lane.hold_at(0);
         }
         let sightings = watch.look()?;
         for (lane, sighting) in self.lanes.iter().zip(&sightings) {
-            // Whatever has arrived from a silent source is applied.
+            // If a source is unresponsive, apply everything received so far.
             lane.hold_at(sighting.state.map_or(u64::MAX, |state| state.offset));
         }
         for (lane, sighting) in self.lanes.iter().zip(&sightings) {
@@ -215,11 +219,11 @@ impl Drop for CutOver<'_> {
     }
 }
 
-/// The numbers of keys at one offset of each source.
+/// Key counts for both sides, taken at the same replication offsets.
 struct Counts {
     at_source: u64,
     in_cluster: u64,
-    /// Whether the spec leaves out keys, which only a scan of the whole source could count.
+    /// Whether the spec excludes keys. Counting those would require a full scan of the source.
     has_exclusions: bool,
 }
 

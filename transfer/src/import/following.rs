@@ -1,4 +1,4 @@
-//! What an import that follows its source keeps across its attempts.
+//! State that an import in follow mode keeps across retries.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -8,23 +8,24 @@ use valkey_cluster_core::model::transfer::{Findings, Follow, ImportReport};
 use crate::parallel::locked;
 use crate::progress::Progress;
 
-/// How long a source has to be without a write before the cutover. A writer that pauses for longer is not noticed.
+/// How long a source must go without writes before the cutover. A writer that pauses for longer goes
+/// undetected.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// The request to follow a source until the cutover.
+/// Settings and state for following a source until the cutover.
 pub struct Following<'a> {
-    /// Returns whether the import is to go on.
+    /// Returns whether to keep following or to cut over.
     pub(super) follow: &'a dyn Fn() -> Follow,
-    /// How long the source has to be without a write before the cutover.
+    /// How long the source must go without writes before the cutover.
     pub(super) idle: Duration,
     pub(super) findings: Mutex<Findings>,
     last_restart: Mutex<Option<String>>,
-    /// When the present attempt had all snapshots.
+    /// When the current attempt finished loading all snapshots.
     since: Mutex<Option<Instant>>,
 }
 
 impl<'a> Following<'a> {
-    /// Goes on with the findings of an earlier Pod.
+    /// Creates the state, carrying over the previous Pod's findings.
     pub fn new(follow: &'a dyn Fn() -> Follow, findings: Findings) -> Self {
         Self {
             follow,
@@ -35,18 +36,18 @@ impl<'a> Following<'a> {
         }
     }
 
-    /// Changes how long the source has to be without a write before the cutover.
+    /// Sets how long the source must go without writes before the cutover.
     #[must_use]
     pub fn with_idle_time(self, idle: Duration) -> Self {
         Self { idle, ..self }
     }
 
-    /// Notes that the present attempt has all snapshots.
+    /// Records that the current attempt has loaded all snapshots.
     pub(super) fn note_copied(&self) {
         locked(&self.since).get_or_insert_with(Instant::now);
     }
 
-    /// Notes why an attempt has ended, and returns for how long it has followed.
+    /// Records why an attempt ended, and returns how long it had been following.
     pub(super) fn note_restart(&self, why: &str, progress: &Progress) -> Duration {
         *locked(&self.last_restart) = Some(why.to_owned());
         if progress.current().import.is_some() {

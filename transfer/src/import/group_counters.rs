@@ -1,7 +1,7 @@
-//! Corrects how many entries the consumer groups of streams have read.
+//! Repairs the `entries-read` counters of stream consumer groups.
 //!
-//! Redis 7.0 tells a replica about an `XREADGROUP` only by `XCLAIM`, which leaves that counter behind. After
-//! the cutover, `XINFO GROUPS` would show a wrong `lag` to whatever scales the consumers.
+//! Redis 7.0 replicates `XREADGROUP` only as `XCLAIM`, which does not advance the counter. After the
+//! cutover, `XINFO GROUPS` would report the wrong `lag` to consumer autoscalers.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::node::Value;
 pub(super) struct GroupCounters(BTreeSet<(u64, Vec<u8>, Vec<u8>)>);
 
 impl GroupCounters {
-    /// Notes a command that was sent to this database. `name` is its first word in upper case.
+    /// Tracks a command sent to `database`. `name` is the uppercase command name.
     pub(super) fn note(&mut self, name: &[u8], words: &[&[u8]], database: u64) {
         match (name, words) {
             (b"XCLAIM", [_, key, group, _, _, id, .., option, last])
@@ -39,7 +39,7 @@ impl GroupCounters {
         }
     }
 
-    /// Sets each counter to the entries that were ever added, less those that the group has not read.
+    /// Sets each counter to the stream's `entries-added` minus the group's unread entries.
     pub(super) fn correct(self, writer: &mut Writer<'_>) -> Result<()> {
         for (database, key, group) in self.0 {
             let slot = slot_of(&key);

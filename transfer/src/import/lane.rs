@@ -1,4 +1,4 @@
-//! What the stream of one source and its supervisor tell each other.
+//! State shared between a source's stream thread and the supervisor.
 
 use std::net::{Shutdown, TcpStream};
 use std::sync::Mutex;
@@ -9,17 +9,18 @@ use crate::error::Result;
 use crate::node::Connection;
 use crate::parallel::locked;
 
-/// The shared state of one stream. Offsets are those of the replication stream of its source.
+/// The shared state of one stream. Offsets refer to the source's replication stream.
 pub(super) struct Lane {
-    /// The offset up to which the targets have all writes; `None` until they have the snapshot.
+    /// The offset up to which writes have been applied, or `None` until the snapshot is loaded.
     applied: Mutex<Option<u64>>,
-    /// The offset after the last write of an application, and when it was seen.
+    /// The end offset of the last application write, and when it was seen.
     last_write: Mutex<(u64, Instant)>,
     /// No command at or after this offset is applied.
     limit: AtomicU64,
     /// Whether a cutover is waiting for the writers to stop.
     pub(super) is_cutting: AtomicBool,
-    /// Whether the source is shutting down, and would wait for the import if that were connected.
+    /// Whether to stay disconnected, because the source is shutting down and would wait for the import
+    /// as if it were a replica.
     is_unwelcome: AtomicBool,
     is_connected: AtomicBool,
     has_ended: AtomicBool,
@@ -27,7 +28,7 @@ pub(super) struct Lane {
 }
 
 impl Lane {
-    /// Nothing is known about the writes before this moment, so there may just have been one.
+    /// Creates the state. Earlier activity is unknown, so this assumes that a write has just happened.
     pub(super) fn new() -> Self {
         Self {
             applied: Mutex::new(None),
@@ -57,7 +58,7 @@ impl Lane {
         *locked(&self.last_write) = (offset, Instant::now());
     }
 
-    /// Makes the stream wait once it has reached this offset.
+    /// Pauses the stream when it reaches this offset.
     pub(super) fn hold_at(&self, offset: u64) {
         self.limit.store(offset, SeqCst);
     }
@@ -79,7 +80,7 @@ impl Lane {
         Ok(())
     }
 
-    /// Notes whether the source sends its writes to the stream.
+    /// Records whether the stream is receiving writes from the source.
     pub(super) fn set_connected(&self, is_connected: bool) {
         self.is_connected.store(is_connected, SeqCst);
     }
@@ -88,7 +89,7 @@ impl Lane {
         self.is_connected.load(SeqCst)
     }
 
-    /// Keeps the stream away from a source that shuts down, or lets it return.
+    /// Disconnects the stream from a source that is shutting down, or allows it to reconnect.
     pub(super) fn set_unwelcome(&self, is_unwelcome: bool) {
         self.is_unwelcome.store(is_unwelcome, SeqCst);
         if is_unwelcome {
@@ -100,7 +101,7 @@ impl Lane {
         self.is_unwelcome.load(SeqCst)
     }
 
-    /// Ends the stream where it is, also while it waits for a silent source.
+    /// Stops the stream immediately, even if it is blocked on an unresponsive source.
     pub(super) fn end(&self) {
         self.has_ended.store(true, SeqCst);
         self.disconnect();
@@ -112,7 +113,7 @@ impl Lane {
 
     fn disconnect(&self) {
         if let Some(socket) = locked(&self.socket).take() {
-            // It fails only if the source has closed the connection already.
+            // This only fails if the source has already closed the connection.
             drop(socket.shutdown(Shutdown::Both));
         }
     }

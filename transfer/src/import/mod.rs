@@ -1,5 +1,5 @@
-//! Imports a running server or cluster into closed shards: its snapshots, and then its writes until
-//! the cutover.
+//! Imports a running server or cluster into closed shards: loads its snapshots, and then replays its
+//! writes until the cutover.
 
 mod across_slots;
 mod cut_over;
@@ -38,19 +38,20 @@ use crate::node::{Access, Connection, introduce_replica, read_full_resync, read_
 use crate::parallel::{Stop, joined, map_parallel, map_until};
 use crate::progress::Progress;
 
-/// How long a source may take to fork. It may wait for another child first.
+/// Timeout for a source to fork. It may have to wait for another child process first.
 const FORKING: Duration = Duration::from_mins(10);
-/// How long an attempt has to follow before its end no longer counts as a failure. An import may run for days.
+/// An attempt that has followed the source for this long resets the retry count, because an import may
+/// run for days.
 const ESTABLISHED: Duration = Duration::from_mins(1);
 
-/// The connection to a source that has forked, and the place of its snapshot.
+/// A connection to a source that has forked, and the snapshot's replication position.
 type Link = (Connection, StreamPosition);
 
-/// Replaces all keys with those of a server, which is only read. With `following`, later writes are applied
-/// until the cutover.
+/// Replaces the cluster's keys with a copy of the server's, without modifying the server. With
+/// `following`, also replays later writes until the cutover.
 ///
 /// # Errors
-/// If the nodes cannot take the data or a write, or if the import has to begin again four times in a row.
+/// Fails if the nodes reject the data or a write, or if four consecutive attempts are interrupted.
 pub fn import(
     task: &Task,
     access: &Access,
@@ -59,7 +60,7 @@ pub fn import(
     progress: &Progress,
 ) -> Result<Loaded> {
     loop {
-        // `None` begins again with all attempts left.
+        // `None` restarts the import with a fresh retry budget.
         let loaded =
             with_attempts(|| match (attempt(task, access, server, following, progress), following) {
                 (Err(Error::Interrupted(why)), Some(following)) => {
@@ -92,7 +93,8 @@ fn attempt(
             "Valkey {version} cannot follow a server; set spec.image to 8.1 or newer, or spec.restore.server.follow to false"
         )));
     }
-    // Admission refuses this only while `follow` is true, and an import that has followed goes on doing so.
+    // Admission only rejects this while `follow` is true, but an import that started in follow mode
+    // stays in it.
     if following.is_some() && sources.filter.databases.len() > 1 {
         let why = "an import that has followed its source supports only one database; list one in \
              spec.restore.sourceDatabases, or recreate the cluster without follow";
@@ -100,7 +102,8 @@ fn attempt(
     }
     sources.check_fit(task, &targets)?;
     let links = open_links(&sources, following.is_some())?;
-    // Not earlier: if the source is gone for good, what was imported is all that is left of it.
+    // Only flush after the sources have forked. If a source is permanently lost, the data imported
+    // earlier is the only remaining copy.
     targets.empty(true)?;
     progress
         .begin(TransferPhase::Copying, sources.all.iter().map(|source| sources.keys_in(&source.info)).sum());
@@ -141,7 +144,7 @@ fn attempt(
     Ok(loaded)
 }
 
-/// Makes all sources fork.
+/// Requests a full sync from every source.
 fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<Link>> {
     let links = map_parallel(&sources.all, sources.all.len(), |source, _| {
         let mut link = Connection::open(&source.address, sources.access)?;
@@ -160,7 +163,8 @@ fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<Link>> {
     sources.check_unchanged().map(|_| links)
 }
 
-/// Loads the snapshot of one source. With `findings`, it then follows until its lane is ended.
+/// Loads one source's snapshot. If `findings` is set, then follows the source until the stream is
+/// stopped.
 fn run_stream(
     Supervisor { sources, targets, screen, progress, .. }: Supervisor<'_>,
     (source, lane, (mut link, position)): (&Source, &Lane, Link),
@@ -183,7 +187,7 @@ fn run_stream(
     })
     .map_err(|error| error.in_snapshot_of(version))?;
     let Some(findings) = findings else { return writer.finish() };
-    // The supervisor names the keys that cannot be loaded once it has those of all sources.
+    // The supervisor reports unloadable keys once it has collected them from all sources.
     if screen.check().is_err() {
         lane.note_applied(position.offset);
         return Ok(());

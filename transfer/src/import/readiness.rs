@@ -1,4 +1,5 @@
-//! Counts the writes of a source that would fail on a cluster. Only names of commands and keys are kept.
+//! Counts source writes that would fail on a Valkey cluster. Records only command and key names, never
+//! values.
 
 use std::sync::Mutex;
 
@@ -21,7 +22,8 @@ struct Transaction {
     first: Option<(u16, String)>,
     /// A description of the first write to another slot.
     other: Option<String>,
-    /// Whether it does more than delete. A server also puts the expiry of unrelated keys into a transaction.
+    /// Whether the transaction contains more than deletions. Servers also wrap the expiry of unrelated
+    /// keys in a transaction.
     has_update: bool,
 }
 
@@ -44,7 +46,8 @@ impl<'a> ReadinessCounter<'a> {
         }
     }
 
-    /// Notes a command with these keys. `lacking` is what Valkey does not have of it.
+    /// Records a command and its keys. `lacking` names the command or option that Valkey does not
+    /// support, if any.
     pub(super) fn note(&mut self, name: &[u8], keys: &[&[u8]], lacking: Option<&str>) {
         let [key, others @ ..] = keys else { return };
         let (slot, describe) = (slot_of(key), || format!("{} {}", name.escape_ascii(), quoted_key(key)));

@@ -1,4 +1,5 @@
-//! Repeats the writes of one imported source, which need not have been made for a cluster or for Valkey.
+//! Replays a source's writes on the cluster. The source may be standalone or Redis, so some writes need
+//! translating.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
@@ -13,27 +14,27 @@ use crate::error::{Error, Result};
 use crate::load::{CommandKeys, Routed, Router, Writer};
 use crate::node::Value;
 
-/// How far the clock of a source may be ahead of this one, in milliseconds.
+/// How far a source's clock may be ahead of the local clock, in milliseconds.
 const CLOCK_SKEW_MS: i64 = 2000;
-/// The time of expiry of a key or a field that does not exist.
+/// The expiry time reported for a missing key or field.
 const MISSING: i64 = -2;
 const LEAVE_OUT: &str = "change the application, or list the key in spec.restore.excludeKeys";
 
 pub(super) struct Repeater<'a> {
     pub(super) router: Router<'a>,
-    /// What the source knows about commands. It is asked only about those that the targets lack.
+    /// The source's command metadata. Only queried for commands that the targets do not know.
     pub(super) source_commands: CommandKeys<'a>,
     pub(super) readiness: ReadinessCounter<'a>,
     pub(super) groups: GroupCounters,
     /// Whether a cutover is waiting for the writers to stop.
     pub(super) is_cutting: &'a AtomicBool,
-    /// Whether the source sends times of expiry as durations, as Redis 6.2 does. A key then expires later on the
-    /// targets, by the lag at which it was written.
+    /// Whether the source replicates expiry times as relative TTLs, as Redis 6.2 does. A key's expiry
+    /// on the target is then delayed by the replication lag.
     pub(super) has_relative_times: bool,
 }
 
 impl Repeater<'_> {
-    /// Repeats a command, and returns whether it may be the write of an application to the imported keys.
+    /// Replays a command. Returns whether it may be an application's write to an imported key.
     pub(super) fn repeat(&mut self, words: &[&[u8]], writer: &mut Writer<'_>) -> Result<bool> {
         let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
         self.check_databases(&name, words)?;
@@ -55,7 +56,7 @@ impl Repeater<'_> {
         }
     }
 
-    /// Repeats a write to a database that is loaded into this one.
+    /// Replays a write in the given target database.
     fn repeat_in(
         &mut self,
         database: u64,
@@ -84,7 +85,7 @@ impl Repeater<'_> {
         self.groups.note(name, words, database);
         let is_of_application = match write.effect {
             Effect::Nothing | Effect::Begin | Effect::Commit => false,
-            // A reader has updated the cached count of a HyperLogLog.
+            // This is a read that only updated a HyperLogLog's cached count.
             _ if name == b"PFCOUNT" => false,
             _ => !self.is_expiry(name, words, database, writer)?,
         };
@@ -113,7 +114,7 @@ impl Repeater<'_> {
         self.router.selection.place_of(self.router.database, key).is_some()
     }
 
-    /// Passes over a command that the targets lack, if all of its keys are left out.
+    /// Skips a command that the targets do not know if all its keys are excluded, and fails otherwise.
     fn skip_unknown(&mut self, name: &[u8], words: &[&[u8]]) -> Result<()> {
         let remedy = match self.source_commands.keys_of(words) {
             Ok(Some(keys)) if !keys.is_empty() => match keys.iter().find(|key| self.is_taken(key)) {
@@ -129,7 +130,8 @@ impl Repeater<'_> {
         Err(self.router.unknown_command(name).reworded(|why| format!("{why}; {remedy}")))
     }
 
-    /// Interrupts the import after a command that moves keys in a way that only a new snapshot shows.
+    /// Restarts the import from a new snapshot if a command moves keys in a way that cannot be
+    /// replayed.
     fn check_databases(&self, name: &[u8], words: &[&[u8]]) -> Result<()> {
         let (selection, selected) = (&self.router.selection, Some(self.router.database));
         let keeps_numbers = selection.screen.is_none_or(|screen| screen.filter.databases.is_empty());
@@ -154,8 +156,8 @@ impl Repeater<'_> {
         Err(Error::Interrupted(format!("the source ran {}, which cannot be replayed", name.escape_ascii())))
     }
 
-    /// Whether the source deletes a key or a field because its time has passed, which goes on without writers.
-    /// That takes a question to a target, so it is asked only while a cutover waits.
+    /// Whether the command deletes an expired key or field, which also happens after the writers have
+    /// stopped. This costs a query to a target, so it is only checked during a cutover.
     fn is_expiry(
         &self,
         name: &[u8],
@@ -177,7 +179,8 @@ impl Repeater<'_> {
         };
         let now = jiff::Timestamp::now().as_millisecond();
         let latest = if self.has_relative_times { i64::MAX } else { now + CLOCK_SKEW_MS };
-        // Valkey also deletes a hash that the expiry of its last field has removed already.
+        // A missing key counts too, because Valkey also deletes a hash that is already gone after its
+        // last field expired.
         Ok(matches!(times.items(), [Value::Number(ms)] if *ms == MISSING || (0..latest).contains(ms)))
     }
 }

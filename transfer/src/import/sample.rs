@@ -1,7 +1,7 @@
-//! Compares random keys of the sources with their copies.
+//! Compares a random sample of source keys with their imported copies.
 //!
-//! A key is compared by its type, its expiry, its size and a part of its contents, so that a large one does
-//! not hold up the source.
+//! Compares each key's type, expiry and size, but only part of its contents, so that a large key does
+//! not block the source.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -13,22 +13,23 @@ use crate::error::{Error, Result};
 use crate::load::{Targets, Writer};
 use crate::node::{Connection, Value, error_replies};
 
-/// How many keys are drawn from all sources together.
+/// Total number of keys to sample across all sources.
 const DRAWS: usize = 1000;
-/// At how many places of each database keys are drawn. A server orders its keys by a hash with a random seed.
-/// `RANDOMKEY` would hang Redis 7.0 for good if writes are paused and all keys have expired.
+/// Number of `SCAN` cursors to sample per database. The result is random because servers order keys by
+/// a randomly seeded hash. `RANDOMKEY` would hang Redis 7.0 forever if writes are paused and all keys
+/// have expired.
 const SCANS: u8 = 10;
-/// The multiples of this number, 2^64 divided by the golden ratio, are cursors that are far apart.
+/// 2^64 divided by the golden ratio. Its multiples give evenly spread cursors.
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
-/// How long the first comparison may take for all sources together. The application is stopped meanwhile.
+/// Total time budget for the first comparison, which adds to the application's downtime.
 const DURATION: Duration = Duration::from_secs(1);
-/// How many keys of each source are compared, however long that takes.
+/// Minimum number of keys to compare per source, even if that exceeds the time budget.
 const LEAST: usize = 10;
 
-/// A key of a source.
+/// A sampled source key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct SampledKey {
-    /// The place of its source among all.
+    /// The index of the key's source.
     source: usize,
     database: u64,
     pub(super) name: Vec<u8>,
@@ -39,7 +40,7 @@ pub(super) struct SampledKey {
 pub(super) struct Sample {
     pub(super) compared: usize,
     pub(super) different: BTreeSet<SampledKey>,
-    /// Whether the user at a source may not read keys.
+    /// Whether the source user lacks permission to read keys.
     pub(super) is_forbidden: bool,
 }
 
@@ -54,7 +55,7 @@ impl<'a> Sampler<'a> {
         Self { sources, writer: Writer::new(targets, 1, true) }
     }
 
-    /// Compares random keys. One that has just been written may differ only because it is on its way.
+    /// Compares random keys. A recently written key may differ just because of replication lag.
     pub(super) fn draw(&mut self) -> Result<Sample> {
         let mut sample = Sample::default();
         let count = self.sources.all.len();
@@ -79,7 +80,7 @@ impl<'a> Sampler<'a> {
         Ok(sample)
     }
 
-    /// Returns those of these keys that still differ.
+    /// Compares these keys again, and returns the keys that still differ.
     pub(super) fn compare_again(&mut self, keys: &BTreeSet<SampledKey>) -> Result<BTreeSet<SampledKey>> {
         let mut sample = Sample::default();
         for (at, source) in self.sources.all.iter().enumerate() {
@@ -92,7 +93,7 @@ impl<'a> Sampler<'a> {
         Ok(sample.different)
     }
 
-    /// Returns different keys, from all places and all loaded databases in turn.
+    /// Samples distinct keys, interleaved across all cursors and imported databases.
     fn draw_keys(
         &self,
         server: &mut Connection,
@@ -148,7 +149,7 @@ impl<'a> Sampler<'a> {
         for question in questions_about(server, key, &kind)? {
             server.send(&question)?;
             let original = match server.receive()? {
-                // Redis 6.2 cannot say when a key expires.
+                // Redis 6.2 has no `PEXPIRETIME`.
                 Value::Error(words) if words.starts_with("ERR unknown command") => continue,
                 Value::Error(words) => return Err(server.refusal(&words)),
                 reply => reply,
@@ -161,7 +162,8 @@ impl<'a> Sampler<'a> {
     }
 }
 
-/// A user that may only read need not be allowed to `SELECT`, which a source with one database does not need.
+/// Selects a database. Ignores a rejection for database 0, because a read-only user may lack permission
+/// to run `SELECT`.
 fn select(server: &mut Connection, database: u64) -> Result<()> {
     match server.call(&["SELECT", &database.to_string()]) {
         Err(Error::Refused(_)) if database == 0 => Ok(()),
@@ -169,7 +171,7 @@ fn select(server: &mut Connection, database: u64) -> Result<()> {
     }
 }
 
-/// Returns commands whose replies are the same on both sides. The first asks for the type.
+/// Returns commands whose replies must match on both sides, starting with `TYPE`.
 fn questions_about(server: &mut Connection, key: &[u8], kind: &str) -> Result<Vec<Vec<Vec<u8>>>> {
     let question = |name: &str, arguments: &str| -> Vec<Vec<u8>> {
         let arguments = arguments.split_whitespace().map(str::as_bytes);
@@ -200,12 +202,13 @@ fn are_alike(kind: &str, original: &Value, copy: &Value) -> bool {
     let score = |value: &Value| value.text().parse::<f64>().ok();
     match (kind, original, copy) {
         _ if original == copy => true,
-        // Releases print the same score with different digits.
+        // Different versions format the same score differently.
         ("zset", Value::List(originals), Value::List(copies)) if originals.len() == copies.len() => {
             let mut pairs = originals.as_chunks::<2>().0.iter().zip(copies.as_chunks::<2>().0);
             pairs.all(|([member, first], [other, second])| member == other && score(first) == score(second))
         }
-        // Releases pack the registers of a HyperLogLog differently, and reading one changes its bytes.
+        // Different versions encode HyperLogLog registers differently, and even a read changes the
+        // bytes.
         ("string", Value::Text(original), Value::Text(copy)) => {
             original.starts_with(b"HYLL") && copy.starts_with(b"HYLL")
         }

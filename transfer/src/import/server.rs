@@ -1,4 +1,4 @@
-//! The server that the spec names, and the way from a Sentinel to its primary.
+//! The server to import, and primary discovery through Sentinel.
 
 use std::time::Duration;
 
@@ -7,17 +7,17 @@ use valkey_cluster_core::model::transfer::Server;
 use crate::error::{Error, Result};
 use crate::node::{Access, Connection, Login, Value};
 
-/// The time limit for a question about the state of a server.
+/// Timeout for querying a server's state.
 pub(super) const PROMPT: Duration = Duration::from_secs(2);
 
 /// `spec.restore.server`, with the contents of its Secrets.
 #[derive(Clone, Debug, Default)]
 pub struct ImportedServer {
-    /// What the spec says.
+    /// The settings from the spec.
     pub settings: Server,
     /// How to connect to the primaries.
     pub access: Access,
-    /// The login at a Sentinel, if that has one of its own.
+    /// Separate credentials for Sentinel, if configured.
     pub sentinel_login: Option<Login>,
 }
 
@@ -29,14 +29,14 @@ pub(super) struct Sentinel<'a> {
 }
 
 impl<'a> Sentinel<'a> {
-    /// Returns the Sentinel at the address of a server; `None` if there is none.
+    /// Returns the Sentinel at the server's address, or `None` if the server is not a Sentinel.
     ///
     /// # Errors
-    /// If it is not clear which of its primaries is meant.
+    /// Fails if the primary to import is unknown or ambiguous.
     pub(super) fn at(server: &'a ImportedServer) -> Result<Option<Self>> {
         let address = server.settings.address.as_str();
         let own = server.sentinel_login.clone().or_else(|| server.access.login.clone());
-        // Many Sentinels have no users, although their primaries have.
+        // Many Sentinels run without authentication even though their primaries require it.
         for login in [own, None] {
             let access = Access { login, tls: server.access.tls.clone() };
             let asked = Connection::open(address, &access).and_then(|mut connection| {
@@ -53,7 +53,7 @@ impl<'a> Sentinel<'a> {
                 Err(error) => return Err(error),
             }
         }
-        // The next connection names the refusal.
+        // The caller's next connection attempt will report the rejection.
         Ok(None)
     }
 

@@ -1,4 +1,4 @@
-//! The primaries that an import reads: one server, or those of a cluster.
+//! The primaries that an import reads from: a standalone server, or all primaries in a cluster.
 
 use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::transfer::{KeyFilter, Task};
@@ -11,7 +11,7 @@ use crate::load::{Needs, SourceModules, Targets};
 use crate::node::{Access, Connection, PSYNC, ShardNodes, Value, own_line, shards_listed_by};
 use crate::parallel::map_parallel;
 
-/// Servers that are asked at the same time.
+/// Maximum number of servers to query concurrently.
 pub(super) const PARALLEL: usize = 16;
 
 pub(super) struct Sources<'a> {
@@ -24,13 +24,13 @@ pub(super) struct Sources<'a> {
 
 pub(super) struct Source {
     pub(super) address: String,
-    /// The slots whose keys it has; all for a standalone server.
+    /// The slots that it owns, or all slots for a standalone server.
     pub(super) slots: Slots,
     /// Its shard, if it is part of a cluster.
     shard: Option<ShardNodes>,
-    /// What it has said about itself at the start.
+    /// Its `INFO` reply at the start of the import.
     pub(super) info: Info,
-    /// Its name for `PSYNC`.
+    /// The name of its `PSYNC` command, which may have been renamed.
     pub(super) psync: String,
 }
 
@@ -53,7 +53,7 @@ impl<'a> Sources<'a> {
                 shard.as_ref().map_or((&address, Slots::all()), |s| (&s.primary, s.slots.clone()));
             let mut primary = Connection::open(address, access)?;
             let info = primary.info(&["server", "memory", "replication", "keyspace"])?;
-            // A replica cannot tell whether it has the last writes.
+            // A replica cannot tell whether it has the latest writes.
             if info.get("role") != Some("master") {
                 let why = "the source is a replica; set spec.restore.server.address to its primary";
                 let is_named_by_spec = sentinel.is_none() && shard.is_none();
@@ -67,12 +67,13 @@ impl<'a> Sources<'a> {
         this.check_unchanged().map(|_| this)
     }
 
-    /// Returns the only source if nobody can be asked who the primary is: neither a Sentinel nor a cluster.
+    /// Returns the source if it is a standalone server without Sentinel, where nothing reports a
+    /// failover.
     pub(super) fn unmanaged(&self) -> Option<&Source> {
         self.all.first().filter(|source| source.shard.is_none() && self.sentinel.is_none())
     }
 
-    /// Returns the number of keys in the databases that are loaded.
+    /// Returns the number of keys in the imported databases.
     pub(super) fn keys_in(&self, info: &Info) -> u64 {
         let loaded = info
             .used_databases()
@@ -81,10 +82,10 @@ impl<'a> Sources<'a> {
         loaded.map(|number| info.keys_in(number)).fold(0, u64::saturating_add)
     }
 
-    /// Refuses data that the targets cannot take, as far as `INFO` shows it.
+    /// Rejects data that the targets cannot hold, judging by the sources' `INFO` replies.
     pub(super) fn check_fit(&self, task: &Task, targets: &Targets<'_>) -> Result<()> {
         let infos = || self.all.iter().map(|source| &source.info);
-        // The size of a part of the keys is not known, and shows only when they arrive.
+        // With a filter, the size of the selected keys is unknown until they arrive.
         let by_slot = self.all.iter().filter(|_| self.filter.takes_all()).flat_map(|source| {
             let average = source.info.count("used_memory_dataset") / u64::from(source.slots.len().max(1));
             source.slots.iter().map(move |slot| (slot, average))
@@ -100,10 +101,11 @@ impl<'a> Sources<'a> {
         targets.check(task, &needs)
     }
 
-    /// Asks whether these are still the primaries. Returns why that is not known if a Sentinel does not reply.
+    /// Checks that the sources are still the primaries. Returns a warning if this cannot be confirmed
+    /// because Sentinel is unresponsive.
     ///
     /// # Errors
-    /// If one was replaced, or has other slots. The import then has to begin again.
+    /// Fails if a source has failed over or its slots have changed. The import must then restart.
     pub(super) fn check_unchanged(&self) -> Result<Option<String>> {
         if let Some(sentinel) = &self.sentinel {
             return match sentinel.primary() {
@@ -122,7 +124,9 @@ fn failed_over() -> Error {
     Error::Interrupted("the source has failed over".to_owned())
 }
 
-/// A moving slot is deleted in one stream and written in another, in no order.
+/// Checks that a source shard has not failed over and is not migrating slots. A migrating key is
+/// deleted in one stream and written in another, and the streams are not ordered relative to each
+/// other.
 fn check_shard(shard: &ShardNodes, access: &Access) -> Result<()> {
     let reach = |address: &String| {
         let mut node = Connection::open_with_limit(address, access, PROMPT).ok()?;
@@ -133,7 +137,7 @@ fn check_shard(shard: &ShardNodes, access: &Access) -> Result<()> {
         return match own_line(&mut primary, shard) {
             Ok(line) if line.open_slots.is_empty() => Ok(()),
             Ok(_) => Err(primary.failure(Error::Interrupted("the source is migrating slots".to_owned()))),
-            // It has fallen silent since, which is reported elsewhere.
+            // The primary has since become unresponsive, which is reported elsewhere.
             Err(_) if reach(&shard.primary).is_none() => Ok(()),
             Err(error) => Err(error),
         };
@@ -146,7 +150,8 @@ fn check_shard(shard: &ShardNodes, access: &Access) -> Result<()> {
     Ok(())
 }
 
-/// Returns the first of these commands that a server has. Without arguments, it does nothing.
+/// Returns the first of these `PSYNC` aliases that the server knows. Probes without arguments, which
+/// has no side effects.
 fn name_of_psync(server: &mut Connection, names: &[String]) -> Result<String> {
     for name in names {
         server.send(&[name])?;

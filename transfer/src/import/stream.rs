@@ -1,4 +1,4 @@
-//! Reads the writes of one source after its snapshot, across lost connections.
+//! Follows a source's replication stream after its snapshot, reconnecting when necessary.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -12,36 +12,36 @@ use crate::error::{Error, Result};
 use crate::load::Writer;
 use crate::node::{Access, Connection, continue_stream, introduce_replica, read_command};
 
-/// Time between two acknowledgements, and the longest wait for a write.
+/// Interval between acknowledgements, which is also the read timeout.
 const TICK: Duration = Duration::from_millis(100);
-/// Time between two looks at whether a held stream may go on.
+/// Interval for checking whether a paused stream may resume.
 const HELD: Duration = Duration::from_millis(2);
-/// How long a connection may be silent before it is opened again. A source sends a `PING` every 10 s.
+/// Idle timeout after which the stream reconnects. A source sends a `PING` every 10 s.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// The words of a command, and its size in bytes.
+/// A command's arguments and its encoded size in bytes.
 type Command = (Vec<Vec<u8>>, u64);
 
 pub(super) struct Stream<'a> {
     pub(super) source: &'a Source,
     pub(super) access: &'a Access,
     pub(super) link: Connection,
-    /// The place up to which the writes are applied.
+    /// The position up to which writes have been applied.
     pub(super) position: StreamPosition,
     pub(super) lane: &'a Lane,
 }
 
 impl Stream<'_> {
-    /// Applies writes until the lane is ended.
+    /// Applies writes until the supervisor stops the stream.
     pub(super) fn follow(mut self, repeater: &mut Repeater<'_>, writer: &mut Writer<'_>) -> Result<()> {
         let (mut heard, mut ticked, mut next) = (Instant::now(), None::<Instant>, None);
         while !self.lane.has_ended() {
             let is_due = ticked.is_none_or(|at| at.elapsed() >= TICK);
             if is_due {
                 ticked = Some(Instant::now());
-                // The source sends no write before the first acknowledgement, and drops a silent replica. The
-                // offset 0 never satisfies a `WAIT` there: this is no copy that could take over. If the
-                // connection is lost, the next read says so.
+                // The source only starts streaming after the first acknowledgement, and drops replicas
+                // that stop acknowledging. Offset 0 ensures that the import never satisfies a `WAIT`,
+                // since it cannot be promoted. The next read reports a lost connection.
                 drop(self.link.send(&["REPLCONF", "ACK", "0"]));
             }
             if is_due || !self.link.has_buffered_input() || self.lane.is_held_at(self.position.offset) {
@@ -62,7 +62,7 @@ impl Stream<'_> {
                     Err(refusal) => return Err(refusal),
                 }
             }
-            // After the read, which may have waited while the supervisor set the limit.
+            // Check after the read, because the supervisor may have set the limit while it was blocked.
             if self.lane.is_held_at(self.position.offset) {
                 sleep(HELD);
             } else if let Some(command) = next.take() {
@@ -89,7 +89,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Returns the next command; `None` if there is none for a moment.
+    /// Returns the next command, or `None` if the read times out.
     fn next_command(&mut self) -> Result<Option<Command>> {
         if !self.link.has_buffered_input() && !self.link.wait_for_input(TICK)? {
             return Ok(None);
@@ -97,8 +97,8 @@ impl Stream<'_> {
         read_command(self.link.stream()).map(Some).map_err(|error| self.link.failure(error))
     }
 
-    /// Continues from the backlog of the source. It waits for a source that does not reply as long as that
-    /// takes: what was imported may be all that is left of it, and a forced cutover opens that.
+    /// Resumes from the source's backlog. Waits indefinitely for an unresponsive source, because the
+    /// imported data may be the only remaining copy, and a forced cutover can still make it available.
     fn reconnect(&mut self, writer: &mut Writer<'_>) -> Result<()> {
         writer.flush()?;
         self.lane.note_applied(self.position.offset);
@@ -122,7 +122,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Connects again, and returns whether the source still has the next write.
+    /// Reconnects, and returns whether the source accepted a partial resync.
     fn continue_link(&mut self) -> Result<bool> {
         self.link = Connection::open(&self.source.address, self.access)?;
         self.lane.remember_link(&self.link)?;

@@ -1,4 +1,4 @@
-//! Watches the sources and the targets while the streams of an import run, and makes the cutover.
+//! Monitors the sources and targets during an import, and performs the cutover.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -16,16 +16,16 @@ use crate::node::SILENCE;
 use crate::parallel::locked;
 use crate::progress::Progress;
 
-/// Time between two looks at whether the streams have ended.
+/// Interval for checking whether the streams have ended.
 const POLL: Duration = Duration::from_millis(10);
-/// Time between two looks at the sources. One that shuts down waits that long for the import.
+/// Interval for polling the sources. The import can delay a source's shutdown by this long.
 const LOOK: Duration = Duration::from_millis(200);
-/// Time between two checks of who the primaries are.
+/// Interval for checking that the primaries are unchanged.
 const CHECK: Duration = Duration::from_secs(1);
-/// How long a source that shuts down may have to wait, so that the import gets its last writes.
+/// Maximum time to delay a source's shutdown in order to receive its last writes.
 const LAST_WRITES: Duration = Duration::from_secs(1);
 
-/// One attempt, as its streams and their supervisor share it.
+/// The context of one import attempt, shared by the streams and the supervisor.
 #[derive(Clone, Copy)]
 pub(super) struct Supervisor<'a> {
     pub(super) sources: &'a Sources<'a>,
@@ -35,11 +35,11 @@ pub(super) struct Supervisor<'a> {
     pub(super) progress: &'a Progress,
 }
 
-/// The last check of who the primaries are.
+/// The result of the last check that the primaries are unchanged.
 struct Checked {
     at: Instant,
     targets_replied_at: Instant,
-    /// Why the sources may not be the primaries any more.
+    /// Why the sources could not be confirmed as primaries.
     doubt: Option<String>,
 }
 
@@ -50,7 +50,7 @@ impl Checked {
 }
 
 impl Supervisor<'_> {
-    /// Returns once the streams of an import that does not follow have ended.
+    /// Supervises an import without follow mode until its streams have ended.
     pub(super) fn wait_for_snapshots(self, have_ended: impl Fn() -> bool) -> Result<()> {
         let (mut watch, mut checked) = (Watch::new(self.sources), Checked::now());
         while !have_ended() {
@@ -62,7 +62,7 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// Returns at the cutover, or with `None` once the streams have ended by themselves.
+    /// Supervises an import until the cutover. Returns `None` if the streams end first.
     pub(super) fn follow(
         self,
         following: &Following<'_>,
@@ -105,8 +105,8 @@ impl Supervisor<'_> {
         self.lanes.iter().all(|lane| lane.applied().is_some())
     }
 
-    /// Asks the sources, and disconnects from those that shut down. After the snapshots, it returns an error for
-    /// the keys that cannot be loaded.
+    /// Polls the sources, and disconnects from any that are shutting down. Once all snapshots are read,
+    /// fails if they contained unloadable keys.
     fn look(self, watch: &mut Watch<'_>, has_snapshots: bool) -> Result<Vec<Sighting>> {
         let sightings = watch.look()?;
         for (lane, sighting) in self.lanes.iter().zip(&sightings) {
@@ -118,7 +118,7 @@ impl Supervisor<'_> {
         Ok(sightings)
     }
 
-    /// Returns an error if a source or a target has changed. It asks them only when a check is due.
+    /// Fails if a source or target has changed. Does nothing unless a check is due.
     fn check_primaries(self, checked: &mut Checked) -> Result<()> {
         if checked.at.elapsed() >= CHECK {
             checked.at = Instant::now();
@@ -128,7 +128,7 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// Returns an error if a target has failed over, or if one has not replied for too long.
+    /// Fails if a target has failed over or has been unresponsive for too long.
     fn check_targets(self, replied: &mut Instant) -> Result<()> {
         if self.targets.reply_unchanged()? {
             *replied = Instant::now();
@@ -138,7 +138,8 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// Returns the bytes that are not applied yet; `None` unless all sources reply and send their writes.
+    /// Returns the total replication lag in bytes, or `None` unless all sources are responsive and
+    /// streaming.
     fn lag_of(self, sightings: &[Sighting]) -> Option<u64> {
         let pairs = self.lanes.iter().zip(sightings);
         let lag_of = |(lane, sighting): (&Lane, &Sighting)| {

@@ -1,4 +1,4 @@
-//! Asks the sources how they are, several times a second.
+//! Polls the sources' health several times per second.
 
 use std::time::{Duration, Instant};
 
@@ -10,26 +10,25 @@ use crate::error::{Error, Result};
 use crate::node::KeptConnection;
 use crate::parallel::map_parallel;
 
-/// What one source has said, or not.
+/// The result of polling one source.
 pub(super) struct Sighting {
-    /// The end of its replication stream, and the number of its keys at that very offset. `None` if it has not
-    /// replied.
+    /// The source's replication offset and its key count at that offset, or `None` if it did not reply.
     pub(super) state: Option<SourceState>,
-    /// Why it may not have, or may not send, the newest writes.
+    /// Why the source may be missing the latest writes, or may not be sending them.
     pub(super) problem: Option<String>,
-    /// For how long it has waited for its replicas in order to shut down (Redis 7.0 and newer).
+    /// How long its shutdown has been waiting for replicas (Redis 7.0 and later).
     pub(super) shutting_down_for: Option<Duration>,
 }
 
-/// The data of a source at one moment.
+/// A source's offset and key count at one point in time.
 #[derive(Clone, Copy)]
 pub(super) struct SourceState {
     pub(super) offset: u64,
-    /// The keys in the databases that are loaded.
+    /// The number of keys in the imported databases.
     pub(super) keys: u64,
 }
 
-/// The connections for that.
+/// Holds the polling connections to all sources.
 pub(super) struct Watch<'a> {
     sources: &'a Sources<'a>,
     all: Vec<Watched<'a>>,
@@ -38,7 +37,7 @@ pub(super) struct Watch<'a> {
 struct Watched<'a> {
     source: &'a Source,
     server: KeptConnection<'a>,
-    /// The highest number of replicas that it has had.
+    /// The highest replica count seen for this source.
     most_replicas: u16,
     shutdown_seen: Option<Instant>,
 }
@@ -54,7 +53,7 @@ impl<'a> Watch<'a> {
         Self { sources, all: sources.all.iter().map(watched).collect() }
     }
 
-    /// Gives both this watch and the findings the highest number of replicas that either knows.
+    /// Syncs the highest replica count with the findings, which outlive this attempt.
     pub(super) fn share_replicas(&mut self, findings: &mut Findings) {
         let (Some(source), [watched]) = (self.sources.unmanaged(), &mut self.all[..]) else { return };
         watched.most_replicas =
@@ -62,7 +61,7 @@ impl<'a> Watch<'a> {
         findings.replicas = [(source.address.clone(), watched.most_replicas)].into();
     }
 
-    /// Returns a sighting for each source, in their order.
+    /// Polls all sources and returns the results in order.
     pub(super) fn look(&mut self) -> Result<Vec<Sighting>> {
         let sources = self.sources;
         map_parallel(&mut self.all, PARALLEL, |watched, _| Ok(watched.look(sources)))
@@ -72,7 +71,7 @@ impl<'a> Watch<'a> {
 impl Watched<'_> {
     fn look(&mut self, sources: &Sources<'_>) -> Sighting {
         let address = &self.source.address;
-        // All usual sections at once, so that they are of one moment.
+        // Read all default sections in one call, so that they are consistent.
         let info = match self.server.ask(|connection| connection.info(&["default"])) {
             Ok(info) if info.is_loading() => {
                 let problem = Some(format!("the source {address} is loading its data"));
@@ -100,7 +99,8 @@ impl Watched<'_> {
         } else if is_shutting_down {
             Some(format!("the source {address} is shutting down"))
         } else if replicas < self.most_replicas {
-            // After a failover, the former primary still calls itself that for some time, or for good.
+            // After a failover, the old primary keeps reporting itself as primary for a while, or even
+            // forever.
             Some(format!(
                 "the source {address} has lost a replica, which may have taken over as the primary; check where the \
                  application writes"
