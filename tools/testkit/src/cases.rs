@@ -26,12 +26,12 @@ pub fn read_text_files(folder: &str) -> Vec<(String, String)> {
 }
 
 /// Regenerates every `.txt` file in a directory and asserts that it is unchanged. `folder` is relative
-/// to the repository root. `answer` maps a file's stem and current contents to its new contents. If
+/// to the repository root. `generate` maps a file's stem and current contents to its new contents. If
 /// that fails, the file is never rewritten.
-pub fn compare_with_generated(folder: &str, answer: impl Fn(&str, &str) -> Result<String, String>) {
+pub fn compare_with_generated(folder: &str, generate: impl Fn(&str, &str) -> Result<String, String>) {
     let wrong = |file: &PathBuf| {
         let name = name(file);
-        let text = answer(&name, &fs::read_to_string(file).unwrap());
+        let text = generate(&name, &fs::read_to_string(file).unwrap());
         text.and_then(|text| golden::compare(file, &text)).err().map(|why| format!("{name}: {why}"))
     };
     let wrong: Vec<String> = files(folder).iter().filter_map(wrong).collect();

@@ -44,18 +44,18 @@ pub fn desired(shards: u16, replicas: u16) -> Desired {
 /// list.
 pub fn brief(
     report: NodeReport,
-    numbers: ClusterCounters,
+    cluster_counters: ClusterCounters,
     address_of: impl Fn(&NodeId) -> Option<IpAddr>,
 ) -> ProbeResult {
-    let copies = match &report.role {
+    let link_to_primary = match &report.role {
         Role::Primary { .. } => None,
         Role::Replica { of, link } => {
             Some((address_of(of).unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), *link))
         }
     };
     ProbeResult::Summary(Box::new(NodeSummary {
-        counters: numbers,
-        primary_link: copies,
+        counters: cluster_counters,
+        primary_link: link_to_primary,
         slots: report.slots().clone(),
         memory: report.memory.filter(|_| !report.slots().is_empty()),
         id: report.id,

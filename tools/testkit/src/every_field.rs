@@ -8,15 +8,15 @@ use valkey_cluster_core::api;
 
 /// Returns the specs that a multi-tenant Kubernetes cluster can allow.
 pub fn permitted_specs() -> Vec<Value> {
-    let mut all = vec![pod_spec(), placed_spec(), network_spec(), valkey_io_spec(), import_spec()];
-    for place in ["s3", "gcs", "workloadIdentity", "azure", "persistentVolumeClaim"] {
-        all.push(json!({ "shards": 1, "backup": backup(&storage(place, "backup")) }));
+    let mut all = vec![pod_spec(), scheduling_spec(), network_spec(), valkey_io_spec(), import_spec()];
+    for backend in ["s3", "gcs", "workloadIdentity", "azure", "persistentVolumeClaim"] {
+        all.push(json!({ "shards": 1, "backup": backup(&storage(backend, "backup")) }));
         let backup = json!({ "name": "latest", "ifMissing": "Fail", "pointInTime": "2026-01-02T03:04:05Z",
-            "storage": storage(place, "restore") });
+            "storage": storage(backend, "restore") });
         all.push(
             json!({ "shards": 1, "restore": { "backup": backup, "serviceAccountName": "valkey-reader" } }),
         );
-        let mut files = storage(place, "rdb");
+        let mut files = storage(backend, "rdb");
         files.as_object_mut().unwrap().remove("encryption");
         let rdb = json!({ "files": ["dump.rdb"], "storage": files });
         all.push(json!({ "shards": 1, "restore": { "rdb": rdb, "serviceAccountName": "valkey-reader" } }));
@@ -80,7 +80,7 @@ fn pod_spec() -> Value {
     })
 }
 
-fn placed_spec() -> Value {
+fn scheduling_spec() -> Value {
     let mode = json!({ "mode": "Disabled" });
     let spread = json!({ "pods": mode, "primaries": mode, "shard": mode });
     let pool = json!({ "matchExpressions": [{ "key": "pool", "operator": "Exists" }] });
@@ -162,10 +162,10 @@ fn backup(storage: &Value) -> Value {
     })
 }
 
-fn storage(place: &str, purpose: &str) -> Value {
+fn storage(backend: &str, purpose: &str) -> Value {
     let name = |what: &str| format!("valkey-{purpose}-{what}");
     let (endpoint, login, ca) = ("https://storage.example", name("login"), name("ca"));
-    let mut storage = match place {
+    let mut storage = match backend {
         "s3" => {
             json!({ "s3": { "bucket": "backups", "region": "eu", "addressingStyle": "Path", "endpoint": endpoint,
             "secretName": login, "caSecretName": ca, "serverSideEncryption": { "algorithm": "aws:kms", "kmsKeyId": "a" } } })

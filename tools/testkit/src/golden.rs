@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 /// The number of lines to show for a mismatch.
-const SHOWN: usize = 12;
+const DIFF_LINES: usize = 12;
 
 /// Asserts that a golden file matches `text`. `file` is relative to the repository root.
 #[track_caller]
@@ -34,9 +34,9 @@ pub(crate) fn compare(file: &Path, text: &str) -> Result<(), String> {
 }
 
 /// Describes the first mismatch, including the title of the test case that contains it.
-fn difference(is: &str, was: &str) -> String {
-    let same = is.lines().zip(was.lines()).take_while(|(a, b)| a == b).count();
-    let title = is.lines().take(same).filter(|line| line.starts_with("case ")).last().unwrap_or_default();
-    let from = |text: &str| text.lines().skip(same).take(SHOWN).collect::<Vec<_>>().join("\n");
-    format!("line {}, {title}\nis:\n{}\nwas:\n{}", same + 1, from(is), from(was))
+fn difference(actual: &str, golden: &str) -> String {
+    let same = actual.lines().zip(golden.lines()).take_while(|(a, b)| a == b).count();
+    let title = actual.lines().take(same).filter(|line| line.starts_with("case ")).last().unwrap_or_default();
+    let from = |text: &str| text.lines().skip(same).take(DIFF_LINES).collect::<Vec<_>>().join("\n");
+    format!("line {}, {title}\nis:\n{}\nwas:\n{}", same + 1, from(actual), from(golden))
 }

@@ -18,14 +18,14 @@ pub const IN: [&str; 4] = ["0-4095", "4096-8191", "8192-12287", "12288-16383"];
 pub const HALF_IN: [&str; 4] = ["0-4095,12288-13652", "4096-8191,13653-14335", "8192-12287", "14336-16383"];
 
 /// Returns a snapshot of four healthy shards that own these slots, `ms` milliseconds after the start.
-/// `more` holds extra [`plan_world`] lines to apply.
-pub fn world(owners: [&str; 4], more: &[&str], ms: i64) -> Snapshot {
+/// `extra_lines` holds extra [`plan_world`] lines to apply.
+pub fn world(owners: [&str; 4], extra_lines: &[&str], ms: i64) -> Snapshot {
     let mut lines = vec!["cluster 4x1 healthy".to_owned()];
     for (shard, slots) in owners.iter().enumerate() {
         let count = slots.replace(',', " ").parse::<Slots>().unwrap().len();
         lines.push(format!("node {shard}-0 primary={slots} data={}", SLOT_BYTES * u64::from(count)));
     }
-    lines.extend(more.iter().map(|line| (*line).to_owned()));
+    lines.extend(extra_lines.iter().map(|line| (*line).to_owned()));
     lines.push("known".to_owned());
     let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
     let mut s = plan_world::parse_world(&lines).unwrap();

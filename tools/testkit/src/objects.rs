@@ -49,21 +49,21 @@ const FIELDS: [&str; 24] = [
 /// Generates an object from the schema. `choose(n)` returns a number below `n`; 0 always selects
 /// the smallest possible value.
 pub fn generate_object(schema: &Value, choose: &mut dyn FnMut(usize) -> usize) -> Made {
-    let mut maker = Maker { choose, wild: false };
-    let spec = schema.pointer("/properties/spec").map(|spec| maker.value(spec));
+    let mut generator = Generator { choose, wild: false };
+    let spec = schema.pointer("/properties/spec").map(|spec| generator.value(spec));
     let metadata = json!({"name": "made", "namespace": "ns", "uid": "u", "generation": 1});
     let object = json!({"apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster", "metadata": metadata, "spec": spec});
-    Made { object, wild: maker.wild }
+    Made { object, wild: generator.wild }
 }
 
-struct Maker<'a> {
+struct Generator<'a> {
     choose: &'a mut dyn FnMut(usize) -> usize,
     wild: bool,
 }
 
-impl Maker<'_> {
-    fn one<T: Clone + Default>(&mut self, of: &[T]) -> T {
-        of.get((self.choose)(of.len())).cloned().unwrap_or_default()
+impl Generator<'_> {
+    fn pick<T: Clone + Default>(&mut self, options: &[T]) -> T {
+        options.get((self.choose)(options.len())).cloned().unwrap_or_default()
     }
 
     fn value(&mut self, schema: &Value) -> Value {
@@ -71,7 +71,7 @@ impl Maker<'_> {
             return Value::Null;
         }
         if let Some(words) = schema["enum"].as_array() {
-            return self.one(words);
+            return self.pick(words);
         }
         if schema["x-kubernetes-int-or-string"] == true {
             // A Kubernetes `IntOrString` holds an `int32`, and validation rules limit the value.
@@ -83,15 +83,14 @@ impl Maker<'_> {
             Some("integer") => self.number(schema),
             Some("string") => self.text(),
             Some("array") => {
-                let least =
-                    schema["minItems"].as_u64().and_then(|least| usize::try_from(least).ok()).unwrap_or(0);
+                let min = schema["minItems"].as_u64().and_then(|min| usize::try_from(min).ok()).unwrap_or(0);
                 let more = (self.choose)(3);
-                (0..least + more).map(|_| self.value(&schema["items"])).collect()
+                (0..min + more).map(|_| self.value(&schema["items"])).collect()
             }
             Some("object") if schema["additionalProperties"].is_object() => {
                 let entries = (self.choose)(3);
-                let entry = |maker: &mut Self| {
-                    (maker.one(&WORDS).to_owned(), maker.value(&schema["additionalProperties"]))
+                let entry = |generator: &mut Self| {
+                    (generator.pick(&WORDS).to_owned(), generator.value(&schema["additionalProperties"]))
                 };
                 Value::Object((0..entries).map(|_| entry(self)).collect())
             }
@@ -106,8 +105,8 @@ impl Maker<'_> {
         let required =
             |name: &str| schema["required"].as_array().is_some_and(|all| all.iter().any(|r| r == name));
         for (name, property) in schema["properties"].as_object().into_iter().flatten() {
-            let there = if required(name) { 7 } else { (self.choose)(10) };
-            match there {
+            let choice = if required(name) { 7 } else { (self.choose)(10) };
+            match choice {
                 0..7 => {}
                 7 | 8 => drop(fields.insert(name.clone(), self.value(property))),
                 _ => drop(fields.insert(name.clone(), Value::Null)),
@@ -116,7 +115,7 @@ impl Maker<'_> {
         if schema["x-kubernetes-preserve-unknown-fields"] == true {
             for _ in 0..(self.choose)(3) {
                 self.wild = true;
-                let name = self.one(&FIELDS).to_owned();
+                let name = self.pick(&FIELDS).to_owned();
                 fields.insert(name, self.anything(5));
             }
         }
@@ -127,12 +126,14 @@ impl Maker<'_> {
         match (self.choose)(if depth == 0 { 5 } else { 8 }) {
             0 => Value::Null,
             1 => json!((self.choose)(2) == 1),
-            2 => json!(self.one(&[1.5, -0.0, 1e300])),
+            2 => json!(self.pick(&[1.5, -0.0, 1e300])),
             3 => self.number(&Value::Null),
             4 => self.text(),
             5 => (0..(self.choose)(3)).map(|_| self.anything(depth - 1)).collect(),
             _ => {
-                let entry = |maker: &mut Self| (maker.one(&FIELDS).to_owned(), maker.anything(depth - 1));
+                let entry = |generator: &mut Self| {
+                    (generator.pick(&FIELDS).to_owned(), generator.anything(depth - 1))
+                };
                 Value::Object((0..(self.choose)(4)).map(|_| entry(self)).collect())
             }
         }
@@ -142,13 +143,13 @@ impl Maker<'_> {
         let bound = |name: &str| schema[name].as_f64().and_then(|bound| format!("{bound:.0}").parse().ok());
         let narrow = schema["format"] == "int32";
         let widest = if narrow { (i32::MIN.into(), i32::MAX.into()) } else { (i64::MIN, i64::MAX) };
-        let (least, most) = (bound("minimum").unwrap_or(widest.0), bound("maximum").unwrap_or(widest.1));
-        let number = self.one(&[1, 0, 2, 3, -1, 10, 65_536, i64::MIN, i64::MAX]).clamp(least, most);
+        let (min, max) = (bound("minimum").unwrap_or(widest.0), bound("maximum").unwrap_or(widest.1));
+        let number = self.pick(&[1, 0, 2, 3, -1, 10, 65_536, i64::MIN, i64::MAX]).clamp(min, max);
         // The API server accepts 3.0 as an integer.
         if number == 3 && (self.choose)(2) == 1 { json!(3.0) } else { json!(number) }
     }
 
     fn text(&mut self) -> Value {
-        json!(self.one(&WORDS))
+        json!(self.pick(&WORDS))
     }
 }

@@ -20,7 +20,7 @@ use std::time::Duration;
 use http::Request;
 use kube::client::Body;
 use kube::{Client, Resource};
-use objects::{Key, Manner, Objects, Part};
+use objects::{Key, Objects, Part, PatchType};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -58,18 +58,18 @@ pub enum Fault {
 
 type FaultFn = Box<dyn FnMut(&Call) -> Option<Fault> + Send>;
 
-struct World {
+struct SharedState {
     objects: Mutex<Objects>,
     version: watch::Sender<u64>,
     /// Incremented to close all open watches.
-    era: watch::Sender<u64>,
+    watch_generation: watch::Sender<u64>,
     /// Watches that start before this resource version get 410 Gone.
     compacted: Mutex<u64>,
 }
 
 /// One client process's injected faults and request log.
 #[derive(Default)]
-struct Door {
+struct ClientState {
     calls: Mutex<Vec<Call>>,
     fault: Mutex<Option<FaultFn>>,
 }
@@ -77,19 +77,19 @@ struct Door {
 /// The API server; clones share their objects, faults and request log.
 #[derive(Clone)]
 pub struct ApiServer {
-    world: Arc<World>,
-    door: Arc<Door>,
+    shared: Arc<SharedState>,
+    client_state: Arc<ClientState>,
 }
 
 impl Default for ApiServer {
     fn default() -> Self {
-        let world = World {
+        let shared = SharedState {
             objects: Mutex::default(),
             version: watch::channel(0).0,
-            era: watch::channel(0).0,
+            watch_generation: watch::channel(0).0,
             compacted: Mutex::default(),
         };
-        Self { world: Arc::new(world), door: Arc::default() }
+        Self { shared: Arc::new(shared), client_state: Arc::default() }
     }
 }
 
@@ -98,7 +98,7 @@ impl ApiServer {
     /// log.
     #[must_use]
     pub fn second_door(&self) -> Self {
-        Self { world: Arc::clone(&self.world), door: Arc::default() }
+        Self { shared: Arc::clone(&self.shared), client_state: Arc::default() }
     }
 
     /// Returns a client whose default namespace is `namespace`.
@@ -133,7 +133,7 @@ impl ApiServer {
             }
             match value.get("status") {
                 Some(status) => {
-                    objects.patch(&key, Part::Status, Manner::Merge, &json!({ "status": status }))
+                    objects.patch(&key, Part::Status, PatchType::Merge, &json!({ "status": status }))
                 }
                 None => objects.get(&key),
             }
@@ -157,10 +157,10 @@ impl ApiServer {
 
     /// Returns the names of all objects of a kind, including objects that cannot be deserialized.
     pub fn names<K: Resource<DynamicType = ()>>(&self) -> Vec<String> {
-        let of = key::<K>("", "");
+        let kind = key::<K>("", "");
         let objects = self.objects();
         let keys =
-            objects.all.keys().filter(|k| k.group_version == of.group_version && k.plural == of.plural);
+            objects.all.keys().filter(|k| k.group_version == kind.group_version && k.plural == kind.plural);
         keys.map(|k| k.name.clone()).collect()
     }
 
@@ -169,10 +169,12 @@ impl ApiServer {
     where
         K: Resource<DynamicType = ()> + DeserializeOwned,
     {
-        let of = key::<K>("", "");
+        let kind = key::<K>("", "");
         let objects = self.objects();
-        let of_kind =
-            objects.all.iter().filter(|(k, _)| k.group_version == of.group_version && k.plural == of.plural);
+        let of_kind = objects
+            .all
+            .iter()
+            .filter(|(k, _)| k.group_version == kind.group_version && k.plural == kind.plural);
         of_kind.map(|(_, object)| serde_json::from_value(object.clone()).unwrap()).collect()
     }
 
@@ -184,28 +186,28 @@ impl ApiServer {
 
     /// Sets the function that returns the fault for each request.
     pub fn fault(&self, fault: impl FnMut(&Call) -> Option<Fault> + Send + 'static) {
-        *self.door.fault.lock().unwrap() = Some(Box::new(fault));
+        *self.client_state.fault.lock().unwrap() = Some(Box::new(fault));
     }
 
     /// Stops injecting faults.
     pub fn heal(&self) {
-        *self.door.fault.lock().unwrap() = None;
+        *self.client_state.fault.lock().unwrap() = None;
     }
 
     /// Closes all watches. Clients can resume from their last resource version.
     pub fn cut_watches(&self) {
-        self.world.era.send_modify(|era| *era += 1);
+        self.shared.watch_generation.send_modify(|watch_generation| *watch_generation += 1);
     }
 
     /// Closes all watches and compacts the history, which forces clients to relist.
     pub fn compact(&self) {
-        *self.world.compacted.lock().unwrap() = self.objects().version;
+        *self.shared.compacted.lock().unwrap() = self.objects().version;
         self.cut_watches();
     }
 
     /// Uses the real time for creation and deletion timestamps from now on.
     pub fn keep_time(&self) {
-        self.objects().timed = true;
+        self.objects().uses_real_time = true;
     }
 
     /// Assigns these cluster IPs to new Services. By default, Services get none.
@@ -215,7 +217,7 @@ impl ApiServer {
 
     /// Returns all requests so far.
     pub fn calls(&self) -> Vec<Call> {
-        self.door.calls.lock().unwrap().clone()
+        self.client_state.calls.lock().unwrap().clone()
     }
 
     /// Returns all mutating requests so far, as `verb resource namespace/name`.
@@ -225,13 +227,13 @@ impl ApiServer {
     }
 
     fn objects(&self) -> MutexGuard<'_, Objects> {
-        self.world.objects.lock().unwrap()
+        self.shared.objects.lock().unwrap()
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Objects) -> T) -> T {
         let mut objects = self.objects();
         let result = change(&mut objects);
-        self.world.version.send_replace(objects.version);
+        self.shared.version.send_replace(objects.version);
         result
     }
 }

@@ -20,9 +20,9 @@ pub(crate) struct Key {
 
 /// An error reply: HTTP code, reason, message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal(pub u16, pub &'static str, pub String);
+pub(crate) struct ApiError(pub u16, pub &'static str, pub String);
 
-type Answer = Result<Value, Refusal>;
+type ApiResult = Result<Value, ApiError>;
 
 /// A change to an object, from which watch events are generated.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ pub(crate) struct Objects {
     pub history: Vec<Change>,
     pub version: u64,
     /// Whether creation and deletion timestamps are real instead of fixed.
-    pub timed: bool,
+    pub uses_real_time: bool,
     /// The cluster IPs still available for new Services.
     pub service_ips: Vec<IpAddr>,
     uids: u64,
@@ -59,20 +59,20 @@ pub(crate) enum Part {
 
 /// The patch type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Manner {
+pub(crate) enum PatchType {
     Merge,
     Apply,
 }
 
 impl Objects {
-    pub(crate) fn get(&self, key: &Key) -> Answer {
+    pub(crate) fn get(&self, key: &Key) -> ApiResult {
         self.all
             .get(key)
             .cloned()
-            .ok_or_else(|| Refusal(404, "NotFound", format!("{} \"{}\" not found", key.plural, key.name)))
+            .ok_or_else(|| ApiError(404, "NotFound", format!("{} \"{}\" not found", key.plural, key.name)))
     }
 
-    pub(crate) fn create(&mut self, mut key: Key, mut object: Value) -> Answer {
+    pub(crate) fn create(&mut self, mut key: Key, mut object: Value) -> ApiResult {
         let meta = &mut object["metadata"];
         if meta["name"].is_null() {
             let prefix = meta["generateName"].as_str().unwrap_or_default().to_owned();
@@ -80,7 +80,7 @@ impl Objects {
         }
         meta["name"].as_str().unwrap_or_default().clone_into(&mut key.name);
         if self.all.contains_key(&key) {
-            return Err(Refusal(
+            return Err(ApiError(
                 409,
                 "AlreadyExists",
                 format!("{} \"{}\" already exists", key.plural, key.name),
@@ -102,16 +102,16 @@ impl Objects {
             meta["uid"] = json!(format!("uid-{}", self.uids));
         }
         if meta["creationTimestamp"].is_null() {
-            meta["creationTimestamp"] = json!(moment(self.timed, "2026-01-01T00:00:00Z"));
+            meta["creationTimestamp"] = json!(timestamp(self.uses_real_time, "2026-01-01T00:00:00Z"));
         }
         meta["generation"] = json!(1);
         meta.as_object_mut().unwrap().remove("resourceVersion");
         Ok(self.write(key, object))
     }
 
-    pub(crate) fn replace(&mut self, key: &Key, part: Part, mut object: Value) -> Answer {
+    pub(crate) fn replace(&mut self, key: &Key, part: Part, mut object: Value) -> ApiResult {
         let old = self.get(key)?;
-        preconditions(&old, &object["metadata"], key, part)?;
+        check_preconditions(&old, &object["metadata"], key, part)?;
         let meta = object["metadata"].as_object_mut().unwrap();
         for field in ["uid", "creationTimestamp", "generation", "namespace", "deletionTimestamp"] {
             match old["metadata"].get(field) {
@@ -122,12 +122,12 @@ impl Objects {
         Ok(self.change(key, part, &old, object))
     }
 
-    pub(crate) fn patch(&mut self, key: &Key, part: Part, manner: Manner, patch: &Value) -> Answer {
-        let old = match (self.get(key), manner, part) {
-            (Err(_), Manner::Apply, Part::Main) => return self.create(key.clone(), patch.clone()),
+    pub(crate) fn patch(&mut self, key: &Key, part: Part, patch_type: PatchType, patch: &Value) -> ApiResult {
+        let old = match (self.get(key), patch_type, part) {
+            (Err(_), PatchType::Apply, Part::Main) => return self.create(key.clone(), patch.clone()),
             (old, _, _) => old?,
         };
-        preconditions(&old, &patch["metadata"], key, part)?;
+        check_preconditions(&old, &patch["metadata"], key, part)?;
         let mut body = patch.clone();
         if let Some(meta) = body.get_mut("metadata").and_then(Value::as_object_mut) {
             for field in ["uid", "resourceVersion", "generation", "creationTimestamp", "managedFields"] {
@@ -135,20 +135,20 @@ impl Objects {
             }
         }
         let mut object = old.clone();
-        match manner {
-            Manner::Merge => json_patch::merge(&mut object, &body),
-            Manner::Apply => patch::apply(&mut object, &body),
+        match patch_type {
+            PatchType::Merge => json_patch::merge(&mut object, &body),
+            PatchType::Apply => patch::apply(&mut object, &body),
         }
         Ok(self.change(key, part, &old, object))
     }
 
     /// Marks an object for deletion, or removes it. `options` is a Kubernetes `DeleteOptions` object.
-    pub(crate) fn delete(&mut self, key: &Key, options: &Value) -> Answer {
+    pub(crate) fn delete(&mut self, key: &Key, options: &Value) -> ApiResult {
         let mut object = self.get(key)?;
         for field in ["uid", "resourceVersion"] {
-            let wanted = &options["preconditions"][field];
-            if !wanted.is_null() && *wanted != object["metadata"][field] {
-                return Err(Refusal(
+            let expected = &options["preconditions"][field];
+            if !expected.is_null() && *expected != object["metadata"][field] {
+                return Err(ApiError(
                     409,
                     "Conflict",
                     format!("the {field} in the precondition does not match"),
@@ -161,12 +161,14 @@ impl Objects {
         });
         // A scheduled Pod remains until its kubelet has stopped it. An unscheduled Pod is removed
         // immediately.
-        let held = key.plural == "pods" && grace != Some(0) && object["spec"]["nodeName"].is_string();
-        if !held && finalizers(&object).is_empty() {
+        let awaits_kubelet =
+            key.plural == "pods" && grace != Some(0) && object["spec"]["nodeName"].is_string();
+        if !awaits_kubelet && finalizers(&object).is_empty() {
             return Ok(self.remove(key));
         }
         if object["metadata"]["deletionTimestamp"].is_null() {
-            object["metadata"]["deletionTimestamp"] = json!(moment(self.timed, "2026-01-01T00:01:00Z"));
+            object["metadata"]["deletionTimestamp"] =
+                json!(timestamp(self.uses_real_time, "2026-01-01T00:01:00Z"));
             object["metadata"]["deletionGracePeriodSeconds"] = json!(grace.unwrap_or(0));
             bump_generation(&mut object);
             return Ok(self.write(key.clone(), object));
@@ -192,7 +194,7 @@ impl Objects {
                 if let Some(ip) = old.pointer("/spec/clusterIP") {
                     object["spec"]["clusterIP"] = ip.clone();
                 }
-                if key_has_status(old, &object) {
+                if either_has_status(old, &object) {
                     object["status"] = old["status"].clone();
                 }
                 if object["spec"] != old["spec"] {
@@ -231,10 +233,10 @@ impl Objects {
 /// Checks the metadata in a request body like the real server (tested on 1.34): a wrong
 /// resourceVersion is 409. A wrong uid is 422, except in the status of a custom resource, where it
 /// is ignored.
-fn preconditions(old: &Value, meta: &Value, key: &Key, part: Part) -> Result<(), Refusal> {
+fn check_preconditions(old: &Value, meta: &Value, key: &Key, part: Part) -> Result<(), ApiError> {
     let differs = |field: &str| !meta[field].is_null() && meta[field] != old["metadata"][field];
     if differs("resourceVersion") {
-        return Err(Refusal(
+        return Err(ApiError(
             409,
             "Conflict",
             format!("{} \"{}\": the object has been modified", key.plural, key.name),
@@ -242,7 +244,7 @@ fn preconditions(old: &Value, meta: &Value, key: &Key, part: Part) -> Result<(),
     }
     let custom = key.group_version.contains('.') && !key.group_version.contains(".k8s.io");
     if differs("uid") && !(custom && part == Part::Status) {
-        return Err(Refusal(
+        return Err(ApiError(
             422,
             "Invalid",
             format!("{} \"{}\": metadata.uid: field is immutable", key.plural, key.name),
@@ -251,11 +253,11 @@ fn preconditions(old: &Value, meta: &Value, key: &Key, part: Part) -> Result<(),
     Ok(())
 }
 
-fn moment(timed: bool, otherwise: &str) -> String {
-    if timed { k8s_openapi::jiff::Timestamp::now().to_string() } else { otherwise.to_owned() }
+fn timestamp(uses_real_time: bool, fixed: &str) -> String {
+    if uses_real_time { k8s_openapi::jiff::Timestamp::now().to_string() } else { fixed.to_owned() }
 }
 
-fn key_has_status(old: &Value, new: &Value) -> bool {
+fn either_has_status(old: &Value, new: &Value) -> bool {
     !old["status"].is_null() || !new["status"].is_null()
 }
 

@@ -47,7 +47,7 @@ fn apply_list(list: &mut Vec<Value>, patch: &[Value], key: &str) {
 }
 
 #[test]
-fn conditions_are_merged_by_their_type() {
+fn merges_conditions_by_type() {
     use serde_json::json;
     let mut object = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}, {"type": "X", "status": "True"}]}});
     apply(

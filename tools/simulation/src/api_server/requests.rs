@@ -12,7 +12,7 @@ use kube::client::Body;
 use kube::core::{Selector, SelectorExt};
 use serde_json::{Value, json};
 
-use super::objects::{Change, Key, Manner, Part, Refusal};
+use super::objects::{ApiError, Change, Key, Part, PatchType};
 use super::selectors::{parse_field_selector, parse_label_selector};
 use super::{ApiServer, Call, Fault};
 
@@ -27,12 +27,12 @@ impl ApiServer {
             .get("accept")
             .is_some_and(|v| v.to_str().unwrap_or_default().contains("PartialObject"));
         let query = parts.uri.query().unwrap_or_default();
-        let mut target = Target::of(&parts.method, parts.uri.path(), query);
+        let mut target = Target::parse_request(&parts.method, parts.uri.path(), query);
         target.call.metadata_only = metadata_only;
-        self.door.calls.lock().unwrap().push(target.call.clone());
+        self.client_state.calls.lock().unwrap().push(target.call.clone());
         // Yield, so that other clients can run between this client's read and write.
         tokio::task::yield_now().await;
-        let fault = self.door.fault.lock().unwrap().as_mut().and_then(|fault| fault(&target.call));
+        let fault = self.client_state.fault.lock().unwrap().as_mut().and_then(|fault| fault(&target.call));
         let broken = || {
             std::io::Error::new(
                 std::io::ErrorKind::ConnectionReset,
@@ -41,7 +41,7 @@ impl ApiServer {
         };
         match fault {
             Some(Fault::Refuse(code, reason)) => {
-                return Ok(refusal(&Refusal(
+                return Ok(error_reply(&ApiError(
                     code,
                     reason,
                     format!("refused by a fault of the test: {reason}"),
@@ -66,16 +66,16 @@ impl ApiServer {
                 if target.call.verb == "create" { 201 } else { 200 },
                 &only_metadata(object, target.call.metadata_only),
             ),
-            Err(why) => refusal(&why),
+            Err(why) => error_reply(&why),
         })
     }
 
-    fn answer(&self, target: &Target, content_type: &str, body: &[u8]) -> Result<Value, Refusal> {
-        let parse = || -> Result<Value, Refusal> {
+    fn answer(&self, target: &Target, content_type: &str, body: &[u8]) -> Result<Value, ApiError> {
+        let parse = || -> Result<Value, ApiError> {
             if body.is_empty() {
                 Ok(json!({}))
             } else {
-                serde_json::from_slice(body).map_err(|e| Refusal(400, "BadRequest", e.to_string()))
+                serde_json::from_slice(body).map_err(|e| ApiError(400, "BadRequest", e.to_string()))
             }
         };
         match target.call.verb {
@@ -88,18 +88,18 @@ impl ApiServer {
             "create" => self.change(|objects| objects.create(target.key.clone(), parse()?)),
             "update" => self.change(|objects| objects.replace(&target.key, target.part, parse()?)),
             "patch" => {
-                let manner = match content_type {
-                    "application/merge-patch+json" => Manner::Merge,
+                let patch_type = match content_type {
+                    "application/merge-patch+json" => PatchType::Merge,
                     // Both patch types merge the same lists by key.
                     "application/apply-patch+yaml" | "application/strategic-merge-patch+json" => {
-                        Manner::Apply
+                        PatchType::Apply
                     }
-                    other => return Err(Refusal(415, "UnsupportedMediaType", other.to_owned())),
+                    other => return Err(ApiError(415, "UnsupportedMediaType", other.to_owned())),
                 };
-                self.change(|objects| objects.patch(&target.key, target.part, manner, &parse()?))
+                self.change(|objects| objects.patch(&target.key, target.part, patch_type, &parse()?))
             }
             "delete" => self.change(|objects| objects.delete(&target.key, &parse()?)),
-            _ => Err(Refusal(405, "MethodNotAllowed", target.call.verb.to_owned())),
+            _ => Err(ApiError(405, "MethodNotAllowed", target.call.verb.to_owned())),
         }
     }
 
@@ -118,27 +118,35 @@ impl ApiServer {
     }
 
     fn watch(&self, target: Target) -> Reply {
-        if target.from < *self.world.compacted.lock().unwrap() {
+        if target.from < *self.shared.compacted.lock().unwrap() {
             // Like the real server, send this error as an event in a 200 response.
-            let status = status(&Refusal(410, "Expired", "too old resource version".to_owned()));
+            let status = status(&ApiError(410, "Expired", "too old resource version".to_owned()));
             return reply(200, &json!({ "type": "ERROR", "object": status }));
         }
         // Subscribe before the first read, so that no event is missed.
-        let state =
-            (self.clone(), target.from, target, self.world.version.subscribe(), self.world.era.subscribe());
-        let lines = stream::unfold(state, |(server, mut from, target, mut version, mut era)| async move {
-            loop {
-                version.mark_unchanged();
-                if let Some(line) = server.next_event(&target, &mut from) {
-                    let frame = Ok::<_, Infallible>(Frame::data(Bytes::from(line)));
-                    return Some((frame, (server, from, target, version, era)));
+        let state = (
+            self.clone(),
+            target.from,
+            target,
+            self.shared.version.subscribe(),
+            self.shared.watch_generation.subscribe(),
+        );
+        let lines = stream::unfold(
+            state,
+            |(server, mut from, target, mut version, mut watch_generation)| async move {
+                loop {
+                    version.mark_unchanged();
+                    if let Some(line) = server.next_event(&target, &mut from) {
+                        let frame = Ok::<_, Infallible>(Frame::data(Bytes::from(line)));
+                        return Some((frame, (server, from, target, version, watch_generation)));
+                    }
+                    tokio::select! {
+                        _ = watch_generation.changed() => return None,
+                        _ = version.changed() => {}
+                    }
                 }
-                tokio::select! {
-                    _ = era.changed() => return None,
-                    _ = version.changed() => {}
-                }
-            }
-        });
+            },
+        );
         Response::new(BodyExt::boxed_unsync(StreamBody::new(lines)))
     }
 
@@ -165,7 +173,7 @@ struct Target {
 }
 
 impl Target {
-    fn of(method: &Method, path: &str, query: &str) -> Self {
+    fn parse_request(method: &Method, path: &str, query: &str) -> Self {
         let mut parts = path.trim_matches('/').split('/');
         let group_version = match parts.next() {
             Some("api") => parts.next().unwrap_or_default().to_owned(),
@@ -181,12 +189,12 @@ impl Target {
         let (plural, name) =
             (rest.first().copied().unwrap_or_default(), rest.get(1).copied().unwrap_or_default());
         let sub = rest.get(2).copied();
-        let asked = |wanted: &str| {
+        let query_param = |requested: &str| {
             let pairs = form_urlencoded::parse(query.as_bytes());
-            pairs.into_iter().find(|(key, _)| key == wanted).map(|(_, value)| value.into_owned())
+            pairs.into_iter().find(|(key, _)| key == requested).map(|(_, value)| value.into_owned())
         };
         let verb = match (method.as_str(), name) {
-            ("GET", "") if asked("watch").as_deref() == Some("true") => "watch",
+            ("GET", "") if query_param("watch").as_deref() == Some("true") => "watch",
             ("GET", "") => "list",
             ("GET", _) => "get",
             ("POST", _) => "create",
@@ -212,9 +220,10 @@ impl Target {
                 name: name.to_owned(),
             },
             part,
-            labels: asked("labelSelector").map_or_else(Selector::default, |text| parse_label_selector(&text)),
-            fields: parse_field_selector(&asked("fieldSelector").unwrap_or_default()),
-            from: asked("resourceVersion").and_then(|v| v.parse().ok()).unwrap_or(0),
+            labels: query_param("labelSelector")
+                .map_or_else(Selector::default, |text| parse_label_selector(&text)),
+            fields: parse_field_selector(&query_param("fieldSelector").unwrap_or_default()),
+            from: query_param("resourceVersion").and_then(|v| v.parse().ok()).unwrap_or(0),
         }
     }
 
@@ -223,7 +232,10 @@ impl Target {
         key.group_version == self.key.group_version
             && key.plural == self.key.plural
             && (self.key.namespace.is_empty() || key.namespace == self.key.namespace)
-            && self.fields.iter().all(|(path, wanted)| object.pointer(path).is_some_and(|v| v == wanted))
+            && self
+                .fields
+                .iter()
+                .all(|(path, requested)| object.pointer(path).is_some_and(|v| v == requested))
             && self.labels.matches(&labels())
     }
 
@@ -244,9 +256,9 @@ impl Target {
     }
 }
 
-fn only_metadata(object: Value, wanted: bool) -> Value {
+fn only_metadata(object: Value, requested: bool) -> Value {
     let strip = |object: &Value| json!({ "kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": object["metadata"] });
-    match (wanted, object["items"].as_array()) {
+    match (requested, object["items"].as_array()) {
         (false, _) => object,
         (true, None) => strip(&object),
         (true, Some(items)) => json!({
@@ -262,11 +274,11 @@ fn reply(code: u16, body: &Value) -> Reply {
     response
 }
 
-fn refusal(why: &Refusal) -> Reply {
+fn error_reply(why: &ApiError) -> Reply {
     reply(why.0, &status(why))
 }
 
-fn status(Refusal(code, reason, message): &Refusal) -> Value {
+fn status(ApiError(code, reason, message): &ApiError) -> Value {
     json!({
         "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
         "reason": reason, "code": code, "message": message,

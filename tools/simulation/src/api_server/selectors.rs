@@ -6,12 +6,12 @@ use kube::core::{Expression, Selector};
 pub(crate) fn parse_field_selector(text: &str) -> Vec<(String, String)> {
     assert!(!text.contains("!="), "the API server of the tests knows no such fields: {text}");
     let pairs = text.split(',').filter_map(|part| part.split_once('='));
-    pairs.map(|(path, wanted)| (format!("/{}", path.replace('.', "/")), wanted.to_owned())).collect()
+    pairs.map(|(path, expected)| (format!("/{}", path.replace('.', "/")), expected.to_owned())).collect()
 }
 
 /// Parses a label selector such as `a=b,c!=d,e,!f`.
 pub(crate) fn parse_label_selector(text: &str) -> Selector {
-    let one = |part: &str| {
+    let parse_expression = |part: &str| {
         if let Some((key, value)) = part.split_once("!=") {
             return Expression::NotEqual(key.to_owned(), value.to_owned());
         }
@@ -27,5 +27,5 @@ pub(crate) fn parse_label_selector(text: &str) -> Selector {
         !text.contains(" in ") && !text.contains('('),
         "the API server of the tests knows no sets: {text}"
     );
-    text.split(',').filter(|part| !part.is_empty()).map(one).collect()
+    text.split(',').filter(|part| !part.is_empty()).map(parse_expression).collect()
 }

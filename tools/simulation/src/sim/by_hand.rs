@@ -6,12 +6,12 @@ use crate::sim::run::script::Command;
 use crate::sim::world::World;
 
 /// Number of slots that a manual command unassigns or migrates.
-const SOME_SLOTS: usize = 1500;
+const AFFECTED_SLOTS: usize = 1500;
 
 impl World {
     /// Whether the cluster is healthy and idle. Manual commands during a failover or migration can lose
     /// data that no operator could save.
-    pub(crate) fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         let is_ready = self.resource.status.as_ref().is_some_and(|status| status.reason == "ClusterHealthy");
         is_ready
             && self.away.is_none()
@@ -21,16 +21,16 @@ impl World {
     }
 
     /// Runs a command on a primary. The operator's monitor notices the change within a second.
-    pub(crate) fn command_by_hand(&mut self, on: &NodeId, command: &Command) {
+    pub(crate) fn run_manual_command(&mut self, on: &NodeId, command: &Command) {
         let now = self.now;
         let owned = self.valkey.nodes[on].slots.clone();
-        let some = Slots::from_ranges(
-            owned.iter().take(SOME_SLOTS).map(|slot| SlotRange { first: slot, last: slot }),
+        let affected = Slots::from_ranges(
+            owned.iter().take(AFFECTED_SLOTS).map(|slot| SlotRange { first: slot, last: slot }),
         );
         match command {
             Command::DeleteSlots => {
-                self.valkey.get_mut(on).slots = owned.minus(&some);
-                self.watch.given_up = self.watch.given_up.or(&some);
+                self.valkey.get_mut(on).slots = owned.minus(&affected);
+                self.watch.given_up = self.watch.given_up.or(&affected);
             }
             Command::Reset => {
                 // Valkey refuses to reset a primary that has keys.
@@ -49,7 +49,7 @@ impl World {
                 if let Some(target) = target.map(|node| node.id.clone()) {
                     // `valkey-cli` never times out. It is interrupted at the first slot with keys,
                     // which it leaves half-migrated.
-                    drop(self.valkey.migrate_by_key(on, &target, &some, false, now, &mut self.rng));
+                    drop(self.valkey.migrate_by_key(on, &target, &affected, false, now, &mut self.rng));
                 }
             }
         }

@@ -80,13 +80,13 @@ impl Clients {
             seed.view.values().find(|e| e.slots.contains(slot)).and_then(|e| e.ip)
         };
         let Some(owner) = ip.and_then(|ip| valkey.listening(ip, None)).map(|n| n.id.clone()) else { return };
-        let Some(owner) = asked_to(valkey, &owner, slot) else { return };
+        let Some(owner) = serving_node(valkey, &owner, slot) else { return };
         if valkey.is_paused(&valkey.nodes[&owner]) || valkey.nodes[&owner].is_blocked() {
             return;
         }
         let node = valkey.get_mut(&owner);
         let is_open = node.state_ok && !node.is_closed() && !node.lacks_replicas(now);
-        if node.cluster == 0 && node.of.is_none() && takes(node, slot) && is_open {
+        if node.cluster == 0 && node.of.is_none() && owns_or_imports(node, slot) && is_open {
             node.record_write();
             let value = node.data.entry(slot).or_insert(0);
             *value += 1;
@@ -114,9 +114,9 @@ impl Clients {
             }
             // During a one-way partition, Valkey may elect a replica that missed the write.
             let worker = &valkey.nodes[&owner].worker;
-            let is_cut_off =
+            let is_unreachable =
                 |n: &Node| !valkey.reach(worker, Some(&n.worker)) || !valkey.reach(&n.worker, Some(worker));
-            if others.iter().any(|n| !valkey.is_absent(n) && !linked(n) && is_cut_off(n)) {
+            if others.iter().any(|n| !valkey.is_absent(n) && !linked(n) && is_unreachable(n)) {
                 return;
             }
             let known = self.acknowledged.entry(slot).or_insert(0);
@@ -173,8 +173,13 @@ impl Clients {
         let owned = |slot: u16| {
             let owners =
                 valkey.nodes.values().filter(|n| n.cluster == 0 && n.of.is_none() && n.slots.contains(slot));
-            let holders = owners.filter_map(|n| asked_to(valkey, &n.id, slot)).map(|id| &valkey.nodes[&id]);
-            holders.filter(|n| takes(n, slot)).filter_map(|n| n.data.get(&slot).copied()).max().unwrap_or(0)
+            let holders =
+                owners.filter_map(|n| serving_node(valkey, &n.id, slot)).map(|id| &valkey.nodes[&id]);
+            holders
+                .filter(|n| owns_or_imports(n, slot))
+                .filter_map(|n| n.data.get(&slot).copied())
+                .max()
+                .unwrap_or(0)
         };
         self.acknowledged
             .iter()
@@ -188,14 +193,14 @@ fn has_newer_rival(valkey: &Valkey, owner: &NodeId, slot: u16) -> bool {
     if valkey.cut.is_empty() {
         return false;
     }
-    let (node, away) = (&valkey.nodes[owner], |n: &Node| valkey.cut.contains(&n.worker));
+    let (node, is_partitioned) = (&valkey.nodes[owner], |n: &Node| valkey.cut.contains(&n.worker));
     let mut rivals = valkey.nodes.values().filter(|n| n.cluster == 0 && n.leads() && n.slots.contains(slot));
-    rivals.any(|n| n.epoch > node.epoch && away(n) != away(node))
+    rivals.any(|n| n.epoch > node.epoch && is_partitioned(n) != is_partitioned(node))
 }
 
 /// Returns the node that serves the slot's key. During a key-by-key migration, the owner redirects
 /// requests for a missing key to the target (`ASK`). Returns `None` if that target is gone.
-fn asked_to(valkey: &Valkey, owner: &NodeId, slot: u16) -> Option<NodeId> {
+fn serving_node(valkey: &Valkey, owner: &NodeId, slot: u16) -> Option<NodeId> {
     let node = &valkey.nodes[owner];
     match node.open.get(&slot) {
         Some((true, other)) if !node.data.contains_key(&slot) => {
@@ -206,22 +211,22 @@ fn asked_to(valkey: &Valkey, owner: &NodeId, slot: u16) -> Option<NodeId> {
 }
 
 /// Whether a node owns or is importing the slot.
-fn takes(node: &Node, slot: u16) -> bool {
+fn owns_or_imports(node: &Node, slot: u16) -> bool {
     node.slots.contains(slot) || node.open.get(&slot).is_some_and(|(outgoing, _)| !outgoing)
 }
 
-/// Returns a slot's highest counter value on any node not in `except`. `lasting` skips replicas that
+/// Returns a slot's highest counter value on any node not in `except`. `durable_only` skips replicas that
 /// are about to lose the data, because their primary has migrated the keys away, or because they are
 /// partitioned and do not replicate from the slot's newest owner.
-fn best_copy(valkey: &Valkey, slot: u16, except: &BTreeSet<NodeId>, lasting: bool) -> u64 {
+fn best_copy(valkey: &Valkey, slot: u16, except: &BTreeSet<NodeId>, durable_only: bool) -> u64 {
     let leading = valkey.nodes.values().filter(|n| n.cluster == 0 && n.leads() && n.slots.contains(slot));
-    let newest = if lasting { leading.max_by_key(|n| n.epoch).map(|n| &n.id) } else { None };
-    let lasts = |n: &Node| {
+    let newest = if durable_only { leading.max_by_key(|n| n.epoch).map(|n| &n.id) } else { None };
+    let is_durable = |n: &Node| {
         let primary = n.of.as_ref().and_then(|of| valkey.nodes.get(of));
         primary.is_none_or(|p| p.data.contains_key(&slot))
             && (!valkey.is_absent(n) || newest.is_none_or(|id| n.id == *id || n.of.as_ref() == Some(id)))
     };
     let holders = valkey.nodes.values().filter(|n| n.cluster == 0 && !except.contains(&n.id));
-    let holders = holders.filter(|n| !lasting || lasts(n));
+    let holders = holders.filter(|n| !durable_only || is_durable(n));
     holders.filter_map(|n| n.data.get(&slot).copied()).max().unwrap_or(0)
 }

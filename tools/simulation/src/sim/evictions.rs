@@ -27,7 +27,7 @@ pub(crate) fn wanted_budgets(facts: &Snapshot) -> BTreeMap<Shard, PodDisruptionB
 
 impl World {
     /// Starts trying to evict a Pod.
-    pub(crate) fn ask_to_evict(&mut self, name: &PodName) {
+    pub(crate) fn request_eviction(&mut self, name: &PodName) {
         self.kube.pods.get_mut(name).expect("the caller has just seen it").unwanted_since = Some(self.now);
     }
 
@@ -76,9 +76,9 @@ impl World {
         if !is_ready(object) && budget.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow") {
             return true;
         }
-        let Some(IntOrString::Int(least)) = budget.min_available else { return false };
+        let Some(IntOrString::Int(min_ready)) = budget.min_available else { return false };
         let others = self.kube.pods.values().filter(|o| o.pod.shard == shard && o.pod.uid != object.pod.uid);
-        i32::try_from(others.filter(|o| is_ready(o)).count()).is_ok_and(|ready| ready >= least)
+        i32::try_from(others.filter(|o| is_ready(o)).count()).is_ok_and(|ready| ready >= min_ready)
     }
 
     fn evict(&mut self, name: &PodName) {

@@ -29,17 +29,19 @@ impl World {
             | Action::Burst(who)
             | Action::MaxClients(who, _)
             | Action::Evict(who) => self.find(who).is_none(),
-            Action::ByHand(shard, _) => self.find(&Who::Primary(*shard)).is_none() || !self.is_at_rest(),
+            Action::ByHand(shard, _) => self.find(&Who::Primary(*shard)).is_none() || !self.is_settled(),
             Action::Cut(w) | Action::Power(w) => gentle && !self.survivable(&self.pods_on(*w)),
             // Validation rejects a spec that combines a canary with purging keys.
             Action::Canary(Some(_)) => self.resource.desired.purge,
             Action::Purge(true) => self.resource.desired.canary_shards.is_some(),
             Action::Reject(w) => self.valkey.cut.contains(&worker(*w)),
-            Action::Shutdown(w) => !self.is_well(*w) || (gentle && !self.survivable(&self.pods_on(*w))),
+            Action::Shutdown(w) => {
+                !self.is_worker_healthy(*w) || (gentle && !self.survivable(&self.pods_on(*w)))
+            }
             Action::KillShard(_) | Action::KillPrimaries(_) | Action::KillAll => gentle,
             _ => false,
         };
-        if skipped || self.cannot_be_asked(action) {
+        if skipped || self.is_blocked_by_api_outage(action) {
             return;
         }
         self.note(&action.to_string());
@@ -69,12 +71,12 @@ impl World {
             | Action::Memory(_)
             | Action::Failover(_)
             | Action::Purge(_) => {
-                self.edit(action);
+                self.edit_spec(action);
             }
             Action::Kill(who) => self.kill(who),
-            Action::Delete(who) => self.delete_by_person(who, false),
-            Action::ForceDelete(who) => self.delete_by_person(who, true),
-            Action::Evict(who) => self.find(who).iter().for_each(|name| self.ask_to_evict(name)),
+            Action::Delete(who) => self.delete_as_user(who, false),
+            Action::ForceDelete(who) => self.delete_as_user(who, true),
+            Action::Evict(who) => self.find(who).iter().for_each(|name| self.request_eviction(name)),
             Action::Script(who, seconds) => {
                 let until = self.now + ticks(seconds * 1000);
                 self.process_mut(who).into_iter().for_each(|node| node.script_until = Some(until));
@@ -90,15 +92,15 @@ impl World {
             }
             Action::ByHand(shard, command) => {
                 if let Some(id) = self.process_mut(&Who::Primary(*shard)).map(|node| node.id.clone()) {
-                    self.command_by_hand(&id, command);
+                    self.run_manual_command(&id, command);
                 }
             }
             Action::Drain(w) => {
-                self.open(*w, false);
-                self.pods_on(*w).iter().for_each(|name| self.ask_to_evict(name));
+                self.set_schedulable(*w, false);
+                self.pods_on(*w).iter().for_each(|name| self.request_eviction(name));
             }
-            Action::Cordon(w) => self.open(*w, false),
-            Action::Uncordon(w) => self.open(*w, true),
+            Action::Cordon(w) => self.set_schedulable(*w, false),
+            Action::Uncordon(w) => self.set_schedulable(*w, true),
             Action::Capacity(w, n) => {
                 if let Some(worker) = self.kube.workers.get_mut(&worker(*w)) {
                     worker.capacity = *n;
@@ -134,7 +136,7 @@ impl World {
                 }
                 self.wake();
             }
-            Action::Api(back) => self.api(*back),
+            Action::Api(is_reachable) => self.set_api_reachable(*is_reachable),
             Action::Heal(w) => self.heal(&worker(*w)),
             Action::Power(w) => self.power_off(&worker(*w)),
             Action::Boot(w) => self.boot(&worker(*w)),
@@ -148,7 +150,7 @@ impl World {
                 }
             }
             Action::DeclareDead => self.declare_dead(),
-            Action::HandOver(wanted) => self.resource.hand_over = Some(wanted.clone()),
+            Action::HandOver(target) => self.resource.hand_over = Some(target.clone()),
             Action::KillShard(s) => self.kill_all(|shard, _| shard == Shard(*s)),
             Action::KillPrimaries(n) => self.kill_all(|shard, leads| leads && shard.0 < *n),
             Action::KillAll => self.kill_all(|_, _| true),
@@ -187,7 +189,9 @@ impl World {
             Action::FollowAdvice(choice) => {
                 self.advised = Some(Advised { choice: *choice, ..Advised::default() });
             }
-            Action::OneWayCut(from, to, is_cut) => self.cut_one_way((worker(*from), worker(*to)), *is_cut),
+            Action::OneWayCut(from, to, is_partitioned) => {
+                self.set_one_way_partition((worker(*from), worker(*to)), *is_partitioned)
+            }
             Action::Certificate(leaf, authorities) => self.issue(authorities, leaf),
             Action::Rotate => self.system_secret.asked += 1,
             Action::LateRoutes(ms) => self.services.client.lag = ticks(*ms),
@@ -206,10 +210,10 @@ impl World {
         self.watch.upset_at = self.now;
     }
 
-    fn cut_one_way(&mut self, way: (WorkerName, WorkerName), is_cut: bool) {
-        if is_cut {
-            self.valkey.one_way_cuts.insert(way);
-        } else if self.valkey.one_way_cuts.remove(&way) {
+    fn set_one_way_partition(&mut self, direction: (WorkerName, WorkerName), is_partitioned: bool) {
+        if is_partitioned {
+            self.valkey.one_way_cuts.insert(direction);
+        } else if self.valkey.one_way_cuts.remove(&direction) {
             self.valkey.healed_at = self.now;
         }
     }
@@ -217,7 +221,7 @@ impl World {
     /// Adds an action to the tally, unless it is a no-op.
     fn count(&mut self, action: &Action) {
         let desired = &self.resource.desired;
-        let nothing = match action {
+        let is_no_op = match action {
             Action::Shards(n) => desired.shards == *n,
             Action::Replicas(n) => desired.replicas == *n,
             Action::Image(name) => desired.template.image == *name,
@@ -230,12 +234,12 @@ impl World {
             Action::Delete(who) => self.find(who).is_none(),
             _ => false,
         };
-        if let Some(kind) = tally::kind_of(action).filter(|_| !nothing) {
+        if let Some(kind) = tally::kind_of(action).filter(|_| !is_no_op) {
             self.tally.one(kind);
         }
     }
 
-    fn edit(&mut self, action: &Action) {
+    fn edit_spec(&mut self, action: &Action) {
         let desired = &mut self.resource.desired;
         self.watch.purgeable |= match action {
             Action::Shards(n) => desired.shards != *n,
@@ -302,7 +306,7 @@ impl World {
     }
 
     /// Whether a worker's kubelet is running and reachable.
-    fn is_well(&self, w: u16) -> bool {
+    fn is_worker_healthy(&self, w: u16) -> bool {
         let object = self.kube.workers.get(&worker(w));
         object.is_some_and(|o| o.away_since.is_none() && !o.off && o.shutdown.is_none())
     }
@@ -364,7 +368,7 @@ impl World {
         self.resource.declared_dead = dead.collect();
     }
 
-    fn delete_by_person(&mut self, who: &Who, force: bool) {
+    fn delete_as_user(&mut self, who: &Who, force: bool) {
         let Some(name) = self.find(who) else { return };
         if !force {
             self.kube.delete(&name, self.now, &mut self.rng);
@@ -376,31 +380,31 @@ impl World {
         }
     }
 
-    fn open(&mut self, w: u16, open: bool) {
+    fn set_schedulable(&mut self, w: u16, is_schedulable: bool) {
         if let Some(object) = self.kube.workers.get_mut(&worker(w)) {
             // Existing replacements were placed when a different set of workers was schedulable.
-            if object.worker.schedulable != open {
+            if object.worker.schedulable != is_schedulable {
                 self.watch.upset_at = self.now;
             }
-            object.worker.schedulable = open;
-            object.worker.draining = !open;
+            object.worker.schedulable = is_schedulable;
+            object.worker.draining = !is_schedulable;
         }
     }
 
     /// Starts two nodes of another cluster at free addresses, and introduces them to each other.
     fn stranger(&mut self) {
-        let mut made = Vec::new();
+        let mut spawned = Vec::new();
         for n in 0..2 {
-            let ip = self.stranger_ip();
+            let ip = self.foreign_node_ip();
             let id = self.spawn(1, PodUid::new(format!("stranger-{}-{n}", self.now)), worker(1), ip);
             self.valkey.get_mut(&id).admitted = true;
             self.watch.stranger(id.clone());
-            made.push((id, ip));
+            spawned.push((id, ip));
         }
         let now = self.now;
-        self.valkey.meet(&made[0].0, made[1].1, now, &mut self.rng);
+        self.valkey.meet(&spawned[0].0, spawned[1].1, now, &mut self.rng);
         // They exit after a while, which frees their addresses.
-        for (id, _) in &made {
+        for (id, _) in &spawned {
             let at = now + self.rng.random_range(50..=300);
             self.valkey.get_mut(id).dies_at = Some((at, Cause::Operator));
         }
@@ -411,7 +415,7 @@ impl World {
     /// Returns a free address that is not the target of a pending `CLUSTER MEET`. The operator cannot
     /// control which node answers an in-flight MEET, and real networks do not reassign an address
     /// within that second.
-    fn stranger_ip(&mut self) -> std::net::IpAddr {
+    fn foreign_node_ip(&mut self) -> std::net::IpAddr {
         loop {
             let ip = self.kube.take_ip();
             let awaited = |n: &Node| n.view.values().any(|e| e.handshake && e.ip == Some(ip));

@@ -18,18 +18,18 @@ use crate::sim::world::World;
 
 impl World {
     /// Makes the API server unreachable or reachable.
-    pub(crate) fn api(&mut self, back: bool) {
-        self.kube.unreachable = !back;
-        if back {
+    pub(crate) fn set_api_reachable(&mut self, is_reachable: bool) {
+        self.kube.unreachable = !is_reachable;
+        if is_reachable {
             self.away = None;
             self.wake();
         } else if self.away.is_none() {
-            self.away = Some(self.last_watched());
+            self.away = Some(self.watch_caches());
         }
     }
 
     /// Returns what the watch caches would contain if the API server became unreachable now.
-    pub(crate) fn last_watched(&self) -> Away {
+    pub(crate) fn watch_caches(&self) -> Away {
         let pods = self.kube.pods.iter().map(|(n, o)| (n.clone(), o.pod.clone())).collect();
         let workers = self.kube.workers.iter().map(|(n, w)| (n.clone(), w.seen())).collect();
         Away { since: self.now, pods, workers }
@@ -46,7 +46,7 @@ impl World {
     }
 
     /// Whether an API server outage makes this action impossible.
-    pub(crate) fn cannot_be_asked(&self, action: &Action) -> bool {
+    pub(crate) fn is_blocked_by_api_outage(&self, action: &Action) -> bool {
         self.away.is_some()
             && matches!(
                 action,
@@ -98,10 +98,10 @@ impl World {
     pub(crate) fn unacknowledged(&self, operator: &Operator) -> BTreeSet<PodUid> {
         let past = &operator.history.observations;
         let is_lost = |pod: &&Pod| {
-            let is_away = |w| self.is_silent_to(self.acting_process(), w);
+            let is_unreachable = |w| self.is_silent_to(self.acting_process(), w);
             let was_connected = |w| past.worker_of_node.values().any(|known| known == w);
             past.unreachable_since.contains_key(&pod.uid)
-                && pod.worker.as_ref().is_some_and(|w| is_away(w) && was_connected(w))
+                && pod.worker.as_ref().is_some_and(|w| is_unreachable(w) && was_connected(w))
         };
         self.kube.pods.values().map(|o| &o.pod).filter(is_lost).map(|pod| pod.uid.clone()).collect()
     }
@@ -117,14 +117,14 @@ impl World {
             return self.heard(ip).is_none();
         }
         let hidden = &self.valkey.hidden;
-        let there = |o: &&crate::sim::kubernetes::PodObject| o.pod.ip == Some(ip);
+        let has_ip = |o: &&crate::sim::kubernetes::PodObject| o.pod.ip == Some(ip);
         !hidden.is_empty()
             && (self.valkey.nodes.values().any(|n| n.ip == ip && hidden.contains(&n.worker))
                 || self
                     .kube
                     .pods
                     .values()
-                    .filter(there)
+                    .filter(has_ip)
                     .any(|o| o.pod.worker.as_ref().is_some_and(|w| hidden.contains(w))))
     }
 }

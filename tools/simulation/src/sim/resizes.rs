@@ -38,13 +38,13 @@ impl World {
     }
 
     pub(crate) fn complete_resize(&mut self, pod: &PodRef, facts: &Snapshot) -> Result<(), String> {
-        let wanted = Resources::from(&facts.desired.template.resources);
+        let target = Resources::from(&facts.desired.template.resources);
         let pod = self.unchanged_pod(pod, facts)?;
-        if progress(&pod.resources, &wanted, &wanted, facts.now) != Resize::Applied {
+        if progress(&pod.resources, &target, &target, facts.now) != Resize::Applied {
             return Err("the resize is not applied".to_owned());
         }
         pod.revision = facts.revision_of(pod.shard).clone();
-        (pod.resources.recorded, pod.resources.attempt) = (Some(wanted), None);
+        (pod.resources.recorded, pod.resources.attempt) = (Some(target), None);
         self.tally.one("Pod resized in place");
         Ok(())
     }

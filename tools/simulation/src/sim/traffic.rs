@@ -76,9 +76,9 @@ impl World {
     /// anyway.
     fn kill_if_above_limit(&mut self, id: &NodeId, load: Load) {
         let footprint = self.valkey.nodes[id].footprint();
-        let of_pod = || self.kube.by_uid(&self.valkey.nodes[id].uid)?.pod.memory_limit;
+        let pod_limit = || self.kube.by_uid(&self.valkey.nodes[id].uid)?.pod.memory_limit;
         // Runs only ever raise the limit, so allow a node without a Pod the spec's current limit.
-        let limit = || of_pod().or(memory_limit(&self.resource.desired)).unwrap_or(load.limit());
+        let limit = || pod_limit().or(memory_limit(&self.resource.desired)).unwrap_or(load.limit());
         if footprint.total() > load.limit() && footprint.total() > limit() {
             let node = &self.valkey.nodes[id];
             let has_primary = node.of.as_ref().is_some_and(|of| self.valkey.nodes.contains_key(of));
@@ -94,10 +94,10 @@ impl Node {
     /// Adds keys for `ms` milliseconds, until the node is full or its slots hold their share of the
     /// cluster's `all` bytes.
     fn fill(&mut self, load: Load, all: u64, ms: i64) {
-        let most = self.capacity();
+        let max_bytes = self.capacity();
         let share = part_of(all, load.data_share(&self.slots), load.data_share(&Slots::all()));
         let more = load.limit() * ms.unsigned_abs() / FILL_MS;
-        self.memory.data = (self.memory.data + more).min(share).min(most);
+        self.memory.data = (self.memory.data + more).min(share).min(max_bytes);
     }
 
     /// Overwrites this many keys. A page is copied when it is first touched after the fork.

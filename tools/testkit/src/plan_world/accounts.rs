@@ -32,9 +32,9 @@ pub(super) fn user(s: &mut Snapshot, name: &str, words: &[&str]) {
         s.secrets.generated.insert(name.into(), GeneratedSecret::Missing);
         return;
     }
-    let wish = User { enabled: true, passwords: Passwords::Any, rules: words, databases };
-    let line = expected_line(&users::rules_of_user(&wish, &[])).unwrap_or_default();
-    s.desired.users.insert(name.into(), wish);
+    let user_spec = User { enabled: true, passwords: Passwords::Any, rules: words, databases };
+    let line = expected_line(&users::rules_of_user(&user_spec, &[])).unwrap_or_default();
+    s.desired.users.insert(name.into(), user_spec);
     for seen in s.valkey.nodes.values_mut() {
         if let Observed::Reported(node) = seen {
             node.users.get_or_insert_default().insert(name.into(), line.clone());

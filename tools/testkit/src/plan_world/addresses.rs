@@ -32,8 +32,9 @@ pub(super) fn addresses(s: &mut Snapshot, word: &str) -> Done {
         ("primary", "") => s.desired.access.has_primary_service = true,
         ("reachable", ms) => s.desired.access.min_reachable_ms = parse(ms)?,
         ("absent", "") => {
-            let wanted = wanted_targets(&ClusterView::new(s));
-            s.kubernetes.services = wanted.into_iter().map(|target| (target, ServiceState::Absent)).collect();
+            let targets = wanted_targets(&ClusterView::new(s));
+            s.kubernetes.services =
+                targets.into_iter().map(|target| (target, ServiceState::Absent)).collect();
         }
         ("served", "") => {
             for target in wanted_targets(&ClusterView::new(s)) {
@@ -43,7 +44,7 @@ pub(super) fn addresses(s: &mut Snapshot, word: &str) -> Done {
         ("used", "") => {
             let places: Vec<Place> = s.kubernetes.pods.values().map(Pod::place).collect();
             for place in places {
-                settle(s, place, ServiceTarget::Member(place.0, place.1))?;
+                assign_address(s, place, ServiceTarget::Member(place.0, place.1))?;
             }
         }
         ("unresolved", ms) => fail(s, Probe::Domain(s.desired.host_names.clone().ok_or("no names")?), ms)?,
@@ -71,7 +72,7 @@ pub(super) fn address(s: &mut Snapshot, at: &str, word: &str) -> Done {
     let target = target(at)?;
     add_service(s, target);
     match pair(word) {
-        ("of", member) => settle(s, place(member)?, target)?,
+        ("of", member) => assign_address(s, place(member)?, target)?,
         ("to", member) => route(s, target)?.to = place(member)?,
         ("holder", "none") => route(s, target)?.holder = None,
         ("holder", member) => route(s, target)?.holder = Some(holder(place(member)?)),
@@ -98,7 +99,7 @@ pub(super) fn address(s: &mut Snapshot, at: &str, word: &str) -> Done {
 
 /// Routes the Service to the member and makes the member announce its address. A member with a hostname
 /// also announces the Service's hostname.
-fn settle(s: &mut Snapshot, member: Place, target: ServiceTarget) -> Done {
+fn assign_address(s: &mut Snapshot, member: Place, target: ServiceTarget) -> Done {
     add_service(s, target);
     *route(s, target)? = Route { to: member, holder: Some(holder(member)) };
     let node = node(s, member)?;

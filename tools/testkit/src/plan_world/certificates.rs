@@ -5,7 +5,7 @@ use valkey_cluster_core::model::{
     Certificates, ClientAuth, Observed, PodUid, PublishedCertificates, Snapshot, TlsSettings, Version,
 };
 
-use super::nodes::{node, speaks, trust};
+use super::nodes::{node, parse_certificate_set, set_tls_mode};
 use super::words::{Done, pair};
 
 /// Applies one word of a `tls` line. Every node uses the `given=` certificates, unless a `node` line
@@ -19,7 +19,7 @@ pub(super) fn tls(s: &mut Snapshot, word: &str) -> Done {
         s.kubernetes.pods.values_mut().for_each(|p| p.has_certificates = true);
         for node in s.valkey.nodes.values_mut() {
             if let Observed::Reported(node) = node {
-                speaks(node, "tls")?;
+                set_tls_mode(node, "tls")?;
             }
         }
     }
@@ -34,7 +34,7 @@ pub(super) fn tls(s: &mut Snapshot, word: &str) -> Done {
     });
     match pair(word) {
         ("refused", "") => all.wanted = refused(),
-        ("wanted", value) => all.wanted = Ok(trust(value)?),
+        ("wanted", value) => all.wanted = Ok(parse_certificate_set(value)?),
         ("nameless", "") => all.without_names = Some("tls.crt is missing the DNS name".to_owned()),
         ("inside-only", "") => {
             all.without_external_names = Some("tls.crt is missing the external name".to_owned());
@@ -43,12 +43,13 @@ pub(super) fn tls(s: &mut Snapshot, word: &str) -> Done {
             s.desired.template.tls.as_mut().ok_or("TLS is off")?.client_auth = ClientAuth::Optional;
         }
         ("given", value) => {
-            all.published = Some(PublishedCertificates { current: trust(value)?, previous: None });
+            all.published =
+                Some(PublishedCertificates { current: parse_certificate_set(value)?, previous: None });
             let uids: Vec<PodUid> = s.valkey.nodes.keys().cloned().collect();
             uids.iter().try_for_each(|uid| node(s, uid, &format!("tls={value}")))?;
         }
         ("before", value) => {
-            all.published.as_mut().ok_or("given comes first")?.previous = Some(trust(value)?);
+            all.published.as_mut().ok_or("given comes first")?.previous = Some(parse_certificate_set(value)?);
         }
         ("missing", "") => all.missing = true,
         // While a plaintext cluster's first certificate is invalid, the planner sees a spec without

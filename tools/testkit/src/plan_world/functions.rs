@@ -7,10 +7,10 @@ use valkey_cluster_core::model::functions::{Libraries, NodeLibraries};
 use super::base::node_id;
 use super::words::{pair, place};
 
-pub(super) fn functions(s: &mut Snapshot, whose: &str, words: &[&str]) -> Result<(), String> {
+pub(super) fn functions(s: &mut Snapshot, owner: &str, words: &[&str]) -> Result<(), String> {
     let named = words.iter().filter(|w| w.contains('=')).map(|w| pair(w));
     let libraries: Libraries = named.map(|(name, state)| (name.to_owned(), state.to_owned())).collect();
-    match whose {
+    match owner {
         "agreed" => s.valkey.functions.agreed = libraries,
         at => {
             let (shard, index) = place(at)?;

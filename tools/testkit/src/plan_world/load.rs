@@ -65,7 +65,7 @@ pub(super) fn load(s: &mut Snapshot, what: &str, words: &[&str]) -> Done {
         ("calm", [count]) => {
             let mean = load.mean(load.owners.len());
             let looks = load.looks.iter_mut().take(parse(count)?);
-            looks.flat_map(|look| look.values_mut()).for_each(|of_shard| *of_shard = mean);
+            looks.flat_map(|sample| sample.values_mut()).for_each(|shard_load| *shard_load = mean);
         }
         _ => return Err("unknown line".to_owned()),
     }

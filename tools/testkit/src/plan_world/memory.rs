@@ -100,9 +100,9 @@ fn guard(shard: Shard, state: &str) -> Result<GuardState, String> {
 }
 
 /// Records that every node has rejected this setting value.
-pub(super) fn refused(s: &mut Snapshot, (key, value): (&str, &str), says: &str) {
+pub(super) fn refused(s: &mut Snapshot, (key, value): (&str, &str), error: &str) {
     for node in s.valkey.nodes.values().filter_map(Observed::reported) {
-        let answer = (value.to_owned(), acl::encode_refusal(says));
+        let answer = (value.to_owned(), acl::encode_refusal(error));
         s.valkey.applied.insert((node.id.clone(), key.to_owned()), answer);
     }
 }

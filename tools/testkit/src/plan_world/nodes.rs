@@ -71,10 +71,10 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> Done {
         "epoch" => n.epoch = parse(value)?,
         "uptime" => n.uptime_ms = parse(value)?,
         "tls" => {
-            n.config.extend(files::certificate_settings(&trust(value)?));
+            n.config.extend(files::certificate_settings(&parse_certificate_set(value)?));
             n.config.insert("tls-auth-clients".into(), "optional".into());
         }
-        "speaks" => speaks(n, value)?,
+        "speaks" => set_tls_mode(n, value)?,
         "modules" => load_modules(n, value)?,
         "indexes" => n.modules.search_indexes = parse(value)?,
         "indexing" => n.modules.is_indexing = true,
@@ -97,10 +97,14 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> Done {
             [(PRIMARY_USER, STALE_USER), ("cluster-replica-no-failover", "yes")]
                 .map(|(k, v)| (k.into(), v.into())),
         ),
-        "out" => drop(n.open_slots.outgoing.insert(far_end(value)?.0, far_end(value)?.1)),
-        "in" => drop(n.open_slots.incoming.insert(far_end(value)?.0, far_end(value)?.1)),
+        "out" => {
+            drop(n.open_slots.outgoing.insert(parse_migration_peer(value)?.0, parse_migration_peer(value)?.1))
+        }
+        "in" => {
+            drop(n.open_slots.incoming.insert(parse_migration_peer(value)?.0, parse_migration_peer(value)?.1))
+        }
         "job" | "incoming" => {
-            let (other, slots) = far_end(value)?;
+            let (other, slots) = parse_migration_peer(value)?;
             let failed = value.ends_with(":failed");
             let state = if failed { MigrationState::Failed } else { MigrationState::Running };
             let message = if failed { "it says why".to_owned() } else { String::new() };
@@ -140,7 +144,7 @@ fn policy(memory: &mut Memory, value: &str) -> Done {
 }
 
 /// Parses `<shard>-<index>:<slots>`: the node at the other end of a migration, and its slots.
-fn far_end(value: &str) -> Result<(NodeId, Slots), String> {
+fn parse_migration_peer(value: &str) -> Result<(NodeId, Slots), String> {
     let mut parts = value.split(':');
     let (shard, index) = place(parts.next().unwrap_or_default())?;
     Ok((node_id(shard, index), parts.next().unwrap_or_default().replace(',', " ").parse()?))
@@ -158,7 +162,7 @@ pub(super) fn link(n: &mut NodeReport, value: &str) -> Done {
 }
 
 /// Sets whether clients, replication and the cluster bus use TLS; with `half` the bus does not.
-pub(super) fn speaks(n: &mut NodeReport, what: &str) -> Done {
+pub(super) fn set_tls_mode(n: &mut NodeReport, what: &str) -> Done {
     let mode = match what {
         "plain" => TlsMode::Plain,
         "tls" | "half" => TlsMode::Tls,
@@ -171,7 +175,7 @@ pub(super) fn speaks(n: &mut NodeReport, what: &str) -> Done {
     Ok(())
 }
 
-pub(super) fn trust(text: &str) -> Result<CertificateSet, String> {
+pub(super) fn parse_certificate_set(text: &str) -> Result<CertificateSet, String> {
     let (authorities, leaf) = text.split_once('/').ok_or("<ca>+<ca>/<certificate>")?;
     Ok(CertificateSet {
         authorities: authorities.split('+').map(Fingerprint::from).collect(),

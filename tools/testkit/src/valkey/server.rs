@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use super::config::{CONFIG_FILE, Config};
 
 /// Timeout for a server's first reply, which takes 10 ms on an idle machine.
-const START: Duration = Duration::from_secs(10);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for one `PING`.
 const PING: Duration = Duration::from_millis(500);
 /// The polling interval while a server is starting.
-const RETRY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The name of the log file in a server's directory.
 const LOG: &str = "log";
 /// The number of log lines to include in a failure message.
@@ -124,9 +124,9 @@ impl Server {
     fn wait_for_reply(&mut self) {
         let began = Instant::now();
         while !replies_to_ping(self.addr()).unwrap_or(false) {
-            let is_starting = self.poll_exit().is_none() && began.elapsed() < START;
+            let is_starting = self.poll_exit().is_none() && began.elapsed() < STARTUP_TIMEOUT;
             assert!(is_starting, "the server at {} has not started:\n{}", self.addr(), self.log_tail());
-            std::thread::sleep(RETRY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }

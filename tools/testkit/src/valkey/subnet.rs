@@ -56,14 +56,14 @@ mod tests {
     use crate::valkey::PORT;
 
     #[test]
-    fn a_subnet_has_one_owner_at_a_time() {
+    fn claims_are_exclusive() {
         let mut first = Subnet::claim(PORT);
         assert!(Subnet::try_claim(first.number, PORT).is_none());
         assert_ne!(first.next_ip(), Subnet::claim(PORT).next_ip());
     }
 
     #[test]
-    fn a_subnet_with_a_server_that_was_left_is_not_claimed() {
+    fn skips_subnet_with_leftover_server() {
         let mut subnet = Subnet::claim(PORT);
         let (number, _left) = (subnet.number, TcpListener::bind((subnet.next_ip(), PORT)).unwrap());
         drop(subnet);

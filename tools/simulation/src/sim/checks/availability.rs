@@ -57,9 +57,9 @@ impl World {
         if self.resource.desired.failover.is_safe || has_recorded_fences {
             return Vec::new();
         }
-        let asked = WriteCondition::of_spec(&self.resource.desired).replicas;
+        let configured = WriteCondition::of_spec(&self.resource.desired).replicas;
         let is_tripped = |node: &&Node| {
-            WriteCondition::in_settings(&node.config).is_some_and(|shown| shown.replicas > asked)
+            WriteCondition::in_settings(&node.config).is_some_and(|current| current.replicas > configured)
         };
         let primaries = self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.leads());
         primaries.filter(is_tripped).map(|node| node.id.clone()).collect()
@@ -70,7 +70,7 @@ impl World {
     fn can_reset(&self, number: usize, primary: &Node) -> bool {
         let (process, operator, faults) =
             (&self.processes[number], &self.operators[number], &self.operator_faults);
-        let is_hindered = operator.blind
+        let is_impaired = operator.blind
             || operator.failures_until.is_some_and(|until| self.now < until)
             || faults.refuse + faults.lose + faults.slow > 0
             || faults.stale.or(faults.stale_pods).is_some();
@@ -80,7 +80,7 @@ impl World {
                 old.pods.get(&object.pod.name).is_some_and(|pod| pod.phase == Phase::Running)
             })
         });
-        if is_hindered || !is_known || !self.runs(process) || !self.talks_to(process, primary) {
+        if is_impaired || !is_known || !self.runs(process) || !self.talks_to(process, primary) {
             return false;
         }
         let is_leader = !process.is_standby && process.api_at == self.now;

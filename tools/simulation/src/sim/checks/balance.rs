@@ -14,10 +14,10 @@ use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
 /// The cooldown between two rebalancing rounds, in measurement windows.
-const PAUSE_WINDOWS: i64 = 12;
+const COOLDOWN_WINDOWS: i64 = 12;
 
 /// Status timestamps are truncated to seconds, which can shorten the cooldown by this many ticks.
-const ROUNDING: i64 = 10;
+const ROUNDING_TICKS: i64 = 10;
 
 impl World {
     /// Returns the ticks until every sample in the window reflects a change. This is the window's five
@@ -74,8 +74,8 @@ impl World {
                 self.note(&format!("the busiest shard does {percent} % of the mean work"));
             }
         } else if record.is_running_round() {
-            let rested = self.now - self.watch.rounds.reached_at + ROUNDING;
-            let is_early = rested < ticks(PAUSE_WINDOWS * settings.window_ms);
+            let elapsed = self.now - self.watch.rounds.reached_at + ROUNDING_TICKS;
+            let is_early = elapsed < ticks(COOLDOWN_WINDOWS * settings.window_ms);
             if before.is_some_and(|before| before.reached_at.is_none() || is_early) {
                 self.watch.broken(self.now, "a round starts within the pause".to_owned());
             }
@@ -149,8 +149,8 @@ impl World {
     /// Returns the busiest primary's load as a percentage of the mean.
     fn busiest_percent(&self) -> Option<u64> {
         let demand = self.valkey.demand.as_ref()?;
-        let most = self.valkey.nodes.values().map(|node| demand.work_in(&node.slots)).max()?;
-        Some(most * 100 * u64::from(self.resource.desired.shards) / WORK)
+        let busiest = self.valkey.nodes.values().map(|node| demand.work_in(&node.slots)).max()?;
+        Some(busiest * 100 * u64::from(self.resource.desired.shards) / WORK)
     }
 
     /// Returns an error if, at the end of a run, a round is still pending or a shard clearly exceeds

@@ -11,13 +11,13 @@ use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
 /// Ticks that a healthy operator may take to notice a change and react.
-const NOTICED: i64 = 30;
+const REACTION_TICKS: i64 = 30;
 
 impl World {
     /// Returns an error if an in-sync replica's data differs from its primary's. Replicas that are
     /// leaving are ignored.
-    pub(crate) fn unequal_copy(&self, leaves: impl Fn(&Node) -> bool) -> Option<String> {
-        self.valkey.nodes.values().filter(|n| n.repl.up && !leaves(n)).find_map(|replica| {
+    pub(crate) fn unequal_copy(&self, is_exempt: impl Fn(&Node) -> bool) -> Option<String> {
+        self.valkey.nodes.values().filter(|n| n.repl.up && !is_exempt(n)).find_map(|replica| {
             let primary = self.valkey.nodes.get(replica.repl.partner.as_ref()?)?;
             let differs = replica.stream.stray_write != primary.stream.stray_write;
             differs.then(|| format!("the copies differ: {} and its primary {}", replica.id, primary.id))
@@ -27,33 +27,33 @@ impl World {
     /// Whether this Pod was evicted with no fault shortly before or since. If so, stopping it must not
     /// lose data.
     pub(crate) fn is_evicted_in_peace(&self, uid: &PodUid) -> bool {
-        self.watch.evicted.get(uid).is_some_and(|at| at - self.watch.harmed_at > NOTICED)
+        self.watch.evicted.get(uid).is_some_and(|at| at - self.watch.harmed_at > REACTION_TICKS)
     }
 
     /// Returns the last tick at which a fault or `spec.paused` kept the operator from observing or
     /// acting.
-    fn calm_since(&self) -> i64 {
+    fn undisturbed_since(&self) -> i64 {
         self.watch.harmed_at.max(self.watch.upset_at).max(self.watch.paused_at)
     }
 
     /// Tracks ongoing faults, and the stale copies that the operator has had time to detect.
     pub(crate) fn watch_copies(&mut self) {
         let valkey = &self.valkey;
-        let is_network_whole = valkey.cut.is_empty()
+        let is_network_healthy = valkey.cut.is_empty()
             && valkey.hidden.is_empty()
             && valkey.dark.is_empty()
             && valkey.one_way_cuts.is_empty();
-        let is_hindered = !self.has_acting_leader()
+        let is_impaired = !self.has_acting_leader()
             || self.operator_faults.refuse > 0
-            || !is_network_whole
+            || !is_network_healthy
             || valkey.nodes.values().any(Node::is_blocked);
-        if is_hindered {
+        if is_impaired {
             self.watch.harmed_at = self.now;
         }
         if self.resource.desired.paused {
             self.watch.paused_at = self.now;
         }
-        if is_hindered || self.resource.desired.paused || self.operator_faults.lose > 0 {
+        if is_impaired || self.resource.desired.paused || self.operator_faults.lose > 0 {
             self.watch.rounds.hindered_at = self.now;
         }
         // A rebalancing round may begin while a released Pod is terminating. Forgetting its node is not
@@ -61,12 +61,14 @@ impl World {
         if self.kube.pods.values().any(PodObject::is_leaving) {
             self.watch.rounds.disturbed_at = self.now;
         }
-        let calm_since = self.calm_since();
+        let undisturbed_since = self.undisturbed_since();
         let has_primary = |n: &Node| n.of.as_ref().is_some_and(|of| valkey.nodes.contains_key(of));
         for node in valkey.nodes.values() {
             match node.stale_since {
                 None => drop(self.watch.stale.remove(&node.id)),
-                Some(since) if self.now - since.max(calm_since) > NOTICED && has_primary(node) => {
+                Some(since)
+                    if self.now - since.max(undisturbed_since) > REACTION_TICKS && has_primary(node) =>
+                {
                     self.watch.stale.entry(node.id.clone()).or_insert(Mark::Known);
                 }
                 Some(_) => {}
@@ -80,9 +82,8 @@ impl World {
     /// Returns an error if a known stale copy is a primary and the operator has not accepted the loss
     /// in time.
     pub(crate) fn stale_primary(&self) -> Option<String> {
-        let calm_since = self.calm_since();
-        let is_late =
-            |mark: &Mark| matches!(mark, Mark::Leads(since) if self.now - calm_since.max(*since) > NOTICED);
+        let undisturbed_since = self.undisturbed_since();
+        let is_late = |mark: &Mark| matches!(mark, Mark::Leads(since) if self.now - undisturbed_since.max(*since) > REACTION_TICKS);
         let leads = |id: &NodeId| self.valkey.nodes.get(id).is_some_and(Node::leads);
         let (id, _) = self.watch.stale.iter().find(|(id, mark)| is_late(mark) && leads(id))?;
         Some(format!("the stale copy {id} leads, and no loss is reported"))

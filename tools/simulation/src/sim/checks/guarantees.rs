@@ -25,7 +25,7 @@ const ELECTION_OVERLAP_MS: i64 = 1_000;
 const LONG_SERVICE_MS: i64 = 30_000;
 
 /// Milliseconds that a healthy leader may take to react to a new encryption key.
-const KEY_NOTICED_MS: i64 = 15_000;
+const KEY_REACTION_MS: i64 = 15_000;
 
 impl World {
     /// Checks the guarantees that must hold whenever clients write.
@@ -111,12 +111,12 @@ impl World {
     fn may_overlap(&self, old: &Node, new: &Node) -> bool {
         let is_within = |at: Option<i64>, ms| at.is_some_and(|at| self.now - at < ticks(ms));
         let is_force_deleted = matches!(old.dies_at, Some((_, Cause::Environment)));
-        let is_attended =
+        let is_reachable_by_operator =
             self.processes.iter().any(|process| self.runs(process) && self.talks_to(process, new));
         is_within(old.resumed_at, RESUMING_MS)
             || self.resource.desired.failover.give_up_after_ms.is_some()
             || is_force_deleted
-            || (is_within(new.elected_at, ELECTION_OVERLAP_MS) && !is_attended)
+            || (is_within(new.elected_at, ELECTION_OVERLAP_MS) && !is_reachable_by_operator)
     }
 
     /// Checks that a writable primary has every confirmed write, unless it has been deposed or Valkey
@@ -225,7 +225,7 @@ impl World {
     /// Reports a confirmed write that depends on the old encryption key, unless the key was replaced
     /// only recently.
     pub(crate) fn check_confirmation_with_old_key(&mut self) {
-        if self.watch.guarantees.ticks_with_key > ticks(KEY_NOTICED_MS) {
+        if self.watch.guarantees.ticks_with_key > ticks(KEY_REACTION_MS) {
             self.watch.broken(self.now, "WAITAOF: confirms a write that needs a replaced key".to_owned());
         }
     }
@@ -279,12 +279,12 @@ impl World {
     /// Whether the cluster is healthy and has at least three primaries, all on different workers.
     pub(crate) fn is_protected_by_majority(&self) -> bool {
         let workers: BTreeSet<_> = self.slot_owners().map(|node| &node.worker).collect();
-        let is_heard = |node: &Node| self.processes.iter().all(|process| self.talks_to(process, node));
+        let is_reachable = |node: &Node| self.processes.iter().all(|process| self.talks_to(process, node));
         workers.len() >= 3
             && workers.len() == self.slot_owners().count()
-            && self.is_at_rest()
+            && self.is_settled()
             && self.has_acting_leader()
-            && self.valkey.nodes.values().all(is_heard)
+            && self.valkey.nodes.values().all(is_reachable)
     }
 
     /// Checks that, with `Safe`, a cluster protected by the majority rule keeps serving through faults

@@ -28,7 +28,7 @@ impl World {
 /// already in progress are exempt.
 fn stray_move<'p>(layout: Option<&Layout>, facts: &Snapshot, plan: &'p Plan) -> Option<&'p Step> {
     let nodes = facts.valkey.nodes.values().filter_map(Observed::reported);
-    let begun = nodes.fold(Slots::none(), |all, node| all.or(&node.open_slots.all()));
+    let migrating = nodes.fold(Slots::none(), |all, node| all.or(&node.open_slots.all()));
     plan.steps.iter().map(|p| &p.step).find(|step| {
         let Step::Node(
             NodeStep::MigrateSlots { on, to, slots } | NodeStep::MigrateSlotsByKey { on, to, slots },
@@ -36,8 +36,8 @@ fn stray_move<'p>(layout: Option<&Layout>, facts: &Snapshot, plan: &'p Plan) -> 
         else {
             return false;
         };
-        let wanted = layout.and_then(|layout| layout.get(&to.shard));
-        let allowed = wanted.map_or(begun.clone(), |wanted| wanted.or(&begun));
+        let assigned = layout.and_then(|layout| layout.get(&to.shard));
+        let allowed = assigned.map_or(migrating.clone(), |assigned| assigned.or(&migrating));
         on.shard != to.shard && !slots.is_subset(&allowed)
     })
 }

@@ -4,7 +4,7 @@ use crate::sim::ticks;
 use crate::sim::world::World;
 
 /// Seconds for which a stalled slot may stay half-migrated.
-const OPEN_S: i64 = 20;
+const MAX_STALL_S: i64 = 20;
 
 impl World {
     /// Returns an error if the slot with the oversized key has been half-migrated for too long although
@@ -14,7 +14,7 @@ impl World {
         let is_open = self.valkey.nodes.values().any(|node| node.leads() && node.open.contains_key(&slot));
         self.watch.open_since = is_open.then(|| self.watch.open_since.unwrap_or(self.now));
         let open_for = self.now - self.watch.open_since?;
-        (open_for > ticks(OPEN_S * 1000)).then(|| format!("slot {slot} cannot move, and stays open"))
+        (open_for > ticks(MAX_STALL_S * 1000)).then(|| format!("slot {slot} cannot move, and stays open"))
     }
 
     /// Creates or deletes the oversized key. Scripts keep the key for longer than a backup or upgrade

@@ -42,7 +42,7 @@ impl World {
         self.exit(number);
         self.processes[number].frozen_until = self.now + ticks(RESTART_MS);
         for process in &mut self.processes {
-            process.asks_from = self.now + ticks(RETRY_MS);
+            process.lease_retry_at = self.now + ticks(RETRY_MS);
         }
     }
 

@@ -18,9 +18,9 @@ use crate::sim::state::fork_guard::GuardTask;
 use crate::sim::world::World;
 
 /// Milliseconds after which a guard gives up on an unresponsive node.
-const REPLY_MS: i64 = 10_000;
+const REPLY_TIMEOUT_MS: i64 = 10_000;
 /// Milliseconds by which a write window (`Action::Admit`) overruns its requested duration.
-const LATE_MS: i64 = 1;
+const ADMIT_OVERRUN_MS: i64 = 1;
 
 impl World {
     /// Returns an operator's running and failed fork guards.
@@ -101,7 +101,7 @@ impl World {
             return;
         }
         if self.heard(ip).is_none() {
-            if now - task.acts_at.max(task.frozen_until) > REPLY_MS {
+            if now - task.acts_at.max(task.frozen_until) > REPLY_TIMEOUT_MS {
                 task.give_up();
             }
             return;
@@ -156,7 +156,7 @@ impl World {
             Action::Lift => self.valkey.get_mut(id).paused_until_ms = 0,
             Action::Admit { admit_ms, pause_ms } => {
                 self.valkey.get_mut(id).paused_until_ms = 0;
-                task.acts_at = now + admit_ms.cast_signed() + LATE_MS;
+                task.acts_at = now + admit_ms.cast_signed() + ADMIT_OVERRUN_MS;
                 task.admission = Some((task.acts_at, pause_ms));
             }
             // One millisecond of writes approximates the batch that queued up during the pause.

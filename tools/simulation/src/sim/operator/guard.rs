@@ -37,18 +37,18 @@ impl World {
             with.iter().map(|t| (t, self.identity(t))).collect();
         let ours: BTreeSet<IpAddr> =
             read.iter().filter(|(_, f)| f.is_ok()).map(|(t, _)| t.ip).chain([on.ip]).collect();
-        let (mut calls, mut refused) = (Vec::new(), None);
+        let (mut addresses, mut refused) = (Vec::new(), None);
         for (peer, facts) in read {
-            let said = facts.and_then(|f| {
+            let verdict = facts.and_then(|f| {
                 self.mutant.guarded("introduce", guard::check_meet(&own, &f, &ours), || Some(()))
             });
-            match said {
-                Ok(Some(())) => calls.push(peer.ip),
+            match verdict {
+                Ok(Some(())) => addresses.push(peer.ip),
                 Ok(None) => {}
                 Err(why) => refused = refused.or(Some(why)),
             }
         }
-        Ok((calls, refused))
+        Ok((addresses, refused))
     }
 
     /// Collects the facts that the forced failover guard needs.
@@ -73,9 +73,9 @@ impl World {
             Some(n) if n.id == *dead => AddressOwner::Itself,
             Some(_) => AddressOwner::Another,
         };
-        let link_of_it = link(&candidate.own.id);
+        let candidate_link = link(&candidate.own.id);
         let others = others.map(|f| (link(&f.own.id), f)).map(|(l, f)| (f, l)).collect();
-        Ok(FailoverFacts { candidate, link: link_of_it, asked: witnesses.len(), others, there })
+        Ok(FailoverFacts { candidate, link: candidate_link, asked: witnesses.len(), others, there })
     }
 
     /// Returns the nodes that may forget `id`. Any single node's state can veto the whole step.
@@ -84,12 +84,12 @@ impl World {
         let all_empty = read.iter().all(|f| f.as_ref().is_ok_and(|f| f.keys == 0));
         let mut todo = Vec::new();
         for facts in read.into_iter().flatten() {
-            let said = guard::check_forget(&facts, id, all_empty);
-            if self.mutant.guarded("forget", said, || Some(()))?.is_some() {
+            let verdict = guard::check_forget(&facts, id, all_empty);
+            if self.mutant.guarded("forget", verdict, || Some(()))?.is_some() {
                 let listed = facts.others.iter().find(|n| n.id == *id).and_then(|n| n.ip);
                 let alive = listed.and_then(|ip| self.heard(ip)).is_some_and(|n| n.id == *id);
-                let said = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
-                self.mutant.guarded("forget: it answers", said, || ())?;
+                let verdict = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
+                self.mutant.guarded("forget: it answers", verdict, || ())?;
                 todo.push(facts.own.id);
             }
         }
@@ -102,28 +102,33 @@ impl World {
         uid: &PodUid,
         only_if: DeletionPrecondition,
     ) -> Result<(), Stale> {
-        let again = only_if == DeletionPrecondition::Unreachable;
-        let object = self.kube.pods.get(name).filter(|o| o.pod.uid == *uid && (again || !o.pod.terminating));
+        let allows_terminating = only_if == DeletionPrecondition::Unreachable;
+        let object = self
+            .kube
+            .pods
+            .get(name)
+            .filter(|o| o.pod.uid == *uid && (allows_terminating || !o.pod.terminating));
         let object = object.ok_or_else(|| format!("{name} is gone, or another Pod has the name"))?;
         let node = object.pod.ip.and_then(|ip| self.heard(ip)).filter(|n| n.cluster == 0);
         match (only_if, node.map(read_facts)) {
             (DeletionPrecondition::Unreachable, _) => {
                 let lost = object.pod.worker.as_ref().and_then(|w| self.kube.workers.get(w));
                 let reachable = lost.is_none_or(|w| !w.worker.is_given_up());
-                let said = if reachable { Err("its worker is reachable again".to_owned()) } else { Ok(()) };
-                self.mutant.guarded("delete: its worker is heard", said, || ())?;
-                let said = if node.is_some() { Err("its node still responds".to_owned()) } else { Ok(()) };
-                self.mutant.guarded("delete: its server answers", said, || ())
+                let verdict =
+                    if reachable { Err("its worker is reachable again".to_owned()) } else { Ok(()) };
+                self.mutant.guarded("delete: its worker is heard", verdict, || ())?;
+                let verdict = if node.is_some() { Err("its node still responds".to_owned()) } else { Ok(()) };
+                self.mutant.guarded("delete: its server answers", verdict, || ())
             }
             (DeletionPrecondition::Unresponsive, None) => Ok(()),
             (DeletionPrecondition::Unresponsive, Some(_)) => {
-                let said = Err("its node still responds".to_owned());
-                self.mutant.guarded("delete: its server answers", said, || ())
+                let verdict = Err("its node still responds".to_owned());
+                self.mutant.guarded("delete: its server answers", verdict, || ())
             }
             (DeletionPrecondition::NotRunning, _) if object.pod.phase != Phase::Running => Ok(()),
             (DeletionPrecondition::NotRunning, _) => {
-                let said = Err("its server has started".to_owned());
-                self.mutant.guarded("delete: its server has started", said, || ())
+                let verdict = Err("its server has started".to_owned());
+                self.mutant.guarded("delete: its server has started", verdict, || ())
             }
             (only_if, facts) => {
                 let facts = facts.ok_or("its node could not be queried")?;
@@ -149,20 +154,20 @@ impl World {
             }
             DeletionPrecondition::Retired { others } | DeletionPrecondition::Replaced { others } => {
                 let retired = matches!(only_if, DeletionPrecondition::Retired { .. });
-                let anyhow = guard::check_replica(facts);
-                let said = if retired { guard::check_retired(facts) } else { anyhow.clone() };
+                let replica_check = guard::check_replica(facts);
+                let verdict = if retired { guard::check_retired(facts) } else { replica_check.clone() };
                 // Even a mutant cannot skip this guard for a non-replica, which has no primary to
                 // check.
-                let said = if anyhow.is_ok() {
-                    self.mutant.guarded("retired", said, || anyhow.unwrap())
+                let verdict = if replica_check.is_ok() {
+                    self.mutant.guarded("retired", verdict, || replica_check.unwrap())
                 } else {
-                    said
+                    verdict
                 };
-                let (primary, ip) = said?;
+                let (primary, ip) = verdict?;
                 let source = self.heard(ip).filter(|n| n.cluster == 0);
                 let source = source.ok_or_else(|| format!("its primary {primary} could not be queried"))?;
-                let said = guard::check_holds_data(&read_facts(source), &primary);
-                self.mutant.guarded("holds_data", said, || ())?;
+                let verdict = guard::check_holds_data(&read_facts(source), &primary);
+                self.mutant.guarded("holds_data", verdict, || ())?;
                 // Count the primary's actual replicas, regardless of their shard labels.
                 let rest = self.valkey.nodes.values().filter(|n| n.id != facts.own.id);
                 let linked = rest.filter(|n| n.repl.up && n.repl.partner.as_ref() == Some(&primary));

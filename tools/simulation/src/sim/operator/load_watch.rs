@@ -27,7 +27,7 @@ impl World {
             settings,
             primaries: BTreeMap::new(),
             window: LoadWindow::new(settings.by),
-            next_look: self.now,
+            next_sample_at: self.now,
         });
         let owns_slots = |pod: &&Pod| {
             s.valkey.nodes.get(&pod.uid).and_then(Observed::reported).is_some_and(|n| !n.slots().is_empty())
@@ -57,20 +57,20 @@ impl World {
     /// Takes the load samples that are due.
     pub(crate) fn look_at_load(&mut self) {
         for number in 0..self.operators.len() {
-            let due = self.operators[number].load.take_if(|watch| watch.next_look <= self.now);
+            let due = self.operators[number].load.take_if(|watch| watch.next_sample_at <= self.now);
             let Some(mut watch) = due else { continue };
-            let look = self.read_primaries(&watch);
-            if let Some(look) = &look
+            let sample = self.read_primaries(&watch);
+            if let Some(sample) = &sample
                 && watch.window.needs_key_sizes(&watch.settings, self.moment())
             {
                 let size = self.valkey.load.map_or(KEY_BYTES, |load| load.value_bytes);
-                let filled = look.values().flat_map(|reading| &reading.slots).filter(|s| s.keys > 0);
+                let filled = sample.values().flat_map(|reading| &reading.slots).filter(|s| s.keys > 0);
                 watch.window.record_key_sizes(filled.map(|s| (s.slot, size)).collect(), self.moment());
             }
-            watch.window.record(look);
-            watch.next_look = self.now + ticks(watch.window.interval_ms(&watch.settings));
+            watch.window.record(sample);
+            watch.next_sample_at = self.now + ticks(watch.window.interval_ms(&watch.settings));
             self.operators[number].load = Some(watch);
-            self.tally.one(tally::LOOKS);
+            self.tally.one(tally::LOAD_SAMPLES);
         }
     }
 

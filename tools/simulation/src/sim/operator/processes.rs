@@ -14,10 +14,10 @@ use crate::sim::world::World;
 use crate::sim::{TICK_MS, ticks};
 
 /// Milliseconds for which the Lease stays valid after a renewal (`renew_deadline`).
-const VALID_MS: i64 = 10_000;
+const RENEW_DEADLINE_MS: i64 = 10_000;
 
 /// Milliseconds after the last renewal before another process may acquire the Lease.
-const LEASE_MS: i64 = 15_000;
+const LEASE_DURATION_MS: i64 = 15_000;
 
 /// The node monitors' polling interval, in milliseconds.
 const MONITOR_MS: i64 = 1_000;
@@ -55,7 +55,7 @@ impl World {
     pub(crate) fn leadership_of(&self, process: &Process) -> LeadershipState {
         if process.is_standby {
             LeadershipState::Standby
-        } else if self.now - process.api_at >= ticks(VALID_MS) {
+        } else if self.now - process.api_at >= ticks(RENEW_DEADLINE_MS) {
             LeadershipState::LeaseExpired
         } else {
             LeadershipState::Leader
@@ -79,7 +79,7 @@ impl World {
     /// Advances all processes by one tick.
     pub(crate) fn run_processes(&mut self) {
         for number in 0..self.processes.len() {
-            self.ask_for_lease(number);
+            self.acquire_or_renew_lease(number);
             if self.runs(&self.processes[number]) {
                 self.renew_fences(number);
                 self.monitor(number);
@@ -89,29 +89,30 @@ impl World {
         }
     }
 
-    fn ask_for_lease(&mut self, number: usize) {
-        let is_cut = self.processes[number].worker.as_ref().is_some_and(|w| self.valkey.drops_packets(w));
-        if !is_cut {
+    fn acquire_or_renew_lease(&mut self, number: usize) {
+        let is_partitioned =
+            self.processes[number].worker.as_ref().is_some_and(|w| self.valkey.drops_packets(w));
+        if !is_partitioned {
             self.processes[number].cut_off = None;
         } else if self.processes[number].cut_off.is_none() {
-            self.processes[number].cut_off = Some(self.away.clone().unwrap_or_else(|| self.last_watched()));
+            self.processes[number].cut_off = Some(self.away.clone().unwrap_or_else(|| self.watch_caches()));
         }
         let process = &self.processes[number];
-        if is_cut || self.kube.unreachable || !self.runs(process) {
+        if is_partitioned || self.kube.unreachable || !self.runs(process) {
             return;
         }
         let others = self.processes.iter().enumerate().filter(|(n, other)| *n != number && !other.is_standby);
         let last_renewal = others.map(|(_, other)| other.api_at).max();
         if process.is_standby
-            && self.now >= process.asks_from
-            && last_renewal.is_none_or(|at| self.now - at >= ticks(LEASE_MS))
+            && self.now >= process.lease_retry_at
+            && last_renewal.is_none_or(|at| self.now - at >= ticks(LEASE_DURATION_MS))
         {
             self.note(&format!("operator {number} becomes the leader"));
             self.processes[number].is_standby = false;
             self.wake();
         } else if !process.is_standby
             && process.worker.is_some()
-            && last_renewal.is_some_and(|at| at - process.api_at >= ticks(LEASE_MS))
+            && last_renewal.is_some_and(|at| at - process.api_at >= ticks(LEASE_DURATION_MS))
         {
             // The process has lost the Lease, so it exits and restarts as a standby.
             let ended = std::mem::take(&mut self.operators[number]);
@@ -162,13 +163,13 @@ impl World {
     /// Disarms the fences that the process's latest plan no longer requests.
     pub(crate) fn disarm_without_order(&mut self, number: usize) {
         let process = &self.processes[number];
-        let is_over = |id: &&NodeId| {
+        let should_disarm = |id: &&NodeId| {
             let node = self.valkey.nodes.get(*id);
             node.is_none_or(|n| {
                 !process.orders.contains_key(&n.uid) && self.reaches_worker(process, &n.worker)
             })
         };
-        for id in process.fences.keys().filter(is_over).cloned().collect::<Vec<_>>() {
+        for id in process.fences.keys().filter(should_disarm).cloned().collect::<Vec<_>>() {
             self.processes[number].fences.remove(&id);
         }
     }
@@ -206,17 +207,17 @@ impl World {
     fn run_fences(&mut self, number: usize) {
         for (id, armed) in &mut self.processes[number].fences {
             let Some(node) = self.valkey.nodes.get_mut(id) else { continue };
-            let closes_at = armed.renewed_at + ticks(CLOSES_AFTER_MS.cast_signed());
-            if node.is_blocked() && self.now <= closes_at {
+            let trips_at = armed.renewed_at + ticks(CLOSES_AFTER_MS.cast_signed());
+            if node.is_blocked() && self.now <= trips_at {
                 // A blocked node cannot start the fence's final wait, so the fence trips later.
                 armed.renewed_at =
                     armed.renewed_at.max(self.now - ticks((CLOSES_AFTER_MS - LAST_WAIT_MS).cast_signed()));
-            } else if self.now == closes_at {
+            } else if self.now == trips_at {
                 node.config.extend(armed.fence.closed.settings());
             } else if armed
                 .fence
                 .expires_after_ms
-                .is_some_and(|ms| self.now == closes_at + ticks(ms.cast_signed()))
+                .is_some_and(|ms| self.now == trips_at + ticks(ms.cast_signed()))
             {
                 node.config.extend(armed.fence.open.settings());
             }

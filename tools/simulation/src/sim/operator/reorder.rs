@@ -17,42 +17,44 @@ pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
         .collect::<std::collections::BTreeSet<_>>()
         .into_iter()
         .collect();
-    let other: BTreeMap<&PodUid, PodUid> =
+    let reversed: BTreeMap<&PodUid, PodUid> =
         uids.iter().copied().zip(uids.iter().rev().map(|u| (*u).clone())).collect();
-    let of = |uid: &PodUid| other.get(uid).unwrap_or(uid).clone();
+    let remap = |uid: &PodUid| reversed.get(uid).unwrap_or(uid).clone();
     let mut out = s.clone();
     for pod in out.kubernetes.pods.values_mut() {
-        pod.uid = of(&pod.uid);
-        pod.placement.replaces = pod.placement.replaces.as_ref().map(of);
+        pod.uid = remap(&pod.uid);
+        pod.placement.replaces = pod.placement.replaces.as_ref().map(remap);
     }
-    out.valkey.nodes = s.valkey.nodes.iter().map(|(uid, seen)| (of(uid), seen.clone())).collect();
+    out.valkey.nodes = s.valkey.nodes.iter().map(|(uid, seen)| (remap(uid), seen.clone())).collect();
     for seen in out.valkey.nodes.values_mut().chain(out.valkey.podless_nodes.values_mut()) {
         if let Observed::Reported(node) = seen {
-            alone(node);
-            marked(node, of);
+            unshare_peer_list(node);
+            remap_release_marker(node, remap);
         }
     }
     out.history.unreachable_since =
-        s.history.unreachable_since.iter().map(|(uid, since)| (of(uid), *since)).collect();
-    out.history.unacknowledged = s.history.unacknowledged.iter().map(of).collect();
-    out.history.last_contacts = s.history.last_contacts.iter().map(|(uid, last)| (of(uid), *last)).collect();
-    out.history.guards = s.history.guards.iter().map(|(uid, guard)| (of(uid), *guard)).collect();
-    out.rollout.resizes = s.rollout.resizes.iter().map(|(uid, resize)| (of(uid), resize.clone())).collect();
+        s.history.unreachable_since.iter().map(|(uid, since)| (remap(uid), *since)).collect();
+    out.history.unacknowledged = s.history.unacknowledged.iter().map(remap).collect();
+    out.history.last_contacts =
+        s.history.last_contacts.iter().map(|(uid, last)| (remap(uid), *last)).collect();
+    out.history.guards = s.history.guards.iter().map(|(uid, guard)| (remap(uid), *guard)).collect();
+    out.rollout.resizes =
+        s.rollout.resizes.iter().map(|(uid, resize)| (remap(uid), resize.clone())).collect();
     out.history.role_changes.reverse();
     out
 }
 
 /// Gives the node its own copy of the peer list.
-fn alone(node: &mut NodeReport) {
+fn unshare_peer_list(node: &mut NodeReport) {
     node.peers.lines_mut();
 }
 
 /// Remaps the Pod UID in the node's release marker.
-fn marked(node: &mut NodeReport, of: impl Fn(&PodUid) -> PodUid) {
+fn remap_release_marker(node: &mut NodeReport, remap: impl Fn(&PodUid) -> PodUid) {
     if let Some(mark) = node.config.get_mut(NODENAME)
         && let Some(uid) = mark.strip_prefix(RELEASED)
     {
-        *mark = format!("{RELEASED}{}", of(&PodUid::new(uid)));
+        *mark = format!("{RELEASED}{}", remap(&PodUid::new(uid)));
     }
 }
 

@@ -8,17 +8,17 @@ use crate::sim::run::script::{Action, When, Who};
 use crate::sim::state::start::Start;
 
 /// The probability that a run with a load includes these evictions.
-const SHARE: f64 = 0.3;
+const PROBABILITY: f64 = 0.3;
 
 /// How long the obstacle lasts, in ticks. Long enough for a short grace period's preStop hook to time
 /// out.
-const HINDERED: i64 = 150;
+const OBSTACLE_TICKS: i64 = 150;
 
 /// Randomly returns either no events, or an obstacle that begins within the first `span` ticks,
 /// followed by evictions. The script's cleanup events remove the obstacle.
 pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     let mut rng = StdRng::seed_from_u64(start.seed ^ 0xE71C);
-    if !rng.random_bool(SHARE) {
+    if !rng.random_bool(PROBABILITY) {
         return Vec::new();
     }
     let at = rng.random_range(0..span);
@@ -40,6 +40,6 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
         events.push((first, Action::Evict(Who::Replica(shard))));
         events.push((first + rng.random_range(0..40), Action::Evict(Who::Primary(shard))));
     }
-    events.push((first + HINDERED, Action::Uncordon(drained)));
+    events.push((first + OBSTACLE_TICKS, Action::Uncordon(drained)));
     events.into_iter().map(|(tick, action)| (When::At(tick), action)).collect()
 }

@@ -33,10 +33,10 @@ pub const CALM: i64 = 60;
 pub const PATIENCE: i64 = 3000;
 
 /// Under load, the timeout is extended by the duration of this many full syncs.
-const COPIES: i64 = 30;
+const EXTRA_FULL_SYNCS: i64 = 30;
 
 /// The tick that [`When::Round`] is relative to if no rebalancing round has started.
-const NO_ROUND: i64 = 400;
+const DEFAULT_ROUND_START: i64 = 400;
 
 /// The result of a run.
 #[derive(Debug)]
@@ -72,51 +72,54 @@ pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> End {
 /// Runs a script's events in an existing world.
 fn continue_with(mut world: World, script: &Script) -> End {
     let mut events = script.events.iter().peekable();
-    let (mut calm_since, mut last_event) = (world.now, world.now);
-    let patience = PATIENCE + script.start.load.map_or(0, |load| COPIES * ticks(load.copy_ms(load.limit())));
+    let (mut quiet_since, mut last_event) = (world.now, world.now);
+    let timeout =
+        PATIENCE + script.start.load.map_or(0, |load| EXTRA_FULL_SYNCS * ticks(load.copy_ms(load.limit())));
     loop {
         // The operator also looks idle while it measures the load, so allow time for that.
-        let calm = world.now - calm_since >= CALM + world.measuring_ticks();
+        let is_quiet = world.now - quiet_since >= CALM + world.measuring_ticks();
         while let Some((when, action)) = events.peek() {
             let due = match when {
                 When::At(tick) => *tick <= world.now,
-                When::Round(tick) => world.watch.rounds.last_start.unwrap_or(NO_ROUND) + tick <= world.now,
-                When::Quiet => calm && last_event + CALM <= world.now,
+                When::Round(tick) => {
+                    world.watch.rounds.last_start.unwrap_or(DEFAULT_ROUND_START) + tick <= world.now
+                }
+                When::Quiet => is_quiet && last_event + CALM <= world.now,
             };
             if !due {
                 break;
             }
             if *when == When::Quiet {
-                world.summarise_rest(Some(action));
+                world.finish_summary_part(Some(action));
             }
             world.happen(action, script.gentle);
             world.happened.push(world.now);
             events.next();
-            (calm_since, last_event) = (world.now, world.now);
+            (quiet_since, last_event) = (world.now, world.now);
         }
         if world.follow_advice() {
-            (calm_since, last_event) = (world.now, world.now);
+            (quiet_since, last_event) = (world.now, world.now);
         }
         world.tick();
         let passes = due_passes(&mut world);
-        if passes.iter().any(busy)
+        if passes.iter().any(is_busy)
             || world.has_waiting_eviction()
             || world.is_storage_moving()
             || world.has_stuck_client()
         {
-            calm_since = world.now;
+            quiet_since = world.now;
         }
         if let Some((_, why)) = world.watch.first_break.clone() {
             return end(world, Some(why));
         }
-        if events.peek().is_none() && world.now - calm_since >= 2 * CALM + world.measuring_ticks() {
+        if events.peek().is_none() && world.now - quiet_since >= 2 * CALM + world.measuring_ticks() {
             let pass = world.pass(0);
             // Keep waiting if more work is coming. A member may be relocated after a quiet minute,
             // which could be right now. A retry backoff or the rebalancing cooldown can also outlast
             // the quiet period.
-            let waits = held_back(&world, &pass) || world.awaits_round();
-            if (busy(&pass) || waits) && world.now - last_event <= patience {
-                calm_since = world.now;
+            let waits = will_retry(&world, &pass) || world.awaits_round();
+            if (is_busy(&pass) || waits) && world.now - last_event <= timeout {
+                quiet_since = world.now;
                 continue;
             }
             let why = if world.resource.desired.paused {
@@ -128,11 +131,11 @@ fn continue_with(mut world: World, script: &Script) -> End {
             let why = world.unrecovered_write().or(why);
             return end(world, why);
         }
-        if world.now - last_event > patience
+        if world.now - last_event > timeout
             && !matches!(events.peek(), Some((When::At(t), _)) if *t > world.now)
         {
             let shown = world.resource.status.as_ref().map_or("", |status| &status.message);
-            let why = format!("not quiet {} s after the last event: {shown}", patience / 10);
+            let why = format!("not quiet {} s after the last event: {shown}", timeout / 10);
             return end(world, Some(why));
         }
     }
@@ -149,15 +152,15 @@ fn due_passes(world: &mut World) -> Vec<Pass> {
 }
 
 /// Whether a pass has steps, is waiting for something, or used a stale snapshot.
-fn busy(pass: &Pass) -> bool {
+fn is_busy(pass: &Pass) -> bool {
     !pass.fresh || !pass.plan.quiet()
 }
 
 /// Whether a step is backing off and can succeed on retry. Settings that the server rejects never
 /// succeed.
-fn held_back(world: &World, pass: &Pass) -> bool {
-    let later = pass.plan.blocked.iter().any(|b| b.code == BlockReason::BackingOff);
-    later && world.resource.desired.config.is_empty()
+fn will_retry(world: &World, pass: &Pass) -> bool {
+    let is_backing_off = pass.plan.blocked.iter().any(|b| b.code == BlockReason::BackingOff);
+    is_backing_off && world.resource.desired.config.is_empty()
 }
 
 fn end(mut world: World, failure: Option<String>) -> End {
@@ -167,7 +170,7 @@ fn end(mut world: World, failure: Option<String>) -> End {
     world.tally.many(tally::SECONDS, u64::try_from(world.now).unwrap_or(0) * TICK_MS.unsigned_abs() / 1000);
     world.tally.many(tally::HAND_OVERS, world.watch.hand_overs.0 as u64);
     world.tally.many(tally::WRITES, world.clients.acknowledged_writes);
-    world.summarise_rest(None);
+    world.finish_summary_part(None);
     if let Some(why) = &failure {
         let line = format!("FAILED: {why}");
         world.note(&line);
@@ -183,15 +186,15 @@ impl World {
         while self.operators[0].next_pass > self.now && self.watch.first_break.is_none() {
             self.tick();
         }
-        busy(&pass)
+        is_busy(&pass)
     }
 
     /// Runs passes until the cluster settles, then checks the final state.
     pub fn rest(&mut self) -> Result<(), String> {
-        let (began, mut calm_since) = (self.now, self.now);
-        while self.now - calm_since < 2 * CALM {
+        let (began, mut quiet_since) = (self.now, self.now);
+        while self.now - quiet_since < 2 * CALM {
             if self.step() {
-                calm_since = self.now;
+                quiet_since = self.now;
             }
             if let Some((_, why)) = self.watch.first_break.clone() {
                 return Err(why);

@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
 use crate::sim::faults::worker;
-use crate::sim::run::passing_faults::{Fault, in_order};
+use crate::sim::run::passing_faults::{Fault, sorted_with_cleanup};
 use crate::sim::run::script::{Action, Script, TransferAction, When, Who};
 use crate::sim::run::{End, continue_with, run_script};
 use crate::sim::state::trace::Trace;
@@ -21,9 +21,9 @@ use crate::sim::ticks;
 use crate::sim::world::World;
 
 /// A fault's name, kind and target node. Worker-level faults hit that node's worker.
-type Aimed = (&'static str, Fault, Who);
+type TargetedFault = (&'static str, Fault, Who);
 
-static FAULTS: [Aimed; 17] = [
+static FAULTS: [TargetedFault; 17] = [
     ("kill-primary", Fault::Kill, Who::Primary(0)),
     ("kill-replica", Fault::Kill, Who::Replica(0)),
     ("stall-primary", Fault::Stall, Who::Primary(0)),
@@ -74,7 +74,7 @@ impl Cluster {
 #[derive(Clone, Debug)]
 pub struct Pair {
     cluster: Cluster,
-    faults: [&'static Aimed; 2],
+    faults: [&'static TargetedFault; 2],
     gap: i64,
 }
 
@@ -169,7 +169,7 @@ impl PairRunner {
             let worker = worker_of(&world, who).expect("the cluster has that member");
             events.extend(fault.events(who.clone(), worker, at, seconds));
         }
-        run_events(world, in_order(events, second_at + ticks((SECONDS + 5) * 1000)))
+        run_events(world, sorted_with_cleanup(events, second_at + ticks((SECONDS + 5) * 1000)))
     }
 }
 
@@ -204,7 +204,7 @@ fn settle(cluster: Cluster) -> World {
 }
 
 fn run_events(world: World, events: Vec<(When, Action)>) -> End {
-    let script = Script { start: world.start.clone(), events, gentle: false, peace: 0 };
+    let script = Script { start: world.start.clone(), events, gentle: false, cleanup: 0 };
     continue_with(world, &script)
 }
 

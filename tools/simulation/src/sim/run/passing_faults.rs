@@ -58,7 +58,7 @@ impl Fault {
 }
 
 /// Returns the actions that clear any remaining faults in a three-worker cluster.
-pub(super) fn peace() -> Vec<Action> {
+pub(super) fn cleanup() -> Vec<Action> {
     let mut actions =
         vec![Action::Api(true), Action::StartOperator, Action::Transfer(TransferAction::ReturnKeys)];
     for worker in 1..=3 {
@@ -68,9 +68,9 @@ pub(super) fn peace() -> Vec<Action> {
     actions
 }
 
-/// Sorts events by tick, and appends [`peace`] at the given tick.
-pub(super) fn in_order(mut events: Vec<(i64, Action)>, peace_at: i64) -> Vec<(When, Action)> {
+/// Sorts events by tick, and appends [`cleanup`] at the given tick.
+pub(super) fn sorted_with_cleanup(mut events: Vec<(i64, Action)>, cleanup_at: i64) -> Vec<(When, Action)> {
     events.sort_by_key(|(tick, _)| *tick);
-    events.extend(peace().into_iter().map(|action| (peace_at, action)));
+    events.extend(cleanup().into_iter().map(|action| (cleanup_at, action)));
     events.into_iter().map(|(tick, action)| (When::At(tick), action)).collect()
 }

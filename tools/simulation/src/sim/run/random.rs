@@ -17,30 +17,30 @@ use crate::sim::state::trace::Trace;
 
 /// Returns the script for a seed. Every fifth seed has a client load.
 pub fn random_script(seed: u64) -> Script {
-    let mut full = StdRng::seed_from_u64(seed ^ 0xF011);
+    let mut load_rng = StdRng::seed_from_u64(seed ^ 0xF011);
     let mut rng = StdRng::seed_from_u64(seed);
     let gentle = rng.random_bool(0.8);
     let sizes = [(1, 0), (1, 1), (2, 1), (3, 0), (3, 1), (3, 1), (3, 2), (4, 1)];
     let (shards, replicas) = sizes[rng.random_range(0..sizes.len())];
     let versions = [Version::new(8, 1, 1), Version::new(9, 1, 2)];
     let workers = rng.random_range(2..=4);
-    let mut more = StdRng::seed_from_u64(!seed);
-    let zones = more.random_range(0..=3);
+    let mut extra_rng = StdRng::seed_from_u64(!seed);
+    let zones = extra_rng.random_range(0..=3);
     let start = Start {
         shards,
         replicas,
         workers,
         zones,
         // There must be at least as many workers as a shard can have copies.
-        strict: workers == 4 && more.random_bool(0.5),
+        strict: workers == 4 && extra_rng.random_bool(0.5),
         // A required zone spread cannot schedule Pods on workers without a zone.
-        strict_zones: zones > 0 && more.random_bool(0.2),
+        strict_zones: zones > 0 && extra_rng.random_bool(0.2),
         version: versions[rng.random_range(0..2)],
         seed,
         reuse_addresses: rng.random_bool(0.6),
         pod_addresses: seed % 4 == 3,
-        brief: more.random_bool(0.4) || std::env::var_os("BRIEF").is_some(),
-        load: seed.is_multiple_of(5).then(|| full_nodes::random_load(&mut full)),
+        brief: extra_rng.random_bool(0.4) || std::env::var_os("BRIEF").is_some(),
+        load: seed.is_multiple_of(5).then(|| full_nodes::random_load(&mut load_rng)),
     };
     // Half of the runs have their faults during formation, the others later.
     let span = if rng.random_bool(0.5) { 80 } else { 900 };
@@ -50,29 +50,29 @@ pub fn random_script(seed: u64) -> Script {
             fault(&mut rng, &start, at)
         })
         .collect();
-    if more.random_bool(0.3) {
-        events.extend(certificates(&mut more, span));
+    if extra_rng.random_bool(0.3) {
+        events.extend(certificates(&mut extra_rng, span));
     }
-    if more.random_bool(0.1) {
-        let w = more.random_range(1..=u16::try_from(workers).expect("few workers"));
-        let at = more.random_range(0..span);
+    if extra_rng.random_bool(0.1) {
+        let w = extra_rng.random_range(1..=u16::try_from(workers).expect("few workers"));
+        let at = extra_rng.random_range(0..span);
         events.push((When::At(at), Action::Shutdown(w)));
-        if more.random_bool(0.5) {
-            events.push((When::At(at + more.random_range(50..=400)), Action::Boot(w)));
+        if extra_rng.random_bool(0.5) {
+            events.push((When::At(at + extra_rng.random_range(50..=400)), Action::Boot(w)));
         }
     }
-    let mut newest = StdRng::seed_from_u64(seed ^ 0x0AFE);
-    events.extend(out_of_reach(&mut newest, &start, span));
-    events.extend(changes_of_addresses(&mut StdRng::seed_from_u64(seed ^ 0xADD5), span));
+    let mut network_rng = StdRng::seed_from_u64(seed ^ 0x0AFE);
+    events.extend(operator_network_faults(&mut network_rng, &start, span));
+    events.extend(address_changes(&mut StdRng::seed_from_u64(seed ^ 0xADD5), span));
     if shards == 1 {
         events.extend(plain_clients(&mut StdRng::seed_from_u64(seed ^ 0xC11E)));
     }
     events.extend(random_cuts::random_events(&start, span));
     if start.load.is_some() {
-        events = on_full_nodes(&mut full, &start, events, span);
-    } else if full.random_bool(0.1) {
-        let primary = Who::Primary(full.random_range(0..shards));
-        events.push((When::At(FULL_AT + full.random_range(0..span)), Action::Script(primary, 9)));
+        events = on_full_nodes(&mut load_rng, &start, events, span);
+    } else if load_rng.random_bool(0.1) {
+        let primary = Who::Primary(load_rng.random_range(0..shards));
+        events.push((When::At(FULL_AT + load_rng.random_range(0..span)), Action::Script(primary, 9)));
     }
     events.extend(random_rollouts::random_events(&start, span));
     events.sort_by_key(|(when, _)| match when {
@@ -80,31 +80,31 @@ pub fn random_script(seed: u64) -> Script {
         When::Quiet | When::Round(_) => i64::MAX,
     });
     let last = events.iter().map(|(w, _)| if let When::At(t) = w { *t } else { 0 }).max().unwrap_or(0);
-    let mut peaceful = peace(&start);
+    let mut cleanup_events = cleanup(&start);
     if events.iter().any(|(_, action)| matches!(action, Action::Canary(_))) {
-        peaceful.push(Action::Canary(None));
+        cleanup_events.push(Action::Canary(None));
     }
     // Repeat the last certificate change, in case an API server outage dropped it.
     let certificates = |(_, action): &(When, Action)| match action {
         Action::Certificate(..) => Some(action.clone()),
         _ => None,
     };
-    peaceful.extend(events.iter().rev().find_map(certificates));
+    cleanup_events.extend(events.iter().rev().find_map(certificates));
     // Undo any scale-in, since without key eviction the data may not fit into fewer shards.
     if start.load.is_some_and(|load| !load.is_cache) {
-        let asked =
+        let shard_counts =
             events.iter().filter_map(|(_, a)| if let Action::Shards(n) = a { Some(*n) } else { None });
-        peaceful.push(Action::Shards(asked.fold(shards, u16::max)));
+        cleanup_events.push(Action::Shards(shard_counts.fold(shards, u16::max)));
     }
-    let mut peace = peaceful.len();
-    events.extend(peaceful.into_iter().map(|a| (When::At(last + 100), a)));
+    let mut cleanup = cleanup_events.len();
+    events.extend(cleanup_events.into_iter().map(|a| (When::At(last + 100), a)));
     if start.load.is_none() && seed.is_multiple_of(3) {
-        events.push((When::Quiet, by_hand(&mut StdRng::seed_from_u64(seed ^ 0xAD31), &start)));
-        peace += 1;
+        events.push((When::Quiet, random_manual_command(&mut StdRng::seed_from_u64(seed ^ 0xAD31), &start)));
+        cleanup += 1;
     }
     // A gentle run never kills a primary whose only replica is stale, so make fewer loaded runs gentle.
-    let gentle = gentle && (start.load.is_none() || full.random_bool(0.5));
-    Script { start, events, gentle, peace }
+    let gentle = gentle && (start.load.is_none() || load_rng.random_bool(0.5));
+    Script { start, events, gentle, cleanup }
 }
 
 /// Returns the events for a run with a load: memory-related faults, plus the `usual` events in half of
@@ -129,7 +129,7 @@ fn on_full_nodes(
 }
 
 /// Returns a random manual command to run once the cluster has recovered from the faults.
-fn by_hand(rng: &mut StdRng, start: &Start) -> Action {
+fn random_manual_command(rng: &mut StdRng, start: &Start) -> Action {
     let set = |key: &str, value: &str| Command::Set(key.to_owned(), value.to_owned());
     let command = match rng.random_range(0..8) {
         0 | 1 => Command::DeleteSlots,
@@ -142,7 +142,7 @@ fn by_hand(rng: &mut StdRng, start: &Start) -> Action {
 }
 
 /// Returns the cleanup actions, which clear all faults.
-pub(super) fn peace(start: &Start) -> Vec<Action> {
+pub(super) fn cleanup(start: &Start) -> Vec<Action> {
     let mut out = vec![
         Action::Api(true),
         Action::Operators(1),
@@ -160,7 +160,7 @@ pub(super) fn peace(start: &Start) -> Vec<Action> {
 
 /// Makes some or all nodes, or the API server, unreachable for the operator, and changes the
 /// disruption budget.
-pub(super) fn out_of_reach(rng: &mut StdRng, start: &Start, span: i64) -> Vec<(When, Action)> {
+pub(super) fn operator_network_faults(rng: &mut StdRng, start: &Start, span: i64) -> Vec<(When, Action)> {
     let workers = u16::try_from(start.workers).expect("few workers");
     let mut out = Vec::new();
     if rng.random_bool(0.3) {
@@ -202,7 +202,7 @@ fn certificates(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
     out
 }
 
-fn who(rng: &mut StdRng, start: &Start) -> Who {
+fn random_member(rng: &mut StdRng, start: &Start) -> Who {
     let shard = rng.random_range(0..start.shards);
     match rng.random_range(0..5) {
         0 | 1 => Who::Primary(shard),
@@ -231,9 +231,9 @@ pub(super) fn fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Acti
         4 => one(Action::Refuse(rng.random_range(1..6))),
         5 => one(Action::Lose(rng.random_range(1..6))),
         6 => one(Action::Slow(rng.random_range(1..10))),
-        7 | 8 => one(Action::Kill(who(rng, start))),
-        9..=11 => one(Action::Delete(who(rng, start))),
-        12 => one(Action::ForceDelete(who(rng, start))),
+        7 | 8 => one(Action::Kill(random_member(rng, start))),
+        9..=11 => one(Action::Delete(random_member(rng, start))),
+        12 => one(Action::ForceDelete(random_member(rng, start))),
         13 => both(Action::Cordon(w), Action::Uncordon(w)),
         14 => both(Action::Capacity(w, rng.random_range(0..3)), Action::Capacity(w, 100)),
         15 => both(Action::Cut(w), Action::Heal(w)),
@@ -273,7 +273,7 @@ pub fn shrink_script(script: &Script) -> Script {
     let mut again = true;
     while again {
         again = false;
-        let mut i = small.events.len() - small.peace;
+        let mut i = small.events.len() - small.cleanup;
         while i > 0 {
             i -= 1;
             let mut fewer = small.clone();
@@ -289,7 +289,7 @@ pub fn shrink_script(script: &Script) -> Script {
 
 /// In one run out of five, returns events that switch between Service and Pod addresses or delete
 /// Services.
-fn changes_of_addresses(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
+fn address_changes(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
     let actions = [
         Action::Addresses(Addresses::Service),
         Action::Addresses(Addresses::Pod),

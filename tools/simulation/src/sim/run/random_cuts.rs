@@ -37,8 +37,8 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     match rng.random_range(0..8) {
         0..=2 => events.extend([(at, Action::CutTogether(first, first)), (end, Action::Heal(first))]),
         3 | 4 => {
-            let cut = (at, Action::CutTogether(first, second));
-            events.extend([cut, (end, Action::Heal(first)), (end, Action::Heal(second))]);
+            let partition = (at, Action::CutTogether(first, second));
+            events.extend([partition, (end, Action::Heal(first)), (end, Action::Heal(second))]);
         }
         5 => events.extend([(at, Action::Power(first)), (end, Action::Boot(first))]),
         6 => events.extend([

@@ -3,7 +3,7 @@
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::sim::run::passing_faults::{Fault, in_order, peace};
+use crate::sim::run::passing_faults::{Fault, cleanup, sorted_with_cleanup};
 use crate::sim::run::script::{Action, Script, Who};
 use crate::sim::ticks;
 
@@ -41,7 +41,7 @@ pub fn script_with_overlaps(seed: u64) -> Script {
         events.extend(fault.events(who, rng.random_range(1..=3), at, seconds));
         end = end.max(at + ticks(seconds * 1000));
     }
-    script.events.extend(in_order(events, end + ticks(5000)));
-    script.peace = peace().len();
+    script.events.extend(sorted_with_cleanup(events, end + ticks(5000)));
+    script.cleanup = cleanup().len();
     script
 }

@@ -12,10 +12,10 @@ use crate::sim::run::script::Script;
 pub const FIRST_SEED: u64 = 2_000_000_000;
 
 /// Generates a scenario, as the number of shards and the script lines that follow the `cluster` line.
-type Story = fn(&mut StdRng) -> (u16, String);
+type Scenario = fn(&mut StdRng) -> (u16, String);
 
 /// Consecutive seeds cycle through these scenarios.
-const STORIES: [Story; 11] = [
+const SCENARIOS: [Scenario; 11] = [
     rewind_is_disturbed,
     scaled_cluster_loses_two_shards,
     slot_cannot_finish,
@@ -26,21 +26,21 @@ const STORIES: [Story; 11] = [
     scale_in_does_not_fit,
     memory_is_full,
     replacement_cannot_start,
-    one_way_cut,
+    one_way_partition,
 ];
 
 /// Returns the script for a seed.
 pub fn script_with_recovery(seed: u64) -> Script {
     let rng = &mut StdRng::seed_from_u64(seed);
-    let turn = usize::try_from(seed.saturating_sub(FIRST_SEED)).unwrap_or(0) % STORIES.len();
+    let index = usize::try_from(seed.saturating_sub(FIRST_SEED)).unwrap_or(0) % SCENARIOS.len();
     let (replicas, version) = (pick(rng, &[0, 0, 1]), pick(rng, &["8.1.1", "9.1.2", "9.1.2"]));
-    let (shards, lines) = STORIES[turn](rng);
+    let (shards, lines) = SCENARIOS[index](rng);
     // Only slots that move key by key can stall halfway.
     let version = if lines.contains("large key") { "8.1.1" } else { version };
     let text = format!("cluster {shards}x{replicas} workers 3 seed {seed} version {version}\n{lines}");
     let mut script: Script = text.parse().expect("each story is a script");
     // Disable shrinking, since a scenario is short and needs all its events.
-    script.peace = script.events.len();
+    script.cleanup = script.events.len();
     script
 }
 
@@ -53,7 +53,7 @@ fn follow_advice(rng: &mut StdRng) -> String {
 }
 
 /// Returns an operator fault that immediately follows the previous event.
-fn upset(rng: &mut StdRng) -> String {
+fn operator_fault(rng: &mut StdRng) -> String {
     let (kind, count) = (pick(rng, &["crash after", "refuse", "lose", "slow"]), rng.random_range(1..4));
     format!("at 0 {kind} {count}")
 }
@@ -75,10 +75,10 @@ fn slot_cannot_finish(rng: &mut StdRng) -> (u16, String) {
     let (before, after) = pick(rng, &[(1, 2), (2, 1), (2, 3)]);
     let slot = written_slots().last().expect("clients write");
     let work = pick(rng, &["back up", "image valkey:10", "restart the operator", "delete primary 0"]);
-    let (at, upset) = (rng.random_range(21..60), upset(rng));
+    let (at, operator_fault) = (rng.random_range(21..60), operator_fault(rng));
     let size = pick(rng, &["", "at 19 large slots\n"]);
     let lines = format!(
-        "{size}at 19 large key {slot}\nat 20 shards {after}\n{upset}\nat {at} {work}\nat 180 large key off"
+        "{size}at 19 large key {slot}\nat 20 shards {after}\n{operator_fault}\nat {at} {work}\nat 180 large key off"
     );
     (before, lines)
 }
@@ -100,26 +100,43 @@ fn backup_is_too_large(rng: &mut StdRng) -> (u16, String) {
 
 /// A second fault occurs at a random point during the refill.
 fn refill_is_disturbed(rng: &mut StdRng) -> (u16, String) {
-    let (lost, at, upset) = (rng.random_range(0..3), rng.random_range(300..420), upset(rng));
+    let (lost, at, operator_fault) =
+        (rng.random_range(0..3), rng.random_range(300..420), operator_fault(rng));
     let fault = match rng.random_range(0..4) {
         0 => "kill transfers".to_owned(),
         1 => "restart the operator".to_owned(),
         2 => format!("kill primary {lost}"),
         _ => format!("kill shard {}", rng.random_range(0..3)),
     };
-    (3, format!("at 15 back up\nat 30 kill shard {lost}\n{upset}\nat {}.{} {fault}", at / 10, at % 10))
+    (
+        3,
+        format!(
+            "at 15 back up\nat 30 kill shard {lost}\n{operator_fault}\nat {}.{} {fault}",
+            at / 10,
+            at % 10
+        ),
+    )
 }
 
 /// A fault occurs at a random point during a restore into a random number of shards.
 fn restore_is_disturbed(rng: &mut StdRng) -> (u16, String) {
-    let (shards, at, upset) = (rng.random_range(1..=4), rng.random_range(250..340), upset(rng));
+    let (shards, at, operator_fault) =
+        (rng.random_range(1..=4), rng.random_range(250..340), operator_fault(rng));
     let fault = pick(rng, &["kill transfers", "restart the operator", "delete primary 0", "shards 2"]);
-    (3, format!("at 15 back up\nat 25 restore into {shards}\n{upset}\nat {}.{} {fault}", at / 10, at % 10))
+    (
+        3,
+        format!(
+            "at 15 back up\nat 25 restore into {shards}\n{operator_fault}\nat {}.{} {fault}",
+            at / 10,
+            at % 10
+        ),
+    )
 }
 
 /// A fault occurs during a rewind, or before the backup that follows it. The rewind is then undone.
 fn rewind_is_disturbed(rng: &mut StdRng) -> (u16, String) {
-    let (shards, at, upset) = (rng.random_range(1..=3), rng.random_range(400..540), upset(rng));
+    let (shards, at, operator_fault) =
+        (rng.random_range(1..=3), rng.random_range(400..540), operator_fault(rng));
     let fault = pick(
         rng,
         &[
@@ -135,7 +152,7 @@ fn rewind_is_disturbed(rng: &mut StdRng) -> (u16, String) {
             "rewind 15",
         ],
     );
-    let start = format!("at 15 back up continuously\nat 40 rewind 10\n{upset}");
+    let start = format!("at 15 back up continuously\nat 40 rewind 10\n{operator_fault}");
     (shards, format!("{start}\nat {}.{} {fault}\nquiet undo rewind", at / 10, at % 10))
 }
 
@@ -162,7 +179,7 @@ fn replacement_cannot_start(rng: &mut StdRng) -> (u16, String) {
 }
 
 /// The partition may be shorter or longer than the node timeout, and may coincide with an upgrade.
-fn one_way_cut(rng: &mut StdRng) -> (u16, String) {
+fn one_way_partition(rng: &mut StdRng) -> (u16, String) {
     let (from, to) = pick(rng, &[(1, 2), (2, 1), (1, 3), (3, 2)]);
     let (work, end) = (pick(rng, &["", "at 20 image valkey:10\n"]), rng.random_range(22..45));
     (3, format!("at 20 cut w{from} to w{to}\n{work}at {end} heal w{from} to w{to}"))

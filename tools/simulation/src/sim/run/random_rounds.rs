@@ -10,7 +10,7 @@ use valkey_cluster_operator::model::balance::{BalanceSettings, Measure};
 
 use crate::sim::clients::written_slots;
 use crate::sim::run::full_nodes::{FULL_AT, random_load};
-use crate::sim::run::random::{fault, out_of_reach, peace};
+use crate::sim::run::random::{cleanup, fault, operator_network_faults};
 use crate::sim::run::script::{Action, Script, When, Who, short_window};
 use crate::sim::state::demand::Demand;
 use crate::sim::state::load::Load;
@@ -38,27 +38,30 @@ pub fn script_with_rounds(seed: u64) -> Script {
     }
     // A round takes a few seconds.
     let span = *[10, 30, 30, 250].choose(rng).expect("not empty");
-    let mut faults = if rng.random_bool(0.3) { out_of_reach(rng, &start, span) } else { Vec::new() };
+    let mut faults =
+        if rng.random_bool(0.3) { operator_network_faults(rng, &start, span) } else { Vec::new() };
     for _ in 0..rng.random_range(1..=4) {
         let at = rng.random_range(0..span);
         faults.extend(if rng.random_bool(0.3) { fault(rng, &start, at) } else { event(rng, &start, at) });
     }
     let tick = |when: When| if let When::At(tick) = when { tick } else { 0 };
     faults.sort_by_key(|(when, _)| tick(*when));
-    let mut peaceful = peace(&start);
+    let mut cleanup_events = cleanup(&start);
     if let Some(load) = start.load {
         // Undo any scale-in, since the data may not fit into fewer shards.
-        let asked =
+        let shard_counts =
             faults.iter().filter_map(|(_, a)| if let Action::Shards(n) = a { Some(*n) } else { None });
-        peaceful
-            .extend([Action::Fill(load.filled_percent), Action::Shards(asked.fold(start.shards, u16::max))]);
+        cleanup_events.extend([
+            Action::Fill(load.filled_percent),
+            Action::Shards(shard_counts.fold(start.shards, u16::max)),
+        ]);
     }
-    let (peace, last) = (peaceful.len(), faults.last().map_or(0, |(when, _)| tick(*when)));
-    faults.extend(peaceful.into_iter().map(|action| (When::At(last + 100), action)));
+    let (cleanup, last) = (cleanup_events.len(), faults.last().map_or(0, |(when, _)| tick(*when)));
+    faults.extend(cleanup_events.into_iter().map(|action| (When::At(last + 100), action)));
     let follows_round = span < 100 || rng.random_bool(0.3);
     let shifted = |when| if follows_round { When::Round(tick(when)) } else { When::At(FULL_AT + tick(when)) };
     events.extend(faults.into_iter().map(|(when, action)| (shifted(when), action)));
-    Script { start, events, gentle: rng.random_bool(0.8), peace }
+    Script { start, events, gentle: rng.random_bool(0.8), cleanup }
 }
 
 /// Returns a run that removes `spec.balance` after a round has spread out the large slots. By then the
@@ -85,7 +88,7 @@ fn balance_removed(rng: &mut StdRng, start: &Start) -> Script {
     }
     let remedy = if rng.random_bool(0.5) { balance } else { Action::Fill(first_fill / 2) };
     events.push((When::Round(700), remedy));
-    Script { start, events, gentle: true, peace: 1 }
+    Script { start, events, gentle: true, cleanup: 1 }
 }
 
 fn random_start(rng: &mut StdRng, seed: u64) -> Start {

@@ -32,23 +32,28 @@ pub struct Found {
 /// Returns the faults that can be injected in a given state.
 type Faults = fn(&World) -> Vec<Action>;
 
-/// Searches all states reachable with up to `deep` faults, stopping after `most` states.
-pub fn search_states(start: &Start, deep: usize, most: usize, faults: Faults) -> Found {
-    let mut search =
-        Search { good: HashSet::new(), seen: vec![HashSet::new(); deep + 1], most, faults, runs: 0 };
+/// Searches all states reachable with up to `max_faults` faults, stopping after `max_states` states.
+pub fn search_states(start: &Start, max_faults: usize, max_states: usize, faults: Faults) -> Found {
+    let mut search = Search {
+        converging: HashSet::new(),
+        seen: vec![HashSet::new(); max_faults + 1],
+        max_states,
+        faults,
+        runs: 0,
+    };
     let world = World::new(start, Trace::default());
     let failure = search.explore(world, 0, &mut Vec::new()).err();
-    let complete = failure.is_none() && search.states() < most;
+    let complete = failure.is_none() && search.states() < max_states;
     Found { states: search.seen.iter().map(HashSet::len).collect(), runs: search.runs, complete, failure }
 }
 
 struct Search {
     /// States that are known to converge if no further fault occurs.
-    good: HashSet<u64>,
+    converging: HashSet<u64>,
     /// The visited states, by fault depth. Every fault has been tried in each state, except at the
     /// maximum depth.
     seen: Vec<HashSet<u64>>,
-    most: usize,
+    max_states: usize,
     faults: Faults,
     runs: usize,
 }
@@ -65,29 +70,29 @@ impl Search {
     fn explore(&mut self, mut world: World, faults: usize, path: &mut Vec<String>) -> Result<(), Failure> {
         self.runs += 1;
         let last = faults + 1 == self.seen.len();
-        let (began, mut calm_since, mut chain) = (world.now, world.now, Vec::new());
+        let (began, mut quiet_since, mut chain) = (world.now, world.now, Vec::new());
         loop {
             let state = world.state();
             world.rng = StdRng::seed_from_u64(state);
             let known = self.seen[..=faults].iter().any(|seen| seen.contains(&state));
-            if known && self.good.contains(&state) {
+            if known && self.converging.contains(&state) {
                 break;
             }
             chain.push(state);
-            if !known && self.states() < self.most {
+            if !known && self.states() < self.max_states {
                 self.seen[faults].insert(state);
                 if !last {
                     self.branch(&world, faults, path)?;
                 }
             }
             if world.step() {
-                calm_since = world.now;
+                quiet_since = world.now;
             }
             let fail = |why: String| Err((path.clone(), why));
             if let Some((_, why)) = world.watch.first_break.clone() {
                 return fail(why);
             }
-            if world.now - calm_since >= 2 * CALM {
+            if world.now - quiet_since >= 2 * CALM {
                 let pass = world.clone().pass(0);
                 match world.unfinished(&pass.plan, false) {
                     Some(why) => return fail(format!("quiet, and yet: {why}")),
@@ -98,7 +103,7 @@ impl Search {
                 return fail("the end is not reached".to_owned());
             }
         }
-        self.good.extend(chain);
+        self.converging.extend(chain);
         Ok(())
     }
 

@@ -23,18 +23,18 @@ use crate::sim::valkey::{Entry, Node};
 use crate::sim::world::World;
 
 /// Ages are capped at this many ticks, which exceeds every node and operator timeout.
-const LONG_AGO: i64 = 450;
+const MAX_AGE_TICKS: i64 = 450;
 
 impl World {
     /// Returns a hash that is equal for worlds that differ only in identifiers and absolute times.
     pub(crate) fn state(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
-        Canon::new(self).text().hash(&mut hasher);
+        Canonicalizer::new(self).text().hash(&mut hasher);
         hasher.finish()
     }
 }
 
-struct Canon<'w> {
+struct Canonicalizer<'w> {
     w: &'w World,
     ids: BTreeMap<&'w NodeId, usize>,
     ips: BTreeMap<IpAddr, usize>,
@@ -42,11 +42,11 @@ struct Canon<'w> {
     out: String,
 }
 
-fn places<T: Ord>(all: BTreeSet<T>) -> BTreeMap<T, usize> {
+fn ranks<T: Ord>(all: BTreeSet<T>) -> BTreeMap<T, usize> {
     all.into_iter().enumerate().map(|(i, t)| (t, i)).collect()
 }
 
-impl<'w> Canon<'w> {
+impl<'w> Canonicalizer<'w> {
     fn new(w: &'w World) -> Self {
         let nodes = || w.valkey.nodes.values();
         let mut ids: BTreeSet<&NodeId> = nodes().map(|n| &n.id).collect();
@@ -63,11 +63,11 @@ impl<'w> Canon<'w> {
             .flat_map(|n| n.view.values().map(|e| e.epoch).chain([n.epoch, n.current_epoch, n.last_vote]));
         let mut epochs: BTreeSet<u64> = epochs.collect();
         epochs.insert(0);
-        Self { w, ids: places(ids), ips, epochs: places(epochs), out: String::new() }
+        Self { w, ids: ranks(ids), ips, epochs: ranks(epochs), out: String::new() }
     }
 
     fn ago(&self, at: i64) -> i64 {
-        (self.w.now - at).min(LONG_AGO)
+        (self.w.now - at).min(MAX_AGE_TICKS)
     }
 
     fn id(&self, id: &NodeId) -> usize {
@@ -95,13 +95,13 @@ impl<'w> Canon<'w> {
     fn spec(&mut self) {
         let r = &self.w.resource;
         let d = &r.desired;
-        let what =
+        let fields =
             (d.shards, d.replicas, &d.template.image, &d.config, d.paused, d.max_disrupted_shards, d.purge);
-        let _ = write!(self.out, "{what:?}{}{}{:?}|", r.formed, r.whole, r.served);
+        let _ = write!(self.out, "{fields:?}{}{}{:?}|", r.formed, r.whole, r.served);
         // The rebalancing cooldown is longer than any other timeout, so it needs its own cap.
         let pause_ms = d.balance.map_or(0, |settings| settings.pause_ms());
-        let rested = |at| self.w.moment().since(at).min(pause_ms);
-        let record = r.balance.as_ref().map(|b| (&b.layout, b.purpose, b.reached_at.map(rested)));
+        let cooldown_elapsed = |at| self.w.moment().since(at).min(pause_ms);
+        let record = r.balance.as_ref().map(|b| (&b.layout, b.purpose, b.reached_at.map(cooldown_elapsed)));
         let _ = write!(self.out, "{:?}{record:?}|", d.balance);
     }
 
@@ -110,9 +110,10 @@ impl<'w> Canon<'w> {
         for w in kube.workers.values() {
             let lost = w.worker.unreachable_since.map(|m| self.ago(m.0 / crate::sim::TICK_MS));
             let away = w.away_since.map(|t| self.ago(t));
-            let what = (w.worker.schedulable, w.worker.draining, w.worker.out_of_service, w.capacity, w.off);
-            let shuts = w.shutdown.map(|s| ((s.off_at - now).max(0), s.boots));
-            let _ = write!(self.out, "{what:?}{lost:?}{away:?}{shuts:?}|");
+            let fields =
+                (w.worker.schedulable, w.worker.draining, w.worker.out_of_service, w.capacity, w.off);
+            let shutdown_state = w.shutdown.map(|s| ((s.off_at - now).max(0), s.boots));
+            let _ = write!(self.out, "{fields:?}{lost:?}{away:?}{shutdown_state:?}|");
         }
         for o in kube.pods.values() {
             let p = &o.pod;
@@ -122,19 +123,19 @@ impl<'w> Canon<'w> {
             let ip = p.ip.and_then(|ip| self.ips.get(&ip).copied());
             let process = o.process.as_ref().map(|id| self.id(id));
             let ended = matches!(p.phase, valkey_cluster_operator::model::Phase::Finished { .. });
-            let going = (p.terminating, p.disrupted, o.let_go);
-            let what = (
+            let termination = (p.terminating, p.disrupted, o.let_go);
+            let fields = (
                 &p.name,
                 &p.worker,
                 ended,
-                going,
+                termination,
                 p.gate,
                 &p.original_config,
                 p.role_label.map_or("", RoleLabel::as_str),
                 p.failures,
             );
             let _ =
-                write!(self.out, "{what:?}{}{due:?}{since:?}{ip:?}{process:?}{:?}|", p.revision, o.wanted);
+                write!(self.out, "{fields:?}{}{due:?}{since:?}{ip:?}{process:?}{:?}|", p.revision, o.wanted);
         }
         let unreachable = (&self.w.valkey.cut, &self.w.valkey.hidden, kube.unreachable);
         let _ = write!(self.out, "{:?}{unreachable:?}", kube.drifted);
@@ -177,8 +178,8 @@ impl<'w> Canon<'w> {
         let link = (partner, r.up, r.sync_until.map(|t| t - now), r.loading, r.synced, r.is_full);
         let down = if r.up { 0 } else { self.ago(r.down_since) };
         let times = (self.ago(n.started).min(30), self.ago(n.minority_at).min(60), down, voted);
-        let dies = n.dies_at.map(|(t, cause)| ((t - now).min(LONG_AGO), cause));
-        let kin: Vec<usize> = self
+        let dies = n.dies_at.map(|(t, cause)| ((t - now).min(MAX_AGE_TICKS), cause));
+        let same_lineage: Vec<usize> = self
             .w
             .valkey
             .nodes
@@ -192,7 +193,7 @@ impl<'w> Canon<'w> {
         let view: Vec<String> = n.view.iter().map(|(id, e)| self.entry(id, e)).collect();
         let _ = write!(
             self.out,
-            "{own:?}{}{open:?}{epochs:?}{banned:?}{link:?}{times:?}{dies:?}{kin:?}{behind:?}{}{}{:?}{view:?}|",
+            "{own:?}{}{open:?}{epochs:?}{banned:?}{link:?}{times:?}{dies:?}{same_lineage:?}{behind:?}{}{}{:?}{view:?}|",
             n.slots, n.state_ok, n.admitted, n.config
         );
     }
@@ -230,9 +231,10 @@ impl<'w> Canon<'w> {
                 .map(|c| (moment.since(c.at), c.shard, self.id(&c.new_primary), c.dead.is_some()));
             let changes: Vec<_> = changes.collect();
             let synced: Vec<_> = p.synced.iter().map(|(id, s)| (self.id(id), self.id(&s.primary))).collect();
-            let long = LONG_AGO * crate::sim::TICK_MS;
-            let silent: Vec<_> = p.unreachable_since.values().map(|t| moment.since(*t).min(long)).collect();
-            let missing = p.primary_missing_since.map(|t| moment.since(t).min(long));
+            let max_age_ms = MAX_AGE_TICKS * crate::sim::TICK_MS;
+            let silent: Vec<_> =
+                p.unreachable_since.values().map(|t| moment.since(*t).min(max_age_ms)).collect();
+            let missing = p.primary_missing_since.map(|t| moment.since(t).min(max_age_ms));
             let applied: Vec<_> = o.applied.iter().map(|((id, key), v)| (self.id(id), key, v)).collect();
             let failures = o.failures_until.map_or(0, |t| (t - now).max(0));
             let tried = if failures > 0 { format!("{:?}", o.history.failures) } else { String::new() };

@@ -13,7 +13,7 @@ use crate::sim::operator::Pass;
 use crate::sim::world::World;
 
 /// Significant steps, which affect Pods, roles or data. The summary counts them.
-const COUNTED: &[StepKind] = &[
+const COUNTED_STEPS: &[StepKind] = &[
     StepKind::CreatePod,
     StepKind::DeletePod,
     StepKind::HandOver,
@@ -28,7 +28,7 @@ const COUNTED: &[StepKind] = &[
 ];
 
 /// Steps whose count depends on timing. The summary lists them without a count.
-const NAMED: &[StepKind] = &[
+const LISTED_STEPS: &[StepKind] = &[
     StepKind::MigrateSlots,
     StepKind::MigrateSlotsByKey,
     StepKind::RollBackSlots,
@@ -41,7 +41,7 @@ const NAMED: &[StepKind] = &[
 ];
 
 /// Transient block reasons. They depend on chance, so the summary omits them.
-const PASSING: &[BlockReason] =
+const TRANSIENT_REASONS: &[BlockReason] =
     &[BlockReason::BackingOff, BlockReason::MigrationFailed, BlockReason::WouldLoseCopy];
 
 impl World {
@@ -51,8 +51,9 @@ impl World {
         for result in pass.results.iter().filter(|result| result.outcome == Outcome::Done) {
             *part.steps.entry(result.proposal.step.kind()).or_default() += 1;
         }
-        let lasting = pass.plan.blocked.iter().filter(|blocked| !PASSING.contains(&blocked.code));
-        part.refusals.extend(lasting.map(|blocked| format!("{:?}", blocked.code)));
+        let persistent =
+            pass.plan.blocked.iter().filter(|blocked| !TRANSIENT_REASONS.contains(&blocked.code));
+        part.refusals.extend(persistent.map(|blocked| format!("{:?}", blocked.code)));
     }
 
     /// Records a pass's Warning events.
@@ -63,20 +64,22 @@ impl World {
 
     /// Finishes the current part of the summary. `next` is the next part's title, or `None` at the end
     /// of the run.
-    pub(crate) fn summarise_rest(&mut self, next: Option<&dyn std::fmt::Display>) {
+    pub(crate) fn finish_summary_part(&mut self, next: Option<&dyn std::fmt::Display>) {
         if !self.trace.on {
             return;
         }
         let part = std::mem::take(&mut self.trace.part);
-        let counted = COUNTED.iter().filter_map(|kind| Some(format!("{} {kind:?}", part.steps.get(kind)?)));
-        let named = NAMED.iter().filter(|kind| part.steps.contains_key(kind)).map(|kind| format!("{kind:?}"));
+        let counted =
+            COUNTED_STEPS.iter().filter_map(|kind| Some(format!("{} {kind:?}", part.steps.get(kind)?)));
+        let named =
+            LISTED_STEPS.iter().filter(|kind| part.steps.contains_key(kind)).map(|kind| format!("{kind:?}"));
         let lines = [
             ("steps", counted.chain(named).collect()),
             ("refused", Vec::from_iter(part.refusals)),
             ("warnings", Vec::from_iter(part.warnings)),
             ("remedies", part.remedies),
-            ("status", self.status_words()),
-            ("shards", self.shard_words()),
+            ("status", self.describe_status()),
+            ("shards", self.describe_shards()),
         ];
         let mut out = String::new();
         for (name, words) in lines.iter().filter(|(_, words)| !words.is_empty()) {
@@ -84,20 +87,20 @@ impl World {
         }
         let _ = match next {
             Some(title) => writeln!(out, "{title}"),
-            None => writeln!(out, "lost: {}", self.loss_words()),
+            None => writeln!(out, "lost: {}", self.describe_losses()),
         };
         self.trace.summary.push_str(&out);
     }
 
     /// Returns the cluster's state and reason, and the `Unbalanced` condition's reason if there is one.
-    fn status_words(&self) -> Vec<String> {
+    fn describe_status(&self) -> Vec<String> {
         let status = self.resource.status.iter();
         let state = status.filter_map(|status| Some(format!("{:?} {}", status.state?, status.reason)));
         state.chain(self.unbalanced_reason().map(|reason| format!("Unbalanced {reason}"))).collect()
     }
 
     /// Returns each shard's share of the slots and its Pod count.
-    fn shard_words(&self) -> Vec<String> {
+    fn describe_shards(&self) -> Vec<String> {
         let mut shards: BTreeMap<Shard, (usize, u32)> = BTreeMap::new();
         for (name, object) in &self.kube.pods {
             let (pods, slots) = shards.entry(object.pod.shard).or_default();
@@ -108,7 +111,7 @@ impl World {
         shards.into_values().map(|(pods, slots)| format!("{}% x{pods}", percent(slots))).collect()
     }
 
-    fn loss_words(&self) -> String {
+    fn describe_losses(&self) -> String {
         let losses = [(&self.clients.taken, "by faults"), (&self.clients.dropped, "as the spec asks")];
         let losses = losses.iter().filter(|(slots, _)| !slots.is_empty());
         let words: Vec<String> =

@@ -19,18 +19,18 @@ pub struct Demand {
 }
 
 impl Demand {
-    fn of_each_slot(&self) -> u64 {
+    fn work_per_slot(&self) -> u64 {
         100 - self.hot_percent
     }
 
-    fn of_each_hot_slot(&self) -> u64 {
+    fn work_per_hot_slot(&self) -> u64 {
         WORK / 100 * self.hot_percent / u64::from(self.hot.len().max(1))
     }
 
     /// Returns the work per tick in these slots.
     pub(crate) fn work_in(&self, slots: &Slots) -> u64 {
-        self.of_each_slot() * u64::from(slots.len())
-            + self.of_each_hot_slot() * u64::from(self.hot.and(slots).len())
+        self.work_per_slot() * u64::from(slots.len())
+            + self.work_per_hot_slot() * u64::from(self.hot.and(slots).len())
     }
 }
 
@@ -65,8 +65,8 @@ pub(crate) struct Counters {
     /// The main thread's total work, which is counted even with slot statistics disabled.
     pub busy: u64,
     /// The baseline: the work accumulated by a slot that was always owned and never hot.
-    plain: u64,
-    /// The owned slots, with the value of `plain` when they were acquired.
+    baseline: u64,
+    /// The owned slots, with the value of `baseline` when they were acquired.
     arrivals: Vec<(Slots, u64)>,
     /// The work above the baseline in slots that are or were hot.
     hot: BTreeMap<u16, u64>,
@@ -80,7 +80,7 @@ impl Counters {
             return;
         }
         self.arrivals.iter_mut().for_each(|(slots, _)| *slots = slots.and(owned));
-        self.arrivals.push((owned.minus(&self.owned), self.plain));
+        self.arrivals.push((owned.minus(&self.owned), self.baseline));
         self.arrivals.retain(|(slots, _)| !slots.is_empty());
         self.hot.retain(|slot, _| owned.contains(*slot));
         self.owned = owned.clone();
@@ -90,9 +90,9 @@ impl Counters {
     pub(crate) fn count(&mut self, demand: &Demand, has_statistics: bool) {
         self.busy += demand.work_in(&self.owned);
         if has_statistics {
-            self.plain += demand.of_each_slot();
+            self.baseline += demand.work_per_slot();
             for slot in demand.hot.and(&self.owned).iter() {
-                *self.hot.entry(slot).or_default() += demand.of_each_hot_slot();
+                *self.hot.entry(slot).or_default() += demand.work_per_hot_slot();
             }
         }
     }
@@ -100,6 +100,6 @@ impl Counters {
     /// Returns the work in a slot.
     pub(crate) fn of(&self, slot: u16) -> u64 {
         let arrival = self.arrivals.iter().find(|(slots, _)| slots.contains(slot));
-        arrival.map_or(0, |(_, before)| self.plain - before + self.hot.get(&slot).copied().unwrap_or(0))
+        arrival.map_or(0, |(_, before)| self.baseline - before + self.hot.get(&slot).copied().unwrap_or(0))
     }
 }

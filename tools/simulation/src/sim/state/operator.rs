@@ -34,7 +34,7 @@ pub(crate) struct LoadWatch {
     /// The addresses of the primaries, as of the last pass.
     pub primaries: BTreeMap<Shard, IpAddr>,
     pub window: LoadWindow,
-    pub next_look: i64,
+    pub next_sample_at: i64,
 }
 
 /// The requested and the reported value of each setting, by node and key.

@@ -24,7 +24,7 @@ pub(crate) struct Process {
     /// Whether the operator is scaled to zero.
     pub is_stopped: bool,
     /// The earliest tick at which it tries to acquire the Lease.
-    pub asks_from: i64,
+    pub lease_retry_at: i64,
     /// The fences that the latest plan requested.
     pub orders: BTreeMap<PodUid, FenceOrder>,
     /// The tick of the latest plan, if it was made without holding the Lease.

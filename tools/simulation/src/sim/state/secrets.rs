@@ -10,11 +10,11 @@ use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 /// The system users' passwords, represented by generation numbers.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct SystemSecret {
-    now: u64,
+    current: u64,
     former: Option<u64>,
-    /// The number of rotations requested. A rotation is pending while this differs from `made`.
+    /// The number of rotations requested. A rotation is pending while this differs from `fulfilled`.
     pub asked: u64,
-    made: u64,
+    fulfilled: u64,
 }
 
 fn digest(user: &str, number: u64) -> String {
@@ -25,19 +25,19 @@ impl SystemSecret {
     /// Returns the password hashes as the operator observes them.
     pub(crate) fn accounts(&self) -> SystemUserHashes {
         SystemUserHashes {
-            operator: digest("operator", self.now),
+            operator: digest("operator", self.current),
             former: self.former.is_some(),
-            replication: digest("replication", self.now),
-            exporter: digest("exporter", self.now),
-            transfer: digest("transfer", self.now),
+            replication: digest("replication", self.current),
+            exporter: digest("exporter", self.current),
+            transfer: digest("transfer", self.current),
             exporter_since: Moment(0),
-            renew: (self.asked != self.made && self.former.is_none()).then(|| "asked for".to_owned()),
+            renew: (self.asked != self.fulfilled && self.former.is_none()).then(|| "asked for".to_owned()),
         }
     }
 
     pub(crate) fn renew(&mut self) {
-        if self.asked != self.made && self.former.is_none() {
-            (self.former, self.now, self.made) = (Some(self.now), self.now + 1, self.asked);
+        if self.asked != self.fulfilled && self.former.is_none() {
+            (self.former, self.current, self.fulfilled) = (Some(self.current), self.current + 1, self.asked);
         }
     }
 
@@ -46,10 +46,10 @@ impl SystemSecret {
     }
 
     /// Whether the operator can log in to a node with these users.
-    pub(crate) fn opens(&self, shown: &AclList) -> bool {
-        let keys = [Some(self.now), self.former].into_iter().flatten();
+    pub(crate) fn opens(&self, users: &AclList) -> bool {
+        let keys = [Some(self.current), self.former].into_iter().flatten();
         let known: Vec<String> = keys.map(|n| digest("operator", n)).collect();
-        shown
+        users
             .get(OPERATOR_USER)
             .is_some_and(|line| password_digests(line).any(|p| known.iter().any(|k| k == p)))
     }

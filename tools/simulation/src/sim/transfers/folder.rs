@@ -11,7 +11,7 @@ use crate::sim::world::World;
 
 impl World {
     /// Returns the key that identifies the current cluster in backup manifests.
-    pub(super) fn maker(&self) -> ClusterKey {
+    pub(super) fn cluster_key(&self) -> ClusterKey {
         ClusterKey { uid: self.transfers.deleted_clusters.to_string(), ..self.resource.desired.key.clone() }
     }
 
@@ -39,7 +39,7 @@ impl World {
 
     /// Stores a new backup and deletes expired backups.
     pub(super) fn store_backup(&mut self, task: &Task, keep: &Retention, data: Backup) -> BackedUp {
-        let (cluster, now, name) = (self.maker(), self.moment(), format!("backup-{}", self.now));
+        let (cluster, now, name) = (self.cluster_key(), self.moment(), format!("backup-{}", self.now));
         let backup = catalog::Backup {
             name: name.clone(),
             cluster: cluster.clone(),
@@ -81,14 +81,14 @@ impl World {
         let (Some(loss), folder) = (&status.last_loss, self.transfers.folder(storage)) else { return };
         let lost_at_ms = loss.time.0.as_millisecond();
         let kept = folder.made.iter().filter(|(name, _)| folder.data.contains_key(name));
-        let had_one = folder.made.iter().any(|(_, at)| at.0 < lost_at_ms);
+        let had_backup = folder.made.iter().any(|(_, at)| at.0 < lost_at_ms);
         // Status timestamps are truncated to seconds.
-        let has_one = kept.into_iter().any(|(_, at)| at.0 < lost_at_ms + 1000);
+        let has_backup = kept.into_iter().any(|(_, at)| at.0 < lost_at_ms + 1000);
         let has_named = loss
             .backup
             .as_ref()
             .is_none_or(|name| self.transfers.folders.values().any(|any| any.data.contains_key(name)));
-        if (had_one && !has_one) || !has_named {
+        if (had_backup && !has_backup) || !has_named {
             self.watch.broken(self.now, "the last backup from before a loss was deleted".to_owned());
         }
     }
@@ -99,7 +99,7 @@ impl World {
         task: &Task,
         choice: &BackupChoice,
     ) -> Result<Option<(String, Backup)>, String> {
-        let (cluster, folder) = (self.maker(), self.folder_of(task));
+        let (cluster, folder) = (self.cluster_key(), self.folder_of(task));
         let chosen = match choice {
             BackupChoice::Named(name) => folder.catalog.find(name),
             BackupChoice::Latest => folder.catalog.latest(&cluster, false)?,
@@ -114,9 +114,9 @@ impl World {
 
     /// Returns the backup that a user would put in `spec.restore`: `latest`, or the newest backup's
     /// name if `latest` would be rejected.
-    pub(super) fn choice_of_user(&self) -> BackupChoice {
+    pub(super) fn user_backup_choice(&self) -> BackupChoice {
         let catalog = &self.transfers.folder(&self.storage()).catalog;
-        match (catalog.latest(&self.maker(), false), catalog.newest_first().next()) {
+        match (catalog.latest(&self.cluster_key(), false), catalog.newest_first().next()) {
             (Err(_), Some(newest)) => BackupChoice::Named(newest.name.clone()),
             _ => BackupChoice::Latest,
         }

@@ -10,7 +10,7 @@ use crate::sim::world::World;
 
 impl World {
     /// Returns the initial value of a transfer Pod's follow annotation.
-    pub(super) fn follow_of_new_pod(&self, task: &Task) -> Follow {
+    pub(super) fn initial_follow_mode(&self, task: &Task) -> Follow {
         let restore = self.resource.desired.restore.as_ref().filter(|_| task.following.is_some());
         restore.map_or(Follow::Off, |restore| restore.follow)
     }
@@ -24,7 +24,7 @@ impl World {
 
     /// Makes a running import report that it is following its source. Returns `false` if no import is
     /// running, or if it is cutting over.
-    pub(super) fn import_goes_on(&mut self) -> bool {
+    pub(super) fn keep_import_following(&mut self) -> bool {
         let is_written = self.transfers.is_source_written;
         let Some(pod) = &mut self.transfers.pods.restore else { return false };
         let (TransferState::Running(progress), Some(findings)) =
@@ -53,8 +53,8 @@ impl World {
 
     /// Loads the source's data. Finishing while the source still has writers is a violation, because
     /// their later writes would be lost.
-    pub(super) fn load_other_data(&mut self, task: &Task) -> Result<TransferResult, String> {
-        let result = self.restore(task, &self.choice_of_user(), false)?;
+    pub(super) fn load_external_data(&mut self, task: &Task) -> Result<TransferResult, String> {
+        let result = self.restore(task, &self.user_backup_choice(), false)?;
         if self.transfers.is_source_written && matches!(result, TransferResult::Loaded(_)) {
             self.watch.broken(self.now, "an import ends while its source is being written to".to_owned());
         }

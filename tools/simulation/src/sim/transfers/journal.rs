@@ -101,7 +101,7 @@ impl World {
     }
 
     fn store_segment(&mut self, process: &mut JournalProcess) {
-        let (cluster, at) = (self.maker(), self.moment());
+        let (cluster, at) = (self.cluster_key(), self.moment());
         let folder = self.transfers.folder(&process.storage);
         let newest = folder.catalog.made_by(&cluster).next();
         process.recorder.set_base(newest.and_then(|backup| {
@@ -196,8 +196,12 @@ impl World {
         slots: &Slots,
         until: Option<Moment>,
     ) -> Option<(Counters, BTreeMap<u16, String>)> {
-        let start =
-            folder.catalog.find(name).filter(|found| found.is_made_by(&self.maker()))?.journal.as_ref()?;
+        let start = folder
+            .catalog
+            .find(name)
+            .filter(|found| found.is_made_by(&self.cluster_key()))?
+            .journal
+            .as_ref()?;
         let mut routes = Routes::new(&folder.data[name].snapshots, until);
         for segment in folder.segments.iter().filter(|s| s.header.bookmark.segment >= start.bookmark.segment)
         {
@@ -219,9 +223,9 @@ impl World {
     /// Returns an error if a settled cluster's journal does not match the spec, or would restore an
     /// inconsistent state.
     pub(super) fn unfinished_journal(&self) -> Option<&'static str> {
-        let is_wanted = self.resource.desired.backup.as_ref()?.journal_interval_ms.is_some();
+        let is_enabled = self.resource.desired.backup.as_ref()?.journal_interval_ms.is_some();
         let report = self.transfers.pods.contact.as_ref().and_then(|contact| contact.report.as_ref());
-        if is_wanted != report.is_some_and(|report| report.is_whole) {
+        if is_enabled != report.is_some_and(|report| report.is_whole) {
             return Some("the journal is not as the spec wants it");
         }
         self.has_torn_restore().then_some("a restore to a point in time mixes the states of different times")

@@ -20,13 +20,13 @@ use valkey_cluster_operator::model::transfer::{
 use crate::sim::world::World;
 
 /// Ticks that a transfer Pod takes to start.
-const STARTING: i64 = 5;
+const STARTUP_TICKS: i64 = 5;
 
 /// Ticks for which a transfer Pod runs. It reads or writes all its data in the final tick.
-const RUNNING: i64 = 15;
+const RUN_TICKS: i64 = 15;
 
 /// Ticks that the first backup takes after the storage path changes. This simulates a large data set.
-const SLOW_BACKUP: i64 = 300;
+const SLOW_BACKUP_TICKS: i64 = 300;
 
 const KINDS: [TransferKind; 4] = [
     TransferKind::Backup,
@@ -50,13 +50,13 @@ impl World {
         *self.transfers.pod_mut(kind) = Some(TransferPod {
             uid: PodUid::new(format!("t{}", self.transfers.created)),
             task: Some(task.clone()),
-            follow: self.follow_of_new_pod(task),
+            follow: self.initial_follow_mode(task),
             worker: None,
             ip: None,
             terminating: false,
             state: TransferState::Pending(None),
         });
-        self.transfers.due.insert(kind, self.now + STARTING);
+        self.transfers.due.insert(kind, self.now + STARTUP_TICKS);
         Ok(())
     }
 
@@ -87,7 +87,7 @@ impl World {
             if self.transfers.due.get(&kind).is_none_or(|due| *due > self.now) {
                 continue;
             }
-            if kind == TransferKind::Restore && self.import_goes_on() {
+            if kind == TransferKind::Restore && self.keep_import_following() {
                 continue;
             }
             let Some(pod) = self.transfers.pods.of(kind) else { continue };
@@ -101,7 +101,7 @@ impl World {
                     Work::Restore { choice, may_be_missing, .. } => {
                         self.restore(&task, choice, *may_be_missing)
                     }
-                    Work::LoadFiles(_) | Work::Import(_) => self.load_other_data(&task),
+                    Work::LoadFiles(_) | Work::Import(_) => self.load_external_data(&task),
                     Work::Journal { .. } => unreachable!("the journal has no end of its own"),
                 };
                 self.end_transfer(kind, result.unwrap_or_else(TransferResult::Failed));
@@ -110,7 +110,9 @@ impl World {
                 let is_slow = kind == TransferKind::Backup
                     && self.transfers.moves > 0
                     && self.transfers.folder(&self.storage()).data.is_empty();
-                self.transfers.due.insert(kind, self.now + if is_slow { SLOW_BACKUP } else { RUNNING });
+                self.transfers
+                    .due
+                    .insert(kind, self.now + if is_slow { SLOW_BACKUP_TICKS } else { RUN_TICKS });
             }
         }
     }

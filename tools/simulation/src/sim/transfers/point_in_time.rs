@@ -23,7 +23,7 @@ impl World {
 
     pub(super) fn has_torn_restore(&self) -> bool {
         let Some(settings) = &self.resource.desired.backup else { return false };
-        let (cluster, folder) = (self.maker(), self.transfers.folder(&settings.storage));
+        let (cluster, folder) = (self.cluster_key(), self.transfers.folder(&settings.storage));
         let (Some(backup), Some(last)) = (folder.catalog.made_by(&cluster).next(), folder.segments.last())
         else {
             return false;
@@ -31,8 +31,8 @@ impl World {
         let (Some(start), timeline) = (&backup.journal, &last.header.timeline) else { return false };
         let Some(window) = timeline.window_of(start, backup.finished_at, None) else { return false };
         for sample in 1..=SAMPLES {
-            let asked = window.from.plus_ms(window.until.since(window.from) * sample / SAMPLES);
-            let time = timeline.untimed_around(asked).map_or(asked, |period| period.from);
+            let requested = window.from.plus_ms(window.until.since(window.from) * sample / SAMPLES);
+            let time = timeline.untimed_around(requested).map_or(requested, |period| period.from);
             if time <= window.from {
                 continue;
             }

@@ -63,19 +63,20 @@ impl World {
             }
             TransferAction::Verify => self.transfers.verification = Some(format!("{LATEST} {}", self.now)),
             TransferAction::Restore(shards) => {
-                let work = Work::Restore { storage, choice: self.choice_of_user(), may_be_missing: false };
-                self.create_again(shards, work, Follow::Off);
+                let work =
+                    Work::Restore { storage, choice: self.user_backup_choice(), may_be_missing: false };
+                self.recreate_cluster(shards, work, Follow::Off);
             }
             TransferAction::LoadFiles(shards) => {
                 let (patterns, filter) = (vec!["*.rdb".to_owned()], KeyFilter::default());
-                self.create_again(
+                self.recreate_cluster(
                     shards,
                     Work::LoadFiles(RdbFiles { storage, patterns, filter }),
                     Follow::Off,
                 );
             }
             TransferAction::Import(shards) => {
-                self.create_again(shards, Work::Import(Server::default()), Follow::On);
+                self.recreate_cluster(shards, Work::Import(Server::default()), Follow::On);
                 self.transfers.is_source_written = true;
             }
             TransferAction::Rewind(seconds) => {
@@ -98,7 +99,7 @@ impl World {
 
     /// Deletes the cluster and recreates it on healthy workers, with `spec.restore` and this number of
     /// shards.
-    fn create_again(&mut self, shards: u16, work: Work, follow: Follow) {
+    fn recreate_cluster(&mut self, shards: u16, work: Work, follow: Follow) {
         let fresh = World::new(&self.start, std::mem::take(&mut self.trace));
         let old = std::mem::replace(self, fresh);
         (self.now, self.rng, self.tally, self.mutant) = (old.now, old.rng, old.tally, old.mutant);

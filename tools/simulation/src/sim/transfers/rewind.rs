@@ -35,7 +35,8 @@ impl World {
     /// Returns the name of the newest backup whose window contains this time.
     pub(super) fn backup_at<'a>(&self, folder: &'a Folder, time: Moment) -> Result<&'a str, String> {
         let timeline = &folder.segments.last().ok_or("there is no journal")?.header.timeline;
-        let (cluster, needed) = (self.maker(), NeededSegments { starts: Vec::new(), trims: Vec::new() });
+        let (cluster, needed) =
+            (self.cluster_key(), NeededSegments { starts: Vec::new(), trims: Vec::new() });
         let mut backups = folder.catalog.made_by(&cluster);
         let found = backups
             .find(|backup| backup.window(timeline, &needed).is_some_and(|window| window.contains(time)));

@@ -53,20 +53,27 @@ impl Valkey {
     fn handshakes(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let node = self.get_mut(id);
         node.banned.retain(|_, until| *until > now);
-        let patience = ticks(node.timeout_ms().max(1000));
-        node.view.retain(|_, e| !e.handshake || now - e.since <= patience);
+        let handshake_timeout = ticks(node.timeout_ms().max(1000));
+        node.view.retain(|_, e| !e.handshake || now - e.since <= handshake_timeout);
         let open: Vec<(NodeId, Entry)> =
             node.view.iter().filter(|(_, e)| e.handshake).map(|(i, e)| (i.clone(), e.clone())).collect();
         for (placeholder, entry) in open {
             if rng.random_bool(0.6) {
-                self.shake(id, &placeholder, &entry, now, rng);
+                self.complete_handshake(id, &placeholder, &entry, now, rng);
             }
         }
     }
 
     /// Completes a handshake with the node at the entry's address. Both nodes know each other within
     /// one tick.
-    fn shake(&mut self, id: &NodeId, placeholder: &NodeId, entry: &Entry, now: i64, rng: &mut StdRng) {
+    fn complete_handshake(
+        &mut self,
+        id: &NodeId,
+        placeholder: &NodeId,
+        entry: &Entry,
+        now: i64,
+        rng: &mut StdRng,
+    ) {
         let (worker, my_ip) = (self.nodes[id].worker.clone(), self.nodes[id].ip);
         let Some(other) = entry.ip.and_then(|ip| self.listening(ip, Some(&worker))).map(|n| n.id.clone())
         else {
@@ -76,7 +83,7 @@ impl Valkey {
             return;
         }
         if entry.meets && other != *id {
-            self.meet_arrives(&other, id, my_ip, now, rng);
+            self.receive_meet(&other, id, my_ip, now, rng);
         }
         let mut pong = self.packet(&other, rng);
         pong.slots = Slots::none();
@@ -93,7 +100,7 @@ impl Valkey {
 
     /// Handles a MEET. The receiver starts its own handshake and immediately accepts the sender's
     /// gossip.
-    fn meet_arrives(&mut self, at: &NodeId, from: &NodeId, ip: std::net::IpAddr, now: i64, rng: &mut StdRng) {
+    fn receive_meet(&mut self, at: &NodeId, from: &NodeId, ip: std::net::IpAddr, now: i64, rng: &mut StdRng) {
         let packet = self.packet(from, rng);
         let placeholder = self.fresh_id(rng);
         let node = self.get_mut(at);
@@ -109,13 +116,13 @@ impl Valkey {
     fn bus_links(&mut self, id: &NodeId) {
         let node = &self.nodes[id];
         let link = |(peer, e): (&NodeId, &Entry)| {
-            let there = e.ip.and_then(|ip| self.listening(ip, Some(&node.worker)));
-            let is_open = match there {
-                Some(there) => there.id == *peer && there.speaks_tls() == node.speaks_tls(),
+            let listener = e.ip.and_then(|ip| self.listening(ip, Some(&node.worker)));
+            let is_open = match listener {
+                Some(listener) => listener.id == *peer && listener.speaks_tls() == node.speaks_tls(),
                 None if e.ip.is_some_and(|ip| self.resets_at(ip, Some(&node.worker))) => false,
                 None => e.ip.is_some_and(|ip| !self.refuses(ip)) && !e.suspected && !e.failed,
             };
-            (is_open, if there.is_some() { 0 } else { e.silent_ticks + 1 })
+            (is_open, if listener.is_some() { 0 } else { e.silent_ticks + 1 })
         };
         let links: Vec<(bool, i64)> = node.view.iter().map(link).collect();
         for (entry, link) in self.get_mut(id).view.values_mut().zip(links) {
@@ -137,9 +144,9 @@ impl Valkey {
             .filter_map(|(id, e)| Some((id.clone(), e.ip?, e.suspected || e.failed)))
             .collect();
         known.shuffle(rng);
-        let enough = 3.max(known.len() / 10);
+        let gossip_count = 3.max(known.len() / 10);
         let (mut gossip, rest) =
-            (known.iter().take(enough).cloned().collect::<Vec<_>>(), known.iter().skip(enough));
+            (known.iter().take(gossip_count).cloned().collect::<Vec<_>>(), known.iter().skip(gossip_count));
         gossip.extend(rest.filter(|(_, _, gone)| *gone).cloned());
         Packet {
             from: from.clone(),
@@ -173,8 +180,8 @@ impl Valkey {
         let node = &self.nodes[id];
         let Some((ip, since)) = node.view.get(peer).and_then(|e| Some((e.ip?, e.since))) else { return };
         let (worker, my_ip) = (node.worker.clone(), node.ip);
-        let Some(there) = self.listening(ip, Some(&worker)).map(|n| n.id.clone()) else { return };
-        if there != *peer {
+        let Some(listener) = self.listening(ip, Some(&worker)).map(|n| n.id.clone()) else { return };
+        if listener != *peer {
             // Another node has this address now. The old id loses its address and (8.1 and newer)
             // is marked as failed.
             let entry = self.get_mut(id).view.get_mut(peer).expect("it was just read");
@@ -191,21 +198,22 @@ impl Valkey {
             let packet = self.packet(id, rng);
             let updates = self.receive(peer, &packet, now);
             self.gossip(peer, &packet, now);
-            self.correct(id, updates, now);
+            self.apply_updates(id, updates, now);
         } else if now - since > ticks(self.nodes[id].timeout_ms().max(1000)) {
             // 8.1 and newer send MEET again to a known node that does not know the sender.
-            self.meet_arrives(peer, id, my_ip, now, rng);
+            self.receive_meet(peer, id, my_ip, now, rng);
         }
         let pong = self.packet(peer, rng);
         let updates = self.receive(id, &pong, now);
         self.gossip(id, &pong, now);
-        self.correct(peer, updates, now);
-        let undo = ticks(2 * self.nodes[id].timeout_ms());
+        self.apply_updates(peer, updates, now);
+        let fail_undo_ticks = ticks(2 * self.nodes[id].timeout_ms());
         if let Some(entry) = self.get_mut(id).view.get_mut(peer) {
             entry.heard = now;
             entry.suspected = false;
-            let stays_out = entry.failed && !entry.slots.is_empty() && now - entry.failed_at <= undo;
-            entry.failed = stays_out;
+            let stays_failed =
+                entry.failed && !entry.slots.is_empty() && now - entry.failed_at <= fail_undo_ticks;
+            entry.failed = stays_failed;
         }
     }
 
@@ -228,10 +236,10 @@ impl Valkey {
             node.current_epoch += 1;
             node.epoch = node.current_epoch;
         }
-        node.contradict(p)
+        node.updates_for(p)
     }
 
-    fn correct(&mut self, sender: &NodeId, updates: Vec<Update>, now: i64) {
+    fn apply_updates(&mut self, sender: &NodeId, updates: Vec<Update>, now: i64) {
         let Some(node) = self.nodes.get_mut(sender) else { return };
         for (owner, epoch, slots) in updates {
             if owner != node.id && node.knows(&owner) {
@@ -288,15 +296,15 @@ impl Valkey {
                 failed.push(peer.clone());
             }
         }
-        let (worker, friends) = (node.worker.clone(), node.view.keys().cloned().collect::<Vec<_>>());
+        let (worker, peer_ids) = (node.worker.clone(), node.view.keys().cloned().collect::<Vec<_>>());
         for gone in failed {
-            for friend in &friends {
+            for peer_id in &peer_ids {
                 let reached = self
                     .nodes
-                    .get(friend)
+                    .get(peer_id)
                     .is_some_and(|n| self.reach(&n.worker, Some(&worker)) && n.knows(id));
                 if let Some(entry) =
-                    self.nodes.get_mut(friend).filter(|_| reached).and_then(|n| n.view.get_mut(&gone))
+                    self.nodes.get_mut(peer_id).filter(|_| reached).and_then(|n| n.view.get_mut(&gone))
                     && !entry.failed
                 {
                     (entry.failed, entry.failed_at) = (true, now);
@@ -367,7 +375,7 @@ impl Node {
     }
 
     /// Returns updates for a packet's slot claims that this node knows to be outdated.
-    fn contradict(&self, p: &Packet) -> Vec<Update> {
+    fn updates_for(&self, p: &Packet) -> Vec<Update> {
         let mut out: Vec<Update> = self
             .view
             .iter()

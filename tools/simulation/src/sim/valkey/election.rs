@@ -13,7 +13,7 @@ impl Valkey {
     pub(crate) fn elections(&mut self, now: i64, rng: &mut StdRng) {
         let ids: Vec<NodeId> = self.nodes.keys().cloned().collect();
         for id in ids {
-            if !self.may_stand(&id, now) {
+            if !self.may_start_election(&id, now) {
                 self.get_mut(&id).election_at = None;
                 continue;
             }
@@ -25,7 +25,7 @@ impl Valkey {
                     let delay = if quick { rng.random_range(60..=130) } else { rng.random_range(500..=1000) };
                     node.election_at = Some(now + ticks(delay + rank * 1000));
                 }
-                Some(at) if at <= now => self.stand(&id, now, rng),
+                Some(at) if at <= now => self.run_election(&id, now, rng),
                 Some(_) => {}
             }
         }
@@ -33,13 +33,13 @@ impl Valkey {
 
     /// Whether the replica may start an election: its primary has failed and owns slots, the
     /// replica is not retired, and its data is not too old.
-    fn may_stand(&self, id: &NodeId, now: i64) -> bool {
+    fn may_start_election(&self, id: &NodeId, now: i64) -> bool {
         let node = &self.nodes[id];
         let Some(primary) = node.of.as_ref().and_then(|p| node.view.get(p)) else { return false };
         let age = if node.repl.up { 0 } else { now - node.repl.down_since };
         let limit = ticks(node.timeout_ms() * 10 + 2000);
-        let is_fit = !node.retiring() && !node.is_blocked() && node.repl.synced && age <= limit;
-        primary.failed && !primary.slots.is_empty() && is_fit
+        let is_eligible = !node.retiring() && !node.is_blocked() && node.repl.synced && age <= limit;
+        primary.failed && !primary.slots.is_empty() && is_eligible
     }
 
     /// Returns the replica's rank: the number of sibling replicas with more data, which start their
@@ -54,7 +54,7 @@ impl Valkey {
             .count()
     }
 
-    fn stand(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
+    fn run_election(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let node = self.get_mut(id);
         node.current_epoch += 1;
         let (epoch, worker, needed) = (node.current_epoch, node.worker.clone(), node.voters() / 2 + 1);
@@ -98,14 +98,15 @@ impl Valkey {
         }
         if let Some(old) = &old {
             self.point_to_new_primary(old, id);
-            let behind_a_cut = |o: &&Node| self.is_absent(o) && !o.open.is_empty();
-            self.left_behind.extend(self.nodes.get(old).filter(behind_a_cut).map(|o| o.id.clone()));
+            let is_isolated_mid_migration = |o: &&Node| self.is_absent(o) && !o.open.is_empty();
+            self.left_behind
+                .extend(self.nodes.get(old).filter(is_isolated_mid_migration).map(|o| o.id.clone()));
         }
         let node = self.get_mut(id);
         // The new primary notifies all nodes immediately.
-        let friends: Vec<NodeId> = node.view.keys().cloned().collect();
-        for friend in friends {
-            self.ping(id, &friend, now, rng);
+        let peer_ids: Vec<NodeId> = node.view.keys().cloned().collect();
+        for peer_id in peer_ids {
+            self.ping(id, &peer_id, now, rng);
         }
     }
 
@@ -181,14 +182,14 @@ impl Valkey {
     /// each connected replica in turn to take over.
     pub(crate) fn hand_over_from_hook(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let Some(primary) = self.nodes.get(id).filter(|node| !node.is_blocked()) else { return };
-        let can_be_asked = |node: &&Node| {
+        let is_candidate = |node: &&Node| {
             node.repl.up
                 && node.of.as_ref() == Some(id)
                 && self.replies(node, Some(&primary.worker))
                 && node.users.get(REPLICATION_USER).is_some_and(|rules| rules.contains(HAND_OVER_PERMISSION))
         };
         let replicas: Vec<NodeId> =
-            self.nodes.values().filter(can_be_asked).map(|node| node.id.clone()).collect();
+            self.nodes.values().filter(is_candidate).map(|node| node.id.clone()).collect();
         for replica in replicas {
             if self.failover(&replica, now, rng) == Ok(true) {
                 return;
@@ -242,10 +243,10 @@ impl Valkey {
         let newer_owner = v.view.values().any(|e| e.outranks(claim.0, claim.1));
         let fresh = v.last_vote < epoch && v.current_epoch <= epoch;
         v.current_epoch = v.current_epoch.max(epoch);
-        let yes = v.leads() && sees_replica && sees_failure && !newer_owner && fresh;
-        if yes {
+        let is_granted = v.leads() && sees_replica && sees_failure && !newer_owner && fresh;
+        if is_granted {
             v.last_vote = epoch;
         }
-        yes
+        is_granted
     }
 }

@@ -34,7 +34,7 @@ const CODE_BYTES: u64 = 8 * MIB;
 const PROCESS_BYTES: u64 = 6 * MIB;
 
 /// An empty node's `used_memory`, in bytes.
-const OWN_BYTES: u64 = 1000;
+const EMPTY_NODE_BYTES: u64 = 1000;
 
 /// The fixed size of a key in runs without a load, in bytes.
 pub(crate) const KEY_BYTES: u64 = 100;
@@ -55,11 +55,14 @@ pub(crate) struct Footprint {
 impl Footprint {
     /// Returns the container's total memory usage.
     pub(crate) fn total(&self) -> u64 {
-        PROCESS_BYTES + self.data + self.backlog + self.surplus().iter().map(|(_, bytes)| bytes).sum::<u64>()
+        PROCESS_BYTES
+            + self.data
+            + self.backlog
+            + self.overheads().iter().map(|(_, bytes)| bytes).sum::<u64>()
     }
 
     /// Returns the temporary overheads, which an idle node does not have.
-    fn surplus(&self) -> [(&'static str, u64); 5] {
+    fn overheads(&self) -> [(&'static str, u64); 5] {
         [
             ("replica buffers", self.replica_buffers),
             ("client buffers", self.client_buffers),
@@ -73,7 +76,7 @@ impl Footprint {
 impl fmt::Display for Footprint {
     /// Lists the largest overhead first, since it is the likely cause of an OOM kill.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut parts = self.surplus();
+        let mut parts = self.overheads();
         parts.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
         for (name, bytes) in parts.into_iter().filter(|(_, bytes)| *bytes > 0) {
             write!(f, "{name} {} MiB, ", bytes / MIB)?;
@@ -130,7 +133,7 @@ impl Node {
     /// Returns the node's `INFO memory` figures. Simulated nodes never reject writes with OOM errors.
     pub(crate) fn reported_memory(&self, load: Option<Load>) -> Memory {
         let data = if load.is_some() { self.memory.data } else { KEY_BYTES * self.data.len() as u64 };
-        let used = OWN_BYTES + data + self.footprint().backlog;
+        let used = EMPTY_NODE_BYTES + data + self.footprint().backlog;
         Memory { used, data, limit: self.size(MAXMEMORY), evicts: self.evicts(), ..Memory::default() }
     }
 

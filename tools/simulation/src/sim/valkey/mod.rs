@@ -432,10 +432,10 @@ impl Valkey {
         }
         node.drop_entry(id, now);
         // Gossip propagates the ban (7.2 and newer), so all nodes remove the ID within a second.
-        let friends: Vec<NodeId> =
+        let peer_ids: Vec<NodeId> =
             node.view.iter().filter(|(_, e)| !e.handshake).map(|(i, _)| i.clone()).collect();
-        for friend in friends {
-            if let Some(other) = self.nodes.get_mut(&friend)
+        for peer_id in peer_ids {
+            if let Some(other) = self.nodes.get_mut(&peer_id)
                 && other.knows(on)
                 && other.id != *id
                 && other.of.as_ref() != Some(id)

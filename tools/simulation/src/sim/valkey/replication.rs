@@ -28,11 +28,11 @@ impl Valkey {
         let serves = source.of.is_none() || source.repl.up;
         // An open link stays open when the password changes.
         let linked = node.repl.partner.as_ref() == Some(&source.id);
-        let is_known = !node.is_marked_stale() && source.takes(&node.primary_password);
-        let welcome = linked || (is_known && source.speaks_tls() == node.speaks_tls());
+        let is_known = !node.is_marked_stale() && source.accepts_replica_password(&node.primary_password);
+        let is_accepted = linked || (is_known && source.speaks_tls() == node.speaks_tls());
         // A node replies WRONGPASS or NOPERM if it has replication disabled or belongs to another
         // cluster.
-        (source.admitted && welcome && serves && source.cluster == node.cluster && source.id != *id)
+        (source.admitted && is_accepted && serves && source.cluster == node.cluster && source.id != *id)
             .then_some(source)
     }
 

@@ -14,9 +14,9 @@ use crate::sim::valkey::forks::QUEUED;
 use crate::sim::valkey::{Node, Refusal, Transfer, Valkey};
 
 /// Maximum number of slots that one call migrates.
-const STRETCH: usize = 1500;
+const MAX_SLOTS_PER_CALL: usize = 1500;
 /// Maximum number of slots that are marked as migrating in one batch.
-const GROUP: usize = 64;
+const BATCH_SIZE: usize = 64;
 
 impl Valkey {
     pub(crate) fn migrate_slots(
@@ -59,9 +59,10 @@ impl Valkey {
             if t.state != MigrationState::Running {
                 continue;
             }
-            let broken =
-                self.broken(&t).or_else(|| rng.random_bool(risk).then_some("the connection was lost"));
-            if let Some(why) = broken {
+            let failure_reason = self
+                .failure_reason(&t)
+                .or_else(|| rng.random_bool(risk).then_some("the connection was lost"));
+            if let Some(why) = failure_reason {
                 let t = &mut self.transfers[i];
                 (t.state, t.moved_at, t.message) = (MigrationState::Failed, now, why.to_owned());
             } else if t.ends_at <= now {
@@ -73,7 +74,7 @@ impl Valkey {
         self.transfers.truncate(64);
     }
 
-    fn broken(&self, t: &Transfer) -> Option<&'static str> {
+    fn failure_reason(&self, t: &Transfer) -> Option<&'static str> {
         let (Some(source), Some(target)) = (self.nodes.get(&t.source), self.nodes.get(&t.target)) else {
             return Some("the other end is gone");
         };
@@ -83,8 +84,8 @@ impl Valkey {
         if self.overfills(t) && !target.evicts() {
             return Some("the target is out of memory");
         }
-        let apart = source.is_blocked() || !self.replies(target, Some(&source.worker));
-        (apart || !target.admitted || !source.admitted).then_some("the connection was lost")
+        let is_disconnected = source.is_blocked() || !self.replies(target, Some(&source.worker));
+        (is_disconnected || !target.admitted || !source.admitted).then_some("the connection was lost")
     }
 
     /// Whether the migrated data would push the target over its `maxmemory`.
@@ -138,9 +139,9 @@ impl Valkey {
     }
 
     fn announce(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
-        let friends: Vec<NodeId> = self.nodes[id].view.keys().cloned().collect();
-        for friend in friends {
-            self.ping(id, &friend, now, rng);
+        let peer_ids: Vec<NodeId> = self.nodes[id].view.keys().cloned().collect();
+        for peer_id in peer_ids {
+            self.ping(id, &peer_id, now, rng);
         }
     }
 
@@ -159,21 +160,21 @@ impl Valkey {
         // Older versions reject the newer payload format (measured with `MIGRATE` from 9.1.2 to 8.1.1).
         let refuses =
             self.nodes[on].version >= SLOT_MIGRATION_SINCE && self.nodes[to].version < SLOT_MIGRATION_SINCE;
-        let mut said = Ok(());
+        let mut result = Ok(());
         let mut done = 0;
         let mut closed = Vec::new();
-        let cut_short = rng.random_bool(0.02) && may_time_out;
-        let stretch: Vec<u16> = slots.iter().take(STRETCH).collect();
-        for group in stretch.chunks(GROUP) {
+        let times_out = rng.random_bool(0.02) && may_time_out;
+        let selected: Vec<u16> = slots.iter().take(MAX_SLOTS_PER_CALL).collect();
+        for group in selected.chunks(BATCH_SIZE) {
             let is_open =
                 |slot: &u16| self.nodes[on].open.contains_key(slot) && self.nodes[to].open.contains_key(slot);
             let (open, new): (Vec<u16>, Vec<u16>) = group.iter().copied().partition(is_open);
             let arriving = Some((false, on.clone()));
-            if cut_short && !new.is_empty() {
+            if times_out && !new.is_empty() {
                 // The replicas apply `SETSLOT`, but the operator disconnects before they acknowledge
                 // it, so the primary never applies it.
                 for slot in new {
-                    self.pass_on(to, slot, arriving.as_ref());
+                    self.set_slot_on_replicas(to, slot, arriving.as_ref());
                 }
                 break;
             }
@@ -184,7 +185,7 @@ impl Valkey {
             for &slot in group {
                 if self.large_key == Some(slot) {
                     self.move_key(slot, on, to);
-                    said = Err("the key is too large to move".into());
+                    result = Err("the key is too large to move".into());
                     continue;
                 }
                 if !self.nodes[on].data.contains_key(&slot) {
@@ -195,18 +196,18 @@ impl Valkey {
                 }
                 done += 1;
                 if refuses {
-                    said = Err("DUMP payload version or checksum are wrong".into());
+                    result = Err("DUMP payload version or checksum are wrong".into());
                 } else if open.contains(&slot) && rng.random_bool(0.7) {
                     self.move_key(slot, on, to);
                 }
             }
-            if done > 3 || said.is_err() {
+            if done > 3 || result.is_err() {
                 break;
             }
         }
         let closed = Slots::from_ranges(closed);
         if closed.is_empty() {
-            return said;
+            return result;
         }
         let epoch = self.nodes.values().map(|n| n.current_epoch.max(n.epoch)).max().unwrap_or(0) + 1;
         self.take(to, &closed, epoch);
@@ -217,7 +218,7 @@ impl Valkey {
             entry.epoch = epoch;
         }
         self.announce(to, now, rng);
-        said
+        result
     }
 
     /// Moves the counter of a slot, if the node has it.
@@ -235,8 +236,8 @@ impl Valkey {
         }
         for slot in slots.iter() {
             if let Some(value) = self.get_mut(to).data.remove(&slot) {
-                let has_them = |n: &&mut Node| n.id == *on || (n.of.as_ref() == Some(on) && n.repl.up);
-                for node in self.nodes.values_mut().filter(has_them) {
+                let is_source_copy = |n: &&mut Node| n.id == *on || (n.of.as_ref() == Some(on) && n.repl.up);
+                for node in self.nodes.values_mut().filter(is_source_copy) {
                     node.data.entry(slot).or_insert(value);
                 }
             }
@@ -248,7 +249,7 @@ impl Valkey {
 
     /// `CLUSTER SETSLOT`: applied first by the replicas, then by the node itself.
     pub(crate) fn set_slot(&mut self, id: &NodeId, slot: u16, state: Option<&(bool, NodeId)>) {
-        self.pass_on(id, slot, state);
+        self.set_slot_on_replicas(id, slot, state);
         self.get_mut(id).set_open(slot, state);
     }
 
@@ -274,7 +275,7 @@ impl Valkey {
         self.announce(on, now, rng);
     }
 
-    fn pass_on(&mut self, id: &NodeId, slot: u16, state: Option<&(bool, NodeId)>) {
+    fn set_slot_on_replicas(&mut self, id: &NodeId, slot: u16, state: Option<&(bool, NodeId)>) {
         for copy in self.nodes.values_mut().filter(|n| n.of.as_ref() == Some(id) && n.repl.up) {
             copy.set_open(slot, state);
         }

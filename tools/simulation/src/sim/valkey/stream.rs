@@ -17,12 +17,12 @@ impl Node {
     /// Whether a partial sync is possible: this node still buffers every write that the replica lacks,
     /// and the replica has not diverged.
     pub(crate) fn can_continue(&self, replica: &Node) -> bool {
-        let (own, wanted) = (&self.stream, replica.stream.at);
-        let is_prefix =
-            wanted.id == own.at.id || (wanted.id == own.branched.id && wanted.offset <= own.branched.offset);
-        let is_kept = wanted.offset + self.size(BACKLOG) >= own.at.offset
-            || own.feeds.get(&replica.id).is_some_and(|feed| feed.sent <= wanted.offset);
-        wanted.offset.max(own.at.offset) == 0 || (is_prefix && is_kept)
+        let (own, requested) = (&self.stream, replica.stream.at);
+        let is_prefix = requested.id == own.at.id
+            || (requested.id == own.branched.id && requested.offset <= own.branched.offset);
+        let is_kept = requested.offset + self.size(BACKLOG) >= own.at.offset
+            || own.feeds.get(&replica.id).is_some_and(|feed| feed.sent <= requested.offset);
+        requested.offset.max(own.at.offset) == 0 || (is_prefix && is_kept)
     }
 }
 
@@ -46,9 +46,9 @@ impl Valkey {
         });
     }
 
-    fn close_links(&mut self, is_over: impl Fn(&Self, &Node, &NodeId, &Feed) -> bool) {
+    fn close_links(&mut self, should_close: impl Fn(&Self, &Node, &NodeId, &Feed) -> bool) {
         let all = self.nodes.values().flat_map(|n| n.stream.feeds.iter().map(move |(id, f)| (n, id, f)));
-        let over = all.filter(|(source, id, feed)| is_over(self, source, id, feed));
+        let over = all.filter(|(source, id, feed)| should_close(self, source, id, feed));
         for (source, id) in over.map(|(source, id, _)| (source.id.clone(), id.clone())).collect::<Vec<_>>() {
             self.get_mut(&source).stream.feeds.remove(&id);
         }

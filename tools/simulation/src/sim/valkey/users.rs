@@ -16,7 +16,7 @@ use crate::sim::world::World;
 
 impl Node {
     /// Whether the node accepts a replica with this password.
-    pub(crate) fn takes(&self, password: &str) -> bool {
+    pub(crate) fn accepts_replica_password(&self, password: &str) -> bool {
         self.users.get(REPLICATION_USER).is_some_and(|line| password_digests(line).any(|p| p == password))
     }
 
@@ -97,11 +97,11 @@ impl World {
         let names = |users: &AclList| -> Vec<String> {
             users.keys().filter(|n| !n.starts_with('_') && *n != "default").cloned().collect()
         };
-        let wanted = &self.resource.desired.users;
+        let desired_users = &self.resource.desired.users;
         let refused =
-            |name: &String| wanted.get(name).is_some_and(|u| u.rules.iter().any(|r| r == "+nonsense"));
-        let lacks = wanted.keys().find(|n| !node.users.contains_key(*n) && !refused(n));
-        let more = names(&node.users).into_iter().find(|n| !wanted.contains_key(n));
-        lacks.cloned().or(more).map(|name| format!("{} has not the users of the spec: {name}", node.id))
+            |name: &String| desired_users.get(name).is_some_and(|u| u.rules.iter().any(|r| r == "+nonsense"));
+        let missing = desired_users.keys().find(|n| !node.users.contains_key(*n) && !refused(n));
+        let extra = names(&node.users).into_iter().find(|n| !desired_users.contains_key(n));
+        missing.cloned().or(extra).map(|name| format!("{} has not the users of the spec: {name}", node.id))
     }
 }

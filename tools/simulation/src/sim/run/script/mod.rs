@@ -248,7 +248,7 @@ pub enum Action {
 impl Script {
     /// Returns all events except the trailing cleanup events.
     pub fn faults(&self) -> &[(When, Action)] {
-        &self.events[..self.events.len() - self.peace]
+        &self.events[..self.events.len() - self.cleanup]
     }
 }
 
@@ -328,7 +328,7 @@ pub struct Script {
     /// Whether processes are killed only if their shards survive it.
     pub gentle: bool,
     /// The number of trailing cleanup events, which clear all faults. Shrinking never removes them.
-    pub(crate) peace: usize,
+    pub(crate) cleanup: usize,
 }
 
 impl fmt::Display for Who {
@@ -355,8 +355,8 @@ impl fmt::Display for Action {
             Action::StandaloneClients => write!(f, "standalone clients"),
             Action::DeleteServices(0) => write!(f, "delete the services"),
             Action::DeleteServices(ms) => write!(f, "delete the services within {ms} ms"),
-            Action::Paused(yes) => write!(f, "paused {yes}"),
-            Action::Purge(yes) => write!(f, "purge {yes}"),
+            Action::Paused(enabled) => write!(f, "paused {enabled}"),
+            Action::Purge(enabled) => write!(f, "purge {enabled}"),
             Action::Failover(settings) => {
                 let fast = if settings.is_unfenced { "unfenced" } else { "fast" };
                 write!(f, "failover {}", if settings.is_safe { "safe" } else { fast })?;
@@ -410,7 +410,7 @@ impl fmt::Display for Action {
             Action::Shutdown(w) => write!(f, "shut-down w{w}"),
             Action::Fence(w) => write!(f, "out-of-service w{w}"),
             Action::DeclareDead => write!(f, "declare the dead"),
-            Action::HandOver(wanted) => write!(f, "hand over {wanted}"),
+            Action::HandOver(target) => write!(f, "hand over {target}"),
             Action::KillShard(s) => write!(f, "kill shard {s}"),
             Action::KillPrimaries(n) => write!(f, "kill primaries {n}"),
             Action::KillAll => write!(f, "kill everything"),

@@ -27,7 +27,7 @@ impl FromStr for Script {
             lines.next_if(|line| line.starts_with("load ")).and_then(|line| line.strip_prefix("load "));
         start.load = load.map(str::parse).transpose()?;
         let events: Result<Vec<_>, String> = lines.map(event).collect();
-        Ok(Self { start, events: events?, gentle, peace: 0 })
+        Ok(Self { start, events: events?, gentle, cleanup: 0 })
     }
 }
 
@@ -119,8 +119,10 @@ fn action(text: &str) -> Result<Action, String> {
         ["delete", "the", "services", "within", ms, "ms"] => {
             Action::DeleteServices(ms.parse().map_err(|_| format!("a number of milliseconds: {text:?}"))?)
         }
-        ["paused", yes] => Action::Paused(yes.parse().map_err(|_| format!("true or false: {text:?}"))?),
-        ["purge", yes] => Action::Purge(yes.parse().map_err(|_| format!("true or false: {text:?}"))?),
+        ["paused", enabled] => {
+            Action::Paused(enabled.parse().map_err(|_| format!("true or false: {text:?}"))?)
+        }
+        ["purge", enabled] => Action::Purge(enabled.parse().map_err(|_| format!("true or false: {text:?}"))?),
         ["failover", mode @ ("fast" | "safe" | "unfenced"), rest @ ..] => {
             Action::Failover(FailoverSettings {
                 is_safe: *mode == "safe",
@@ -202,7 +204,7 @@ fn action(text: &str) -> Result<Action, String> {
         ["shut-down", _] => Action::Shutdown(short(1)?),
         ["out-of-service", _] => Action::Fence(short(1)?),
         ["declare", "the", "dead"] => Action::DeclareDead,
-        ["hand", "over", wanted] => Action::HandOver((*wanted).to_owned()),
+        ["hand", "over", target] => Action::HandOver((*target).to_owned()),
         ["operators", _] => Action::Operators(n(1)?),
         ["crash", "after", _] => Action::Crash(n(2)?),
         ["stale", _, "for", _] => Action::Stale(n(1)?, n(3)?),
