@@ -7,14 +7,14 @@
     clippy::indexing_slicing,
     clippy::panic,
     clippy::missing_panics_doc,
-    reason = "a simulation that cannot go on fails the test"
+    reason = "a simulation that cannot continue fails the test"
 )]
 #![allow(
     clippy::similar_names,
     clippy::struct_excessive_bools,
     clippy::many_single_char_names,
     clippy::too_many_lines,
-    reason = "nodes and workers have many flags, and one match over all steps is read as a whole"
+    reason = "nodes and workers have many flags, and a single match over all steps is easier to read"
 )]
 
 pub mod api_server;

@@ -6,14 +6,14 @@
     clippy::indexing_slicing,
     clippy::panic,
     clippy::missing_panics_doc,
-    reason = "a helper of tests fails by a panic"
+    reason = "test helpers fail by panicking"
 )]
 #![allow(
     clippy::similar_names,
     clippy::struct_excessive_bools,
     clippy::many_single_char_names,
     clippy::too_many_lines,
-    reason = "clusters of tests have many flags and short names"
+    reason = "test fixtures have many flags and short names"
 )]
 
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ pub mod valkey;
 
 /// Returns the root directory of the repository.
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tools/testkit is two folders below")
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tools/testkit is two levels deep")
 }
 
 /// Returns a tmpfs directory if available. A node fsyncs `nodes.conf` before replying to any topology

@@ -18,7 +18,7 @@ pub const IN: [&str; 4] = ["0-4095", "4096-8191", "8192-12287", "12288-16383"];
 pub const HALF_IN: [&str; 4] = ["0-4095,12288-13652", "4096-8191,13653-14335", "8192-12287", "14336-16383"];
 
 /// Returns a snapshot of four healthy shards that own these slots, `ms` milliseconds after the start.
-/// `extra_lines` holds extra [`plan_world`] lines to apply.
+/// `extra_lines` are applied on top, in the [`plan_world`] format.
 pub fn world(owners: [&str; 4], extra_lines: &[&str], ms: i64) -> Snapshot {
     let mut lines = vec!["cluster 4x1 healthy".to_owned()];
     for (shard, slots) in owners.iter().enumerate() {

@@ -4,7 +4,7 @@ use kube::core::{Expression, Selector};
 
 /// Parses a field selector such as `a.b=c,d=e`.
 pub(crate) fn parse_field_selector(text: &str) -> Vec<(String, String)> {
-    assert!(!text.contains("!="), "the API server of the tests knows no such fields: {text}");
+    assert!(!text.contains("!="), "the fake API server does not support this field selector: {text}");
     let pairs = text.split(',').filter_map(|part| part.split_once('='));
     pairs.map(|(path, expected)| (format!("/{}", path.replace('.', "/")), expected.to_owned())).collect()
 }
@@ -25,7 +25,7 @@ pub(crate) fn parse_label_selector(text: &str) -> Selector {
     };
     assert!(
         !text.contains(" in ") && !text.contains('('),
-        "the API server of the tests knows no sets: {text}"
+        "the fake API server does not support set-based selectors: {text}"
     );
     text.split(',').filter(|part| !part.is_empty()).map(parse_expression).collect()
 }

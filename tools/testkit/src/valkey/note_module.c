@@ -1,18 +1,18 @@
-/* A module of Valkey for tests, with one data type: a note, which holds a text.
+/* A Valkey test module with one data type: a note, which holds a string.
  *
- *   NOTE.SET key text, NOTE.GET key      the setting note.max-length limits the text
+ *   NOTE.SET key text, NOTE.GET key      the note.max-length setting limits the length
  *
- * Like the modules for JSON and Bloom filters, it declares that it handles I/O errors, and nothing
+ * Like the JSON and Bloom filter modules, it declares that it handles I/O errors, and nothing
  * else. Its arguments change that:
  *
  *   --label TEXT       INFO reports the text as note_label
- *   --async-load       also declares that it can be loaded beside the former data
+ *   --async-load       also declares support for async loading, alongside the old data
  *   --no-io-errors     declares nothing
- *   --limit-loads      note.max-length also refuses a note that is loaded
- *   --search           is a stand-in for the module "search" instead; see load_search
+ *   --limit-loads      note.max-length also applies to notes loaded from an RDB
+ *   --search           acts as a stand-in for the "search" module instead; see load_search
  *   --use-coordinator  has no effect
  *
- * It needs no header and no C library, so that one file loads in every image. To load it twice,
+ * It needs no headers and no libc, so the same binary loads in every image. To load it twice,
  * copy the file. */
 
 typedef __SIZE_TYPE__ size_t;
@@ -29,7 +29,7 @@ enum { READ = 1, WRITE = 2 };
 enum { HANDLE_IO_ERRORS = 1, HANDLE_ASYNC_LOAD = 4 };
 enum { BEFORE_KEYS = 1 };
 
-/* Version 5 of the callbacks of a type. */
+/* Version 5 of the data type callbacks. */
 typedef struct {
     unsigned long long version;
     void *(*load)(Io *, int);
@@ -42,7 +42,7 @@ typedef struct {
     void (*save_aux)(Io *, int);
     int aux_moments;
     void *unused[8];
-    /* As save_aux, but a snapshot does not mention the module if nothing is written. */
+    /* Like save_aux, but the RDB omits the module if nothing is written. */
     void (*save_aux_if_any)(Io *, int);
 } Callbacks;
 
@@ -181,7 +181,7 @@ static int create_index(Context *context, String **words, int count) {
     return ReplyWithSimpleString(context, "OK");
 }
 
-/* FT.BACKFILL begins or ends the filling of the indexes, on this node only. */
+/* FT.BACKFILL starts or stops the simulated index backfill, on this node only. */
 static int toggle_indexing(Context *context, String **words, int count) {
     is_indexing = !is_indexing;
     return ReplyWithSimpleString(context, "OK");
@@ -193,8 +193,9 @@ static void report_indexes(Info *info, int is_crash) {
     InfoAddFieldCString(info, "background_indexing_status", is_indexing ? "IN_PROGRESS" : "NO_ACTIVITY");
 }
 
-/* FT.CREATE only counts an index. The count reaches replicas and snapshots, but no other shard, so
- * that a test decides when a new shard learns of it. INFO has it as search_number_of_indexes. */
+/* FT.CREATE only increments a counter. It propagates to replicas and snapshots but not to other
+ * shards, so a test controls when a new shard learns of an index. INFO reports the counter as
+ * search_number_of_indexes. */
 static int load_search(Context *context) {
     static Callbacks callbacks = {.version = 5, .aux_moments = BEFORE_KEYS};
     callbacks.load_aux = load_indexes;
@@ -229,7 +230,7 @@ static int is_word(String *word, const char *expected) {
 }
 
 int ValkeyModule_OnLoad(Context *context, String **words, int count) {
-    /* A context begins with the function that finds all others. */
+    /* The context's first field is the function that looks up all other API functions. */
     int (*find)(const char *, void *) = *(void **)context;
 #define FIND(result, name, ...) if (find("ValkeyModule_" #name, &name) != OK) return FAILED;
     API(FIND)

@@ -38,7 +38,7 @@ pub fn script_with_recovery(seed: u64) -> Script {
     // Only slots that move key by key can stall halfway.
     let version = if lines.contains("large key") { "8.1.1" } else { version };
     let text = format!("cluster {shards}x{replicas} workers 3 seed {seed} version {version}\n{lines}");
-    let mut script: Script = text.parse().expect("each story is a script");
+    let mut script: Script = text.parse().expect("each scenario is a valid script");
     // Disable shrinking, since a scenario is short and needs all its events.
     script.cleanup = script.events.len();
     script

@@ -2,25 +2,28 @@
 //! events.
 //!
 //! ```text
-//! cluster 3x1 workers 3 seed 7          # shards x replicas; zones 2; strict-zones;
-//!                                       # strict: copies of a shard never share a worker;
-//!                                       # brief: sampled observations, as in large clusters;
-//!                                       # pod-addresses: instead of stable ones
-//! load limit 256 filled 90 values 300   # optional: MiB; percent of maxmemory; bytes; writes 9000:
-//!                                       # per second; copy 50: MiB/s; grace 20; cache; old-pods;
-//!                                       # skew 20: percent of the data in the first 100 slots
-//! at 12.5 kill primary 0                # seconds since the start
-//! quiet replicas 2                      # as soon as the operator has been quiet for a while
-//! quiet demand 50% on 0 1365            # the share of these slots in all work; or: even
-//! quiet balance cpu                     # or traffic, memory, off; report: starts no round
+//! cluster 3x1 workers 3 seed 7          # shards x replicas. Other options:
+//!                                       #   zones 2, strict-zones (require an even zone spread)
+//!                                       #   strict (a shard's copies never share a worker)
+//!                                       #   brief (sampled observations, as in large clusters)
+//!                                       #   pod-addresses (instead of stable addresses)
+//! load limit 256 filled 90 values 300   # optional: memory limit in MiB, data as a percentage of
+//!                                       # maxmemory, and value size in bytes. Other options:
+//!                                       #   writes 9000 (per second), copy 50 (sync speed in MiB/s)
+//!                                       #   grace 20 (seconds), cache, old-pods
+//!                                       #   skew 20 (percent of the data in the first 100 slots)
+//! at 12.5 kill primary 0                # `at`: seconds since the start
+//! round 0.4 restart the operator        # `round`: seconds since the last rebalancing round began
+//! quiet replicas 2                      # `quiet`: once the operator has been idle for a while
+//! quiet demand 50% on 0 1365            # sends half of all work to these slots; or `demand even`
+//! quiet balance cpu                     # or traffic, memory, off; append `report` for Report mode
 //! quiet back up                         # sets spec.backup with refills, and requests a backup
-//! quiet restore into 2                  # creates the cluster again from it, with 2 shards
-//! quiet import into 2                   # or from a server, until `stop writers` and `end import`
-//! quiet failover safe give-up 20        # or fast, unfenced; give-up: seconds, optional
-//! quiet leader on w1 standby on w2      # otherwise the operator runs beside the API server
-//! quiet cut w1 with w2                  # both are cut off, and reach each other
-//! at 0 follow advice 1                  # from now on, applies the second remedy of each problem
-//! round 0.4 restart the operator        # seconds since the last round of balancing began
+//! quiet restore into 2                  # recreates the cluster from the backup, with 2 shards
+//! quiet import into 2                   # imports from a server until `stop writers` and `end import`
+//! quiet failover safe give-up 20        # or fast, unfenced; `give-up` is optional, in seconds
+//! quiet leader on w1 standby on w2      # by default, the operator runs on the control plane
+//! quiet cut w1 with w2                  # partitions both workers from the rest, but not each other
+//! at 0 follow advice 1                  # from now on, applies each problem's second suggested fix
 //! ```
 
 mod parse;
