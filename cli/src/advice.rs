@@ -61,12 +61,12 @@ pub(crate) fn unreserved_memory(desired: &Desired) -> Option<Advice> {
 pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Vec<Advice> {
     let all = [
         nobody_can_log_in(desired),
-        clients.and_then(|clients| outside_is_not_admitted(desired, clients)),
-        step_is_too_large(desired),
+        clients.and_then(|clients| external_clients_blocked(desired, clients)),
+        cron_step_too_large(desired),
         databases_are_ignored(desired),
     ];
-    let of_users = desired.users.iter().map(|(name, user)| user_is_useless(name, user));
-    all.into_iter().chain(of_users).flatten().collect()
+    let user_advice = desired.users.iter().map(|(name, user)| user_lacks_permissions(name, user));
+    all.into_iter().chain(user_advice).flatten().collect()
 }
 
 /// Returns a note that the gateway could not be checked against `clients`, because the spec does not
@@ -94,7 +94,7 @@ fn nobody_can_log_in(desired: &Desired) -> Option<Advice> {
 
 /// Warns about a user that cannot run commands or access keys. Users in the spec start without
 /// permissions, even `default`. Monitoring users need no key access.
-fn user_is_useless(name: &str, user: &User) -> Option<Advice> {
+fn user_lacks_permissions(name: &str, user: &User) -> Option<Advice> {
     if user.passwords == Passwords::None {
         return None;
     }
@@ -117,12 +117,12 @@ fn user_is_useless(name: &str, user: &User) -> Option<Advice> {
 
 /// Whether any of the user's ACL rules, including rules in selectors, starts with one of these
 /// prefixes.
-fn has_rule(user: &User, beginnings: &[&str]) -> bool {
+fn has_rule(user: &User, prefixes: &[&str]) -> bool {
     let mut rules = user.rules.iter().map(|rule| rule.trim_start_matches('(').to_ascii_lowercase());
-    rules.any(|rule| beginnings.iter().any(|beginning| rule.starts_with(beginning)))
+    rules.any(|rule| prefixes.iter().any(|prefix| rule.starts_with(prefix)))
 }
 
-fn outside_is_not_admitted(desired: &Desired, clients: &[NetworkPolicyPeer]) -> Option<Advice> {
+fn external_clients_blocked(desired: &Desired, clients: &[NetworkPolicyPeer]) -> Option<Advice> {
     let mode = desired.access.external.as_ref()?.mode;
     if matches!(mode, ExternalMode::Sni(_)) || clients.iter().any(|peer| peer.ip_block.is_some()) {
         return None;
@@ -173,7 +173,7 @@ fn databases_are_ignored(desired: &Desired) -> Option<Advice> {
 }
 
 /// A schedule such as `*/90 * * * *` is valid, but means every hour.
-fn step_is_too_large(desired: &Desired) -> Option<Advice> {
+fn cron_step_too_large(desired: &Desired) -> Option<Advice> {
     let schedule = desired.backup.as_ref()?.schedule.as_ref()?;
     let fields = schedule.split_whitespace().zip([(60, "hour"), (24, "day")]);
     for (field, (values, period)) in fields {

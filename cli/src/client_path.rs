@@ -16,17 +16,17 @@ use valkey_cluster_core::resources::addresses::services::{recorded_route, servic
 use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::valkey_conf::{CLIENT_PORT, SOCKET};
 
-use crate::in_pod::{NoReply, Nodes, Printed};
+use crate::in_pod::{CliOutput, NoReply, Nodes};
 use crate::logins::{AppUser, Login};
 
 /// Maximum number of users to log in as, and of primaries to connect to.
-const MOST: usize = 8;
+const MAX_PROBES: usize = 8;
 /// Connection timeout in seconds.
-const CONNECT_S: &str = "3";
+const CONNECT_TIMEOUT_S: &str = "3";
 /// Timeout per command. The glibc resolver tries an unresponsive DNS server twice, for 5 s each.
-const LIMIT: Duration = Duration::from_secs(15);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
 /// The glibc and musl error messages for a name that does not resolve (`gai_strerror`).
-const UNRESOLVED: [&str; 5] = [
+const DNS_ERRORS: [&str; 5] = [
     "Name or service not known",
     "name resolution",
     "No address associated",
@@ -40,16 +40,16 @@ pub struct ClientPath {
     /// The Pod that ran the tests.
     pub pod: String,
     /// The result for each user.
-    pub logins: Vec<(String, LoginTrial)>,
+    pub logins: Vec<(String, LoginResult)>,
     /// The result for each `HOST:PORT`.
-    pub connections: BTreeMap<String, Reach>,
+    pub connections: BTreeMap<String, Reachability>,
     /// The endpoint that the client was redirected to.
     pub redirected_to: Option<String>,
 }
 
 /// The result of a login.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LoginTrial {
+pub enum LoginResult {
     /// The login succeeded. Maps each primary's `HOST:PORT` to one of its slots.
     Accepted(BTreeMap<String, u16>),
     /// The login succeeded, but the user has key access without permission to run `CLUSTER SLOTS`.
@@ -62,7 +62,7 @@ pub enum LoginTrial {
 
 /// The result of a connection attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum Reachability {
     /// A node replied.
     Replied,
     /// A node replied, but it does not own the slot that the endpoint was announced for.
@@ -85,33 +85,36 @@ pub async fn follow_client_path(
     (pods, services): (&[Pod], &[Service]),
     users: &[AppUser],
 ) -> Option<ClientPath> {
-    let (pod, own_ip) = starting_point(status, pods)?;
-    let client = Client { nodes: nodes.with_limit(LIMIT), desired, pod, own_ip };
+    let (pod, own_ip) = client_pod(status, pods)?;
+    let client = Client { nodes: nodes.with_command_timeout(COMMAND_TIMEOUT), desired, pod, own_ip };
     let mut path = ClientPath { pod: pod.to_owned(), ..ClientPath::default() };
 
     // While TLS is being enabled or disabled, every connection fails. Do not blame the network for
     // that.
     let own_endpoint = format!("{own_ip}:{CLIENT_PORT}");
-    if let Reach::Failed(why) = client.connect(&own_endpoint, None).await {
+    if let Reachability::Failed(why) = client.connect(&own_endpoint, None).await {
         let how = if desired.template.tls.is_some() { "with" } else { "without" };
         let why = format!("{pod} does not respond {how} TLS at its own address: {why}");
-        path.connections.insert(own_endpoint, Reach::NotTried(why));
+        path.connections.insert(own_endpoint, Reachability::NotTried(why));
         return Some(path);
     }
 
-    let logins = join_all(users.iter().take(MOST).map(|user| client.log_in(user))).await;
+    let logins = join_all(users.iter().take(MAX_PROBES).map(|user| client.log_in(user))).await;
     let mut targets: BTreeMap<String, Option<u16>> =
         entry_points(desired, status, services).into_iter().map(|endpoint| (endpoint, None)).collect();
     let topology = first_topology(users, &logins).filter(|_| !client.needs_certificate());
     if let Some((user, primaries)) = topology {
-        targets.extend(primaries.iter().take(MOST).map(|(endpoint, slot)| (endpoint.clone(), Some(*slot))));
+        targets.extend(
+            primaries.iter().take(MAX_PROBES).map(|(endpoint, slot)| (endpoint.clone(), Some(*slot))),
+        );
         if let Some(slot) = slot_of_last_shard(status) {
             path.redirected_to = client.redirect_for(user, slot).await;
             targets.extend(path.redirected_to.clone().map(|endpoint| (endpoint, Some(slot))));
         }
     } else {
-        targets
-            .extend(services.iter().filter_map(stable_address).take(MOST).map(|endpoint| (endpoint, None)));
+        targets.extend(
+            services.iter().filter_map(stable_address).take(MAX_PROBES).map(|endpoint| (endpoint, None)),
+        );
     }
     let user = topology.map(|(user, _)| user);
     let reached =
@@ -119,7 +122,7 @@ pub async fn follow_client_path(
     path.connections = targets.into_keys().zip(reached).collect();
     if let Some(login) = user.and_then(|user| user.login.as_ref().ok()) {
         let held: Vec<_> = services.iter().filter_map(|service| expected_node(service, pods)).collect();
-        for batch in held.chunks(MOST) {
+        for batch in held.chunks(MAX_PROBES) {
             let faults = join_all(batch.iter().map(|(ip, node)| client.compare_id(login, ip, node))).await;
             path.connections.extend(faults.into_iter().flatten());
         }
@@ -130,7 +133,7 @@ pub async fn follow_client_path(
 
 /// Returns the name and the IP address of the Pod in which the client runs. A replica is preferred,
 /// because it redirects even if there is only one shard.
-fn starting_point<'a>(status: &'a ValkeyClusterStatus, pods: &'a [Pod]) -> Option<(&'a str, &'a str)> {
+fn client_pod<'a>(status: &'a ValkeyClusterStatus, pods: &'a [Pod]) -> Option<(&'a str, &'a str)> {
     let shard = status.topology.iter().find(|shard| shard.primary.is_some())?;
     let replica = shard.replicas.iter().find(|replica| replica.in_sync).map(|replica| &replica.pod);
     let name = replica.or(shard.primary.as_ref().map(|primary| &primary.pod))?;
@@ -162,10 +165,10 @@ fn expected_node<'a>(service: &'a Service, pods: &[Pod]) -> Option<(&'a str, Nod
 
 fn first_topology<'a>(
     users: &'a [AppUser],
-    logins: &'a [LoginTrial],
+    logins: &'a [LoginResult],
 ) -> Option<(&'a AppUser, &'a BTreeMap<String, u16>)> {
     users.iter().zip(logins).find_map(|(user, login)| match login {
-        LoginTrial::Accepted(primaries) if !primaries.is_empty() => Some((user, primaries)),
+        LoginResult::Accepted(primaries) if !primaries.is_empty() => Some((user, primaries)),
         _ => None,
     })
 }
@@ -175,10 +178,10 @@ fn first_topology<'a>(
 fn entry_points(desired: &Desired, status: &ValkeyClusterStatus, services: &[Service]) -> Vec<String> {
     let (name, namespace) = (&desired.key.name, &desired.key.namespace);
     let mut hosts = vec![format!("{}.{namespace}.svc", labels::common_name(name))];
-    let of_primary = service_name(name, ServiceTarget::Primary);
+    let primary_service = service_name(name, ServiceTarget::Primary);
     // If the Service is missing, other findings explain why.
-    if services.iter().any(|service| service.name_any() == of_primary) {
-        hosts.push(format!("{of_primary}.{namespace}.svc"));
+    if services.iter().any(|service| service.name_any() == primary_service) {
+        hosts.push(format!("{primary_service}.{namespace}.svc"));
     }
     hosts.extend(labels::host_domain(desired));
     hosts.into_iter().map(|host| format!("{host}:{CLIENT_PORT}")).chain(status.endpoints.clone()).collect()
@@ -197,8 +200,8 @@ impl Client<'_> {
     }
 
     /// Returns the `valkey-cli` arguments for connecting to `host`.
-    fn to_host<'h>(&self, host: &'h str) -> Vec<&'h str> {
-        let mut arguments = vec!["-t", CONNECT_S, "-h", host];
+    fn connect_args<'h>(&self, host: &'h str) -> Vec<&'h str> {
+        let mut arguments = vec!["-t", CONNECT_TIMEOUT_S, "-h", host];
         if self.desired.template.tls.is_some() {
             arguments.extend(["--tls", "--insecure", "--sni", host]);
         }
@@ -208,46 +211,46 @@ impl Client<'_> {
     /// Runs a command on the node in the same Pod. The Unix socket is a last resort, because there the
     /// node reports Pod IPs and the plaintext port instead of the endpoints that clients see (measured
     /// on Valkey 9.1.2).
-    async fn ask_own_node(&self, login: &Login, command: &[&str]) -> Result<Printed, NoReply> {
+    async fn query_local_node(&self, login: &Login, command: &[&str]) -> Result<CliOutput, NoReply> {
         let connection =
-            if self.needs_certificate() { vec!["-s", SOCKET] } else { self.to_host(self.own_ip) };
+            if self.needs_certificate() { vec!["-s", SOCKET] } else { self.connect_args(self.own_ip) };
         self.nodes.run(self.pod, login, &[&connection, command].concat()).await
     }
 
-    async fn log_in(&self, user: &AppUser) -> LoginTrial {
+    async fn log_in(&self, user: &AppUser) -> LoginResult {
         let login = match &user.login {
             Ok(login) => login,
-            Err(why) => return LoginTrial::NotTried(why.clone()),
+            Err(why) => return LoginResult::NotTried(why.clone()),
         };
-        match self.ask_own_node(login, &["-2", "--json", "cluster", "slots"]).await {
+        match self.query_local_node(login, &["-2", "--json", "cluster", "slots"]).await {
             Ok(printed) => classify_login(&printed, user.key_prefix.is_some()),
-            Err(why) => LoginTrial::NotTried(why.to_string()),
+            Err(why) => LoginResult::NotTried(why.to_string()),
         }
     }
 
     async fn redirect_for(&self, user: &AppUser, slot: u16) -> Option<String> {
         let command = ["exists", &user.unused_key(slot)?];
-        let printed = self.ask_own_node(user.login.as_ref().ok()?, &command).await.ok()?;
+        let printed = self.query_local_node(user.login.as_ref().ok()?, &command).await.ok()?;
         let endpoint = printed.replies.strip_prefix("MOVED ")?.split_whitespace().nth(1)?;
         Some(endpoint.to_owned())
     }
 
     /// Checks that the expected node replies at `ip`. If not, returns the endpoint and the failure.
-    async fn compare_id(&self, login: &Login, ip: &str, expected: &NodeId) -> Option<(String, Reach)> {
-        let arguments = [self.to_host(ip), vec!["cluster", "myid"]].concat();
+    async fn compare_id(&self, login: &Login, ip: &str, expected: &NodeId) -> Option<(String, Reachability)> {
+        let arguments = [self.connect_args(ip), vec!["cluster", "myid"]].concat();
         let reach = classify_id(&self.nodes.run(self.pod, login, &arguments).await.ok()?, expected);
-        (reach != Reach::Replied).then(|| (format!("{ip}:{CLIENT_PORT}"), reach))
+        (reach != Reachability::Replied).then(|| (format!("{ip}:{CLIENT_PORT}"), reach))
     }
 
     /// Sends `EXISTS` for a key in the given slot as the given user, falling back to `PING`.
-    async fn connect(&self, endpoint: &str, asking: Option<(&AppUser, u16)>) -> Reach {
+    async fn connect(&self, endpoint: &str, user_and_slot: Option<(&AppUser, u16)>) -> Reachability {
         let Some((host, port)) = endpoint.rsplit_once(':') else {
-            return Reach::Failed("it has no port".to_owned());
+            return Reachability::Failed("it has no port".to_owned());
         };
-        let mut arguments = self.to_host(host);
+        let mut arguments = self.connect_args(host);
         arguments.extend(["-p", port]);
-        let request = asking
-            .filter(|_| may_get_password(self.desired, host))
+        let request = user_and_slot
+            .filter(|_| can_send_password(self.desired, host))
             .and_then(|(user, slot)| user.login.clone().ok().zip(user.unused_key(slot)));
         let login = if let Some((login, key)) = &request {
             arguments.extend(["exists", key]);
@@ -258,8 +261,8 @@ impl Client<'_> {
         };
         match self.nodes.run(self.pod, login, &arguments).await {
             Ok(printed) => classify_connection(&printed, self.needs_certificate()),
-            Err(why @ NoReply::TimedOut(_)) => Reach::Failed(why.to_string()),
-            Err(why) => Reach::NotTried(why.to_string()),
+            Err(why @ NoReply::TimedOut(_)) => Reachability::Failed(why.to_string()),
+            Err(why) => Reachability::NotTried(why.to_string()),
         }
     }
 }
@@ -267,7 +270,7 @@ impl Client<'_> {
 /// Whether it is safe to send a password to `host`. A domain from the spec could point to any server,
 /// and `valkey-cli` does not verify certificate hostnames. Only IP addresses and the default DNS names
 /// under the cluster's own Service are trusted.
-pub fn may_get_password(desired: &Desired, host: &str) -> bool {
+pub fn can_send_password(desired: &Desired, host: &str) -> bool {
     let (name, namespace) = (labels::nodes_name(&desired.key.name), &desired.key.namespace);
     host.parse::<IpAddr>().is_ok() || host.ends_with(&format!(".{name}.{namespace}.svc.cluster.local"))
 }
@@ -279,54 +282,54 @@ pub fn is_external_name(desired: &Desired, endpoint: &str) -> bool {
 }
 
 /// Classifies the JSON output of `CLUSTER SLOTS`. Only users with key access need that command.
-pub fn classify_login(printed: &Printed, has_keys: bool) -> LoginTrial {
+pub fn classify_login(printed: &CliOutput, has_keys: bool) -> LoginResult {
     if printed.errors.contains("WRONGPASS") {
-        return LoginTrial::Refused;
+        return LoginResult::Refused;
     }
     if printed.replies.contains("NOPERM") {
-        return if has_keys { LoginTrial::WithoutTopology } else { LoginTrial::Accepted(BTreeMap::new()) };
+        return if has_keys { LoginResult::WithoutTopology } else { LoginResult::Accepted(BTreeMap::new()) };
     }
     let Ok(Value::Array(ranges)) = serde_json::from_str(&printed.replies) else {
-        return LoginTrial::NotTried(format!("the node replied: {}", first_line(printed)));
+        return LoginResult::NotTried(format!("the node replied: {}", first_line(printed)));
     };
     let primary = |range: &Value| {
         let endpoint = format!("{}:{}", range.pointer("/2/0")?.as_str()?, range.pointer("/2/1")?.as_u64()?);
         Some((endpoint, u16::try_from(range.get(0)?.as_u64()?).ok()?))
     };
-    LoginTrial::Accepted(ranges.iter().filter_map(primary).collect())
+    LoginResult::Accepted(ranges.iter().filter_map(primary).collect())
 }
 
 /// Classifies the output of a command sent over the network. A node that requires a client certificate
 /// aborts the TLS handshake with an alert, which proves that it is reachable.
-pub fn classify_connection(printed: &Printed, needs_certificate: bool) -> Reach {
-    let words = first_line(printed);
+pub fn classify_connection(printed: &CliOutput, needs_certificate: bool) -> Reachability {
+    let message = first_line(printed);
     if printed.replies.starts_with("MOVED ") {
-        return Reach::OtherNode;
+        return Reachability::OtherNode;
     }
-    if !printed.replies.trim().is_empty() || words.starts_with("AUTH failed") {
-        return Reach::Replied;
+    if !printed.replies.trim().is_empty() || message.starts_with("AUTH failed") {
+        return Reachability::Replied;
     }
-    if UNRESOLVED.iter().any(|text| words.contains(text)) {
-        return Reach::Unresolved;
+    if DNS_ERRORS.iter().any(|text| message.contains(text)) {
+        return Reachability::Unresolved;
     }
-    if needs_certificate && !words.starts_with("Could not connect") {
-        return Reach::Replied;
+    if needs_certificate && !message.starts_with("Could not connect") {
+        return Reachability::Replied;
     }
-    Reach::Failed(words.rsplit(": ").next().unwrap_or_default().to_owned())
+    Reachability::Failed(message.rsplit(": ").next().unwrap_or_default().to_owned())
 }
 
 /// Classifies the output of `CLUSTER MYID`, which the user may not be allowed to run.
-pub fn classify_id(printed: &Printed, expected: &NodeId) -> Reach {
+pub fn classify_id(printed: &CliOutput, expected: &NodeId) -> Reachability {
     let reply = printed.replies.trim();
     if reply.contains("cluster support disabled") {
-        return Reach::WrongId("none".to_owned());
+        return Reachability::WrongId("none".to_owned());
     }
     if reply.len() == expected.as_str().len() && reply != expected.as_str() && !reply.contains(' ') {
-        return Reach::WrongId(reply.to_owned());
+        return Reachability::WrongId(reply.to_owned());
     }
     classify_connection(printed, false)
 }
 
-fn first_line(printed: &Printed) -> &str {
+fn first_line(printed: &CliOutput) -> &str {
     printed.errors.lines().chain(printed.replies.lines()).find(|line| !line.is_empty()).unwrap_or("no reply")
 }

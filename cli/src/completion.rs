@@ -25,7 +25,7 @@ const PROGRAM: &str = "kubectl_complete-valkey";
 /// The Cobra directive that disables file completion.
 const NO_FILES: &str = ":4";
 /// Timeout for listing cluster names. It is short because the user is waiting.
-const LIMIT: Duration = Duration::from_secs(2);
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the arguments if this binary was invoked for completion.
 pub fn words_to_complete() -> Option<Vec<String>> {
@@ -38,7 +38,7 @@ pub fn words_to_complete() -> Option<Vec<String>> {
 pub async fn completion_lines(words: &[String]) -> Vec<String> {
     let mut lines = command_proposals(words);
     if lines.is_empty() {
-        let names = tokio::time::timeout(LIMIT, cluster_names(words)).await;
+        let names = tokio::time::timeout(LIST_TIMEOUT, cluster_names(words)).await;
         let start = words.last().map_or("", String::as_str);
         lines.extend(names.unwrap_or_default().into_iter().filter(|name| name.starts_with(start)));
     }
@@ -57,13 +57,13 @@ pub fn command_proposals(words: &[String]) -> Vec<String> {
         let help = help.map(ToString::to_string).unwrap_or_default();
         format!("{name}\t{}", help.lines().next().unwrap_or_default())
     };
-    let proposals: Vec<String> = if last.starts_with('-') {
+    let candidates: Vec<String> = if last.starts_with('-') {
         let options = command.get_arguments();
         options.filter_map(|o| Some(line(format!("--{}", o.get_long()?), o.get_help()))).collect()
     } else {
         command.get_subcommands().map(|c| line(c.get_name().to_owned(), c.get_about())).collect()
     };
-    proposals.into_iter().filter(|proposal| proposal.starts_with(last.as_str())).collect()
+    candidates.into_iter().filter(|candidate| candidate.starts_with(last.as_str())).collect()
 }
 
 /// Returns the cluster names in the namespace that the command line selects.

@@ -17,17 +17,17 @@ use serde_json::{Value, json};
 use valkey_cluster_core::api::{Salvage as _, ValkeyCluster, ValkeyClusterStatus, lenient};
 use valkey_cluster_core::resources::labels;
 
-use crate::access::layers::{with_retries, with_time_limit};
+use crate::access::layers::{with_retries, with_timeout};
 use crate::access::open_client;
 use crate::failure::Failure;
 use crate::kube_selection::KubeSelection;
 
 /// Polling interval if the cluster cannot be watched.
-const POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of suggestions for a misspelled name.
-const PROPOSED: usize = 3;
+const MAX_SUGGESTIONS: usize = 3;
 /// Minimum similarity for suggesting a name, where 1 means identical.
-const SIMILAR: f64 = 0.5;
+const MIN_SIMILARITY: f64 = 0.5;
 
 /// Kubernetes clients and the selected namespace.
 #[derive(Clone)]
@@ -46,12 +46,12 @@ impl Connection {
     /// # Errors
     /// If the kubeconfig cannot be used.
     pub async fn open(selection: &KubeSelection) -> Result<Self> {
-        let (once, limit) = (open_client(selection).await?, selection.request_limit());
-        check_name("namespace", once.default_namespace())?;
+        let (base_client, limit) = (open_client(selection).await?, selection.request_limit());
+        check_name("namespace", base_client.default_namespace())?;
         Ok(Self {
-            namespace: once.default_namespace().to_owned(),
-            client: with_time_limit(with_retries(once.clone()), limit),
-            without_retries: with_time_limit(once, limit),
+            namespace: base_client.default_namespace().to_owned(),
+            client: with_timeout(with_retries(base_client.clone()), limit),
+            without_retries: with_timeout(base_client, limit),
         })
     }
 
@@ -69,8 +69,9 @@ impl Connection {
     /// # Errors
     /// If they cannot be listed.
     pub async fn members(&self, cluster: &str) -> Result<Vec<Pod>> {
-        let mine = ListParams::default().labels(&format!("{}={cluster}", labels::CLUSTER));
-        let mut pods = self.pods().list(&mine).await.map_err(|e| self.explain_error(&e, "list pods"))?.items;
+        let by_cluster = ListParams::default().labels(&format!("{}={cluster}", labels::CLUSTER));
+        let mut pods =
+            self.pods().list(&by_cluster).await.map_err(|e| self.explain_error(&e, "list pods"))?.items;
         pods.sort_by_key(|pod| labels::shard_and_index(&pod.name_any()));
         Ok(pods)
     }
@@ -80,9 +81,9 @@ impl Connection {
     /// # Errors
     /// If they cannot be listed.
     pub async fn services(&self, cluster: &str) -> Result<Vec<Service>> {
-        let mine = ListParams::default().labels(&format!("{}={cluster}", labels::CLUSTER));
+        let by_cluster = ListParams::default().labels(&format!("{}={cluster}", labels::CLUSTER));
         let api: Api<Service> = Api::namespaced(self.client.clone(), &self.namespace);
-        Ok(api.list(&mine).await.map_err(|e| self.explain_error(&e, "list services"))?.items)
+        Ok(api.list(&by_cluster).await.map_err(|e| self.explain_error(&e, "list services"))?.items)
     }
 
     /// Returns all workers, or why they cannot be listed.
@@ -99,8 +100,8 @@ impl Connection {
         port: Option<i32>,
     ) -> Known<usize> {
         let slices: Api<EndpointSlice> = Api::namespaced(self.client.clone(), namespace);
-        let of_service = ListParams::default().labels(&format!("kubernetes.io/service-name={service}"));
-        let mut slices = known(slices.list(&of_service).await, "list endpointslices")?.items;
+        let by_service = ListParams::default().labels(&format!("kubernetes.io/service-name={service}"));
+        let mut slices = known(slices.list(&by_service).await, "list endpointslices")?.items;
         slices.retain(|slice| port.is_none() || slice.ports.iter().flatten().any(|own| own.port == port));
         let endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
         Ok(endpoints
@@ -158,11 +159,14 @@ impl Connection {
     ///
     /// # Errors
     /// If they cannot be listed.
-    pub async fn clusters(&self, everywhere: bool) -> Result<Vec<ValkeyCluster>> {
+    pub async fn clusters(&self, all_namespaces: bool) -> Result<Vec<ValkeyCluster>> {
         let kind = ApiResource::erase::<ValkeyCluster>(&());
-        let api = if everywhere { Api::all_with(self.client.clone(), &kind) } else { self.api() };
-        let permission =
-            if everywhere { "list all valkeyclusters.valkey.io" } else { "list valkeyclusters.valkey.io" };
+        let api = if all_namespaces { Api::all_with(self.client.clone(), &kind) } else { self.api() };
+        let permission = if all_namespaces {
+            "list all valkeyclusters.valkey.io"
+        } else {
+            "list valkeyclusters.valkey.io"
+        };
         let list = api.list(&ListParams::default()).await.map_err(|e| self.explain_error(&e, permission))?;
         list.items.into_iter().map(parse_cluster).collect()
     }
@@ -282,9 +286,9 @@ pub fn known<T>(result: kube::Result<T>, permission: &str) -> Known<T> {
 pub fn nearest_names<'a>(name: &str, known: &'a [String]) -> Vec<&'a str> {
     let mut scored: Vec<(f64, &str)> =
         known.iter().map(|other| (strsim::jaro_winkler(name, other), other.as_str())).collect();
-    scored.retain(|(score, _)| *score >= SIMILAR);
+    scored.retain(|(score, _)| *score >= MIN_SIMILARITY);
     scored.sort_by(|a, b| b.0.total_cmp(&a.0));
-    scored.into_iter().take(PROPOSED).map(|(_, name)| name).collect()
+    scored.into_iter().take(MAX_SUGGESTIONS).map(|(_, name)| name).collect()
 }
 
 /// Parses a cluster object. Drops status fields that cannot be parsed, which a newer operator may have
@@ -307,8 +311,8 @@ pub fn parse_cluster(object: DynamicObject) -> Result<ValkeyCluster> {
 /// Returns the status's field manager, unless this operator manages the status.
 fn foreign_manager(object: &DynamicObject) -> Option<String> {
     let fields = object.metadata.managed_fields.as_deref().unwrap_or_default();
-    let of_status = || fields.iter().filter(|f| f.subresource.as_deref() == Some("status"));
-    let managers = || of_status().filter_map(|f| f.manager.as_deref());
+    let status_entries = || fields.iter().filter(|f| f.subresource.as_deref() == Some("status"));
+    let managers = || status_entries().filter_map(|f| f.manager.as_deref());
     let ours = managers().any(|manager| manager == labels::OPERATOR);
     managers().next().filter(|_| !ours).map(str::to_owned)
 }
@@ -331,7 +335,7 @@ impl Changes {
     pub async fn next(&mut self) -> Result<ValkeyCluster> {
         loop {
             if self.is_watch_denied {
-                tokio::time::sleep(POLL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 return self.connection.cluster(&self.name).await;
             }
             let Some(events) = &mut self.events else {

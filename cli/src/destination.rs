@@ -35,8 +35,8 @@ impl Destination {
 
     fn parse(text: &str) -> Option<Self> {
         let uri: Uri = text.parse().ok()?;
-        let usual = if uri.scheme_str() == Some("http") { HTTP_PORT } else { HTTPS_PORT };
-        Some(Self { host: Some(uri.host()?.to_owned()), port: uri.port_u16().unwrap_or(usual) })
+        let default_port = if uri.scheme_str() == Some("http") { HTTP_PORT } else { HTTPS_PORT };
+        Some(Self { host: Some(uri.host()?.to_owned()), port: uri.port_u16().unwrap_or(default_port) })
     }
 
     pub(crate) fn ip(&self) -> Option<IpAddr> {

@@ -9,7 +9,7 @@ use valkey_cluster_core::resources::needs::NeededPod;
 use valkey_cluster_core::resources::network_policy::{is_dns_port, is_own_peer};
 
 use crate::destination::Destination;
-use crate::network_policies::{contains, covers_port, restricting};
+use crate::network_policies::{contains, covers_port, restricting_spec};
 
 /// Returns advice if policies restrict this Pod's egress and no rule could match its destination.
 /// Hostnames are not resolved, so any `ipBlock` is assumed to match them.
@@ -17,7 +17,7 @@ pub fn egress_obstacle(policies: &[NetworkPolicy], needed: &NeededPod) -> Option
     let destination = Destination::of(needed.work.as_ref()?)?;
     let mut names = Vec::new();
     for policy in policies {
-        let Some(spec) = restricting(policy, "Egress", needed.pod.labels()) else { continue };
+        let Some(spec) = restricting_spec(policy, "Egress", needed.pod.labels()) else { continue };
         if spec.egress.iter().flatten().any(|rule| may_allow(rule, &destination)) {
             return None;
         }

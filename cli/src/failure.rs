@@ -26,7 +26,7 @@ impl std::error::Error for Failure {}
 /// Returns the exit code of a command.
 pub fn exit_code(result: &Result<bool>) -> i32 {
     match result {
-        Ok(as_requested) => i32::from(!as_requested),
+        Ok(succeeded) => i32::from(!succeeded),
         Err(error) => match error.downcast_ref() {
             Some(Failure::Refused(_)) => 1,
             Some(Failure::Usage(_)) => 2,

@@ -23,7 +23,7 @@ use valkey_cluster_core::resources::valkey_conf::SOCKET;
 use crate::connection::{Connection, describe_error};
 use crate::logins::{Login, spec_users};
 
-/// Wrapper script that reads the header from [`first_lines`], prints a start marker and runs
+/// Wrapper script that reads the header from [`stdin_header`], prints a start marker and runs
 /// `valkey-cli`. The plugin hides anything that the terminal echoes before the marker.
 const SCRIPT: &str = r#"IFS= read -r VALKEYCLI_AUTH; read -r length
 if [ -n "$VALKEYCLI_AUTH" ]; then REDISCLI_AUTH=$VALKEYCLI_AUTH; export VALKEYCLI_AUTH REDISCLI_AUTH
@@ -33,17 +33,17 @@ if [ -z "$length" ]; then exec valkey-cli "$@"; fi
 head -c "$length" | valkey-cli "$@""#;
 
 /// The control character that the script prints once it has read the password.
-pub const STARTED: u8 = 0x1e;
+pub const START_MARKER: u8 = 0x1e;
 
 /// Default timeout for a non-interactive command.
-const LIMIT: Duration = Duration::from_secs(5);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long to wait for remaining output after the connection breaks.
-const LAST_OUTPUT: Duration = Duration::from_millis(200);
+const OUTPUT_GRACE_PERIOD: Duration = Duration::from_millis(200);
 
 /// Returns the header to send on stdin: the password, and the input length in bytes. Without a length,
 /// `valkey-cli` reads until EOF.
-pub fn first_lines(password: &str, length: Option<usize>) -> String {
+pub fn stdin_header(password: &str, length: Option<usize>) -> String {
     format!("{password}\n{}\n", length.map(|bytes| bytes.to_string()).unwrap_or_default())
 }
 
@@ -59,7 +59,7 @@ pub async fn wait_for_exit(
     let exit = async {
         let Some(status) = status.await else {
             // The `kube` crate does not close the output streams if the connection breaks.
-            tokio::time::sleep(LAST_OUTPUT).await;
+            tokio::time::sleep(OUTPUT_GRACE_PERIOD).await;
             bail!("the connection to the Pod closed without a result; the command may have run");
         };
         Ok(status)
@@ -98,7 +98,7 @@ pub struct Nodes {
 
 /// The output of `valkey-cli`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Printed {
+pub struct CliOutput {
     /// Stdout: the server's replies, including error replies.
     pub replies: String,
     /// Stderr: connection and login errors.
@@ -171,12 +171,12 @@ impl Nodes {
                 login = Credentials::from_secret(&secret).map(choose).unwrap_or_default();
             }
         }
-        Self { pods: connection.pods(), is_restricted, login, limit: LIMIT }
+        Self { pods: connection.pods(), is_restricted, login, limit: DEFAULT_TIMEOUT }
     }
 
     /// Returns a copy with a different command timeout.
     #[must_use]
-    pub fn with_limit(&self, limit: Duration) -> Self {
+    pub fn with_command_timeout(&self, limit: Duration) -> Self {
         Self { limit, ..self.clone() }
     }
 
@@ -197,10 +197,10 @@ impl Nodes {
     ///
     /// # Errors
     /// If the exec permission is missing, or `valkey-cli` times out.
-    pub async fn run(&self, pod: &str, login: &Login, arguments: &[&str]) -> Result<Printed, NoReply> {
+    pub async fn run(&self, pod: &str, login: &Login, arguments: &[&str]) -> Result<CliOutput, NoReply> {
         let user = login.user.iter().flat_map(|user| ["--user", user]);
         let arguments: Vec<String> = user.chain(arguments.iter().copied()).map(str::to_owned).collect();
-        let input = first_lines(&login.password, None);
+        let input = stdin_header(&login.password, None);
         let answer = async {
             let mut process =
                 self.pods.exec(pod, valkey_cli_command(&arguments), &attach_params(false)).await?;
@@ -213,7 +213,7 @@ impl Nodes {
                     .map(drop)
             };
             wait_for_exit(&mut process, exchange).await.map_err(|why| NoReply::Failed(format!("{why:#}")))?;
-            Ok(Printed { replies: replies.trim_start_matches(char::from(STARTED)).to_owned(), errors })
+            Ok(CliOutput { replies: replies.trim_start_matches(char::from(START_MARKER)).to_owned(), errors })
         };
         tokio::time::timeout(self.limit, answer).await.unwrap_or(Err(NoReply::TimedOut(self.limit)))
     }
@@ -253,11 +253,11 @@ impl Nodes {
     pub async fn memory(&self, cluster: &ValkeyCluster) -> Result<BTreeMap<String, Memory>> {
         let topology = cluster.status.iter().flat_map(|status| &status.topology);
         let primaries = topology.filter_map(|shard| Some(shard.primary.as_ref()?.pod.clone()));
-        let asked = primaries.map(|pod| async move {
+        let queries = primaries.map(|pod| async move {
             let memory = self.info(&pod).await?.memory();
             let memory = memory.with_context(|| format!("{pod} does not report its memory"))?;
             anyhow::Ok((pod, memory))
         });
-        join_all(asked).await.into_iter().collect()
+        join_all(queries).await.into_iter().collect()
     }
 }

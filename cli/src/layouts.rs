@@ -12,16 +12,16 @@ pub fn slots_by_shard(cluster: &ValkeyCluster) -> Layout {
 }
 
 /// Returns `status.balance` if `spec.balance` is set. Otherwise the operator ignores it.
-fn followed_record(cluster: &ValkeyCluster) -> Option<BalanceRecord> {
+fn active_balance_record(cluster: &ValkeyCluster) -> Option<BalanceRecord> {
     cluster.spec.balance.and_then(|_| recorded_state(cluster.status.as_ref()?).balance)
 }
 
 /// Returns the target layout from `status.balance`, if `spec.balance` is set.
 pub fn recorded_layout(cluster: &ValkeyCluster) -> Option<Layout> {
-    followed_record(cluster).map(|record| record.layout)
+    active_balance_record(cluster).map(|record| record.layout)
 }
 
 /// Whether a rebalancing round is in progress.
 pub fn is_in_round(cluster: &ValkeyCluster) -> bool {
-    followed_record(cluster).is_some_and(|record| record.is_running_round())
+    active_balance_record(cluster).is_some_and(|record| record.is_running_round())
 }

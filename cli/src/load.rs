@@ -21,20 +21,20 @@ use crate::connection::{Connection, Known, describe_error};
 use crate::operator;
 
 /// Timeout for querying one operator Pod.
-const ANSWER: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum response size in bytes. Real responses are under 2 MB.
-const LONGEST: usize = 16 << 20;
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
 /// The permission that a port-forward needs.
-const FORWARD: &str = "create and get pods/portforward in the operator's namespace";
+const PORT_FORWARD_PERMISSION: &str = "create and get pods/portforward in the operator's namespace";
 /// The start of the operator's response body for an unknown URL path.
-const NO_SUCH_PAGE: &[u8] = b"not found";
+const UNKNOWN_PATH_BODY: &[u8] = b"not found";
 /// The `Unbalanced` condition's reason when the load cannot be measured.
 const NO_STATISTICS: &str = "NoStatistics";
 
 /// Why an operator Pod did not return the load. If the Pods give different reasons, the earliest
 /// variant is reported.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Unread {
+pub enum LoadError {
     /// The user lacks permission to port-forward.
     Denied,
     /// The operator does not serve the load endpoint.
@@ -45,11 +45,13 @@ pub enum Unread {
     NotMeasured,
 }
 
-impl Unread {
+impl LoadError {
     /// Returns the error message, including the fix.
-    fn sentence(self) -> String {
+    fn into_message(self) -> String {
         match self {
-            Self::Denied => format!("requires permission to {FORWARD}; see kubectl valkey rights top"),
+            Self::Denied => {
+                format!("requires permission to {PORT_FORWARD_PERMISSION}; see kubectl valkey rights top")
+            }
             Self::OlderOperator => {
                 "the operator is too old to measure it, or is just starting; upgrade it, or try again"
                     .to_owned()
@@ -74,7 +76,7 @@ pub async fn read_load(connection: &Connection, cluster: &ValkeyCluster) -> Know
     }
     let (pods, names) = operator::list_pods(connection).await.map_err(|error| format!("{error:#}"))?;
     let path = format!("/metrics/load/{}/{}", connection.namespace, cluster.name_any());
-    best_answer(join_all(names.iter().map(|name| ask_pod(&pods, name, &path))).await)
+    best_answer(join_all(names.iter().map(|name| query_pod(&pods, name, &path))).await)
 }
 
 /// Returns why the cluster's load is not being measured, if its spec or status shows a reason.
@@ -98,50 +100,52 @@ pub fn why_not_measured(cluster: &ValkeyCluster) -> Option<String> {
 ///
 /// # Errors
 /// The most helpful error, if no Pod reported the load.
-pub fn best_answer(answers: Vec<Result<LoadFacts, Unread>>) -> Known<LoadFacts> {
+pub fn best_answer(answers: Vec<Result<LoadFacts, LoadError>>) -> Known<LoadFacts> {
     let best = answers.into_iter().min_by_key(|answer| answer.as_ref().err().cloned());
-    best.unwrap_or(Err(Unread::NotMeasured)).map_err(Unread::sentence)
+    best.unwrap_or(Err(LoadError::NotMeasured)).map_err(LoadError::into_message)
 }
 
-async fn ask_pod(pods: &Api<Pod>, name: &str, path: &str) -> Result<LoadFacts, Unread> {
-    let failed = |why: &str| Unread::Failed(format!("cannot query the operator Pod {name}: {why}"));
+async fn query_pod(pods: &Api<Pod>, name: &str, path: &str) -> Result<LoadFacts, LoadError> {
+    let failed = |why: &str| LoadError::Failed(format!("cannot query the operator Pod {name}: {why}"));
     let port = u16::try_from(HTTP_PORT).unwrap_or_default();
     let exchange = async {
         let mut forwarder = pods.portforward(name, &[port]).await.map_err(|error| match error {
-            kube::Error::Api(status) if status.code == 403 => Unread::Denied,
+            kube::Error::Api(status) if status.code == 403 => LoadError::Denied,
             kube::Error::UpgradeConnection(why) => failed(&why.to_string()),
-            other => failed(&describe_error(&other, FORWARD)),
+            other => failed(&describe_error(&other, PORT_FORWARD_PERMISSION)),
         })?;
         let stream = forwarder.take_stream(port).ok_or_else(|| failed("the port-forward has no stream"))?;
-        fetch_page(stream, path).await.map_err(|unread| match unread {
-            Unread::Failed(why) => failed(&why),
+        fetch_load(stream, path).await.map_err(|load_error| match load_error {
+            LoadError::Failed(why) => failed(&why),
             other => other,
         })
     };
-    tokio::time::timeout(ANSWER, exchange).await.unwrap_or_else(|_| Err(failed("it is not responding")))
+    tokio::time::timeout(QUERY_TIMEOUT, exchange)
+        .await
+        .unwrap_or_else(|_| Err(failed("it is not responding")))
 }
 
 /// Fetches the load over HTTP. Does not wait for EOF, which a port-forward may not propagate.
 ///
 /// # Errors
 /// If the request fails, or the response is not a load report.
-pub async fn fetch_page(
+pub async fn fetch_load(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     path: &str,
-) -> Result<LoadFacts, Unread> {
-    let (code, body) = request_page(stream, path).await.map_err(|why| Unread::Failed(format!("{why:#}")))?;
+) -> Result<LoadFacts, LoadError> {
+    let (code, body) = http_get(stream, path).await.map_err(|why| LoadError::Failed(format!("{why:#}")))?;
     match code {
         StatusCode::OK => serde_json::from_slice(&body).map_err(|why| {
-            Unread::Failed(format!("its response is unreadable ({why}); use the matching plugin version"))
+            LoadError::Failed(format!("its response is unreadable ({why}); use the matching plugin version"))
         }),
-        StatusCode::NOT_FOUND if body.starts_with(NO_SUCH_PAGE) => Err(Unread::OlderOperator),
-        StatusCode::NOT_FOUND => Err(Unread::NotMeasured),
-        code => Err(Unread::Failed(format!("it returned HTTP status {}", code.as_u16()))),
+        StatusCode::NOT_FOUND if body.starts_with(UNKNOWN_PATH_BODY) => Err(LoadError::OlderOperator),
+        StatusCode::NOT_FOUND => Err(LoadError::NotMeasured),
+        code => Err(LoadError::Failed(format!("it returned HTTP status {}", code.as_u16()))),
     }
 }
 
 /// Sends a GET request, and returns the status code and body.
-async fn request_page(
+async fn http_get(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     path: &str,
 ) -> anyhow::Result<(StatusCode, Bytes)> {
@@ -149,7 +153,8 @@ async fn request_page(
     let request = Request::get(path).header(HOST, "localhost").body(Empty::<Bytes>::new())?;
     let read = async {
         let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, LONGEST).collect().await.map_err(anyhow::Error::from_boxed)?;
+        let body =
+            Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(anyhow::Error::from_boxed)?;
         Ok((head.status, body.to_bytes()))
     };
     // Connection errors can be ignored here, because they also fail the request.

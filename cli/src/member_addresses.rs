@@ -22,7 +22,7 @@ use crate::port_forward::cluster_ip;
 
 /// Minimum interval between Pod list requests. It adds to the measured write gap when a new Pod has
 /// just become primary.
-const PAUSE: Duration = Duration::from_millis(100);
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns a map from announced endpoints to socket addresses. Hostname lookups trigger a background
 /// refresh of the Pods and Services, until the map is dropped.
@@ -34,19 +34,19 @@ pub async fn member_addresses(connection: &Connection, cluster: &ValkeyCluster) 
         cluster.status.as_ref().and_then(|status| status.addresses) == Some(AddressesSpec::Service);
     let (connection, cluster) = (connection.clone(), cluster.name_any());
     let (publish, known) = watch::channel(read_addresses(&connection, &cluster, is_stable).await?);
-    let (ask, mut asked) = mpsc::channel(1);
+    let (refresh, mut refresh_requests) = mpsc::channel(1);
     tokio::spawn(async move {
-        while asked.recv().await.is_some() {
+        while refresh_requests.recv().await.is_some() {
             if let Ok(addresses) = read_addresses(&connection, &cluster, is_stable).await {
                 publish.send_replace(addresses);
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(MIN_REFRESH_INTERVAL).await;
         }
     });
     Ok(Arc::new(move |endpoint| {
         let by_name = || {
             // Fails if a refresh is already pending.
-            let _ = ask.try_send(());
+            let _ = refresh.try_send(());
             known.borrow().get(endpoint.host.split('.').next()?).copied()
         };
         Some(SocketAddr::new(endpoint.host.parse().ok().or_else(by_name)?, CLIENT_PORT))
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_of_a_stable_address_goes_before_that_of_a_pod() {
+    fn stable_address_overrides_pod_name() {
         let pod =
             |name, ip| from_value(json!({"metadata": {"name": name}, "status": {"podIP": ip}})).unwrap();
         let service = json!({

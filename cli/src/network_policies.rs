@@ -27,13 +27,13 @@ use crate::namespace_cache::NamespaceCache;
 #[derive(Default)]
 pub struct PolicyFacts {
     /// The peers allowed to connect as clients; `None` if unrestricted.
-    pub clients: Option<Vec<Admitted>>,
+    pub clients: Option<Vec<AllowedPeer>>,
     /// Names of third-party policies that restrict the members' egress.
     pub egress_policies: Vec<String>,
 }
 
 /// A peer that may connect.
-pub struct Admitted {
+pub struct AllowedPeer {
     /// The peer.
     pub peer: NetworkPolicyPeer,
     /// Whether any application matches it. An `ipBlock` counts as matched.
@@ -64,7 +64,7 @@ pub async fn read_policy_facts(cache: &NamespaceCache, desired: &Desired, needs:
 }
 
 /// Returns the spec of a policy if it restricts this direction for Pods with these labels.
-pub(crate) fn restricting<'a>(
+pub(crate) fn restricting_spec<'a>(
     policy: &'a NetworkPolicy,
     direction: &str,
     labels: &BTreeMap<String, String>,
@@ -79,7 +79,8 @@ pub fn admitted_peers(
     policies: &[NetworkPolicy],
     member: &BTreeMap<String, String>,
 ) -> Option<Vec<NetworkPolicyPeer>> {
-    let specs: Vec<_> = policies.iter().filter_map(|policy| restricting(policy, "Ingress", member)).collect();
+    let specs: Vec<_> =
+        policies.iter().filter_map(|policy| restricting_spec(policy, "Ingress", member)).collect();
     if specs.is_empty() {
         return None;
     }
@@ -113,14 +114,14 @@ pub(crate) fn contains(block: &IPBlock, ip: IpAddr) -> bool {
 fn foreign_egress_policies(policies: &[NetworkPolicy], member: &BTreeMap<String, String>) -> Vec<String> {
     let foreign = policies.iter().filter(|policy| !labels::is_managed(*policy));
     foreign
-        .filter(|policy| restricting(policy, "Egress", member).is_some())
+        .filter(|policy| restricting_spec(policy, "Egress", member).is_some())
         .map(kube::ResourceExt::name_any)
         .collect()
 }
 
 /// Checks whether each peer matches any application Pod.
-pub async fn match_peers(connection: &Connection, peers: &[NetworkPolicyPeer]) -> Vec<Admitted> {
-    let one = async |peer: &NetworkPolicyPeer| Admitted {
+pub async fn match_peers(connection: &Connection, peers: &[NetworkPolicyPeer]) -> Vec<AllowedPeer> {
+    let one = async |peer: &NetworkPolicyPeer| AllowedPeer {
         peer: peer.clone(),
         is_matched: has_pods(connection, peer).await,
     };

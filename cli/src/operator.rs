@@ -17,10 +17,10 @@ use crate::render::text::format_age;
 
 /// Environment variable with the operator's comma-separated watched namespaces. If unset, it watches
 /// all namespaces.
-const NAMESPACES: &str = "VALKEY_OPERATOR_NAMESPACES";
+const NAMESPACES_ENV: &str = "VALKEY_OPERATOR_NAMESPACES";
 
 /// Lease duration to assume if the Lease does not specify one, in seconds.
-const USUAL_LEASE_S: i32 = 15;
+const DEFAULT_LEASE_DURATION_S: i32 = 15;
 
 /// The objects that show whether a namespace has an active operator.
 pub struct Presence {
@@ -37,10 +37,11 @@ impl Presence {
     pub async fn read(connection: &Connection) -> Self {
         let deployments =
             known(list_deployments(connection.client.clone()).await, "list deployments in all namespaces");
-        let home = operator_namespace(deployments.as_deref().unwrap_or_default(), &connection.namespace);
+        let operator_ns =
+            operator_namespace(deployments.as_deref().unwrap_or_default(), &connection.namespace);
         let lease =
-            Api::<Lease>::namespaced(connection.client.clone(), &home).get_opt(labels::OPERATOR).await;
-        let lease = known(lease, &format!("get leases in {home}")).map(|lease| lease?.spec);
+            Api::<Lease>::namespaced(connection.client.clone(), &operator_ns).get_opt(labels::OPERATOR).await;
+        let lease = known(lease, &format!("get leases in {operator_ns}")).map(|lease| lease?.spec);
         Self { namespace: connection.namespace.clone(), deployments, lease }
     }
 
@@ -77,7 +78,7 @@ pub fn lease_holder(lease: Option<&LeaseSpec>, now: Timestamp) -> Result<&str, S
     let holder = lease.and_then(|lease| lease.holder_identity.as_deref()).filter(|holder| !holder.is_empty());
     let renewed = lease.and_then(|lease| lease.renew_time.as_ref());
     let (holder, renewed) = holder.zip(renewed).ok_or("the operator's Lease has no holder")?;
-    let seconds = lease.and_then(|lease| lease.lease_duration_seconds).unwrap_or(USUAL_LEASE_S);
+    let seconds = lease.and_then(|lease| lease.lease_duration_seconds).unwrap_or(DEFAULT_LEASE_DURATION_S);
     if now.as_second() - renewed.0.as_second() > i64::from(seconds) {
         return Err(format!("the operator's Lease was last renewed {} ago", format_age(renewed.0, now)));
     }
@@ -127,7 +128,7 @@ pub async fn list_deployments(client: Client) -> kube::Result<Vec<Deployment>> {
 pub fn managed_namespaces(deployment: &Deployment) -> Option<Vec<&str>> {
     let template = deployment.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
     let variables = template.into_iter().flat_map(|pod| &pod.containers).flat_map(|c| c.env.iter().flatten());
-    let mut values = variables.filter(|v| v.name == NAMESPACES).filter_map(|v| v.value.as_deref());
+    let mut values = variables.filter(|v| v.name == NAMESPACES_ENV).filter_map(|v| v.value.as_deref());
     let names = values.find(|names| !names.is_empty())?;
     Some(names.split(',').map(str::trim).collect())
 }
@@ -153,11 +154,11 @@ pub fn operator_namespace(deployments: &[Deployment], namespace: &str) -> String
 pub async fn list_pods(connection: &Connection) -> Result<(Api<Pod>, Vec<String>)> {
     // This needs a cluster-wide permission that few users have, so errors are ignored.
     let deployments = list_deployments(connection.client.clone()).await.unwrap_or_default();
-    let home = operator_namespace(&deployments, &connection.namespace);
-    let pods: Api<Pod> = Api::namespaced(connection.client.clone(), &home);
+    let operator_ns = operator_namespace(&deployments, &connection.namespace);
+    let pods: Api<Pod> = Api::namespaced(connection.client.clone(), &operator_ns);
     let list = pods.list(&ListParams::default().labels(&pod_selector())).await;
-    let list =
-        list.map_err(|error| anyhow!(describe_error(&error, &format!("list pods in namespace {home}"))))?;
-    ensure!(!list.items.is_empty(), "there is no operator Pod in namespace {home}");
+    let list = list
+        .map_err(|error| anyhow!(describe_error(&error, &format!("list pods in namespace {operator_ns}"))))?;
+    ensure!(!list.items.is_empty(), "there is no operator Pod in namespace {operator_ns}");
     Ok((pods, list.items.iter().map(kube::ResourceExt::name_any).collect()))
 }

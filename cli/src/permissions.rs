@@ -6,9 +6,9 @@ use std::fmt::Write as _;
 type Permission = (&'static str, &'static str, &'static [&'static str]);
 
 const CLUSTERS: &str = "valkeyclusters";
-const OURS: &str = "valkey.io";
-const READ: Permission = (OURS, CLUSTERS, &["get", "watch"]);
-const CHANGE: Permission = (OURS, CLUSTERS, &["get", "patch", "watch"]);
+const VALKEY_GROUP: &str = "valkey.io";
+const READ: Permission = (VALKEY_GROUP, CLUSTERS, &["get", "watch"]);
+const CHANGE: Permission = (VALKEY_GROUP, CLUSTERS, &["get", "patch", "watch"]);
 const PODS: Permission = ("", "pods", &["list"]);
 const NEW_POD: Permission = ("", "pods", &["create"]);
 const EXEC: Permission = ("", "pods/exec", &["create", "get"]);
@@ -17,13 +17,13 @@ const FORWARD: Permission = ("", "pods/portforward", &["create", "get"]);
 const EVENTS: Permission = ("", "events", &["list"]);
 const SECRETS: Permission = ("", "secrets", &["get"]);
 const CLAIMS: Permission = ("", "persistentvolumeclaims", &["get"]);
-const REFERRED: Permission = ("", "configmaps, serviceaccounts, services", &["get"]);
+const REFERENCED_OBJECTS: Permission = ("", "configmaps, serviceaccounts, services", &["get"]);
 const SERVICES: Permission = ("", "services", &["list"]);
 const NEW_SERVICE: Permission = ("", "services", &["create"]);
 const ENDPOINTS: Permission = ("discovery.k8s.io", "endpointslices", &["list"]);
 const BUDGETS: Permission = ("policy", "poddisruptionbudgets", &["list"]);
-const POLICIES: &str = "networking.k8s.io";
-const LIST: Permission = (OURS, CLUSTERS, &["list"]);
+const NETWORKING_GROUP: &str = "networking.k8s.io";
+const LIST: Permission = (VALKEY_GROUP, CLUSTERS, &["list"]);
 
 /// The permissions of a command.
 pub struct CommandPermissions {
@@ -50,18 +50,18 @@ pub const COMMANDS: &[CommandPermissions] = &[
     },
     CommandPermissions {
         optional: &[
-            ((OURS, CLUSTERS, &["create", "patch"]), "server-side validation (dry run)"),
+            ((VALKEY_GROUP, CLUSTERS, &["create", "patch"]), "server-side validation (dry run)"),
             (NEW_POD, "a replacement Pod (dry run)"),
             (EXEC, "the amount of data to move, and setting names"),
             (SECRETS, "referenced Secrets, and logging in if the default user is restricted"),
             (CLAIMS, "the backup volume"),
-            (REFERRED, "other referenced objects"),
+            (REFERENCED_OBJECTS, "other referenced objects"),
             (("", "resourcequotas", &["list"]), "quota for the Pods and Services"),
             (SERVICES, "other Services that select the Pods"),
             (BUDGETS, "other budgets that select the Pods"),
             (NEW_SERVICE, "a Service (dry run)"),
             (
-                (POLICIES, "networkpolicies", &["create", "list"]),
+                (NETWORKING_GROUP, "networkpolicies", &["create", "list"]),
                 "the NetworkPolicy (dry run), and egress to the storage",
             ),
             (ENDPOINTS, "Service endpoints"),
@@ -79,10 +79,10 @@ pub const COMMANDS: &[CommandPermissions] = &[
             (("", "pods/eviction", &["create"]), "an eviction (dry run)"),
             (SECRETS, "referenced Secrets, and user logins"),
             (CLAIMS, "the backup volume"),
-            (REFERRED, "other referenced objects"),
+            (REFERENCED_OBJECTS, "other referenced objects"),
             (SERVICES, "missing Services, and load balancer addresses"),
             (NEW_SERVICE, "a Service (dry run)"),
-            ((POLICIES, "networkpolicies", &["list"]), "which clients are allowed"),
+            ((NETWORKING_GROUP, "networkpolicies", &["list"]), "which clients are allowed"),
             (BUDGETS, "other budgets that select the Pods"),
             (EXEC, "client connectivity, writes and memory usage"),
         ],

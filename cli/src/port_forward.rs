@@ -35,29 +35,29 @@ async fn open_port_forward(pods: &Api<Pod>, services: &Api<Service>, addr: Socke
         None => pod_behind(services, addr.ip()).await?,
     };
     let mut forwarder = pods.portforward(&name, &[addr.port()]).await.context("port-forward")?;
-    let mut far = forwarder.take_stream(addr.port()).context("the port-forward has no stream")?;
+    let mut remote = forwarder.take_stream(addr.port()).context("the port-forward has no stream")?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-    let near = TcpStream::connect(listener.local_addr()?).await?;
-    let (mut passed, peer) = listener.accept().await?;
+    let local = TcpStream::connect(listener.local_addr()?).await?;
+    let (mut accepted, peer) = listener.accept().await?;
     ensure!(
-        peer == near.local_addr()?,
+        peer == local.local_addr()?,
         "another process connected to a socket that was meant for a port-forward"
     );
-    near.set_nodelay(true)?;
-    passed.set_nodelay(true)?;
+    local.set_nodelay(true)?;
+    accepted.set_nodelay(true)?;
     tokio::spawn(async move {
         // Closing either side closes the other. If the Pod refuses the connection, the stream ends
         // without any data.
-        let _ = tokio::io::copy_bidirectional(&mut passed, &mut far).await;
+        let _ = tokio::io::copy_bidirectional(&mut accepted, &mut remote).await;
         drop(forwarder);
     });
-    Ok(near)
+    Ok(local)
 }
 
 /// Returns the Pod that currently has this IP address.
 async fn pod_at(pods: &Api<Pod>, ip: IpAddr) -> Result<Option<String>> {
-    let here = ListParams::default().fields(&format!("status.podIP={ip}"));
-    let found = pods.list(&here).await?.items;
+    let by_ip = ListParams::default().fields(&format!("status.podIP={ip}"));
+    let found = pods.list(&by_ip).await?.items;
     let alive = |pod: &Pod| {
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         !matches!(phase, Some("Succeeded" | "Failed"))
@@ -67,8 +67,9 @@ async fn pod_at(pods: &Api<Pod>, ip: IpAddr) -> Result<Option<String>> {
 
 /// Returns the Pod that a stable address currently routes to.
 async fn pod_behind(services: &Api<Service>, ip: IpAddr) -> Result<String> {
-    let of_clusters = ListParams::default().labels(labels::CLUSTER);
-    let all = services.list(&of_clusters).await.with_context(|| format!("no Pod has the address {ip}"))?;
+    let by_cluster_label = ListParams::default().labels(labels::CLUSTER);
+    let all =
+        services.list(&by_cluster_label).await.with_context(|| format!("no Pod has the address {ip}"))?;
     let service = all.iter().find(|service| cluster_ip(service) == Some(ip));
     let pod = service.and_then(|service| service.annotations().get(labels::LEADS_TO));
     pod.cloned().with_context(|| format!("no Pod has the address {ip}"))

@@ -11,7 +11,7 @@ use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::valkey_conf::SOCKET;
 
 use crate::connection::{Connection, describe_error, lacks_permission};
-use crate::in_pod::{NoReply, Nodes, Printed};
+use crate::in_pod::{CliOutput, NoReply, Nodes};
 use crate::logins::AppUser;
 
 /// A client pause with more time remaining than this was not started by the operator. In milliseconds.
@@ -154,7 +154,7 @@ async fn delete_unused_key(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u1
 }
 
 /// Classifies the `DEL` reply. Returns `None` if the next user should be tried.
-fn classify_deletion(printed: Result<Printed, NoReply>, is_named_user: bool) -> Option<WriteTrial> {
+fn classify_deletion(printed: Result<CliOutput, NoReply>, is_named_user: bool) -> Option<WriteTrial> {
     match printed {
         // The login check reports a rejected password.
         Ok(printed) if printed.errors.contains("AUTH failed") => None,
@@ -167,10 +167,10 @@ fn classify_write_reply(reply: &Result<String, NoReply>) -> WriteTrial {
     match reply.as_deref().map(|text| text.lines().next().unwrap_or_default().trim()) {
         Ok("0") => WriteTrial::Accepted,
         Ok("") => WriteTrial::Silent("its server does not accept connections".to_owned()),
-        Ok(words) if words.starts_with("MOVED ") || words.starts_with("ASK ") => {
+        Ok(line) if line.starts_with("MOVED ") || line.starts_with("ASK ") => {
             WriteTrial::NotTried("slots have moved since the status was written".to_owned())
         }
-        Ok(words) => WriteTrial::Refused(words.to_owned()),
+        Ok(line) => WriteTrial::Refused(line.to_owned()),
         Err(NoReply::Denied(permission)) => WriteTrial::NotTried(permission.clone()),
         Err(why) => WriteTrial::Silent(why.to_string()),
     }
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeout_is_not_a_pause() {
+    fn timeout_is_not_reported_as_pause() {
         let trial = classify_deletion(Err(NoReply::TimedOut(Duration::from_secs(5))), false);
         assert_eq!(trial, Some(WriteTrial::Silent("no reply within 5 s".to_owned())));
     }

@@ -22,7 +22,7 @@ use serde_json::json;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
-use super::layers::around;
+use super::layers::with_middleware;
 
 /// A credential plugin's output.
 #[derive(Deserialize)]
@@ -58,16 +58,16 @@ impl CredentialPlugin {
         let has_others = user.token.is_some() || others.iter().any(|other| other.is_some());
         let Some(exec) = user.exec.take().filter(|_| !has_others) else { return Ok(None) };
         let mut credential = run_plugin(&exec).await?;
-        user.client_certificate_data = credential.client_certificate_data.take().and_then(in_base64);
-        user.client_key_data = credential.client_key_data.take().and_then(in_base64).map(Into::into);
-        let gives_tokens = credential.token.as_ref().is_some_and(|token| !token.is_empty());
-        Ok(gives_tokens.then(|| Self { exec, newest: Mutex::new(credential) }))
+        user.client_certificate_data = credential.client_certificate_data.take().and_then(encode_base64);
+        user.client_key_data = credential.client_key_data.take().and_then(encode_base64).map(Into::into);
+        let issues_tokens = credential.token.as_ref().is_some_and(|token| !token.is_empty());
+        Ok(issues_tokens.then(|| Self { exec, newest: Mutex::new(credential) }))
     }
 
     /// Returns a client that sends the token with each request.
     pub(super) fn authorize(self, client: Client) -> Client {
         let plugin = Arc::new(self);
-        around(client, move |client, mut request| {
+        with_middleware(client, move |client, mut request| {
             let plugin = Arc::clone(&plugin);
             async move {
                 let header = plugin.authorization().await.map_err(|error| format!("{error:#}"))?;
@@ -119,6 +119,6 @@ async fn run_plugin(exec: &ExecConfig) -> Result<Credential> {
 }
 
 /// Base64-encodes PEM data for a kubeconfig. Returns `None` if it is empty.
-fn in_base64(pem: String) -> Option<String> {
+fn encode_base64(pem: String) -> Option<String> {
     json!(ByteString(pem.into_bytes())).as_str().filter(|text| !text.is_empty()).map(str::to_owned)
 }

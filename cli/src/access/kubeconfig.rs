@@ -30,7 +30,7 @@ pub(super) fn read_config(selection: &KubeSelection) -> Result<Config> {
     let mut config = if let Some(server) = non_empty(cluster.server.as_ref()) {
         Config::new(parse_server(server)?)
     } else {
-        let own = config_of_pod()?;
+        let own = in_cluster_config()?;
         user.token_file = user.token_file.or_else(|| own.auth_info.token_file.clone());
         cluster.server = Some(own.cluster_url.to_string());
         own
@@ -49,20 +49,20 @@ pub(super) fn read_config(selection: &KubeSelection) -> Result<Config> {
     }
     config.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or(false);
     config.tls_server_name = cluster.tls_server_name.filter(|name| !name.is_empty());
-    config.proxy_url = proxy_for(&config.cluster_url, cluster.proxy_url.as_deref(), variable)?;
+    config.proxy_url = proxy_for(&config.cluster_url, cluster.proxy_url.as_deref(), env_var)?;
     let is_encrypted = config.cluster_url.scheme_str() == Some("https");
     config.auth_info = if is_encrypted { user } else { without_credentials(user) };
     Ok(config)
 }
 
-fn variable(name: &str) -> Option<String> {
+fn env_var(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 /// Reads the `--kubeconfig` file, or merges the existing files in `KUBECONFIG`. The first file to set a
 /// value wins.
 fn read_files(selection: &KubeSelection) -> Result<Kubeconfig> {
-    let paths: Vec<PathBuf> = match (&selection.kubeconfig, variable("KUBECONFIG")) {
+    let paths: Vec<PathBuf> = match (&selection.kubeconfig, env_var("KUBECONFIG")) {
         (Some(path), _) => vec![path.clone()],
         (None, Some(list)) => std::env::split_paths(&list).collect(),
         (None, None) => std::env::home_dir().iter().map(|home| home.join(".kube").join("config")).collect(),
@@ -88,7 +88,7 @@ fn selected_context(file: &Kubeconfig, selection: &KubeSelection) -> Result<Cont
         return Ok(Context::default());
     };
     let found = file.contexts.iter().find(|named| named.name == name);
-    Ok(found.with_context(|| lack_of("context", name))?.context.clone().unwrap_or_default())
+    Ok(found.with_context(|| not_found_message("context", name))?.context.clone().unwrap_or_default())
 }
 
 fn selected_cluster(file: &Kubeconfig, context: &Context, selection: &KubeSelection) -> Result<Cluster> {
@@ -96,7 +96,8 @@ fn selected_cluster(file: &Kubeconfig, context: &Context, selection: &KubeSelect
     let server = non_empty(selection.server.as_ref());
     if let Some(name) = non_empty(selection.cluster.as_ref()).or(non_empty(Some(&context.cluster))) {
         let found = file.clusters.iter().find(|named| named.name == name);
-        cluster = found.with_context(|| lack_of("cluster", name))?.cluster.clone().unwrap_or_default();
+        cluster =
+            found.with_context(|| not_found_message("cluster", name))?.cluster.clone().unwrap_or_default();
         ensure!(
             server.or(non_empty(cluster.server.as_ref())).is_some(),
             "the cluster {name} in the kubeconfig has no server: add one, or set --server"
@@ -117,7 +118,7 @@ fn selected_cluster(file: &Kubeconfig, context: &Context, selection: &KubeSelect
 fn selected_user(file: &Kubeconfig, context: &Context, selection: &KubeSelection) -> Result<AuthInfo> {
     let find = |name: &str| file.auth_infos.iter().find(|named| named.name == name);
     let found = match non_empty(selection.user.as_ref()) {
-        Some(name) => Some(find(name).with_context(|| lack_of("user", name))?),
+        Some(name) => Some(find(name).with_context(|| not_found_message("user", name))?),
         None => context.user.as_deref().and_then(find),
     };
     let mut user = found.and_then(|named| named.auth_info.clone()).unwrap_or_default();
@@ -137,7 +138,7 @@ fn selected_user(file: &Kubeconfig, context: &Context, selection: &KubeSelection
     Ok(user)
 }
 
-fn lack_of(kind: &str, name: &str) -> String {
+fn not_found_message(kind: &str, name: &str) -> String {
     format!("the kubeconfig has no {kind} {name}: list the available ones with kubectl config get-{kind}s")
 }
 
@@ -147,12 +148,12 @@ fn parse_server(text: &str) -> Result<Uri> {
 }
 
 /// Returns the in-cluster config, which uses this Pod's service account.
-fn config_of_pod() -> Result<Config> {
+fn in_cluster_config() -> Result<Config> {
     let mut config = Config::incluster().ok().context(
         "no Kubernetes cluster is selected: set KUBECONFIG or --kubeconfig, \
          and a current context or --context",
     )?;
-    config.default_namespace = variable("POD_NAMESPACE").unwrap_or(config.default_namespace);
+    config.default_namespace = env_var("POD_NAMESPACE").unwrap_or(config.default_namespace);
     Ok(config)
 }
 

@@ -11,7 +11,10 @@ use tower::retry::Retry;
 use tower::{BoxError, service_fn};
 
 /// Returns a client that passes each request to `send`, together with the given client.
-pub fn around<Sent>(client: Client, send: impl Fn(Client, Request<Body>) -> Sent + Send + 'static) -> Client
+pub fn with_middleware<Sent>(
+    client: Client,
+    send: impl Fn(Client, Request<Body>) -> Sent + Send + 'static,
+) -> Client
 where
     Sent: Future<Output = Result<Response<Body>, BoxError>> + Send + 'static,
 {
@@ -31,9 +34,9 @@ pub fn with_retries(client: Client) -> Client {
 
 /// Returns a client with a timeout for the response headers. Watches, log streams and exec sessions may
 /// run longer.
-pub fn with_time_limit(client: Client, limit: Option<Duration>) -> Client {
+pub fn with_timeout(client: Client, limit: Option<Duration>) -> Client {
     let Some(limit) = limit else { return client };
-    around(client, move |client, request| async move {
+    with_middleware(client, move |client, request| async move {
         let reply = tokio::time::timeout(limit, client.send(request)).await;
         Ok(reply.map_err(|_| format!("no reply within the --request-timeout of {limit:?}"))??)
     })

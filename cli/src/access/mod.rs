@@ -13,7 +13,7 @@ use self::credential_plugin::CredentialPlugin;
 use crate::kube_selection::KubeSelection;
 
 /// Timeout for connecting to the API server.
-const CONNECT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the namespace from the command line, falling back to the context's namespace.
 ///
@@ -33,10 +33,10 @@ pub fn selected_namespace(selection: &KubeSelection) -> Result<String> {
 pub async fn open_client(selection: &KubeSelection) -> Result<Client> {
     let mut config = kubeconfig::read_config(selection)?;
     if config.auth_info.auth_provider.as_ref().is_some_and(|provider| provider.name == "oidc") {
-        let_kubectl_renew(selection).await;
+        renew_token_with_kubectl(selection).await;
         config = kubeconfig::read_config(selection)?;
     }
-    config.connect_timeout = Some(CONNECT);
+    config.connect_timeout = Some(CONNECT_TIMEOUT);
     config.default_retry = false;
     let plugin = CredentialPlugin::take_from(&mut config.auth_info).await?;
     let client = Client::try_from(config).context("the kubeconfig cannot be used")?;
@@ -50,9 +50,9 @@ pub async fn open_client(selection: &KubeSelection) -> Result<Client> {
 ///
 /// The `kube` crate can also renew the token, but does not save it. With single-use refresh tokens,
 /// that would log kubectl out, so it is only the fallback if this call fails.
-async fn let_kubectl_renew(selection: &KubeSelection) {
+async fn renew_token_with_kubectl(selection: &KubeSelection) {
     let mut kubectl = tokio::process::Command::new("kubectl");
-    let limit = selection.request_limit().unwrap_or(CONNECT);
+    let limit = selection.request_limit().unwrap_or(CONNECT_TIMEOUT);
     kubectl.args(["get", "--raw=/version", &format!("--request-timeout={}ms", limit.as_millis())]);
     if let Some(path) = &selection.kubeconfig {
         kubectl.arg("--kubeconfig").arg(path);

@@ -9,8 +9,8 @@ use valkey_cluster_core::resources::labels;
 
 use super::{Finding, Level};
 use crate::advice::{spec_advice, unchecked_gateway, workers_are_not_admitted};
-use crate::client_path::{ClientPath, LoginTrial, Reach, is_external_name};
-use crate::network_policies::{Admitted, PolicyFacts, describe_peer};
+use crate::client_path::{ClientPath, LoginResult, Reachability, is_external_name};
+use crate::network_policies::{AllowedPeer, PolicyFacts, describe_peer};
 use crate::render::text::format_count;
 
 /// Checks whether the spec and the network policies allow clients to connect.
@@ -24,8 +24,8 @@ pub(super) fn check_admission(
     let peers: Option<Vec<NetworkPolicyPeer>> =
         policies.clients.as_ref().map(|all| all.iter().map(|admitted| admitted.peer.clone()).collect());
     let mut all = Vec::new();
-    let of_workers = workers_are_not_admitted(desired, peers.as_deref().unwrap_or_default(), workers);
-    for advice in spec_advice(desired, peers.as_deref()).into_iter().chain(of_workers) {
+    let worker_advice = workers_are_not_admitted(desired, peers.as_deref().unwrap_or_default(), workers);
+    for advice in spec_advice(desired, peers.as_deref()).into_iter().chain(worker_advice) {
         all.push(Finding::new(name, Level::Warning, advice.problem).with_next_step(advice.next));
     }
     all.extend(
@@ -48,10 +48,10 @@ pub(super) fn check_admission(
 
 /// Warns about each `allowedClients` peer that matches no Pod, or if the policies allow no existing Pod
 /// at all.
-pub fn check_peers(desired: &Desired, clients: &[Admitted]) -> Vec<Finding> {
+pub fn check_peers(desired: &Desired, clients: &[AllowedPeer]) -> Vec<Finding> {
     let name = &desired.key.name;
     let mut all = Vec::new();
-    for Admitted { peer, is_matched } in
+    for AllowedPeer { peer, is_matched } in
         clients.iter().filter(|one| desired.allowed_clients.contains(&one.peer))
     {
         let peer = describe_peer(peer);
@@ -93,8 +93,8 @@ pub fn check_peers(desired: &Desired, clients: &[Admitted]) -> Vec<Finding> {
 /// Returns the findings from the login and connection tests.
 pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
     let mut all = check_logins(desired, path);
-    let mut failed: Vec<(&Reach, bool, Vec<&str>)> = Vec::new();
-    for (endpoint, reach) in path.connections.iter().filter(|(_, reach)| **reach != Reach::Replied) {
+    let mut failed: Vec<(&Reachability, bool, Vec<&str>)> = Vec::new();
+    for (endpoint, reach) in path.connections.iter().filter(|(_, reach)| **reach != Reachability::Replied) {
         let is_external = is_external_name(desired, endpoint);
         match failed.iter_mut().find(|(known, outside, _)| *known == reach && *outside == is_external) {
             Some((.., endpoints)) => endpoints.push(endpoint),
@@ -118,8 +118,8 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
     let (mut all, mut accepted) = (Vec::new(), Vec::new());
     for (user, login) in &path.logins {
         match login {
-            LoginTrial::Accepted(_) => accepted.push(user.as_str()),
-            LoginTrial::WithoutTopology => all.push(
+            LoginResult::Accepted(_) => accepted.push(user.as_str()),
+            LoginResult::WithoutTopology => all.push(
                 Finding::new(
                     name,
                     Level::Warning,
@@ -129,7 +129,7 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
                     "add cluster|slots, cluster|shards and cluster|nodes to its commands.allow in spec.users",
                 ),
             ),
-            LoginTrial::Refused => all.push(
+            LoginResult::Refused => all.push(
                 Finding::new(
                     name,
                     Level::Failure,
@@ -140,7 +140,7 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
                          or the user has an invalid rule",
                 ),
             ),
-            LoginTrial::NotTried(why) => {
+            LoginResult::NotTried(why) => {
                 all.push(Finding::new(name, Level::Unchecked, format!("login as {user}: {why}")));
             }
         }
@@ -155,7 +155,7 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
 fn check_connections(
     desired: &Desired,
     pod: &str,
-    (reach, is_external): (&Reach, bool),
+    (reach, is_external): (&Reachability, bool),
     endpoints: &[&str],
 ) -> Finding {
     let (name, namespace) = (&desired.key.name, &desired.key.namespace);
@@ -164,9 +164,12 @@ fn check_connections(
         all => all.concat(),
     };
     match reach {
-        Reach::Unresolved => {
-            let next =
-                if is_external { external_records(desired) } else { inside_records(desired, endpoints) };
+        Reachability::Unresolved => {
+            let next = if is_external {
+                external_dns_advice(desired)
+            } else {
+                cluster_dns_advice(desired, endpoints)
+            };
             Finding::new(
                 name,
                 Level::Failure,
@@ -175,7 +178,7 @@ fn check_connections(
             .with_next_step(next)
         }
         // Only a warning: a firewall or egress rule may block this Pod without affecting real clients.
-        Reach::Failed(why) if is_external => Finding::new(
+        Reachability::Failed(why) if is_external => Finding::new(
             name,
             Level::Warning,
             format!("the Pod {pod} cannot connect to the external endpoint {which}: {why}"),
@@ -184,7 +187,7 @@ fn check_connections(
             "check where its DNS record points, the gateway or load balancer, \
                  loadBalancerSourceRanges and allowedClients",
         ),
-        Reach::Failed(why) => Finding::new(
+        Reachability::Failed(why) => Finding::new(
             name,
             Level::Failure,
             format!("a client in the Pod {pod} cannot connect to {which}: {why}"),
@@ -193,7 +196,7 @@ fn check_connections(
             "check the NetworkPolicies, kube-proxy, and the traffic policy and endpoints of the Services: \
                  kubectl get endpointslices -n {namespace}"
         )),
-        Reach::OtherNode => Finding::new(
+        Reachability::OtherNode => Finding::new(
             name,
             Level::Warning,
             format!("{which} does not route to the node that announces it"),
@@ -202,7 +205,7 @@ fn check_connections(
             "this is normal during a failover; if it persists, check the Service selectors: kubectl get \
                  services -o wide -n {namespace}"
         )),
-        Reach::WrongId(id) => Finding::new(
+        Reachability::WrongId(id) => Finding::new(
             name,
             Level::Failure,
             format!("{which} leads to the wrong server (node ID {id})"),
@@ -210,12 +213,14 @@ fn check_connections(
         .with_next_step(format!(
             "check kube-proxy, and look for extra endpoints: kubectl get endpointslices -n {namespace}"
         )),
-        Reach::NotTried(why) => Finding::new(name, Level::Unchecked, format!("client connectivity: {why}")),
-        Reach::Replied => Finding::new(name, Level::Ok, format!("a client can reach {which}")),
+        Reachability::NotTried(why) => {
+            Finding::new(name, Level::Unchecked, format!("client connectivity: {why}"))
+        }
+        Reachability::Replied => Finding::new(name, Level::Ok, format!("a client can reach {which}")),
     }
 }
 
-fn external_records(desired: &Desired) -> String {
+fn external_dns_advice(desired: &Desired) -> String {
     let Some(external) = &desired.access.external else { return String::new() };
     let records = match external.mode {
         ExternalMode::Sni(_) => format!("a DNS record pointing *.{} to the gateway", external.domain),
@@ -230,7 +235,7 @@ fn external_records(desired: &Desired) -> String {
 
 /// Suggests a fix for in-cluster names that do not resolve. The Service name is resolved through the
 /// Pod's DNS search path, so it does not depend on `clusterDomain`.
-fn inside_records(desired: &Desired, unresolved: &[&str]) -> String {
+fn cluster_dns_advice(desired: &Desired, unresolved: &[&str]) -> String {
     if unresolved.iter().any(|endpoint| endpoint.contains(".svc:")) {
         return "check that the Service exists, and that cluster DNS is running and reachable from the Pods"
             .to_owned();

@@ -204,23 +204,23 @@ fn check_copies_while_paused(
 
 /// Reports each primary of an open shard that failed the test write, or confirms that all accepted it.
 fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Finding> {
-    let (name, place) = (found.cluster.name_any(), cluster_arguments(&found.cluster));
+    let (name, cluster_args) = (found.cluster.name_any(), cluster_arguments(&found.cluster));
     let failure = |text: String| Finding::new(&name, Level::Failure, text);
-    let judged = found.primaries.iter().filter_map(|primary| {
+    let findings = found.primaries.iter().filter_map(|primary| {
         let who = format!("{} of shard {}", primary.pod, primary.shard);
-        let cli = format!("kubectl valkey cli {place} --pod {}", primary.pod);
+        let cli = format!("kubectl valkey cli {cluster_args} --pod {}", primary.pod);
         match &primary.write {
             WriteTrial::Accepted => None,
-            WriteTrial::Refused(words) if words.contains("NOPERM") && is_closed(status, primary.shard) => {
+            WriteTrial::Refused(reply) if reply.contains("NOPERM") && is_closed(status, primary.shard) => {
                 None
             }
-            WriteTrial::Refused(words) => {
-                let next = reason_of_error_reply(words)
+            WriteTrial::Refused(reply) => {
+                let next = reason_of_error_reply(reply)
                     .and_then(|reason| remedy_for(&found.cluster, reason.as_str()));
                 let compare = "compare the node's users and settings with the spec; an active operator \
                      restores them unless the cluster is paused";
                 Some(
-                    failure(format!("{who} rejects writes: {words}"))
+                    failure(format!("{who} rejects writes: {reply}"))
                         .with_next_step(next.unwrap_or_else(|| compare.to_owned())),
                 )
             }
@@ -230,14 +230,14 @@ fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
             ),
             WriteTrial::Silent(why) => Some(
                 failure(format!("cannot query {who}: {why}"))
-                    .with_next_step(format!("read its log: kubectl valkey logs {place}")),
+                    .with_next_step(format!("read its log: kubectl valkey logs {cluster_args}")),
             ),
             WriteTrial::NotTried(why) => {
                 Some(Finding::new(&name, Level::Unchecked, format!("writes: {why}")))
             }
         }
     });
-    let mut all: Vec<Finding> = judged.collect();
+    let mut all: Vec<Finding> = findings.collect();
     all.dedup();
     // The test write is a deletion, which succeeds even on a node that is out of memory.
     let is_full =
@@ -349,7 +349,7 @@ fn check_open_access(name: &str, desired: &Desired) -> Option<Finding> {
 
 /// Checks that each shard's copies are on different workers.
 fn check_spread(name: &str, status: &ValkeyClusterStatus) -> Option<Finding> {
-    let together = status.topology.iter().filter(|shard| {
+    let colocated = status.topology.iter().filter(|shard| {
         let primary = shard.primary.iter().map(|p| &p.worker);
         let mut workers: Vec<&String> = primary.chain(shard.replicas.iter().map(|r| &r.worker)).collect();
         workers.retain(|worker| !worker.is_empty());
@@ -358,7 +358,7 @@ fn check_spread(name: &str, status: &ValkeyClusterStatus) -> Option<Finding> {
         workers.dedup();
         workers.len() < copies
     });
-    let shards: Vec<String> = together.map(|shard| shard.shard.to_string()).collect();
+    let shards: Vec<String> = colocated.map(|shard| shard.shard.to_string()).collect();
     if shards.is_empty() {
         let has_copies = status.formed && status.topology.iter().all(|shard| !shard.replicas.is_empty());
         return has_copies
@@ -377,12 +377,12 @@ fn check_spread(name: &str, status: &ValkeyClusterStatus) -> Option<Finding> {
 
 /// Returns a warning for members on cordoned workers.
 fn check_cordoned_workers(name: &str, status: &ValkeyClusterStatus, workers: &[Node]) -> Option<Finding> {
-    let closed = |n: &&Node| n.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true));
-    let closed: Vec<String> = workers.iter().filter(closed).map(kube::ResourceExt::name_any).collect();
+    let cordoned = |n: &&Node| n.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true));
+    let cordoned: Vec<String> = workers.iter().filter(cordoned).map(kube::ResourceExt::name_any).collect();
     let shards = || status.topology.iter();
     let used = shards()
         .flat_map(|s| s.primary.iter().map(|p| &p.worker).chain(s.replicas.iter().map(|r| &r.worker)));
-    let mut names: Vec<&String> = used.filter(|worker| closed.contains(worker)).collect();
+    let mut names: Vec<&String> = used.filter(|worker| cordoned.contains(worker)).collect();
     names.sort();
     names.dedup();
     let names: Vec<&str> = names.into_iter().map(String::as_str).collect();

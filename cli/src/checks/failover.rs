@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_depends_on_the_operator_is_told_so() {
+    fn reports_worker_hosting_most_primaries() {
         let desired = Desired { replicas: 1, ..Desired::default() };
         assert_eq!(findings(&desired, &[("a", "b"), ("b", "c"), ("c", "a")]), []);
         assert_eq!(findings(&desired, &[("a", "a")]), []);
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_without_a_promotable_replica_gets_a_warning() {
+    fn warns_without_promotable_replica() {
         let members = json!([{"node": "a", "pod": "p", "ip": "10.0.0.1"}]);
         let set = json!({"shard": 2, "primary": "a", "epoch": 1, "since": "2026-01-01T00:00:00Z", "members": members});
         let status = from_value(json!({"inSync": [set]})).unwrap();
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_gives_up_shards_gets_a_warning() {
+    fn warns_if_non_cache_gives_up_shards() {
         let mut desired = Desired::default();
         desired.failover.give_up_after_ms = Some(30_000);
         assert_eq!(findings(&desired, &[])[0].0, Level::Warning);

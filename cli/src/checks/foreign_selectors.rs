@@ -53,7 +53,9 @@ impl Pods<'_> {
             Ok(objects) => {
                 let foreign = objects.iter().filter(|object| !labels::is_managed(*object));
                 foreign
-                    .filter_map(|object| self.judge(&kind, &object.name_any(), &selector_of(object)?))
+                    .filter_map(|object| {
+                        self.check_selector(&kind, &object.name_any(), &selector_of(object)?)
+                    })
                     .collect()
             }
             Err(why) => {
@@ -63,7 +65,7 @@ impl Pods<'_> {
         }
     }
 
-    fn judge(&self, kind: &str, name: &str, selector: &LabelSelector) -> Option<Finding> {
+    fn check_selector(&self, kind: &str, name: &str, selector: &LabelSelector) -> Option<Finding> {
         if !self.match_any(&Selector::try_from(selector.clone()).ok()?) {
             return None;
         }
@@ -111,11 +113,11 @@ mod tests {
         desired.key.name = "cache".to_owned();
         let pods = Pods { desired: &desired, labels: &labels::member_selector(&desired.key) };
         let selector = serde_json::from_value(json!({ "matchLabels": match_labels })).unwrap();
-        pods.judge(kind, "other", &selector).map(|finding| finding.level)
+        pods.check_selector(kind, "other", &selector).map(|finding| finding.level)
     }
 
     #[test]
-    fn helm_release_with_the_same_name_is_a_warning() {
+    fn warns_about_same_named_helm_release() {
         let release =
             |name| json!({ "app.kubernetes.io/name": "valkey", "app.kubernetes.io/instance": name });
         for kind in ["Service", "PodDisruptionBudget", "NetworkPolicy"] {
@@ -125,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn deliberate_selector_is_only_named_unless_it_blocks_evictions() {
+    fn deliberate_selector_warns_only_for_budgets() {
         for labels in [json!({}), json!({ "valkey.io/role": "primary", "valkey.io/shard-index": "1" })] {
             assert_eq!(level("NetworkPolicy", &labels), Some(Level::Ok));
             assert_eq!(level("PodDisruptionBudget", &labels), Some(Level::Warning));

@@ -24,9 +24,9 @@ const NAMESPACED_MANIFESTS: &str = "the top of manifests/namespaced.yaml";
 /// Path to the operator's Helm chart.
 const CHART: &str = "manifests/charts/valkey-cluster-operator";
 /// Annotations that identify an object's Helm release.
-const RELEASE: [&str; 2] = ["meta.helm.sh/release-name", "meta.helm.sh/release-namespace"];
+const RELEASE_ANNOTATIONS: [&str; 2] = ["meta.helm.sh/release-name", "meta.helm.sh/release-namespace"];
 /// Maximum number of missing permissions to list.
-const LISTED: usize = 5;
+const MAX_LISTED: usize = 5;
 
 fn operator_finding(level: Level, text: impl Into<String>) -> Finding {
     Finding::new(OPERATOR, level, text)
@@ -69,7 +69,7 @@ fn check_permissions(denied: &[String], install: &str) -> Finding {
     if denied.is_empty() {
         return operator_finding(Level::Ok, "the operator has all required permissions");
     }
-    let (listed, rest) = denied.split_at(denied.len().min(LISTED));
+    let (listed, rest) = denied.split_at(denied.len().min(MAX_LISTED));
     let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
     operator_finding(
         Level::Failure,
@@ -92,11 +92,11 @@ fn check_leader(found: &Installation, now: Timestamp) -> Finding {
         Ok(holder) => format!("{holder} holds the Lease but is not an operator Pod"),
         Err(why) => why,
     };
-    let (home, selector) = (found.operator.operator_namespace(), operator::pod_selector());
+    let (operator_ns, selector) = (found.operator.operator_namespace(), operator::pod_selector());
     operator_finding(Level::Failure, format!("no leader: {why}")).with_next_step(format!(
-        "read the log: kubectl logs -n {home} -l {selector}\nif it says Unauthorized, \
+        "read the log: kubectl logs -n {operator_ns} -l {selector}\nif it says Unauthorized, \
          replace the Pods: kubectl delete \
-         pods -n {home} -l {selector}"
+         pods -n {operator_ns} -l {selector}"
     ))
 }
 
@@ -108,13 +108,18 @@ fn install_advice(found: &Installation) -> String {
     };
     // Helm keeps the CRD when it uninstalls the operator.
     let kept = found.definition.as_ref().ok().and_then(Option::as_ref);
-    let former = kept.map(|crd| RELEASE.map(|key| crd.annotations().get(key)));
+    let former = kept.map(|crd| RELEASE_ANNOTATIONS.map(|key| crd.annotations().get(key)));
     match (operator::managing_deployments(deployments, namespace).first(), former) {
         (Some(operator), _) if operator.labels().get(MANAGED_BY).is_some_and(|manager| manager == "Helm") => {
-            let release =
-                operator.annotations().get(RELEASE[0]).cloned().unwrap_or_else(|| operator.name_any());
-            let home = operator.namespace().unwrap_or_default();
-            format!("update the operator: helm upgrade {release} {CHART} -n {home} --reset-then-reuse-values")
+            let release = operator
+                .annotations()
+                .get(RELEASE_ANNOTATIONS[0])
+                .cloned()
+                .unwrap_or_else(|| operator.name_any());
+            let operator_ns = operator.namespace().unwrap_or_default();
+            format!(
+                "update the operator: helm upgrade {release} {CHART} -n {operator_ns} --reset-then-reuse-values"
+            )
         }
         (None, _) if !deployments.is_empty() => {
             format!(
@@ -122,8 +127,10 @@ fn install_advice(found: &Installation) -> String {
                  {NAMESPACED_MANIFESTS}"
             )
         }
-        (None, Some([Some(release), Some(home)])) => {
-            format!("reinstall the operator: helm install {release} {CHART} -n {home} --create-namespace")
+        (None, Some([Some(release), Some(operator_ns)])) => {
+            format!(
+                "reinstall the operator: helm install {release} {CHART} -n {operator_ns} --create-namespace"
+            )
         }
         (Some(operator), _) if operator::managed_namespaces(operator).is_some() => {
             format!("update the operator as described at {NAMESPACED_MANIFESTS}")
@@ -159,16 +166,16 @@ fn check_crd(found: Option<&CustomResourceDefinition>, install: &str) -> Finding
 }
 
 /// Returns the paths of the fields missing from the first schema, omitting their children.
-fn missing_fields(found: &JSONSchemaProps, wanted: &JSONSchemaProps) -> Vec<String> {
+fn missing_fields(found: &JSONSchemaProps, expected: &JSONSchemaProps) -> Vec<String> {
     let none = BTreeMap::new();
-    let there = found.properties.as_ref().unwrap_or(&none);
-    let below = |(name, wanted): (&String, &JSONSchemaProps)| match there.get(name) {
+    let existing = found.properties.as_ref().unwrap_or(&none);
+    let below = |(name, expected): (&String, &JSONSchemaProps)| match existing.get(name) {
         None => vec![name.clone()],
         Some(found) => {
-            missing_fields(found, wanted).into_iter().map(|rest| format!("{name}.{rest}")).collect()
+            missing_fields(found, expected).into_iter().map(|rest| format!("{name}.{rest}")).collect()
         }
     };
-    wanted.properties.iter().flatten().flat_map(below).collect()
+    expected.properties.iter().flatten().flat_map(below).collect()
 }
 
 /// Checks the operator Deployments that manage the namespace.
@@ -203,11 +210,11 @@ fn check_deployments(found: &Installation, deployments: &[Deployment], install: 
 
 /// Returns why the Deployment's Pods are not running, and the next step.
 fn deployment_obstacle(deployment: &Deployment, found: &Installation) -> Option<(String, String)> {
-    let (name, home) = (deployment.name_any(), found.operator.operator_namespace());
+    let (name, operator_ns) = (deployment.name_any(), found.operator.operator_namespace());
     if deployment.spec.as_ref().and_then(|spec| spec.replicas) == Some(0) {
         return Some((
             "it is scaled to 0".to_owned(),
-            format!("kubectl scale deployment {name} -n {home} --replicas=2"),
+            format!("kubectl scale deployment {name} -n {operator_ns} --replicas=2"),
         ));
     }
     let mut conditions = deployment.status.iter().flat_map(|status| status.conditions.iter().flatten());
@@ -216,10 +223,10 @@ fn deployment_obstacle(deployment: &Deployment, found: &Installation) -> Option<
             "create the operator's PriorityClass, raise its namespace quota, or exempt it from the policy";
         return Some((refusal.message.clone().unwrap_or_default(), next.to_owned()));
     }
-    found.pods.iter().flatten().find_map(|pod| pod_obstacle(pod, &home))
+    found.pods.iter().flatten().find_map(|pod| pod_obstacle(pod, &operator_ns))
 }
 
-fn pod_obstacle(pod: &Pod, home: &str) -> Option<(String, String)> {
+fn pod_obstacle(pod: &Pod, operator_ns: &str) -> Option<(String, String)> {
     let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
     let mut conditions = status.conditions.iter().flatten();
     if let Some(pending) = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False") {
@@ -227,10 +234,10 @@ fn pod_obstacle(pod: &Pod, home: &str) -> Option<(String, String)> {
         return Some((format!("it is unschedulable: {}", pending.message.as_deref()?), next.to_owned()));
     }
     let container = status.container_statuses.iter().flatten().find(|container| !container.ready)?;
-    container_obstacle(container, &pod.name_any(), home)
+    container_obstacle(container, &pod.name_any(), operator_ns)
 }
 
-fn container_obstacle(container: &ContainerStatus, pod: &str, home: &str) -> Option<(String, String)> {
+fn container_obstacle(container: &ContainerStatus, pod: &str, operator_ns: &str) -> Option<(String, String)> {
     let mut states = container.state.iter().chain(&container.last_state);
     let Some(ended) = states.find_map(|state| state.terminated.as_ref()) else {
         let waiting = container.state.as_ref()?.waiting.as_ref()?;
@@ -243,12 +250,13 @@ fn container_obstacle(container: &ContainerStatus, pod: &str, home: &str) -> Opt
     Some(if ended.reason.as_deref() == Some("OOMKilled") {
         ("it ran out of memory (OOMKilled)".to_owned(), "raise the operator's memory limit".to_owned())
     } else if ended.exit_code == i32::from(TOKEN_REFUSED) {
-        let next = format!("replace the Pods: kubectl delete pods -n {home} -l {}", operator::pod_selector());
+        let next =
+            format!("replace the Pods: kubectl delete pods -n {operator_ns} -l {}", operator::pod_selector());
         ("the API server rejects its token".to_owned(), next)
     } else {
         (
             format!("it terminated with exit code {}", ended.exit_code),
-            format!("kubectl logs {pod} -n {home} --previous"),
+            format!("kubectl logs {pod} -n {operator_ns} --previous"),
         )
     })
 }

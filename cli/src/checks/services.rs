@@ -17,7 +17,7 @@ use crate::trials::Trial;
 
 /// Seconds after which a load balancer without an address counts as a failure. Cloud providers can take
 /// a few minutes.
-const BALANCER_S: i64 = 300;
+const LOAD_BALANCER_TIMEOUT_S: i64 = 300;
 
 pub(super) fn check_services(
     found: &ClusterFacts,
@@ -72,8 +72,8 @@ fn check_endpoints(found: &ClusterFacts) -> Finding {
 /// Recommends stable addresses, unless the spec rules them out.
 fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Finding {
     let name = cluster.name_any();
-    let asked = cluster.spec.networking.as_ref().and_then(|networking| networking.addresses);
-    match (asked, status.addresses) {
+    let requested = cluster.spec.networking.as_ref().and_then(|networking| networking.addresses);
+    match (requested, status.addresses) {
         (Some(AddressesSpec::Pod), _) => {
             Finding::new(&name, Level::Ok, "clients are given Pod addresses, as set in the spec")
         }
@@ -154,8 +154,9 @@ fn check_deleted(name: &str, service: &Service) -> Option<Finding> {
 fn check_balancers(name: &str, services: &[Service], now: Timestamp) -> Option<Finding> {
     let pending: Vec<&Service> = services.iter().filter(|service| awaits_address(service)).collect();
     let oldest = pending.iter().min_by_key(|service| service.creation_timestamp())?;
-    let is_late =
-        oldest.creation_timestamp().is_some_and(|at| now.as_second() - at.0.as_second() > BALANCER_S);
+    let is_late = oldest
+        .creation_timestamp()
+        .is_some_and(|at| now.as_second() - at.0.as_second() > LOAD_BALANCER_TIMEOUT_S);
     let text = format!("no address has been assigned to {}", format_count(pending.len(), "load balancer"));
     let class = oldest.spec.as_ref().and_then(|spec| spec.load_balancer_class.as_ref());
     let class = class.map_or("without a class".to_owned(), |class| format!("of the class {class}"));

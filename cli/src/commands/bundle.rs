@@ -23,11 +23,11 @@ use crate::render::status::render_status;
 use crate::terminal::print_line;
 
 /// Maximum size of each log, in bytes.
-const LOG_BYTES: i64 = 1 << 20;
+const MAX_LOG_BYTES: i64 = 1 << 20;
 /// Maximum archive size in bytes.
-const ARCHIVE_BYTES: usize = 50 << 20;
+const MAX_ARCHIVE_BYTES: usize = 50 << 20;
 /// Annotation that holds a copy of the manifest, and would leak the redacted values.
-const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Placeholder for a redacted value.
 const REMOVED: &str = "(removed)";
@@ -109,7 +109,8 @@ async fn add_operator_logs(archive: &mut Archive, connection: &Connection) -> Re
 }
 
 async fn read_log(pods: &Api<Pod>, name: &str) -> Result<String> {
-    let params = LogParams { limit_bytes: Some(LOG_BYTES), tail_lines: Some(5000), ..LogParams::default() };
+    let params =
+        LogParams { limit_bytes: Some(MAX_LOG_BYTES), tail_lines: Some(5000), ..LogParams::default() };
     pods.logs(name, &params).await.map_err(|error| anyhow!(describe_error(&error, "get pods/log")))
 }
 
@@ -131,7 +132,7 @@ fn redact_secrets(value: &mut Value, in_server: bool) {
         Value::Object(fields) => {
             let in_server = in_server || fields.get("name").is_some_and(|name| name == SERVER);
             fields.remove("managedFields");
-            fields.remove(APPLIED);
+            fields.remove(LAST_APPLIED);
             fields.remove("lastWorkingSpec");
             for list in ["env", "httpHeaders"] {
                 let variables = fields.get_mut(list).and_then(Value::as_array_mut);
@@ -154,7 +155,7 @@ impl Archive {
     /// Adds a file, or records why it is missing.
     fn add(&mut self, path: &str, text: Result<String>) -> Result<()> {
         let text = match text {
-            Ok(text) if self.size + text.len() <= ARCHIVE_BYTES => text,
+            Ok(text) if self.size + text.len() <= MAX_ARCHIVE_BYTES => text,
             Ok(_) => {
                 writeln!(self.missing, "{path}: the archive is full")?;
                 return Ok(());

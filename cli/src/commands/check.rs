@@ -21,11 +21,11 @@ use crate::terminal::{Screen, print_line};
 pub async fn run(
     connection: &Connection,
     name: Option<&str>,
-    everywhere: bool,
+    all_namespaces: bool,
     output: Output,
     is_verbose: bool,
 ) -> Result<bool> {
-    let findings = if everywhere {
+    let findings = if all_namespaces {
         check_all_namespaces(connection).await?
     } else {
         check_namespace(connection, name).await?

@@ -16,7 +16,7 @@ use crate::terminal::{Screen, print_note};
 const TICK: Duration = Duration::from_secs(1);
 /// How long to wait for an active operator before a result in a stale status counts as a failure. A
 /// standby takes over within this time.
-const TAKEOVER: Duration = Duration::from_secs(20);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Redraws the status on every change until `reached` returns a result. On timeout, prints what it was
 /// waiting for and returns `false`. The status is only trusted while an operator is active.
@@ -27,22 +27,22 @@ pub async fn follow_until(
     connection: &Connection,
     name: &str,
     what: &str,
-    limit: Option<Duration>,
+    timeout: Option<Duration>,
     mut reached: impl FnMut(&ValkeyCluster) -> Option<bool>,
 ) -> Result<bool> {
     let mut cluster = Box::new(connection.cluster(name).await?);
     let mut changes = connection.changes(&cluster);
     let mut screen = Screen::default();
-    let deadline = limit.map(|limit| Instant::now() + limit);
-    let (mut looked_at, mut active_at, mut inactive) = (None, Instant::now(), None);
+    let deadline = timeout.map(|timeout| Instant::now() + timeout);
+    let (mut checked_at, mut active_at, mut inactive) = (None, Instant::now(), None);
     loop {
         let result = reached(&cluster);
-        if result.is_some() || looked_at.is_none_or(|at: Instant| at.elapsed() >= 2 * TICK) {
+        if result.is_some() || checked_at.is_none_or(|at: Instant| at.elapsed() >= 2 * TICK) {
             inactive = Box::pin(Presence::read(connection)).await.inactivity(Timestamp::now());
-            looked_at = Some(Instant::now());
+            checked_at = Some(Instant::now());
         }
         let result = if inactive.is_some() {
-            (result.is_some() && active_at.elapsed() >= TAKEOVER).then_some(false)
+            (result.is_some() && active_at.elapsed() >= TAKEOVER_TIMEOUT).then_some(false)
         } else {
             active_at = Instant::now();
             result
@@ -59,7 +59,7 @@ pub async fn follow_until(
         if let Some(result) = result {
             return Ok(result);
         }
-        let over = async {
+        let timed_out = async {
             match deadline {
                 Some(deadline) => sleep_until(deadline).await,
                 None => std::future::pending().await,
@@ -68,10 +68,10 @@ pub async fn follow_until(
         tokio::select! {
             next = Box::pin(changes.next()) => *cluster = next?,
             () = sleep(TICK) => {}
-            () = over => {
+            () = timed_out => {
                 let style = screen.style();
                 screen.draw(&render_status(&cluster, inactive.as_deref(), &style));
-                note_timeout(connection, name, what);
+                print_timeout(connection, name, what);
                 return Ok(false);
             }
         }
@@ -79,7 +79,7 @@ pub async fn follow_until(
 }
 
 /// Prints what timed out and how to find the cause.
-pub fn note_timeout(connection: &Connection, name: &str, what: &str) {
+pub fn print_timeout(connection: &Connection, name: &str, what: &str) {
     let namespace = &connection.namespace;
     print_note(format_args!(
         "timed out waiting for {what}; to find the cause: kubectl valkey check {name} -n {namespace}"

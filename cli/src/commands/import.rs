@@ -21,7 +21,7 @@ const STILL_REQUESTED: &str =
     "the cutover will happen as soon as possible, unless you set spec.restore.server.follow to true";
 
 /// The outcome of a cutover.
-enum End {
+enum CutoverOutcome {
     Opened(Box<LastRestore>),
     Refused(ImportStatus),
 }
@@ -31,10 +31,10 @@ enum End {
 /// # Errors
 /// If the cluster cannot be patched, no import is following a source, a check fails, or keys may be
 /// missing afterwards.
-pub async fn cut_over(connection: &Connection, to: &RequestArguments, force: bool) -> Result<bool> {
-    let cluster = connection.cluster(&to.name).await?;
-    if let Some(why) = why_nothing_follows(&cluster, force) {
-        return Err(Failure::Refused(format!("{} has no import to cut over: {why}", to.name)).into());
+pub async fn cut_over(connection: &Connection, args: &RequestArguments, force: bool) -> Result<bool> {
+    let cluster = connection.cluster(&args.name).await?;
+    if let Some(why) = no_import_reason(&cluster, force) {
+        return Err(Failure::Refused(format!("{} has no import to cut over: {why}", args.name)).into());
     }
     refuse_if_paused(&cluster)?;
     let lag = cluster.status.as_ref().and_then(|status| status.restore.as_ref()?.lag_bytes);
@@ -48,14 +48,16 @@ pub async fn cut_over(connection: &Connection, to: &RequestArguments, force: boo
         }
     }
     let began = Instant::now();
-    patch_cluster(connection, &to.name, follow_patch(false, force)).await?;
-    if to.wait.no_wait {
+    patch_cluster(connection, &args.name, follow_patch(false, force)).await?;
+    if args.wait.no_wait {
         print_note(STILL_REQUESTED);
         return Ok(true);
     }
-    match wait_for_end(connection, to, force).await? {
-        Some(End::Opened(last)) => report_opening(&to.name, *last, began.elapsed().as_secs_f64(), force),
-        Some(End::Refused(import)) => {
+    match wait_for_cutover(connection, args, force).await? {
+        Some(CutoverOutcome::Opened(last)) => {
+            report_cutover(&args.name, *last, began.elapsed().as_secs_f64(), force)
+        }
+        Some(CutoverOutcome::Refused(import)) => {
             Err(refusal(&import.cut_over_refused.unwrap_or_default(), &import.readiness))
         }
         None => {
@@ -81,15 +83,19 @@ fn refused_import(cluster: &ValkeyCluster) -> Option<&ImportStatus> {
 
 /// Waits for the cutover's outcome, or returns `None` on timeout. If the cutover is blocked, turns
 /// `follow` back on. Otherwise the next lull in writes would open the cluster while nobody is watching.
-async fn wait_for_end(connection: &Connection, to: &RequestArguments, force: bool) -> Result<Option<End>> {
-    let (name, limit) = (&to.name, Some(to.wait.timeout));
+async fn wait_for_cutover(
+    connection: &Connection,
+    args: &RequestArguments,
+    force: bool,
+) -> Result<Option<CutoverOutcome>> {
+    let (name, limit) = (&args.name, Some(args.wait.timeout));
     let mut end = None;
     let has_ended = |cluster: &ValkeyCluster| {
         let status = cluster.status.as_ref()?;
         end = Some(match refused_import(cluster).filter(|_| !force && is_current(cluster)) {
-            Some(import) => End::Refused(import.clone()),
+            Some(import) => CutoverOutcome::Refused(import.clone()),
             None if status.restore.is_none() && has_condition(cluster, "Ready") => {
-                End::Opened(Box::new(status.last_restore.clone()?))
+                CutoverOutcome::Opened(Box::new(status.last_restore.clone()?))
             }
             None => return None,
         });
@@ -98,16 +104,16 @@ async fn wait_for_end(connection: &Connection, to: &RequestArguments, force: boo
     if !follow_until(connection, name, "the cluster to become Ready", limit, has_ended).await? {
         return Ok(None);
     }
-    if !matches!(end, Some(End::Refused(_))) {
+    if !matches!(end, Some(CutoverOutcome::Refused(_))) {
         return Ok(end);
     }
     patch_cluster(connection, name, follow_patch(true, false)).await?;
-    let is_called_off =
+    let is_cancelled =
         |cluster: &ValkeyCluster| (is_current(cluster) && refused_import(cluster).is_none()).then_some(true);
-    follow_until(connection, name, "the import to resume", limit, is_called_off).await?;
+    follow_until(connection, name, "the import to resume", limit, is_cancelled).await?;
     // The cutover checks may have passed just before the patch.
     match connection.cluster(name).await?.status.filter(|status| status.restore.is_none()) {
-        Some(status) => Ok(status.last_restore.map(|last| End::Opened(Box::new(last)))),
+        Some(status) => Ok(status.last_restore.map(|last| CutoverOutcome::Opened(Box::new(last)))),
         None => Ok(end),
     }
 }
@@ -143,7 +149,7 @@ fn print_readiness(readiness: &ReadinessReport) {
     }
 }
 
-fn report_opening(name: &str, last: LastRestore, seconds: f64, force: bool) -> Result<bool> {
+fn report_cutover(name: &str, last: LastRestore, seconds: f64, force: bool) -> Result<bool> {
     if let Some(comparison) = &last.comparison {
         print_sentence(&format!("compared with the source: {comparison}"));
     }
@@ -164,7 +170,7 @@ fn report_opening(name: &str, last: LastRestore, seconds: f64, force: bool) -> R
 }
 
 /// Returns why the cluster has no import to cut over, or `None` if it has one.
-fn why_nothing_follows(cluster: &ValkeyCluster, force: bool) -> Option<String> {
+fn no_import_reason(cluster: &ValkeyCluster, force: bool) -> Option<String> {
     let Some(server) = cluster.spec.restore.as_ref().and_then(|restore| restore.server.as_ref()) else {
         return Some("it has no spec.restore.server".to_owned());
     };

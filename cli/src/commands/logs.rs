@@ -17,10 +17,10 @@ use crate::render::operator_log::line_about_cluster;
 use crate::terminal::{print_line, print_note};
 
 /// Polling interval for new Pods.
-const NEW_PODS: Duration = Duration::from_secs(2);
+const POD_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Number of log lines to search per operator Pod. Most lines are about other clusters.
-const SEARCHED: i64 = 10_000;
+const OPERATOR_LOG_LINES: i64 = 10_000;
 
 /// Which log lines to show.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,7 @@ pub struct Selection {
 }
 
 /// A Pod whose log could not be opened.
-struct Unopened {
+struct LogOpenError {
     uid: Option<String>,
     why: String,
 }
@@ -68,21 +68,21 @@ pub async fn run(connection: &Connection, name: &str, selection: Selection) -> R
     }
     loop {
         for pod in connection.members(name).await? {
-            let wanted = labels::shard_and_index(&pod.name_any())
+            let is_selected = labels::shard_and_index(&pod.name_any())
                 .is_none_or(|(shard, _)| selection.shard.is_none_or(|only| only == shard.0));
-            if wanted && known.insert(pod.uid()) {
+            if is_selected && known.insert(pod.uid()) {
                 readers.spawn(print_pod_log(connection.pods(), pod.name_any(), pod.uid(), selection, None));
             }
         }
         if !selection.follow {
-            readers.join_all().await.into_iter().flatten().for_each(|unopened| print_note(unopened.why));
+            readers.join_all().await.into_iter().flatten().for_each(|failure| print_note(failure.why));
             return Ok(true);
         }
-        tokio::time::sleep(NEW_PODS).await;
+        tokio::time::sleep(POD_POLL_INTERVAL).await;
         // A container that is still being created has no log. Forget its Pod so that the next poll
         // retries it.
         while let Some(ended) = readers.try_join_next() {
-            let Ok(Some(Unopened { uid, why })) = ended else { continue };
+            let Ok(Some(LogOpenError { uid, why })) = ended else { continue };
             known.remove(&uid);
             if noted.insert(why.clone()) {
                 print_note(why);
@@ -98,7 +98,7 @@ async fn print_operator_tail(
     (cluster, namespace): &(String, String),
     tail: i64,
 ) {
-    let params = LogParams { tail_lines: Some(SEARCHED.max(tail)), ..LogParams::default() };
+    let params = LogParams { tail_lines: Some(OPERATOR_LOG_LINES.max(tail)), ..LogParams::default() };
     let mut lines: Vec<(String, &String)> = Vec::new();
     for pod in names {
         match pods.logs(pod, &params).await {
@@ -121,13 +121,16 @@ async fn print_pod_log(
     uid: Option<String>,
     selection: Selection,
     about: Option<(String, String)>,
-) -> Option<Unopened> {
+) -> Option<LogOpenError> {
     let params =
         LogParams { follow: selection.follow, tail_lines: Some(selection.tail), ..LogParams::default() };
     let mut lines = match pods.log_stream(&pod, &params).await {
         Ok(stream) => stream.lines(),
         Err(error) => {
-            return Some(Unopened { uid, why: format!("{pod}: {}", describe_error(&error, "get pods/log")) });
+            return Some(LogOpenError {
+                uid,
+                why: format!("{pod}: {}", describe_error(&error, "get pods/log")),
+            });
         }
     };
     loop {

@@ -25,7 +25,7 @@ use crate::port_forward::pod_connector;
 use crate::terminal::{print_line, print_note};
 
 /// Extra latency to allow for tunnelling through the API server.
-const SLACK: Duration = Duration::from_secs(1);
+const TUNNEL_LATENCY: Duration = Duration::from_secs(1);
 
 /// Runs the command. Returns `false` if writes were lost, a shard accepts no writes, or the `--while`
 /// command failed.
@@ -39,7 +39,7 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
     options.access = node_access(connection, &cluster, arguments).await?;
     options.address_map = Some(member_addresses(connection, &cluster).await?);
     options.rate = arguments.rate;
-    options.timeout += SLACK;
+    options.timeout += TUNNEL_LATENCY;
     options.key_prefix.clone_from(&arguments.prefix);
     options.counts_start = false;
     let writes = WriteChecker::start(options).await.context("cannot write to the cluster")?;
@@ -114,7 +114,7 @@ async fn node_access(
     arguments: &ProbeArguments,
 ) -> Result<Access> {
     let connector = pod_connector(connection.client.clone(), &connection.namespace);
-    let mut access = Access::through_api_server(connector, SLACK);
+    let mut access = Access::through_api_server(connector, TUNNEL_LATENCY);
     let tls = cluster.spec.networking.as_ref().and_then(|networking| networking.tls.as_ref());
     if let Some(tls) = tls {
         if tls.client_auth == ClientAuthSpec::Required {
@@ -137,13 +137,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_in_quotes_is_run_by_the_shell() {
+    fn quoted_command_runs_in_shell() {
         assert_eq!(program_and_arguments(&["kubectl get vkc".to_owned()]), ["sh", "-c", "kubectl get vkc"]);
         assert_eq!(program_and_arguments(&["echo".to_owned(), "a b".to_owned()]), ["echo", "a b"]);
     }
 
     #[test]
-    fn a_node_is_found_at_the_first_address_of_its_pod() {
+    fn seed_address_uses_first_pod_ip() {
         for (first, second, expected) in
             [("10.0.0.7", "fd00::7", "10.0.0.7:6379"), ("fd00::7", "10.0.0.7", "[fd00::7]:6379")]
         {

@@ -12,7 +12,7 @@ use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::annotations::{GONE, HAND_OVER, PAUSE, ROTATE, ROTATE_GENERATED};
 use valkey_cluster_core::api::status::{GoneState, HandOver, HandOverState};
 
-use super::follow::{follow_until, has_condition, is_current, note_timeout};
+use super::follow::{follow_until, has_condition, is_current, print_timeout};
 use crate::args::{RequestArguments, Wait};
 use crate::connection::{Connection, lacks_permission};
 use crate::failure::Failure;
@@ -22,7 +22,7 @@ use crate::terminal::print_note;
 /// Reason of the event emitted once all nodes use the new passwords.
 const SETTLED: &str = "PasswordsSettled";
 /// Polling interval for events.
-const EVENTS_AGAIN: std::time::Duration = std::time::Duration::from_millis(500);
+const EVENT_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Applies a merge patch to the cluster.
 pub(super) async fn patch_cluster(connection: &Connection, name: &str, patch: Value) -> Result<()> {
@@ -60,29 +60,29 @@ pub fn pause_patch(paused: bool) -> Value {
 ///
 /// # Errors
 /// If the cluster cannot be changed.
-pub async fn set_paused(connection: &Connection, to: &RequestArguments, paused: bool) -> Result<bool> {
-    patch_cluster(connection, &to.name, pause_patch(paused)).await?;
+pub async fn set_paused(connection: &Connection, args: &RequestArguments, paused: bool) -> Result<bool> {
+    patch_cluster(connection, &args.name, pause_patch(paused)).await?;
     let reached = |cluster: &ValkeyCluster| {
         (is_current(cluster) && has_condition(cluster, "Paused") == paused).then_some(true)
     };
     let what = if paused { "the operator to pause" } else { "the operator to resume" };
-    follow_request(connection, &to.name, what, to.wait, reached).await
+    follow_request(connection, &args.name, what, args.wait, reached).await
 }
 
 /// Replaces all Pods.
 ///
 /// # Errors
 /// If the cluster cannot be changed.
-pub async fn restart_pods(connection: &Connection, to: &RequestArguments) -> Result<bool> {
+pub async fn restart_pods(connection: &Connection, args: &RequestArguments) -> Result<bool> {
     patch_cluster(
         connection,
-        &to.name,
+        &args.name,
         json!({ "spec": { "restartedAt": request_timestamp(Timestamp::now()) } }),
     )
     .await?;
     let reached =
         |cluster: &ValkeyCluster| (has_condition(cluster, "Ready") && !is_changing(cluster)).then_some(true);
-    follow_request(connection, &to.name, "all Pods to be replaced", to.wait, reached).await
+    follow_request(connection, &args.name, "all Pods to be replaced", args.wait, reached).await
 }
 
 async fn follow_request(
@@ -102,20 +102,20 @@ async fn follow_request(
 ///
 /// # Errors
 /// If the cluster has no generated Secrets, is paused or cannot be patched.
-pub async fn rotate_generated_passwords(connection: &Connection, to: &RequestArguments) -> Result<bool> {
-    let cluster = connection.cluster(&to.name).await?;
+pub async fn rotate_generated_passwords(connection: &Connection, args: &RequestArguments) -> Result<bool> {
+    let cluster = connection.cluster(&args.name).await?;
     if cluster.status.as_ref().is_none_or(|status| status.generated_secrets.is_empty()) {
-        let why = format!("{} has no generated Secrets: set passwordSecret.generate for a user", to.name);
+        let why = format!("{} has no generated Secrets: set passwordSecret.generate for a user", args.name);
         return Err(Failure::Refused(why).into());
     }
     refuse_if_paused(&cluster)?;
     let request = format!("{:.6}", Timestamp::now());
-    patch_cluster(connection, &to.name, annotation_patch(ROTATE_GENERATED, Some(&request))).await?;
+    patch_cluster(connection, &args.name, annotation_patch(ROTATE_GENERATED, Some(&request))).await?;
     let reached = |cluster: &ValkeyCluster| {
         cluster.status.as_ref()?.generated_secrets.values().all(|last| *last == request).then_some(true)
     };
-    let is_done = follow_request(connection, &to.name, "the new passwords", to.wait, reached).await?;
-    if is_done && !to.wait.no_wait {
+    let is_done = follow_request(connection, &args.name, "the new passwords", args.wait, reached).await?;
+    if is_done && !args.wait.no_wait {
         print_note(
             "restart the applications, and then remove the key previous-password from each generated Secret",
         );
@@ -128,31 +128,35 @@ pub async fn rotate_generated_passwords(connection: &Connection, to: &RequestArg
 ///
 /// # Errors
 /// If the cluster cannot be changed, or its events cannot be read.
-pub async fn rotate_passwords(connection: &Connection, to: &RequestArguments) -> Result<bool> {
-    let before = settled_events(connection, &to.name).await;
-    patch_cluster(connection, &to.name, annotation_patch(ROTATE, Some(&request_timestamp(Timestamp::now()))))
-        .await?;
-    if to.wait.no_wait {
+pub async fn rotate_passwords(connection: &Connection, args: &RequestArguments) -> Result<bool> {
+    let before = settled_events(connection, &args.name).await;
+    patch_cluster(
+        connection,
+        &args.name,
+        annotation_patch(ROTATE, Some(&request_timestamp(Timestamp::now()))),
+    )
+    .await?;
+    if args.wait.no_wait {
         return Ok(true);
     }
     let before = before?;
-    let deadline = Instant::now() + to.wait.timeout;
+    let deadline = Instant::now() + args.wait.timeout;
     while Instant::now() < deadline {
-        if settled_events(connection, &to.name).await? != before {
+        if settled_events(connection, &args.name).await? != before {
             print_note("all nodes use the new passwords");
             return Ok(true);
         }
-        sleep(EVENTS_AGAIN).await;
+        sleep(EVENT_POLL_INTERVAL).await;
     }
-    note_timeout(connection, &to.name, "all nodes to use the new passwords");
+    print_timeout(connection, &args.name, "all nodes to use the new passwords");
     Ok(false)
 }
 
 /// Returns the resource versions of the events that report a completed rotation.
 async fn settled_events(connection: &Connection, name: &str) -> Result<Vec<Option<String>>> {
     let events: Api<Event> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    let mine = ListParams::default().fields(&format!("involvedObject.name={name},reason={SETTLED}"));
-    let list = events.list(&mine).await.map_err(|error| connection.explain_error(&error, "list events"))?;
+    let params = ListParams::default().fields(&format!("involvedObject.name={name},reason={SETTLED}"));
+    let list = events.list(&params).await.map_err(|error| connection.explain_error(&error, "list events"))?;
     Ok(list.items.iter().map(kube::ResourceExt::resource_version).collect())
 }
 
@@ -236,9 +240,9 @@ pub async fn declare_nodes_dead(
     let is_accepted =
         follow_request(connection, name, "the operator to check the nodes", wait, reached).await?;
     if !is_accepted {
-        let judged = connection.cluster(name).await?.status.map(|status| status.gone).unwrap_or_default();
+        let verdicts = connection.cluster(name).await?.status.map(|status| status.gone).unwrap_or_default();
         let is_refused =
-            |id: &str| judged.iter().any(|node| node.node == id && node.state != GoneState::Believed);
+            |id: &str| verdicts.iter().any(|node| node.node == id && node.state != GoneState::Believed);
         all.retain(|id| !is_refused(id));
         patch_cluster(
             connection,

@@ -12,7 +12,7 @@ use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::networking::ClientAuthSpec;
 use valkey_cluster_core::resources::valkey_conf::SOCKET;
 
-use crate::access::layers::around;
+use crate::access::layers::with_middleware;
 use crate::args::CliArguments;
 use crate::connection::Connection;
 use crate::in_pod;
@@ -55,7 +55,7 @@ pub async fn run(connection: &Connection, arguments: &CliArguments) -> Result<bo
     let input = match arguments.arguments.first() {
         Some(word) if !word.starts_with('-') => Input::Unused,
         _ if can_close_input || std::io::stdin().is_terminal() => Input::Stream,
-        _ => Input::Whole(read_all_input().await?),
+        _ => Input::Buffered(read_all_input().await?),
     };
     let raw = if tty { Some(RawTerminal::new()?) } else { None };
     let result = relay_streams(&mut process, &password, input).await;
@@ -70,7 +70,7 @@ enum Input {
     /// Stdin is streamed, and EOF closes the stream.
     Stream,
     /// Stdin is buffered and sent with a length prefix. The stream stays open.
-    Whole(Vec<u8>),
+    Buffered(Vec<u8>),
 }
 
 /// Starts `valkey-cli`. Also returns whether standard input can be closed without the other streams.
@@ -81,7 +81,7 @@ async fn start_valkey_cli(
     tty: bool,
 ) -> Result<(AttachedProcess, bool)> {
     let (agreed, protocol) = watch::channel(None);
-    let client = around(connection.client.clone(), move |client, request| {
+    let client = with_middleware(connection.client.clone(), move |client, request| {
         let agreed = agreed.clone();
         async move {
             let reply = client.send(request).await?;
@@ -108,8 +108,8 @@ fn chosen_pod(cluster: &ValkeyCluster, arguments: &CliArguments) -> Result<Strin
         return Ok(pod.clone());
     }
     let topology = cluster.status.as_ref().map(|status| status.topology.as_slice()).unwrap_or_default();
-    let mut wanted = topology.iter().filter(|t| arguments.shard.is_none_or(|shard| t.shard == shard));
-    match wanted.find_map(|t| t.primary.as_ref()) {
+    let mut candidates = topology.iter().filter(|t| arguments.shard.is_none_or(|shard| t.shard == shard));
+    match candidates.find_map(|t| t.primary.as_ref()) {
         Some(primary) => Ok(primary.pod.clone()),
         None => bail!(
             "no matching shard has a primary: see kubectl valkey status {} -n {}",
@@ -154,11 +154,11 @@ async fn relay_streams(process: &mut AttachedProcess, password: &str, input: Inp
 }
 
 async fn send_input(mut to: impl AsyncWrite + Unpin, password: String, input: Input) -> std::io::Result<()> {
-    let length = if let Input::Whole(bytes) = &input { Some(bytes.len()) } else { None };
-    to.write_all(in_pod::first_lines(&password, length).as_bytes()).await?;
+    let length = if let Input::Buffered(bytes) = &input { Some(bytes.len()) } else { None };
+    to.write_all(in_pod::stdin_header(&password, length).as_bytes()).await?;
     match input {
         Input::Unused => Ok(()),
-        Input::Whole(bytes) => to.write_all(&bytes).await,
+        Input::Buffered(bytes) => to.write_all(&bytes).await,
         Input::Stream => {
             let copied = tokio::io::copy(&mut tokio::io::stdin(), &mut to).await;
             to.shutdown().await.and(copied.map(drop))
@@ -176,7 +176,7 @@ async fn copy_output(mut from: impl AsyncRead + Unpin) -> std::io::Result<()> {
         if bytes.is_empty() {
             return Ok(());
         }
-        let skipped = match bytes.iter().position(|byte| *byte == in_pod::STARTED) {
+        let skipped = match bytes.iter().position(|byte| *byte == in_pod::START_MARKER) {
             _ if started => 0,
             Some(at) => at + 1,
             None => continue,

@@ -50,20 +50,20 @@ async fn inactive_namespaces(
     clusters: &[ValkeyCluster],
 ) -> BTreeMap<String, String> {
     let namespaces: BTreeSet<String> = clusters.iter().filter_map(kube::ResourceExt::namespace).collect();
-    let judged = namespaces.into_iter().map(|namespace| async move {
+    let lookups = namespaces.into_iter().map(|namespace| async move {
         let presence =
             Presence::read(&Connection { namespace: namespace.clone(), ..connection.clone() }).await;
         Some((namespace, presence.inactivity(Timestamp::now())?))
     });
-    join_all(judged).await.into_iter().flatten().collect()
+    join_all(lookups).await.into_iter().flatten().collect()
 }
 
 /// Shows a table of all clusters, or the detailed status if there is only one.
 async fn show_all_clusters(connection: &Connection, arguments: &StatusArguments) -> Result<bool> {
-    let everywhere = arguments.all_namespaces;
+    let all_namespaces = arguments.all_namespaces;
     let mut screen = Screen::default();
     loop {
-        let clusters = connection.clusters(everywhere).await?;
+        let clusters = connection.clusters(all_namespaces).await?;
         let inactive = inactive_namespaces(connection, &clusters).await;
         let why = |cluster: &ValkeyCluster| inactive.get(&cluster.namespace()?).map(String::as_str);
         if arguments.output != Output::Text {
@@ -73,10 +73,10 @@ async fn show_all_clusters(connection: &Connection, arguments: &StatusArguments)
         }
         let style = screen.style();
         let lines = match clusters.as_slice() {
-            [] if everywhere => vec!["no ValkeyCluster in any namespace".to_owned()],
+            [] if all_namespaces => vec!["no ValkeyCluster in any namespace".to_owned()],
             [] => vec![format!("no ValkeyCluster in namespace {} (-A shows all)", connection.namespace)],
             [only] => render_status(only, why(only), &style),
-            several => render_overview(several, everywhere, &inactive, &style),
+            several => render_overview(several, all_namespaces, &inactive, &style),
         };
         if !arguments.watch {
             print_line(&lines.join("\n"));

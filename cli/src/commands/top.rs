@@ -109,8 +109,9 @@ fn member_row(Sample { pod, ip, before, now }: &Sample, lags: &BTreeMap<IpAddr, 
     let shard = labels::shard_and_index(pod).map(|(shard, _)| shard.to_string()).unwrap_or_default();
     let text = |name: &str| now.get(name).unwrap_or("-").to_owned();
     let number = |name: &str| now.number::<u64>(name).unwrap_or(0);
-    let (used, most) = (number("used_memory"), number("maxmemory"));
-    let memory = if most > 0 && used * 100 >= most * FULL_PERCENT { Tone::Bad } else { Tone::Plain };
+    let (used, maxmemory) = (number("used_memory"), number("maxmemory"));
+    let memory =
+        if maxmemory > 0 && used * 100 >= maxmemory * FULL_PERCENT { Tone::Bad } else { Tone::Plain };
     let primary = now.get("role") == Some("master");
     let lag = ip
         .and_then(|ip| lags.get(&ip))
@@ -124,7 +125,7 @@ fn member_row(Sample { pod, ip, before, now }: &Sample, lags: &BTreeMap<IpAddr, 
         text("instantaneous_ops_per_sec").into(),
         format!("{}%", milliseconds / 10).into(),
         Cell::new(memory, format_bytes(used)),
-        if most > 0 { format_bytes(most) } else { "none".to_owned() }.into(),
+        if maxmemory > 0 { format_bytes(maxmemory) } else { "none".to_owned() }.into(),
         text("connected_clients").into(),
         lag.into(),
     ]

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_names_the_services_and_what_clients_lose() {
+    fn notes_service_count_and_client_impact() {
         let spec = |shards: u16| json!({"shards": shards, "replicas": 1});
         let with = |addresses| json!({"shards": 3, "replicas": 1, "networking": {"addresses": addresses}});
         assert_eq!(notes("Pod", &spec(3), &spec(4)), "");

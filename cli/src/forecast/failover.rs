@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_change_of_the_settings_is_noted() {
+    fn notes_only_changed_settings() {
         let spec = |is_safe, give_up_after_ms| Desired {
             failover: FailoverSettings { is_unfenced: false, is_safe, give_up_after_ms },
             ..Desired::default()

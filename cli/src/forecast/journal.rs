@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cost_the_end_and_an_old_server_are_named() {
+    fn reports_cost_disabling_and_unsupported_version() {
         let (off, on) = (spec(None, "valkey:8.0"), spec(Some(10_000), "valkey:8"));
         assert!(notes(Some(&off), &on).concat().contains("every 10 s: about 259200 storage requests"));
         assert!(notes(Some(&on), &off).concat().contains("no longer stored"));

@@ -9,7 +9,7 @@ use serde_saphyr::{DuplicateKeyPolicy, UserMessageFormatter};
 use super::wrong_types;
 
 /// Maximum number of objects to list in an error message.
-const LISTED: usize = 5;
+const MAX_LISTED: usize = 5;
 
 /// The only version of the API.
 const API_VERSION: &str = "valkey.io/v1alpha1";
@@ -28,15 +28,15 @@ pub fn parse_documents(bytes: &[u8]) -> Result<Vec<Value>> {
     let (text, ..) = UTF_8.decode(bytes);
     ensure!(!text.contains('\0'), "not UTF-8 or UTF-16 text; save it as UTF-8");
     let mut documents = parse_text(&text)?;
-    documents.iter_mut().for_each(make_whole_numbers);
+    documents.iter_mut().for_each(normalize_integers);
     Ok(documents)
 }
 
 /// Converts whole floats to integers, because kubectl sends `2.0` as `2`.
-fn make_whole_numbers(value: &mut Value) {
+fn normalize_integers(value: &mut Value) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(make_whole_numbers),
-        Value::Object(fields) => fields.values_mut().for_each(make_whole_numbers),
+        Value::Array(items) => items.iter_mut().for_each(normalize_integers),
+        Value::Object(fields) => fields.values_mut().for_each(normalize_integers),
         Value::Number(number) => {
             if let Some(Ok(whole)) = number.to_string().strip_suffix(".0").map(str::parse::<i64>) {
                 *number = whole.into();
@@ -60,7 +60,7 @@ fn parse_text(text: &str) -> Result<Vec<Value>> {
 }
 
 /// Returns the errors that `kubectl apply` would report before the CRD's validation rules run.
-pub fn refusals_of_kubectl(manifest: &Value) -> Vec<String> {
+pub fn kubectl_errors(manifest: &Value) -> Vec<String> {
     let mut all = Vec::new();
     if text_at(manifest, "/apiVersion") != Some(API_VERSION) {
         all.push(format!("apiVersion must be {API_VERSION}"));
@@ -104,13 +104,13 @@ fn unknown_metadata(given: &Value) -> Vec<String> {
 /// file.
 pub fn select_cluster(documents: &[Value], name: Option<&str>, namespace: Option<&str>) -> Result<Value> {
     let objects: Vec<&Value> = documents.iter().flat_map(contained_objects).collect();
-    let is_wanted = |object: &&&Value| {
+    let is_match = |object: &&&Value| {
         let own = text_at(object, "/metadata/name");
         text_at(object, "/kind") == Some("ValkeyCluster")
             && own.is_some()
             && name.is_none_or(|name| own == Some(name))
     };
-    let only = match objects.iter().filter(is_wanted).collect::<Vec<_>>().as_slice() {
+    let only = match objects.iter().filter(is_match).collect::<Vec<_>>().as_slice() {
         [only] => **only,
         [] => bail!("there is no such ValkeyCluster; the file has {}", describe_objects(&objects)),
         _ => bail!("there are several ValkeyClusters: specify one by name"),
@@ -146,6 +146,6 @@ fn describe_objects(objects: &[&Value]) -> String {
             text_at(object, "/metadata/name").unwrap_or("without a name")
         ))
     };
-    let found: Vec<String> = objects.iter().filter_map(describe).take(LISTED).collect();
+    let found: Vec<String> = objects.iter().filter_map(describe).take(MAX_LISTED).collect();
     if found.is_empty() { "no Kubernetes objects".to_owned() } else { found.join(", ") }
 }

@@ -17,12 +17,12 @@ use valkey_cluster_core::resources::{labels, quantity, valkey_conf, worker};
 use super::journal;
 
 /// The oldest version that the operator supports.
-const OLDEST: Version = Version::new(8, 0, 0);
+const MIN_VERSION: Version = Version::new(8, 0, 0);
 
 /// Returns the problems that can be detected from the spec alone.
 pub fn spec_obstacles(desired: &Desired) -> Vec<String> {
     let image = &desired.template.image;
-    let is_too_old = known_faults::version_of_image(image).is_some_and(|version| version < OLDEST);
+    let is_too_old = known_faults::version_of_image(image).is_some_and(|version| version < MIN_VERSION);
     let old = is_too_old.then(|| format!("image {image} is older than Valkey 8.0; choose a newer one"));
     old.into_iter()
         .chain(maxmemory_obstacle(desired))
@@ -95,16 +95,16 @@ pub fn worker_obstacle(desired: &Desired, nodes: &[Node]) -> Option<String> {
         ("node", scheduling.node, fitting.len(), "workers"),
         ("zone", scheduling.zone, zones.len(), "zones"),
     ];
-    spreads.into_iter().find_map(|(field, spread, there, unit)| {
+    spreads.into_iter().find_map(|(field, spread, available, unit)| {
         let needs = [
             ("shard", spread.shard, desired.copies()),
             ("primaries", spread.primaries, 1),
             ("pods", spread.pods, 1),
         ];
         let (rule, _, needed) =
-            needs.into_iter().find(|(_, mode, needed)| *mode == SpreadMode::Required && there < *needed)?;
+            needs.into_iter().find(|(_, mode, needed)| *mode == SpreadMode::Required && available < *needed)?;
         Some(format!(
-            "scheduling.{field}.spread.{rule} is Required and needs {needed} {unit}, but only {there} can \
+            "scheduling.{field}.spread.{rule} is Required and needs {needed} {unit}, but only {available} can \
              run the Pods; add {unit}, or set it to Preferred"
         ))
     })

@@ -8,15 +8,15 @@ use valkey_cluster_core::model::{ClientAuth, Desired};
 
 const CLOSED: &str = "clients are rejected until the data from spec.restore is loaded";
 const FOLLOWS: &str = "clients are rejected until you finish the import with kubectl valkey import cut";
-const BEGINS_AGAIN: &str = "spec.restore has changed: the shards are emptied, and the data is loaded again";
+const RESTARTS: &str = "spec.restore has changed: the shards are emptied, and the data is loaded again";
 const CUTS_OVER: &str =
     "the import finishes and the cluster opens once the source is idle and the data matches";
 const FORCES: &str = "the import finishes even if the cutover checks fail, so writes may be left behind";
 const STOPS: &str = "loading stops, and the cluster opens with only the keys loaded so far";
-const UNREAD: &str = "whether the data from spec.restore is readable and fits in any slot layout";
+const UNCHECKED_SOURCE: &str = "whether the data from spec.restore is readable and fits in any slot layout";
 const NEW_LAYOUT: &str = "shards are waiting for their data: the slot layout depends on its size, so \
                           different slots may move, possibly only after the shards open";
-const UNLOADED: &str = "whether the data still to be loaded fits";
+const UNCHECKED_FIT: &str = "whether the data still to be loaded fits";
 const IGNORED: &str = "spec.restore has no effect: it only applies when a cluster is created";
 
 /// The restore-related part of a forecast.
@@ -34,7 +34,11 @@ pub(super) struct RestoreForecast {
 pub(super) fn in_creation(after: &Desired) -> RestoreForecast {
     let Some(restore) = &after.restore else { return RestoreForecast::default() };
     let note = if restore.follow == Follow::On { FOLLOWS } else { CLOSED };
-    RestoreForecast { note: Some(note.to_owned()), unchecked: Some(UNREAD.to_owned()), hides_sizes: false }
+    RestoreForecast {
+        note: Some(note.to_owned()),
+        unchecked: Some(UNCHECKED_SOURCE.to_owned()),
+        hides_sizes: false,
+    }
 }
 
 /// Warns about restoring into a cluster that has no authentication. Backups do not contain users.
@@ -52,12 +56,12 @@ pub(super) fn unprotected_data(after: &Desired) -> Option<String> {
 pub(super) fn in_change(old: &ValkeyCluster, (before, after): (&Desired, &Desired)) -> RestoreForecast {
     let Some(status) = &old.status else { return RestoreForecast::default() };
     if status.restore.is_some() && before.shards != after.shards {
-        let (note, unchecked) = (Some(NEW_LAYOUT.to_owned()), Some(UNLOADED.to_owned()));
+        let (note, unchecked) = (Some(NEW_LAYOUT.to_owned()), Some(UNCHECKED_FIT.to_owned()));
         return RestoreForecast { note, unchecked, hides_sizes: true };
     }
     if status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreCause::Create) {
         return RestoreForecast {
-            note: change_of_load(before, after).map(str::to_owned),
+            note: restore_change_note(before, after).map(str::to_owned),
             ..RestoreForecast::default()
         };
     }
@@ -67,11 +71,11 @@ pub(super) fn in_change(old: &ValkeyCluster, (before, after): (&Desired, &Desire
 }
 
 /// Describes the effect of changing `spec.restore` while a restore is in progress.
-fn change_of_load(before: &Desired, after: &Desired) -> Option<&'static str> {
+fn restore_change_note(before: &Desired, after: &Desired) -> Option<&'static str> {
     let before = before.restore.as_ref()?;
     let Some(after) = &after.restore else { return Some(STOPS) };
     if before.work != after.work || before.pod != after.pod {
-        return Some(BEGINS_AGAIN);
+        return Some(RESTARTS);
     }
     match after.follow {
         unchanged if unchanged == before.follow => None,

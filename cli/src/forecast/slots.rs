@@ -124,9 +124,10 @@ pub(super) fn forecast_slots(
 /// large as the smallest existing shard.
 fn room_after(old: &ValkeyCluster, (before, after): (&Desired, &Desired), sizes: &Sizes) -> Room {
     let mut memory = sizes.clone();
-    if let Some(like) = sizes.values().min_by_key(|memory| memory.limit) {
+    if let Some(smallest) = sizes.values().min_by_key(|memory| memory.limit) {
         memory.extend(
-            (before.shards..after.shards).map(|shard| (Shard(shard), Memory { used: 0, data: 0, ..*like })),
+            (before.shards..after.shards)
+                .map(|shard| (Shard(shard), Memory { used: 0, data: 0, ..*smallest })),
         );
     }
     let ends_balance =

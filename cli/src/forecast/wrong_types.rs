@@ -74,8 +74,8 @@ fn is_of_type(value: &Value, schema: &Value) -> bool {
     if value.is_null() {
         return true;
     }
-    if let Some(words) = schema["enum"].as_array() {
-        return words.contains(value);
+    if let Some(variants) = schema["enum"].as_array() {
+        return variants.contains(value);
     }
     match schema["type"].as_str() {
         Some("integer") => {
@@ -93,12 +93,12 @@ fn is_of_type(value: &Value, schema: &Value) -> bool {
 }
 
 fn expected_value(schema: &Value) -> String {
-    let words: Vec<&str> = strings(&schema["enum"]).collect();
+    let variants: Vec<&str> = strings(&schema["enum"]).collect();
     let fields: Vec<&str> =
         schema["properties"].as_object().into_iter().flatten().map(|(name, _)| &**name).collect();
     match (schema["type"].as_str(), schema["minimum"].as_f64().zip(schema["maximum"].as_f64())) {
-        _ if !words.is_empty() => format!("one of {}", words.join(", ")),
-        (Some("integer"), Some((least, most))) => format!("an integer from {least} to {most}"),
+        _ if !variants.is_empty() => format!("one of {}", variants.join(", ")),
+        (Some("integer"), Some((min, max))) => format!("an integer from {min} to {max}"),
         (Some("integer"), None) => "an integer".to_owned(),
         (Some("string"), _) => "a double-quoted string".to_owned(),
         (Some("boolean"), _) => "true or false".to_owned(),

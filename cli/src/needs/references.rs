@@ -18,11 +18,11 @@ use crate::trials::Trial;
 pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference) -> Trial<Advice> {
     let trial = match reference.kind {
         ReferenceKind::Secret => match cache.secret(&reference.name).await {
-            Ok(secret) => has_keys(reference, &keys_of_secret(secret)),
+            Ok(secret) => has_keys(reference, &secret_keys(secret)),
             Err(error) => failed_read(reference, &error, "get secrets"),
         },
         ReferenceKind::ConfigMap => {
-            read(&cache.connection, reference, |map| has_keys(reference, &keys_of_map(map))).await
+            read(&cache.connection, reference, |map| has_keys(reference, &config_map_keys(map))).await
         }
         ReferenceKind::Claim => {
             read(&cache.connection, reference, |claim| is_usable(&reference.name, &claim)).await
@@ -40,14 +40,14 @@ pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference)
 async fn read<K>(
     connection: &Connection,
     reference: &Reference,
-    judge: impl FnOnce(K) -> Trial<Advice>,
+    check: impl FnOnce(K) -> Trial<Advice>,
 ) -> Trial<Advice>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
 {
     let api: Api<K> = Api::namespaced(connection.client.clone(), &connection.namespace);
     match api.get(&reference.name).await {
-        Ok(object) => judge(object),
+        Ok(object) => check(object),
         Err(error) => failed_read(reference, &error, &format!("get {}", K::plural(&()))),
     }
 }
@@ -74,12 +74,12 @@ pub(super) async fn secret_written_at(cache: &NamespaceCache, name: &str) -> Opt
 }
 
 /// A key with an empty value counts as missing.
-fn keys_of_secret(secret: Secret) -> BTreeSet<String> {
+fn secret_keys(secret: Secret) -> BTreeSet<String> {
     let entries = secret.data.into_iter().flatten();
     entries.filter(|(_, value)| !value.0.trim_ascii().is_empty()).map(|(key, _)| key).collect()
 }
 
-fn keys_of_map(map: ConfigMap) -> BTreeSet<String> {
+fn config_map_keys(map: ConfigMap) -> BTreeSet<String> {
     map.data.unwrap_or_default().into_keys().chain(map.binary_data.unwrap_or_default().into_keys()).collect()
 }
 

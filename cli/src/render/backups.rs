@@ -11,7 +11,7 @@ use super::text::{Entry, format_age, format_bytes, format_count, format_duration
 use super::{Style, Tone};
 
 /// Column headers of the backup table.
-const BACKUPS: [&str; 7] = ["NAME", "AGE", "KEYS", "SIZE", "FINISHED", "CLUSTER", "KEPT"];
+const COLUMNS: [&str; 7] = ["NAME", "AGE", "KEYS", "SIZE", "FINISHED", "CLUSTER", "KEPT"];
 
 /// Returns the recent and held backups, without duplicates.
 pub fn listed_backups(status: &BackupStatus) -> Vec<RecentBackup> {
@@ -47,7 +47,7 @@ pub fn render_backups(cluster: &ValkeyCluster, status: &BackupStatus, style: &St
             keys,
             size_of(backup),
             finished.to_string(),
-            maker_of(backup, cluster),
+            source_cluster(backup, cluster),
             kept(&backup.name),
         ]);
     }
@@ -58,13 +58,13 @@ pub fn render_backups(cluster: &ValkeyCluster, status: &BackupStatus, style: &St
     }
     render_table(
         style,
-        &BACKUPS,
+        &COLUMNS,
         &rows.into_iter().map(|row| row.map(Cell::from).to_vec()).collect::<Vec<_>>(),
     )
 }
 
 /// Names the cluster that took a backup. Backup names end with a prefix of that cluster's UID.
-fn maker_of(backup: &RecentBackup, cluster: &ValkeyCluster) -> String {
+fn source_cluster(backup: &RecentBackup, cluster: &ValkeyCluster) -> String {
     let is_own = backup
         .name
         .split_once('-')
@@ -122,7 +122,7 @@ pub fn describe_restore(restore: &LastRestore, now: Timestamp) -> String {
 }
 
 /// Returns the error message if backups are failing.
-pub fn failure_of_backups(status: &ValkeyClusterStatus) -> Option<&str> {
+pub fn backup_failure(status: &ValkeyClusterStatus) -> Option<&str> {
     let ready = status.conditions.iter().find(|condition| condition.type_ == "BackupReady")?;
     (ready.reason == StatusReason::BackupFailed.as_str()).then_some(ready.message.as_str())
 }
@@ -155,10 +155,10 @@ pub(super) fn backup_cells(status: &ValkeyClusterStatus, now: Timestamp) -> [Cel
     let last = status.backup.as_ref().map(|backups| {
         let age =
             backups.recent.first().map_or_else(|| "none".to_owned(), |newest| ago(newest.finished_at.0));
-        let of_backups =
+        let notice_reasons =
             [StatusReason::BackupHeld, StatusReason::BackupFolderShared, StatusReason::BackupWarning];
         let notice =
-            of_backups.iter().find(|reason| status.conditions.iter().any(|c| c.type_ == reason.as_str()));
+            notice_reasons.iter().find(|reason| status.conditions.iter().any(|c| c.type_ == reason.as_str()));
         let mut reasons = status.conditions.iter().map(|c| StatusReason::from(c.reason.as_str()));
         match (reasons.find(StatusReason::is_backup_failure), notice) {
             (Some(reason), _) => Cell::new(Tone::Bad, format!("{age} ({reason})")),

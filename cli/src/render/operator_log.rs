@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 /// Fields that are either printed first or omitted, instead of being printed as `key=value`.
-const KNOWN: [&str; 5] = ["timestamp", "level", "message", "target", "span"];
+const STANDARD_FIELDS: [&str; 5] = ["timestamp", "level", "message", "target", "span"];
 
 /// Formats a log line as text, timestamp first. Returns `None` if it is not about this cluster.
 pub fn line_about_cluster(line: &str, name: &str, namespace: &str) -> Option<String> {
@@ -15,13 +15,13 @@ pub fn line_about_cluster(line: &str, name: &str, namespace: &str) -> Option<Str
     if field("cluster") != Some(name) || field("namespace").is_some_and(|own| own != namespace) {
         return None;
     }
-    let first = KNOWN
+    let first = STANDARD_FIELDS
         .iter()
         .filter_map(|key| fields.get(*key)?.as_str().filter(|_| *key != "target"))
         .map(str::to_owned);
     let rest = fields
         .iter()
-        .filter(|(key, _)| !KNOWN.contains(&key.as_str()))
+        .filter(|(key, _)| !STANDARD_FIELDS.contains(&key.as_str()))
         .map(|(key, value)| format!("{key}={value}"));
     Some(first.chain(rest).collect::<Vec<_>>().join(" "))
 }

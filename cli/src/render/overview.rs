@@ -10,7 +10,7 @@ use super::status::state_tone;
 use super::table::{Cell, render_table};
 use super::{Style, Tone};
 
-const HEAD: [&str; 10] = [
+const COLUMNS: [&str; 10] = [
     "NAMESPACE",
     "NAME",
     "STATE",
@@ -23,22 +23,23 @@ const HEAD: [&str; 10] = [
     "LAST RESTORE",
 ];
 /// Number of columns to show if no cluster has backups or a restore.
-const WITHOUT_BACKUPS: usize = 7;
+const BASE_COLUMN_COUNT: usize = 7;
 
 /// Renders a table of clusters, with a namespace column when listing all namespaces. `inactive`
 /// contains the namespaces without an active operator.
 pub fn render_overview(
     clusters: &[ValkeyCluster],
-    everywhere: bool,
+    all_namespaces: bool,
     inactive: &BTreeMap<String, String>,
     style: &Style,
 ) -> Vec<String> {
     let has_backups = clusters.iter().any(|c| c.spec.backup.is_some() || c.spec.restore.is_some());
-    let (first, end) = (usize::from(!everywhere), if has_backups { HEAD.len() } else { WITHOUT_BACKUPS });
+    let (first, end) =
+        (usize::from(!all_namespaces), if has_backups { COLUMNS.len() } else { BASE_COLUMN_COUNT });
     let row = |cluster| cluster_row(cluster, inactive, style).into_iter().take(end).skip(first).collect();
     render_table(
         style,
-        HEAD.get(first..end).unwrap_or_default(),
+        COLUMNS.get(first..end).unwrap_or_default(),
         &clusters.iter().map(row).collect::<Vec<_>>(),
     )
 }

@@ -16,7 +16,7 @@ use super::{Style, Tone};
 use crate::slot_sample::{INTERVAL, SlotLoad};
 
 /// Maximum number of slots to list.
-const LISTED: usize = 10;
+const MAX_LISTED: usize = 10;
 
 /// Returns the lines that `kubectl valkey top NAME --slots` prints when the operator's measurements are
 /// unavailable.
@@ -36,7 +36,7 @@ pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style)
 
     let mut hottest: Vec<&SlotLoad> = slots.iter().filter(|load| weight(load) > 0).collect();
     hottest.sort_by_key(|load| Reverse(weight(load)));
-    hottest.truncate(LISTED);
+    hottest.truncate(MAX_LISTED);
     if !hottest.is_empty() {
         let rows: Vec<_> = hottest
             .iter()

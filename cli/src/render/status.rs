@@ -34,11 +34,11 @@ use crate::problems::{problem_conditions, problems_of, remedy_for};
 
 /// Maximum number of shards to list in full. Larger clusters only list shards with a missing or
 /// out-of-sync member.
-const LISTED: usize = 20;
+const MAX_LISTED_SHARDS: usize = 20;
 /// Width of the progress bar, in characters.
-const BAR: i64 = 20;
+const BAR_WIDTH: i64 = 20;
 /// Column headers of the member table.
-const MEMBERS: [&str; 6] = ["SHARD", "SLOTS", "MEMBER", "ROLE", "IN SYNC", "WORKER"];
+const MEMBER_COLUMNS: [&str; 6] = ["SHARD", "SLOTS", "MEMBER", "ROLE", "IN SYNC", "WORKER"];
 
 /// Returns the lines that `kubectl valkey status NAME` prints. If no operator is active, `inactive`
 /// gives the reason.
@@ -134,7 +134,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
             .as_ref()
             .map(|operation| busy("Operation", describe_operation(operation, status, style))),
     );
-    all.extend(is_in_round(cluster).then(|| busy("Balance", describe_round(cluster))));
+    all.extend(is_in_round(cluster).then(|| busy("Balance", describe_rebalancing(cluster))));
     let newer = cluster.metadata.generation > status.observed_generation;
     let unread = || format!("the operator has not read the latest spec yet; if this persists, run: {check}");
     all.extend(newer.then(|| busy("Waiting", unread())));
@@ -195,7 +195,7 @@ fn other_refusals(status: &ValkeyClusterStatus) -> Vec<&DelayedStep> {
     all
 }
 
-fn describe_round(cluster: &ValkeyCluster) -> String {
+fn describe_rebalancing(cluster: &ValkeyCluster) -> String {
     format!(
         "moving slots to even out the load; for details: kubectl valkey top {} -n {} --slots",
         cluster.name_any(),
@@ -221,14 +221,14 @@ pub(crate) fn cluster_arguments(cluster: &ValkeyCluster) -> String {
     format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default())
 }
 
-fn header_line(cluster: &ValkeyCluster, is_old: bool, style: &Style) -> String {
+fn header_line(cluster: &ValkeyCluster, is_stale: bool, style: &Style) -> String {
     let spec = &cluster.spec;
     let (state, reason) =
         cluster.status.as_ref().map_or((None, ""), |status| (status.state, status.reason.as_str()));
     let name = state.map_or_else(|| "Unknown".to_owned(), |state| state.to_string());
-    let says_more = !["", "ClusterHealthy", &name].contains(&reason);
-    let state = if says_more { format!("{name} ({reason})") } else { name };
-    let (state, tone) = if is_old {
+    let shows_reason = !["", "ClusterHealthy", &name].contains(&reason);
+    let state = if shows_reason { format!("{name} ({reason})") } else { name };
+    let (state, tone) = if is_stale {
         (format!("Unknown (last seen: {state})"), Tone::Bad)
     } else {
         (state, state_tone(cluster.status.as_ref().and_then(|s| s.state)))
@@ -253,8 +253,8 @@ fn header_line(cluster: &ValkeyCluster, is_old: bool, style: &Style) -> String {
 fn replicas_per_shard(cluster: &ValkeyCluster) -> usize {
     let spec = &cluster.spec;
     // The operator rejects a spec in which the two fields conflict.
-    let wanted = valkey_io::replicas(spec.replicas, spec.replicas_per_shard).unwrap_or(spec.replicas);
-    usize::try_from(wanted).unwrap_or(0)
+    let count = valkey_io::replicas(spec.replicas, spec.replicas_per_shard).unwrap_or(spec.replicas);
+    usize::try_from(count).unwrap_or(0)
 }
 
 /// Returns the colour of a state.
@@ -285,10 +285,10 @@ fn describe_operation(operation: &Operation, status: &ValkeyClusterStatus, style
             vec![format!("{}, {}", operation.kind, operation.stage)]
         };
     if operation.total > 0 {
-        let full = (operation.done * BAR / operation.total).clamp(0, BAR);
+        let full = (operation.done * BAR_WIDTH / operation.total).clamp(0, BAR_WIDTH);
         let bar = |sign: &str, length: i64| sign.repeat(usize::try_from(length).unwrap_or(0));
         let counter = format!("{}/{} {}", operation.done, operation.total, operation.unit);
-        parts.push(format!("[{}{}] {counter}", bar("#", full), bar("-", BAR - full)));
+        parts.push(format!("[{}{}] {counter}", bar("#", full), bar("-", BAR_WIDTH - full)));
     }
     if let Some(bytes) = operation.bytes.filter(|bytes| bytes.total >= 1 << 20) {
         let mib = |amount: i64| amount >> 20;
@@ -361,11 +361,11 @@ fn render_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, style: 
         let in_sync = shard.replicas.iter().filter(|r| r.in_sync).count();
         shard.primary.is_some() && in_sync >= replicas && in_sync == shard.replicas.len()
     };
-    let all = status.topology.len() <= LISTED;
+    let all = status.topology.len() <= MAX_LISTED_SHARDS;
     let (shown, complete): (Vec<_>, Vec<_>) =
         status.topology.iter().partition(|shard| all || !is_complete(shard));
     let rows: Vec<Vec<Cell>> = shown.into_iter().flat_map(shard_rows).collect();
-    let mut lines = if rows.is_empty() { Vec::new() } else { render_table(style, &MEMBERS, &rows) };
+    let mut lines = if rows.is_empty() { Vec::new() } else { render_table(style, &MEMBER_COLUMNS, &rows) };
     if !complete.is_empty() {
         lines.push(format!(
             "{} with all members in sync (-o yaml lists them)",
@@ -387,10 +387,10 @@ fn shard_rows(shard: &ShardTopology) -> Vec<Vec<Cell>> {
         let in_sync = if r.in_sync { Cell::from("yes") } else { Cell::new(Tone::Busy, "no") };
         vec![r.pod.as_str().into(), "replica".into(), in_sync, r.worker.as_str().into()]
     });
-    let mut place = vec![Cell::from(shard.shard.to_string()), describe_slots(&shard.slots).into()];
+    let mut shard_cells = vec![Cell::from(shard.shard.to_string()), describe_slots(&shard.slots).into()];
     let rows = std::iter::once(primary).chain(replicas).map(|member| {
-        let place = std::mem::replace(&mut place, vec![Cell::default(), Cell::default()]);
-        place.into_iter().chain(member).collect()
+        let shard_cells = std::mem::replace(&mut shard_cells, vec![Cell::default(), Cell::default()]);
+        shard_cells.into_iter().chain(member).collect()
     });
     rows.collect()
 }

@@ -34,7 +34,7 @@ pub fn render_table(style: &Style, head: &[&str], rows: &[Vec<Cell>]) -> Vec<Str
     let (mut widths, mut used) = (Vec::new(), 0);
     for (at, name) in head.iter().enumerate() {
         let width = width_of(at, name);
-        if at > 0 && style.width.is_some_and(|most| used + GAP + width > most) {
+        if at > 0 && style.width.is_some_and(|max_width| used + GAP + width > max_width) {
             break;
         }
         used += width + if at > 0 { GAP } else { 0 };

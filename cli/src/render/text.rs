@@ -8,11 +8,11 @@ pub use valkey_cluster_core::resources::quantity::format_bytes;
 use super::{Style, Tone};
 
 /// Width of the labels, in characters.
-const LABEL: usize = 11;
+const LABEL_WIDTH: usize = 11;
 /// Indentation of continuation lines.
-const HANGING: usize = 2;
+const HANGING_INDENT: usize = 2;
 /// Minimum text width for word wrapping. Below this, wrapping is left to the terminal.
-const SHORTEST: usize = 30;
+const MIN_WRAP_WIDTH: usize = 30;
 
 /// A sentence with a label.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,8 +37,8 @@ pub fn render_entries(style: &Style, entries: &[Entry]) -> Vec<String> {
         let shown = if *label == before { "" } else { *label };
         before = label;
         let mut start = if shown.is_empty() { String::new() } else { style.paint(*tone, shown) };
-        start.push_str(&" ".repeat(LABEL.saturating_sub(shown.len())));
-        lines.extend(wrap_line(style, &start, sentence, LABEL + HANGING));
+        start.push_str(&" ".repeat(LABEL_WIDTH.saturating_sub(shown.len())));
+        lines.extend(wrap_line(style, &start, sentence, LABEL_WIDTH + HANGING_INDENT));
     }
     lines
 }
@@ -46,14 +46,16 @@ pub fn render_entries(style: &Style, entries: &[Entry]) -> Vec<String> {
 /// Wraps a line to the terminal width, indenting continuation lines by `indent` spaces.
 pub fn wrap_line(style: &Style, start: &str, sentence: &str, indent: usize) -> Vec<String> {
     let room = style.width.and_then(|width| width.checked_sub(indent.max(measure_text_width(start))));
-    let Some(room) = room.filter(|room| *room >= SHORTEST) else { return vec![format!("{start}{sentence}")] };
+    let Some(room) = room.filter(|room| *room >= MIN_WRAP_WIDTH) else {
+        return vec![format!("{start}{sentence}")];
+    };
     let starts = std::iter::once(start.to_owned()).chain(std::iter::repeat(" ".repeat(indent)));
     starts.zip(wrap_lines(sentence, room)).map(|(start, line)| start + line.trim_end()).collect()
 }
 
 /// Wraps unlabelled text to the terminal width.
 pub fn wrap_sentence(style: &Style, sentence: &str) -> Vec<String> {
-    wrap_line(style, "", sentence, HANGING)
+    wrap_line(style, "", sentence, HANGING_INDENT)
 }
 
 /// Wraps text at word boundaries. Overlong words are never split, so they can still be copied.

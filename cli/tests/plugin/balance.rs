@@ -4,7 +4,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kubectl_valkey::forecast::slots::{Measured, may_move_slots, needs_load};
 use kubectl_valkey::layouts::slots_by_shard;
-use kubectl_valkey::load::{Unread, best_answer, fetch_page, why_not_measured};
+use kubectl_valkey::load::{LoadError, best_answer, fetch_load, why_not_measured};
 use kubectl_valkey::render::load::render_load;
 use kubectl_valkey::render::status::render_summary;
 use serde_json::{Value, json};
@@ -135,7 +135,7 @@ fn a_forecast_has_the_layout_of_the_operator() {
     let cases: [(&str, &ValkeyCluster, &[&str], _); 11] = [
         ("by the load", &automatic, &["shards=4"], load(&automatic)),
         ("too much data", &automatic, &["shards=1"], load(&automatic)),
-        ("unread load", &automatic, &["shards=4"], Some(best_answer(vec![Err(Unread::Denied)]))),
+        ("unread load", &automatic, &["shards=4"], Some(best_answer(vec![Err(LoadError::Denied)]))),
         ("another measure", &automatic, &["shards=4", "balance.by=Memory"], load(&automatic)),
         ("without keys", &automatic, &["shards=4", "purgeKeysOnRebalance=true"], load(&automatic)),
         ("Report without a layout", &report, &["shards=4"], load(&report)),
@@ -185,18 +185,18 @@ fn an_unknown_load_is_explained() {
     let crashing =
         with_condition(measured.clone(), "NoStatistics", "Slot statistics would crash Valkey 8.0.1");
     let mut lines: Vec<String> = [healthy(), crashing].iter().map(|c| why_not_measured(c).unwrap()).collect();
-    let silent = Unread::Failed("cannot query the operator Pod a: it is not responding".to_owned());
-    for unread in [Unread::Denied, Unread::OlderOperator, silent, Unread::NotMeasured] {
+    let silent = LoadError::Failed("cannot query the operator Pod a: it is not responding".to_owned());
+    for unread in [LoadError::Denied, LoadError::OlderOperator, silent, LoadError::NotMeasured] {
         let facts = facts(&measured, &[]);
         assert_eq!(best_answer(vec![Err(unread.clone()), Ok(facts.clone())]), Ok(facts));
-        lines.push(best_answer(vec![Err(Unread::NotMeasured), Err(unread)]).unwrap_err());
+        lines.push(best_answer(vec![Err(LoadError::NotMeasured), Err(unread)]).unwrap_err());
     }
     expect("load-unknown", &lines);
 }
 
 /// Fetches the load from a mock server that sends its response in small chunks. The server keeps the
 /// stream open, unless it truncates the body by `missing` bytes.
-async fn read_reply(code: &str, body: &str, missing: usize) -> Result<LoadFacts, Unread> {
+async fn read_reply(code: &str, body: &str, missing: usize) -> Result<LoadFacts, LoadError> {
     let reply = format!("HTTP/1.0 {code}\r\ncontent-length: {}\r\n\r\n{body}", body.len() + missing);
     let (near, mut far) = tokio::io::duplex(1000);
     let serve = async {
@@ -209,7 +209,7 @@ async fn read_reply(code: &str, body: &str, missing: usize) -> Result<LoadFacts,
             far.shutdown().await.unwrap();
         }
     };
-    tokio::join!(fetch_page(near, "/metrics/load/ns/c"), serve).0
+    tokio::join!(fetch_load(near, "/metrics/load/ns/c"), serve).0
 }
 
 #[tokio::test]
@@ -217,10 +217,10 @@ async fn the_replies_of_operators_are_told_apart() {
     let facts = facts(&balanced_by("CPU", "Report"), &TENANTS);
     assert_eq!(read_reply("200 OK", &serde_json::to_string(&facts).unwrap(), 0).await, Ok(facts));
     let older = "not found; use GET and /metrics, /metrics/nodes, /metrics/targets, /livez or /readyz\n";
-    assert_eq!(read_reply("404 Not Found", older, 0).await, Err(Unread::OlderOperator));
+    assert_eq!(read_reply("404 Not Found", older, 0).await, Err(LoadError::OlderOperator));
     let standby = "the load of this cluster is not known\n";
-    assert_eq!(read_reply("404 Not Found", standby, 0).await, Err(Unread::NotMeasured));
+    assert_eq!(read_reply("404 Not Found", standby, 0).await, Err(LoadError::NotMeasured));
     for (code, missing) in [("200 OK", 0), ("200 OK", 5), ("503 Service Unavailable", 0)] {
-        assert!(matches!(read_reply(code, "{}", missing).await, Err(Unread::Failed(_))), "{code}");
+        assert!(matches!(read_reply(code, "{}", missing).await, Err(LoadError::Failed(_))), "{code}");
     }
 }

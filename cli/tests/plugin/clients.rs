@@ -8,11 +8,12 @@ use kubectl_valkey::checks::cluster::check_cluster;
 use kubectl_valkey::checks::facts::ClusterFacts;
 use kubectl_valkey::checks::{Finding, Level};
 use kubectl_valkey::client_path::{
-    ClientPath, LoginTrial, Reach, classify_connection, classify_id, classify_login, may_get_password,
+    ClientPath, LoginResult, Reachability, can_send_password, classify_connection, classify_id,
+    classify_login,
 };
 use kubectl_valkey::forecast::forecast_creation;
-use kubectl_valkey::in_pod::Printed;
-use kubectl_valkey::network_policies::{Admitted, admitted_peers};
+use kubectl_valkey::in_pod::CliOutput;
+use kubectl_valkey::network_policies::{AllowedPeer, admitted_peers};
 use kubectl_valkey::render::Style;
 use kubectl_valkey::render::checks::render_findings;
 use kubectl_valkey::render::slot_sample::render_sample;
@@ -33,7 +34,7 @@ fn with_spec(patch: &Value) -> ClusterFacts {
     json_patch::merge(&mut spec, patch);
     found.cluster.spec = serde_json::from_value(spec).unwrap();
     let peers = desired(&found.cluster).unwrap().allowed_clients;
-    let admitted = peers.iter().map(|peer| Admitted { peer: peer.clone(), is_matched: Ok(true) });
+    let admitted = peers.iter().map(|peer| AllowedPeer { peer: peer.clone(), is_matched: Ok(true) });
     found.policies.clients = (!peers.is_empty()).then(|| admitted.collect());
     found
 }
@@ -112,8 +113,8 @@ fn a_password_is_not_sent_to_a_domain_that_the_spec_chooses() {
     for (domain, expected) in [("cluster.local", true), ("example.com", false)] {
         let spec = desired(&with_spec(&json!({ "networking": networking(domain) })).cluster).unwrap();
         let host = format!("valkey-demo-0-0.{}", labels::host_domain(&spec).unwrap());
-        assert_eq!(may_get_password(&spec, &host), expected, "{host}");
-        assert!(may_get_password(&spec, "10.0.0.1"));
+        assert_eq!(can_send_password(&spec, &host), expected, "{host}");
+        assert!(can_send_password(&spec, "10.0.0.1"));
     }
 }
 
@@ -170,23 +171,29 @@ fn the_policies_of_a_namespace_add_up() {
 fn each_obstacle_of_a_client_has_its_next_step() {
     let inside = "internal-demo-nodes.shop.svc.cluster.lokal:6379";
     let outside = "valkey-demo-0-0.valkey.example.com:6379";
-    let accepted = || LoginTrial::Accepted(BTreeMap::new());
-    let refused = || Reach::Failed("Connection refused".to_owned());
+    let accepted = || LoginResult::Accepted(BTreeMap::new());
+    let refused = || Reachability::Failed("Connection refused".to_owned());
     for (login, endpoint, reach, level, next) in [
-        (accepted(), inside, Reach::Unresolved, Level::Failure, "set spec.networking.clusterDomain"),
+        (accepted(), inside, Reachability::Unresolved, Level::Failure, "set spec.networking.clusterDomain"),
         (
             accepted(),
             "valkey-demo.shop.svc:6379",
-            Reach::Unresolved,
+            Reachability::Unresolved,
             Level::Failure,
             "cluster DNS is running",
         ),
-        (accepted(), outside, Reach::Unresolved, Level::Failure, "a DNS record for each load balancer"),
+        (
+            accepted(),
+            outside,
+            Reachability::Unresolved,
+            Level::Failure,
+            "a DNS record for each load balancer",
+        ),
         (accepted(), outside, refused(), Level::Warning, "where its DNS record points"),
         (accepted(), "10.96.0.7:6379", refused(), Level::Failure, "kube-proxy"),
-        (accepted(), "10.96.0.7:6379", Reach::OtherNode, Level::Warning, "the Service selectors"),
-        (LoginTrial::Refused, inside, Reach::Replied, Level::Failure, "unless the cluster is paused"),
-        (LoginTrial::WithoutTopology, inside, Reach::Replied, Level::Warning, "cluster|slots"),
+        (accepted(), "10.96.0.7:6379", Reachability::OtherNode, Level::Warning, "the Service selectors"),
+        (LoginResult::Refused, inside, Reachability::Replied, Level::Failure, "unless the cluster is paused"),
+        (LoginResult::WithoutTopology, inside, Reachability::Replied, Level::Warning, "cluster|slots"),
     ] {
         let mut found = with_spec(&external("LoadBalancer", &json!([])));
         let (logins, connections) = (vec![("app".to_owned(), login)], [(endpoint.to_owned(), reach)].into());
@@ -200,8 +207,8 @@ fn each_obstacle_of_a_client_has_its_next_step() {
     }
 }
 
-fn printed(replies: &str, errors: &str) -> Printed {
-    Printed { replies: replies.to_owned(), errors: errors.to_owned() }
+fn printed(replies: &str, errors: &str) -> CliOutput {
+    CliOutput { replies: replies.to_owned(), errors: errors.to_owned() }
 }
 
 #[test]
@@ -209,23 +216,29 @@ fn the_output_of_valkey_cli_is_understood() {
     let cannot = |why: &str| printed("", &format!("Could not connect to Valkey at a:6379: {why}\n"));
     assert_eq!(
         classify_connection(&cannot("Temporary failure in name resolution"), false),
-        Reach::Unresolved
+        Reachability::Unresolved
     );
-    assert_eq!(classify_connection(&cannot("Name does not resolve"), true), Reach::Unresolved);
+    assert_eq!(classify_connection(&cannot("Name does not resolve"), true), Reachability::Unresolved);
     assert_eq!(
         classify_connection(&cannot("Connection refused"), true),
-        Reach::Failed("Connection refused".to_owned())
+        Reachability::Failed("Connection refused".to_owned())
     );
-    assert_eq!(classify_connection(&printed("NOAUTH Authentication required.\n", ""), false), Reach::Replied);
-    assert_eq!(classify_connection(&printed("MOVED 1 a:6379\n", ""), false), Reach::OtherNode);
+    assert_eq!(
+        classify_connection(&printed("NOAUTH Authentication required.\n", ""), false),
+        Reachability::Replied
+    );
+    assert_eq!(classify_connection(&printed("MOVED 1 a:6379\n", ""), false), Reachability::OtherNode);
     let closed = printed("", "Error: Server closed the connection\n");
-    assert_eq!(classify_connection(&closed, true), Reach::Replied);
-    assert!(matches!(classify_connection(&closed, false), Reach::Failed(_)));
+    assert_eq!(classify_connection(&closed, true), Reachability::Replied);
+    assert!(matches!(classify_connection(&closed, false), Reachability::Failed(_)));
 
     let slots = printed(r#"[[7,16383,["a",6379,"id",[]],["b",6379,"other",[]]]]"#, "");
-    assert_eq!(classify_login(&slots, true), LoginTrial::Accepted([("a:6379".to_owned(), 7)].into()));
-    assert_eq!(classify_login(&printed("", "AUTH failed: WRONGPASS invalid"), true), LoginTrial::Refused);
-    assert_eq!(classify_login(&printed(r#"error:"NOPERM User app""#, ""), true), LoginTrial::WithoutTopology);
+    assert_eq!(classify_login(&slots, true), LoginResult::Accepted([("a:6379".to_owned(), 7)].into()));
+    assert_eq!(classify_login(&printed("", "AUTH failed: WRONGPASS invalid"), true), LoginResult::Refused);
+    assert_eq!(
+        classify_login(&printed(r#"error:"NOPERM User app""#, ""), true),
+        LoginResult::WithoutTopology
+    );
 }
 
 #[test]
@@ -265,8 +278,8 @@ fn node_ids_are_compared() {
     let (own, other) = ("a".repeat(40), "b".repeat(40));
     let classify =
         |reply: &str| classify_id(&printed(reply, ""), &valkey_cluster_core::model::NodeId::new(&own));
-    assert_eq!(classify(&own), Reach::Replied);
-    assert_eq!(classify("NOPERM User app has no permissions"), Reach::Replied);
-    assert_eq!(classify(&other), Reach::WrongId(other.clone()));
-    assert!(matches!(classify("ERR This instance has cluster support disabled"), Reach::WrongId(_)));
+    assert_eq!(classify(&own), Reachability::Replied);
+    assert_eq!(classify("NOPERM User app has no permissions"), Reachability::Replied);
+    assert_eq!(classify(&other), Reachability::WrongId(other.clone()));
+    assert!(matches!(classify("ERR This instance has cluster support disabled"), Reachability::WrongId(_)));
 }

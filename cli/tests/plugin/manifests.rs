@@ -1,6 +1,6 @@
 //! `plan -f` reads a file as kubectl does.
 
-use kubectl_valkey::forecast::manifest::{parse_documents, refusals_of_kubectl, select_cluster};
+use kubectl_valkey::forecast::manifest::{kubectl_errors, parse_documents, select_cluster};
 use serde_json::json;
 
 use super::program::{Server, refusal};
@@ -8,7 +8,7 @@ use super::program::{Server, refusal};
 const HEAD: &str = "apiVersion: valkey.io/v1alpha1\nkind: ValkeyCluster\nmetadata: {name: a}\n";
 
 fn refusals(text: &str) -> String {
-    refusals_of_kubectl(&parse_documents(text.as_bytes()).unwrap()[0]).join("; ")
+    kubectl_errors(&parse_documents(text.as_bytes()).unwrap()[0]).join("; ")
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use kubectl_valkey::commands::backup::answer_to;
+use kubectl_valkey::commands::backup::status_for_request;
 use kubectl_valkey::connection::parse_cluster;
 use kubectl_valkey::forecast::slots::Measured;
 use kubectl_valkey::forecast::{Forecast, forecast_change, forecast_creation};
@@ -214,7 +214,7 @@ fn a_later_request_answers_for_this_one_and_an_earlier_one_does_not() {
     let is_answered = |annotation: &str, request: &str| {
         let metadata = json!({ "annotations": { "valkey.io/backup": annotation } });
         let change = json!({ "metadata": metadata, "status": { "backup": { "request": request } } });
-        answer_to("mine", &parsed(backed_up()), &parsed(merged(backed_up(), &change))).is_some()
+        status_for_request("mine", &parsed(backed_up()), &parsed(merged(backed_up(), &change))).is_some()
     };
     assert!(is_answered("later", "mine") && is_answered("later", "later"));
     assert!(!is_answered("mine", "other") && !is_answered("earlier", "earlier"));

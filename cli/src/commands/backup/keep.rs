@@ -18,7 +18,7 @@ use crate::terminal::{print_line, print_note};
 /// Maximum number of patch attempts. Any concurrent status update causes a conflict.
 const ATTEMPTS: usize = 10;
 
-fn keep_of(cluster: &ValkeyCluster) -> KeepSpec {
+fn keep_spec(cluster: &ValkeyCluster) -> KeepSpec {
     cluster.spec.backup.as_ref().map(|backup| backup.keep.clone()).unwrap_or_default()
 }
 
@@ -55,7 +55,7 @@ pub(super) async fn pin(
     BackupArguments { name, backup }: &BackupArguments,
 ) -> Result<bool> {
     let add = |cluster: &ValkeyCluster| {
-        let others = keep_of(cluster).pinned.into_iter().filter(|pinned| pinned != backup);
+        let others = keep_spec(cluster).pinned.into_iter().filter(|pinned| pinned != backup);
         Ok(others.chain([backup.clone()]).collect())
     };
     let cluster = change_list(connection, name, "pinned", add).await?;
@@ -74,7 +74,7 @@ pub(super) async fn unpin(
     BackupArguments { name, backup }: &BackupArguments,
 ) -> Result<bool> {
     let remove = |cluster: &ValkeyCluster| {
-        let pinned = keep_of(cluster).pinned;
+        let pinned = keep_spec(cluster).pinned;
         if !pinned.contains(backup) {
             let why =
                 format!("backup {backup} is not pinned; kubectl valkey backup list shows pinned backups");
@@ -103,8 +103,10 @@ pub(super) async fn release(
         }
         // Drop released backups that are no longer held: the storage has already recorded their
         // release.
-        let pending =
-            keep_of(cluster).released.into_iter().filter(|other| other != backup && is_held(cluster, other));
+        let pending = keep_spec(cluster)
+            .released
+            .into_iter()
+            .filter(|other| other != backup && is_held(cluster, other));
         Ok(pending.chain([backup.clone()]).collect())
     };
     change_list(connection, name, "released", add).await?;

@@ -29,7 +29,7 @@ use crate::terminal::{Screen, print_line, print_note};
 /// If the cluster cannot be read or changed, has no `spec.backup`, or the backup fails or is damaged.
 pub async fn run(connection: &Connection, command: &BackupCommand) -> Result<bool> {
     match command {
-        BackupCommand::Now(to) => Box::pin(request_backup(connection, to)).await,
+        BackupCommand::Now(args) => Box::pin(request_backup(connection, args)).await,
         BackupCommand::List { name, output } => list_backups(connection, name, *output).await,
         BackupCommand::Verify { request, backup } => verify::verify_backup(connection, request, backup).await,
         BackupCommand::Pin(which) => keep::pin(connection, which).await,
@@ -38,21 +38,23 @@ pub async fn run(connection: &Connection, command: &BackupCommand) -> Result<boo
     }
 }
 
-async fn request_backup(connection: &Connection, to: &RequestArguments) -> Result<bool> {
-    let before = cluster_with_backups(connection, &to.name).await?;
+async fn request_backup(connection: &Connection, args: &RequestArguments) -> Result<bool> {
+    let before = cluster_with_backups(connection, &args.name).await?;
     refuse_if_paused(&before)?;
     // Use microseconds to distinguish two requests in the same second.
     let request = format!("{:.6}", Timestamp::now());
-    patch_cluster(connection, &to.name, annotation_patch(BACKUP, Some(&request))).await?;
-    if to.wait.no_wait {
+    patch_cluster(connection, &args.name, annotation_patch(BACKUP, Some(&request))).await?;
+    if args.wait.no_wait {
         return Ok(true);
     }
     let mut ended = BackupStatus::default();
     let reached = |cluster: &ValkeyCluster| {
-        ended = answer_to(&request, &before, cluster)?.clone();
+        ended = status_for_request(&request, &before, cluster)?.clone();
         Some(true)
     };
-    if !follow_until(connection, &to.name, "the backup to complete", Some(to.wait.timeout), reached).await? {
+    if !follow_until(connection, &args.name, "the backup to complete", Some(args.wait.timeout), reached)
+        .await?
+    {
         return Ok(false);
     }
     if let Some(error) = ended.last_error {
@@ -66,7 +68,7 @@ async fn request_backup(connection: &Connection, to: &RequestArguments) -> Resul
 
 /// Returns the status once a backup started after the request has finished. If a later request has
 /// overwritten the annotation, its backup counts too.
-pub fn answer_to<'a>(
+pub fn status_for_request<'a>(
     request: &str,
     before: &ValkeyCluster,
     cluster: &'a ValkeyCluster,

@@ -14,26 +14,26 @@ use crate::failure::Failure;
 use crate::terminal::print_sentence;
 
 /// Maximum length of `spec.restore.backup.name`, in characters.
-const LONGEST_NAME: usize = 64;
+const MAX_NAME_LENGTH: usize = 64;
 
 pub(super) async fn verify_backup(
     connection: &Connection,
-    to: &RequestArguments,
+    args: &RequestArguments,
     backup: &str,
 ) -> Result<bool> {
-    if backup.is_empty() || backup.len() > LONGEST_NAME || backup.contains(char::is_whitespace) {
+    if backup.is_empty() || backup.len() > MAX_NAME_LENGTH || backup.contains(char::is_whitespace) {
         return Err(Failure::Usage("invalid backup name; see kubectl valkey backup list".to_owned()).into());
     }
-    let cluster = connection.cluster(&to.name).await?;
+    let cluster = connection.cluster(&args.name).await?;
     let restores = cluster.spec.restore.as_ref().is_some_and(|restore| restore.backup.is_some());
     if cluster.spec.backup.is_none() && !restores {
-        let why = format!("{} has no backups: set spec.backup.storage to a bucket or a volume", to.name);
+        let why = format!("{} has no backups: set spec.backup.storage to a bucket or a volume", args.name);
         return Err(Failure::Refused(why).into());
     }
     refuse_if_paused(&cluster)?;
     let request = format!("{backup} {:.6}", Timestamp::now());
-    patch_cluster(connection, &to.name, annotation_patch(VERIFY_BACKUP, Some(&request))).await?;
-    if to.wait.no_wait {
+    patch_cluster(connection, &args.name, annotation_patch(VERIFY_BACKUP, Some(&request))).await?;
+    if args.wait.no_wait {
         return Ok(true);
     }
     let mut ended = None;
@@ -41,7 +41,7 @@ pub(super) async fn verify_backup(
         ended = cluster.status.as_ref()?.last_verification.clone().filter(|last| last.request == request);
         ended.as_ref().map(|_| true)
     };
-    follow_until(connection, &to.name, "the backup verification", Some(to.wait.timeout), reached).await?;
+    follow_until(connection, &args.name, "the backup verification", Some(args.wait.timeout), reached).await?;
     match ended {
         Some(last) if last.result == VerificationResult::Intact => {
             print_sentence(&last.message);

@@ -29,10 +29,10 @@ use crate::render;
 use crate::terminal::{Screen, print_line, print_note};
 
 /// Annotation in which `kubectl apply` stores the last applied manifest.
-const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// The file extensions that kubectl reads from a directory.
-const MANIFESTS: [&str; 3] = ["yaml", "yml", "json"];
+const MANIFEST_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
 /// Runs the command. Returns `false` if the change would be rejected.
 ///
@@ -66,19 +66,19 @@ pub async fn run(
     let mut patch =
         manifest.as_ref().map_or_else(|| json!({}), |manifest| manifest_patch(old.as_ref(), manifest));
     change::add_assignments(&mut patch, &arguments.assignments());
-    let refused = manifest.as_ref().map(manifest::refusals_of_kubectl).unwrap_or_default();
-    let cost = if refused.is_empty() {
+    let refused = manifest.as_ref().map(manifest::kubectl_errors).unwrap_or_default();
+    let forecast = if refused.is_empty() {
         let metadata = metadata_of(name, manifest.as_ref());
         Box::pin(forecast_patch(connection, &metadata, old.as_ref(), &patch)).await?
     } else {
         Forecast { refused, ..Forecast::default() }
     };
     if arguments.output == Output::Text {
-        print_line(&render::forecast::render_forecast(&cost, &style).join("\n"));
+        print_line(&render::forecast::render_forecast(&forecast, &style).join("\n"));
     } else {
-        print_document(&serde_json::to_value(&cost)?, arguments.output)?;
+        print_document(&serde_json::to_value(&forecast)?, arguments.output)?;
     }
-    Ok(cost.refused.is_empty())
+    Ok(forecast.refused.is_empty())
 }
 
 /// Reads the manifest of the cluster from a file or a directory, which may contain other objects.
@@ -91,7 +91,10 @@ fn read_manifest(path: &Path, name: Option<&str>, namespace: Option<&str>) -> Re
     } else if path.is_dir() {
         for entry in std::fs::read_dir(path)? {
             let file = entry?.path();
-            if file.extension().is_some_and(|ending| MANIFESTS.iter().any(|known| ending == *known)) {
+            if file
+                .extension()
+                .is_some_and(|extension| MANIFEST_EXTENSIONS.iter().any(|known| extension == *known))
+            {
                 let parsed = manifest::parse_documents(&std::fs::read(&file)?);
                 documents.extend(parsed.with_context(|| file.display().to_string())?);
             }
@@ -112,8 +115,8 @@ fn metadata_of(name: &str, manifest: Option<&Value>) -> ObjectMeta {
 
 /// Returns the spec patch that `kubectl apply` would send for a manifest.
 fn manifest_patch(cluster: Option<&ValkeyCluster>, manifest: &Value) -> Value {
-    let before =
-        cluster.and_then(|cluster| serde_json::from_str::<Value>(cluster.annotations().get(APPLIED)?).ok());
+    let before = cluster
+        .and_then(|cluster| serde_json::from_str::<Value>(cluster.annotations().get(LAST_APPLIED)?).ok());
     let spec = manifest.get("spec").cloned().unwrap_or_else(|| json!({}));
     change::kubectl_apply_patch(&spec, before.as_ref().and_then(|value| value.get("spec")))
 }
@@ -133,7 +136,7 @@ async fn forecast_patch(
         Ok(admitted) => admitted,
         Err(refusal) => return Ok(Forecast { refused: vec![refusal], ..Forecast::default() }),
     };
-    let mut cost = match old {
+    let mut forecast = match old {
         Some(old) => {
             let nodes = Nodes::of(connection, old).await;
             let images = read_canary_images(connection, old).await;
@@ -142,17 +145,18 @@ async fn forecast_patch(
                 load: if needs_load(old, &new) { Some(read_load(connection, old).await) } else { None },
                 images: images.as_ref().cloned().unwrap_or_default(),
             };
-            let mut cost = forecast_change(old, &new, &measured, running_version(&nodes, old).await);
-            cost.unchecked
+            let mut forecast = forecast_change(old, &new, &measured, running_version(&nodes, old).await);
+            forecast
+                .unchecked
                 .extend(images.err().map(|why| format!("which shards the canary has updated: {why}")));
-            try_settings(&nodes, old, &new, &mut cost).await;
-            cost
+            try_settings(&nodes, old, &new, &mut forecast).await;
+            forecast
         }
         None => forecast_creation(&new),
     };
-    cost.unchecked.extend(unchecked);
-    Box::pin(namespace::try_namespace(connection, old, &new, &mut cost)).await;
-    Ok(cost)
+    forecast.unchecked.extend(unchecked);
+    Box::pin(namespace::try_namespace(connection, old, &new, &mut forecast)).await;
+    Ok(forecast)
 }
 
 /// Dry-runs the change. Returns the resulting cluster, with a note if server-side validation was
@@ -236,17 +240,18 @@ async fn read_canary_images(
 }
 
 /// Queries a node to check that the newly added settings exist.
-async fn try_settings(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster, cost: &mut Forecast) {
+async fn try_settings(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster, forecast: &mut Forecast) {
     let pod = first_primary(old).filter(|_| old.spec.image == new.spec.image);
     for key in new.spec.config.keys().filter(|key| !old.spec.config.contains_key(*key)) {
         let shown = async { nodes.ask(pod?, &["config", "get", key]).await.ok() };
         match shown.await {
             Some(shown) if shown.trim().is_empty() => {
-                cost.refused
+                forecast
+                    .refused
                     .push(format!("config.{key} is not a setting in this Valkey version; fix or remove it"));
             }
             Some(_) => {}
-            None => cost.unchecked.push(format!("whether Valkey has the setting {key}")),
+            None => forecast.unchecked.push(format!("whether Valkey has the setting {key}")),
         }
     }
 }
