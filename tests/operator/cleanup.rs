@@ -96,7 +96,7 @@ async fn what_was_left_while_no_operator_ran_is_found_at_the_start() {
     let a = server.put(&cluster("ns", "a"));
     server.put(&secret(&a));
     server.remove::<ValkeyCluster>("ns", "a");
-    // A Secret of the operator without the annotation that names its cluster.
+    // An operator-managed Secret without the annotation that identifies its cluster.
     let mut other = secret(&a);
     other.metadata.name = Some("other".into());
     other.metadata.annotations = None;

@@ -66,7 +66,7 @@ async fn a_pass_asks_for_the_next_one_and_failures_wait_longer_each_time() {
     });
     sleep(Duration::from_secs(125)).await;
     assert_eq!(controlled.passes.seconds("good"), [0, 60, 120]);
-    // After 250 ms, 500 ms, 1 s ... 16 s, then each 30 s.
+    // The backoff doubles from 250 ms to 16 s, and is then capped at 30 s.
     let late = [0, 0, 1, 2, 4, 8, 16, 32, 62, 92, 122];
     assert_eq!(controlled.passes.seconds("bad"), late);
     assert_eq!(controlled.passes.seconds("buggy"), late, "a panic delays its own cluster alone");
@@ -162,7 +162,7 @@ async fn a_deleted_cluster_gets_no_pass_and_leaves_nothing_in_memory() {
     sleep(Duration::from_mins(15)).await;
     assert!(!ctx.metrics.encode().unwrap().contains(r#"cluster="a""#));
 
-    // A cluster that is created again under the same name is a new cluster.
+    // A cluster recreated under the same name is treated as new.
     let again = server.put(&cluster("ns", "a"));
     assert_ne!(a.uid(), again.uid());
     sleep(Duration::from_secs(5)).await;
@@ -267,8 +267,8 @@ async fn two_hundred_clusters_are_taken_in_turn_and_none_twice_at_once() {
     assert!((200..=201).contains(&passes.len()), "{} passes", passes.len());
 }
 
-/// Runs whole passes with the real observe, plan, execute and report code. No Pod ever gets an
-/// address.
+/// Runs full reconciliations with the real observe, plan, execute and report code. The Pods never get
+/// IP addresses.
 #[tokio::test(start_paused = true)]
 async fn secrets_are_watched_without_contents_and_read_by_the_names_that_a_spec_knows() {
     let server = ApiServer::default();
@@ -292,7 +292,7 @@ async fn secrets_are_watched_without_contents_and_read_by_the_names_that_a_spec_
     let ctx = start_watches(&server, &Namespaces::All).await;
     let controlled = run_controller(&ctx, reconcile);
     sleep(Duration::from_secs(5)).await;
-    // A new version of a Secret is another reason to read it.
+    // Updating a Secret can also trigger a read.
     for mut secret in server.all::<Secret>() {
         secret.labels_mut().insert("touched".into(), "yes".into());
         server.put(&secret);
@@ -323,7 +323,7 @@ async fn each_shard_has_a_disruption_budget_until_it_is_not_wanted_any_more() {
     let mut a = cluster("ns", "a");
     (a.spec.shards, a.spec.replicas) = (2, 0);
     let mut a = server.put(&a);
-    // Left by shards that were removed.
+    // Budgets left over from removed shards.
     let desired = valkey_cluster_operator::api::desired(&a).unwrap();
     for shard in [Shard(2), Shard(3)] {
         server.put(&disruption_budgets::build(&desired, shard));
@@ -416,7 +416,8 @@ async fn a_crd_of_an_earlier_release_costs_only_the_new_fields_of_the_status() {
     server.put(&worker("w1"));
     let mut a = server.put(&cluster("ns", "a"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    // The first four attempts have the field: one for this CRD, and one for each of the three before it.
+    // Reject the four attempts that include the field: one for the current CRD and one for each of its
+    // three predecessors.
     let mut refusals = 0..4;
     server.fault(move |call| {
         let is_refused = call.resource == "valkeyclusters/status" && refusals.next().is_some();

@@ -1,4 +1,5 @@
-//! Tests the HTTP server over real sockets: routes, readiness, header time-out, graceful stop.
+//! Tests the HTTP server over real sockets: routes, readiness, the header timeout and graceful
+//! shutdown.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -69,7 +70,7 @@ async fn a_client_that_says_nothing_is_cut_off() {
 #[tokio::test]
 async fn stops_at_once_when_idle_and_frees_the_port() {
     let server = server().await;
-    // An idle keep-alive connection: a graceful stop must not wait for it.
+    // Graceful shutdown must not wait for an idle keep-alive connection.
     let mut kept = TcpStream::connect(server.address).await.unwrap();
     kept.write_all(b"GET /livez HTTP/1.1\r\nhost: test\r\n\r\n").await.unwrap();
     let mut some = [0_u8; 64];

@@ -1,4 +1,4 @@
-//! Tests what keeps many clusters and many workers from delaying each other.
+//! Tests that clusters do not delay each other in installations with many clusters and workers.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
@@ -104,8 +104,8 @@ async fn an_urgent_pass_starts_while_all_turns_are_taken() {
     assert_eq!(controlled.passes.take().len(), 3, "urgent passes have a bound of their own");
 }
 
-/// The pass is already waiting for the rate limit when its cluster loses a node. The pass with the
-/// failover cannot start before it has ended.
+/// A reconciliation may already be blocked on the rate limit when its cluster loses a node. It must be
+/// sped up, because the failover cannot start until it finishes.
 #[tokio::test(start_paused = true)]
 async fn the_requests_of_an_urgent_pass_overtake_the_rate_limit() {
     let server = ApiServer::default();

@@ -55,7 +55,8 @@ async fn takeover_only_after_own_observation_of_the_whole_duration() {
     let dead = candidate(&server, "dead");
     sleep(Duration::from_secs(5)).await;
     dead.task.abort();
-    // The candidates start when the record is old by its own timestamps. That must not count.
+    // Start the candidates after the Lease's own timestamps have expired. They must ignore those and
+    // wait for the full duration.
     sleep(Duration::from_mins(1)).await;
     let candidates: Vec<_> = (0..20).map(|i| candidate(&server, &format!("p{i}"))).collect();
     sleep(Duration::from_secs(15)).await;
@@ -126,7 +127,7 @@ async fn the_cut_off_holder_stops_acting_before_anyone_else_begins_and_ends_when
     let server = ApiServer::default();
     let old = candidate(&server, "old");
     sleep(Duration::from_secs(5)).await;
-    // The same objects with separate faults: only the old leader is cut off.
+    // A second endpoint shares the objects but not the faults, so only the old leader is partitioned.
     let other_door = server.second_door();
     let new = candidate(&other_door, "new");
     sleep(Duration::from_secs(5)).await;
@@ -184,7 +185,7 @@ async fn a_standby_that_stops_touches_nothing() {
 #[tokio::test(start_paused = true)]
 async fn an_answer_that_was_lost_is_found_again() {
     let server = ApiServer::default();
-    // The write succeeds, its reply is lost.
+    // The write succeeds, but its response is lost.
     let mut first = true;
     server.fault(move |call| {
         (call.verb == "create" && std::mem::take(&mut first)).then_some(Fault::BreakAfter)

@@ -1,5 +1,5 @@
-//! Tests parts of the operator that need neither Kubernetes nor Valkey: the controller with an API
-//! server inside the test, the HTTP server, and the program itself.
+//! Operator tests that need neither Kubernetes nor Valkey: the controller against an in-process API
+//! server, the HTTP server, and the binary.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

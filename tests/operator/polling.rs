@@ -1,4 +1,4 @@
-//! Tests how soon a pass asks for the next one while the Pods of a new cluster start.
+//! Tests the requeue interval while a new cluster's Pods are starting.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Tests the operator binary as a process: its errors when it cannot start, and that it keeps
-//! running without an API server.
+//! Runs the operator binary to test its startup errors, and that it keeps running without an API
+//! server.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-/// A process that is killed at the end of its test.
+/// A child process that is killed on drop.
 struct Operator(Child);
 
 impl Drop for Operator {
@@ -47,7 +47,7 @@ fn wait_for<T>(what: &str, within: Duration, mut look: impl FnMut() -> Option<T>
     }
 }
 
-/// Writes a kubeconfig for an API server that does not listen.
+/// Writes a kubeconfig that points to a closed port.
 fn kubeconfig(name: &str) -> PathBuf {
     kubeconfig_for(name, &format!("127.0.0.1:{}", free_port()))
 }
@@ -121,7 +121,7 @@ fn without_an_api_server_it_lives_is_not_ready_and_stops_in_order() {
     let mut operator = Operator(child.unwrap());
     let answer = wait_for("answer of /livez", Duration::from_secs(20), || get(address, "/livez"));
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    // Several times as long as a refused connection takes.
+    // Long enough for several refused connection attempts.
     std::thread::sleep(Duration::from_secs(2));
     assert!(
         operator.0.try_wait().unwrap().is_none(),
@@ -159,11 +159,13 @@ fn the_limit_of_open_files_is_raised_to_the_hard_one() {
     assert!(log.lines().any(|line| line.contains("open files") && line.contains("\"limit\":512")), "{log}");
 }
 
-/// 0.0.0.0 leads to this machine, and yet is no exception from a proxy, as 127.0.0.1 is.
+/// Uses 0.0.0.0, which reaches this machine but, unlike 127.0.0.1, does not automatically bypass the
+/// proxy.
 #[test]
 fn outside_a_cluster_it_uses_the_proxy_unless_no_proxy_names_the_api_server() {
     for (exceptions, first_word) in [("127.0.0.1", "CONNECT"), ("0.0.0.0", "GET")] {
-        // The proxy and the API server are one listener, and the request shows which was meant.
+        // One listener acts as both proxy and API server. The HTTP method shows which the operator
+        // meant to reach.
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let config = kubeconfig_for("proxied", &format!("0.0.0.0:{}", address.port()));

@@ -1,4 +1,4 @@
-//! Tests the metrics about slots that move.
+//! Tests the slot migration metrics.
 
 use testkit::moving_slots::{HALF_OUT, OUT, SLOT_BYTES, world};
 use valkey_cluster_operator::model::{
@@ -15,7 +15,7 @@ fn node(s: &mut Snapshot, shard: u16, index: u16) -> &mut NodeReport {
     }
 }
 
-/// Sets the state of the slot migrations on the first shard's owner.
+/// Sets the state of all slot migrations on shard 0's primary.
 fn ended(mut s: Snapshot, state: MigrationState) -> Snapshot {
     node(&mut s, 0, 0).slot_migrations.iter_mut().for_each(|job: &mut SlotMigration| job.state = state);
     s

@@ -1,5 +1,5 @@
-//! Tests that steps go on while the API server does not take events and statuses, and that both are
-//! written in the end.
+//! Tests that reconciliation continues while event and status writes are stalled, and that both are
+//! eventually written.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use valkey_cluster_operator::resources::labels::FORMED;
 use valkey_cluster_operator::state::context::Ctx;
 
 const STATUS: &str = "valkeyclusters/status";
-/// Virtual time after which nothing more happens.
+/// Enough virtual time for the controller to go idle.
 const LONG: Duration = Duration::from_secs(10);
 
 /// Returns an API server with a worker and the cluster `a`, which has three shards.

@@ -1,5 +1,5 @@
-//! Tests objects that the API server accepts and the Rust types cannot represent, against an
-//! in-process API server, on virtual time. They must affect only their own cluster.
+//! Tests that objects which the API server accepts but the operator cannot deserialize only affect
+//! their own cluster. Uses an in-process API server and virtual time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use valkey_cluster_operator::controller::cleanup;
 use valkey_cluster_operator::controller::reconcile::reconcile;
 use valkey_cluster_operator::kubernetes::watch::Namespaces;
 
-/// The last moment that Go can represent. The API server accepts it, and jiff does not.
+/// The latest timestamp that Go can serialize. The API server accepts it, but jiff does not.
 const LAST: &str = "9999-12-31T23:59:59Z";
 
 /// Returns a spec with a label value that YAML has parsed as a boolean.
@@ -33,13 +33,12 @@ fn odd() -> Value {
 fn put_cluster(server: &ApiServer, name: &str, spec: &Value) {
     server.put_value::<ValkeyCluster>(&json!({
         "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
-        // The finalizer of `--cascade=foreground`.
+        // The finalizer added by `--cascade=foreground`.
         "metadata": {"namespace": "ns", "name": name, "finalizers": ["foregroundDeletion"]}, "spec": spec,
     }));
 }
 
-/// Creates an unreadable object of this kind with the labels of the operator and the content of
-/// `more`.
+/// Creates an unreadable object of kind `K`, with the operator's labels and the fields in `more`.
 fn put_odd<K: Resource<DynamicType = ()>>(server: &ApiServer, namespace: &str, more: &Value) {
     let labels =
         json!({"app.kubernetes.io/managed-by": "valkey-cluster-operator", "valkey.io/cluster": "odd"});
@@ -161,7 +160,7 @@ async fn a_pod_that_cannot_be_read_is_not_missing() {
     );
 }
 
-/// The watches of clusters fail, so that the caches never learn about the deletion.
+/// The `ValkeyCluster` watch is broken, so the cache never sees the deletion.
 #[tokio::test(start_paused = true)]
 async fn nothing_is_made_for_a_cluster_that_is_gone() {
     let server = ApiServer::default();
@@ -180,7 +179,7 @@ async fn nothing_is_made_for_a_cluster_that_is_gone() {
     let looked = server.calls().iter().filter(|c| c.resource == "valkeyclusters" && c.verb == "get").count();
     assert!(looked > 0, "the caches still show it");
 
-    // A cluster with the same name is another cluster.
+    // A recreated cluster must not be mistaken for the cached cluster of the same name.
     server.put(&cluster("ns", "a"));
     sleep(Duration::from_mins(1)).await;
     assert_eq!(made(&server), Vec::<String>::new());
@@ -189,8 +188,8 @@ async fn nothing_is_made_for_a_cluster_that_is_gone() {
     assert_eq!(pods(&server).len(), 3);
 }
 
-/// With `--cascade=foreground` the object stays until its Pods are gone, and these wait to be
-/// released.
+/// With `--cascade=foreground`, the cluster exists until its Pods are gone, and the Pods wait for the
+/// operator to release them.
 #[tokio::test(start_paused = true)]
 async fn pods_of_a_cluster_that_goes_unread_are_released() {
     let server = ApiServer::default();

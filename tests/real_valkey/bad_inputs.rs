@@ -1,4 +1,4 @@
-//! Tests that a mistake in the spec, or an object that cannot be read, does not stop failovers and repairs.
+//! Tests that an invalid spec or unreadable object does not block failovers and repairs.
 
 use k8s_openapi::api::core::v1::Service;
 use serde_json::json;

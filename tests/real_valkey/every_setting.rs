@@ -1,5 +1,5 @@
-//! Sets every setting that `spec.config` accepts, under each of its names. The cluster then settles without further
-//! commands, and each setting is in effect or reported.
+//! Applies every setting that `spec.config` accepts, including aliases. The operator must then stop
+//! sending commands, and each setting must either take effect or be reported as rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -31,7 +31,7 @@ const HIDDEN: [&str; 6] = [
 ];
 /// Settings that the manual lists as ignored, at least under a memory limit.
 const IGNORED: [&str; 4] = [DATABASES, GUARD_MARK, SYNC_DELAY, SYNC_LOAD];
-/// Settings whose other values need something from the kernel.
+/// Settings whose non-default values need kernel support.
 const HOST_DEPENDENT: [&str; 3] = ["mptcp", "repl-mptcp", "socket-mark-id"];
 
 async fn connect(world: &mut World, who: Who) -> Box<dyn Connection> {
@@ -41,12 +41,13 @@ async fn connect(world: &mut World, who: Who) -> Box<dyn Connection> {
 async fn accepted_settings(node: &dyn Connection) -> Settings {
     let command = [&["CONFIG", "GET", "*"][..], &HIDDEN, &UNCOUNTED_REPLIES].concat();
     let mut all = node.call(&command).await.unwrap().text_fields().unwrap();
-    // Admission refuses names with an underscore.
+    // Admission rejects names with an underscore.
     all.retain(|key, _| !matches!(owner(key), Owner::Managed(_)) && !key.contains('_'));
     all
 }
 
-/// Returns a value other than the present one, if its form or the node's error message suggests one.
+/// Returns a different value for a setting, guessed from its current value or the node's error message.
+/// Falls back to the current value.
 async fn other_value(node: &dyn Connection, key: &str, present: &str) -> String {
     match (present, present.parse::<i64>()) {
         _ if HOST_DEPENDENT.contains(&key) => present.to_owned(),
@@ -63,7 +64,8 @@ async fn other_value(node: &dyn Connection, key: &str, present: &str) -> String 
     }
 }
 
-/// Returns other values for all settings. Checks that the settings which change together are the known aliases.
+/// Returns a different value for each setting. Also asserts that settings which change together are
+/// known aliases.
 async fn other_values(node: &dyn Connection) -> Settings {
     let (before, mut others) = (accepted_settings(node).await, Settings::new());
     for (key, present) in &before {

@@ -1,7 +1,7 @@
 //! Tests forced failovers, from SIGKILL of a primary until its replica has taken over.
 //!
-//! The kubelets stand still meanwhile. The operator learns of a crash only from its monitor
-//! connections, and no Pod proves that a server has ended.
+//! The simulated kubelets are paused during the failover, so the operator can only detect the crash
+//! through its monitor connections, not from the Pod status.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -15,13 +15,13 @@ use valkey_cluster_operator::valkey::{ConnectOptions, Connector, FredConnector, 
 
 use crate::world::World;
 
-/// The value of the label `step` for a forced failover.
+/// The `step` metric label for a forced failover.
 const FORCE_FAILOVER: &str = "Promote";
 /// Keys in slot 3300, which belongs to shard 0.
 const KEYS: [&str; 10] = ["{b}0", "{b}1", "{b}2", "{b}3", "{b}4", "{b}5", "{b}6", "{b}7", "{b}8", "{b}9"];
-/// The column of `CLUSTER NODES` with the time of a ping that has no reply yet.
+/// Index of the `ping-sent` column in `CLUSTER NODES`, which is nonzero while a ping is outstanding.
 const PING_SENT: usize = 4;
-/// The column of `CLUSTER NODES` with the configuration epoch.
+/// Index of the `config-epoch` column in `CLUSTER NODES`.
 const EPOCH: usize = 6;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -43,7 +43,8 @@ async fn a_replica_takes_over_from_a_killed_primary_at_once() {
         assert_eq!(world.steps_done(FORCE_FAILOVER), 1, "Valkey's own election was not needed");
         assert!(has_the_keys(&first.replica).await, "what the replica had is there");
 
-        // One of three slot owners is no majority that could vote, so evidence is needed.
+        // With two of three primaries dead there is no quorum, so the operator needs proof that they
+        // are dead.
         let killed = Instant::now();
         kill(&mut world, &[&second.primary, &third.primary]);
         wait_until_primary(&world, &second.replica, Duration::from_secs(5)).await;
@@ -52,26 +53,26 @@ async fn a_replica_takes_over_from_a_killed_primary_at_once() {
     }
 }
 
-/// The other nodes refuse to vote for a replica that lacks the last configuration epoch of its dead
-/// primary (Valkey 8.0.1: for as long as it waits). From 8.1 on, a new epoch is sent to all nodes
-/// at once, so that the replica finds it when it continues.
+/// Nodes do not vote for a replica that missed its dead primary's last config epoch, and on Valkey
+/// 8.0.1 this never resolves. Since 8.1, a new epoch is broadcast immediately, so the replica receives
+/// it when it resumes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn a_replica_that_gets_no_votes_takes_over() {
     let _alone = crate::ALONE.lock().await;
     for version in programs_by_version().into_keys() {
         let mut world = World::three_shards(version);
-        // No node suspects the replica while it is suspended.
+        // Raise the timeout so that the replica is not marked as failing while it is suspended.
         world.user.edit(&Action::Config("cluster-node-timeout".into(), Some("10000".into()))).await;
         let [Shard { primary, replica }, voters @ ..] = shards_with_keys(&mut world).await;
         world.machines.signal_server(&replica.uid, "STOP");
-        // A node that owes a reply to a ping receives no further messages.
+        // A node with an outstanding ping is sent no further messages.
         wait_until("it was pinged", async || primary.column_of(&replica, PING_SENT).await != "0").await;
         primary.call(&["CLUSTER", "BUMPEPOCH"]).await;
         let epoch = primary.column_of(&primary, EPOCH).await;
         for voter in voters.map(|shard| shard.primary) {
-            // This tells the voter at once. Gossip takes up to half of the node timeout, and after
-            // that time the replica is pinged again, with the new epoch.
+            // `MEET` delivers the epoch immediately. Gossip can take half the node timeout, by which
+            // time the replica would be pinged again and learn the epoch too.
             let (ip, port) = (voter.addr.ip().to_string(), voter.addr.port().to_string());
             primary.call(&["CLUSTER", "MEET", &ip, &port]).await;
             wait_until("the voters know the epoch", async || voter.column_of(&primary, EPOCH).await == epoch)
@@ -115,7 +116,7 @@ impl Node {
         connection.call(argv).await.unwrap()
     }
 
-    /// Returns a column of the line that this node has for another in `CLUSTER NODES`.
+    /// Returns a column from `other`'s line in this node's `CLUSTER NODES` output.
     async fn column_of(&self, other: &Self, column: usize) -> String {
         let list = self.call(&["CLUSTER", "NODES"]).await;
         let line = list.text().unwrap().lines().find(|line| line.starts_with(other.id.as_str()));
@@ -151,7 +152,7 @@ fn kill(world: &mut World, nodes: &[&Node]) {
     world.machines.kill(&nodes.iter().map(|node| node.uid.clone()).collect::<BTreeSet<_>>());
 }
 
-/// Returns the lines of all plans so far that force a failover.
+/// Returns the forced failover steps from all plans so far.
 fn planned_failovers(world: &World) -> Vec<String> {
     let plans = world.plans().join("\n");
     plans.lines().filter(|line| line.starts_with("promote ")).map(str::to_owned).collect()

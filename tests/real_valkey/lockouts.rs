@@ -1,5 +1,5 @@
-//! Tests that certificates, passwords and `maxclients` do not lock out the operator, and the manual remedies for
-//! the cases in which Valkey admits no connection.
+//! Tests that certificates, passwords and `maxclients` do not lock out the operator, and that the
+//! manual remedies work when Valkey rejects all connections.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -19,7 +19,8 @@ fn assert_suggests_no_deletion(world: &World) {
     assert!(!status.contains("delete") && !status.contains("PrimaryLost"), "{status}");
 }
 
-/// Lets the certificate expire while no operator has a connection, and renews it with this CA.
+/// Lets a certificate from CA `from` expire, restarts the operator to drop its connections, and renews
+/// the certificate with CA `to`.
 async fn expire_and_renew(world: &mut World, round: &str, from: &str, to: &str) {
     let (expiring, end) = (format!("{round}-expiring"), SystemTime::now() + Duration::from_secs(8));
     world.user.issued.issue_until(&expiring, from, end);
@@ -52,7 +53,7 @@ async fn an_expired_certificate_is_renewed() {
     expire_and_renew(&mut world, "2", "b", "b").await;
     world.until_reason("ClusterHealthy").await;
 
-    // The nodes now accept no certificate that the operator has.
+    // With mutual TLS and a new CA, the nodes reject all of the operator's certificates.
     expire_and_renew(&mut world, "3", "b", "c").await;
     let remedy = "config set tls-auth-clients no";
     world.until("the remedy", async |world| world.status().message.contains(remedy)).await;
@@ -71,7 +72,7 @@ async fn replaced_and_lost_passwords_are_recovered() {
     world.until_reason("ClusterHealthy").await;
     let (pods, name) = (world.machines.running(), secret_name("c"));
 
-    // As after a restore of the Secret from an old backup: the nodes accept neither password.
+    // Simulate restoring the Secret from an old backup: the nodes accept neither password.
     let mut secret: Secret = world.api.find(NAMESPACE, &name).unwrap();
     for key in ["_operator", "_operator.previous"] {
         secret

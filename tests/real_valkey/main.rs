@@ -1,5 +1,5 @@
-//! Tests the operator with real connections: whole clusters of Valkey processes, and the cost of
-//! many nodes that the test itself simulates.
+//! Tests the operator over real connections: against clusters of Valkey processes, and against many
+//! mock nodes to measure its resource usage.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -28,5 +28,5 @@ mod world;
 
 use tokio::sync::Mutex;
 
-/// Lets one test run at a time: their clusters and measurements need the whole machine.
+/// Serializes the tests, because their clusters and measurements need the whole machine.
 static ALONE: Mutex<()> = Mutex::const_new(());

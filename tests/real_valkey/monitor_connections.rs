@@ -1,5 +1,5 @@
-//! Measures the memory and the CPU time of the monitor connections to 200 clusters of 6 nodes each.
-//! The connections are real.
+//! Measures the memory and CPU usage of monitor connections to 200 clusters of 6 nodes each, over real
+//! sockets.
 
 use std::net::SocketAddr;
 use std::process::Stdio;
@@ -14,14 +14,14 @@ use valkey_cluster_operator::valkey::{ConnectOptions, HealthMonitors, LinkSettin
 
 const CLUSTERS: usize = 200;
 const NODES: usize = 6;
-/// For this long the CPU time is measured.
+/// How long CPU usage is measured.
 const WATCHED: Duration = Duration::from_secs(10);
 /// Maximum bytes of memory per connection.
 const MEMORY: u64 = 256 * 1024;
-/// Maximum share of one core for all connections, in a build without optimisation.
+/// Maximum fraction of a core for all connections, in an unoptimised build.
 const CPU: f64 = 0.5;
-/// Selects what a process of this test does: it simulates the nodes, or it has the connections and
-/// measures itself. Nothing else may run in either of them.
+/// Environment variable that selects a subprocess's role: serving the mock nodes, or opening the
+/// connections and measuring itself. Separate processes keep other tests out of the measurement.
 const PART: &str = "MONITOR_CONNECTIONS_PART";
 
 #[tokio::test]
@@ -39,7 +39,7 @@ async fn links_of_two_hundred_clusters() {
     println!("{}", text.lines().find(|line| line.contains(" links: ")).unwrap());
 }
 
-/// Returns a process that runs only this test, and of it only this part.
+/// Returns a command that reruns this test in a subprocess with the given role.
 fn process(part: &str) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
@@ -49,7 +49,7 @@ fn process(part: &str) -> Command {
     command
 }
 
-/// Connects to all nodes, and checks what the connections cost this process.
+/// Connects to all nodes and checks this process's memory and CPU usage.
 async fn measure() {
     let mut nodes = process("nodes").stdout(Stdio::piped()).spawn().unwrap();
     let mut node_messages = BufReader::new(nodes.stdout.take().unwrap()).lines();
@@ -141,7 +141,7 @@ fn memory() -> u64 {
     line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() * 1024
 }
 
-/// Returns the CPU time of this process in seconds, user and system mode.
+/// Returns this process's user and system CPU time, in seconds.
 fn cpu_time() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();

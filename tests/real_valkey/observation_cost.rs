@@ -1,5 +1,5 @@
-//! Measures the bytes and the time of one observation of 1,500 nodes. Each node has a socket of its
-//! own and replies as a real server of this size does.
+//! Measures the traffic and time needed to observe 1,500 nodes. Each mock node has its own connection
+//! and replies like a real server in a cluster of that size.
 //!
 //! `NODES=1500 cargo test --test real_valkey observation_cost -- --nocapture` prints the result.
 //! The default is 300 nodes, because the first observation of 1,500 reads 300 MB.
@@ -26,13 +26,13 @@ const COPIES: u16 = 3;
 /// A simulated cluster: the peer lists that its nodes return, and how many bytes they have sent.
 struct Cluster {
     shards: u16,
-    /// The line for each node in the lists of the others.
+    /// Each node's line in `CLUSTER NODES`.
     lines: Vec<String>,
     /// Recorded replies of one server: `CLUSTER INFO`, and `INFO` of a primary and of a replica.
     recorded: [String; 3],
     sent: AtomicU64,
     opened: AtomicU64,
-    /// The bytes of data that each node reports.
+    /// The dataset size that each node reports, in bytes.
     data: AtomicU64,
 }
 
@@ -49,7 +49,7 @@ fn id(node: u16) -> String {
     format!("{:08x}{node:032x}", u32::from(node).wrapping_mul(2_654_435_761))
 }
 
-/// Returns a line of `CLUSTER NODES`. `|` marks the place of the flag `myself`.
+/// Returns a `CLUSTER NODES` line, with `|` as a placeholder for the `myself` flag.
 fn line(shards: u16, node: u16) -> String {
     let (shard, copy) = (node / COPIES, node % COPIES);
     let (role, of) = match copy {
@@ -88,7 +88,7 @@ impl Cluster {
         self.shards * COPIES
     }
 
-    /// Returns the reply of this node to `CLUSTER NODES`.
+    /// Returns a node's `CLUSTER NODES` reply.
     fn list(&self, own: u16) -> String {
         let mut out = String::with_capacity(self.lines.len() * 130);
         for (node, line) in self.lines.iter().enumerate() {
@@ -214,7 +214,7 @@ async fn command(read: &mut BufReader<tokio::net::tcp::OwnedReadHalf>) -> Option
     Some(words.join(" "))
 }
 
-/// Observes one cluster and keeps the state of one operator process.
+/// Observes a cluster, keeping state between observations as the operator does.
 struct Observer {
     probes: Vec<Probe>,
     shards: ShardMembership,
@@ -304,7 +304,7 @@ async fn a_look_at_many_nodes_reads_less_than_five_megabytes() {
         assert!(primaries.all(|n| n.memory.unwrap().data == data), "their memory is read in every pass");
         assert!(read < 5_000_000, "{read} bytes");
         assert!(brief.iter().filter(|n| n.peers.is_inferred()).count() + 4 >= brief.len());
-        // An inferred report equals the full one.
+        // Inferred reports must match the full reports.
         let mut some = brief.iter().zip(&whole).step_by(50);
         assert!(some.all(|(b, w)| b.role == w.role && b.peers.iter().eq(w.peers.iter())));
         least = least.min(took);

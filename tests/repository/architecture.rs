@@ -1,4 +1,4 @@
-//! Checks the layers of the architecture: what decides has no effects, and imports form no circle.
+//! Enforces the architecture: decision-making layers have no side effects, and imports have no cycles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use crate::imports::{Module, circles, imports};
 
-/// The layers of `core/src/` and `src/`: a directory uses those of lower numbers, and itself.
+/// The layers of `core/src/` and `src/`. A directory may only import from itself and from
+/// lower-numbered layers.
 const LAYERS: [(&str, u8); 23] = [
     ("model", 1),
     ("error", 1),
@@ -32,10 +33,10 @@ const LAYERS: [(&str, u8); 23] = [
     ("process", 9),
     ("main", 10),
 ];
-/// Folders of `core/src/plan` that hold rules.
+/// The directories in `core/src/plan` that contain rules.
 const RULES: [&str; 8] =
     ["addresses", "configuration", "replication", "topology", "failover", "slots", "members", "transfer"];
-/// What rules of a directory share.
+/// Helper modules in the rule directories, which rules may import.
 const SHARED: [&str; 7] = [
     "migrate",
     "modules",
@@ -46,7 +47,7 @@ const SHARED: [&str; 7] = [
     "removal_order",
 ];
 
-/// Layers that must give the same answer for the same facts, whenever and wherever they are asked.
+/// Layers that must be deterministic and free of side effects.
 const PURE: [&str; 8] = [
     "core/src/installation",
     "core/src/model",
@@ -58,7 +59,7 @@ const PURE: [&str; 8] = [
     "core/src/view",
 ];
 
-/// What a pure layer must not mention, and why.
+/// Identifiers that a pure layer must not use, each with the reason.
 const FORBIDDEN: [(&str, &str); 22] = [
     ("kube::Client", "a client"),
     ("kube::Api", "a client"),
@@ -203,14 +204,14 @@ fn the_check_itself_sees_what_it_should() {
     assert!(code(text).all(|(_, line)| !line.contains("tokio")));
 }
 
-/// The lines of code before the tests, with their numbers, without comments.
+/// Returns the numbered code lines that precede the test module, with comments stripped.
 pub(crate) fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let lines = text.lines().enumerate().take_while(|(_, line)| line.trim() != "#[cfg(test)]");
     let bare = lines.map(|(at, line)| (at + 1, line.split("// ").next().unwrap_or_default()));
     bare.filter(|(_, line)| !line.trim_start().starts_with("//"))
 }
 
-/// Whether the word stands there by itself, not as a part of a longer one.
+/// Whether `line` contains `word` as a whole word.
 pub(crate) fn mentions(line: &str, word: &str) -> bool {
     let part_of_word = |c: char| c.is_alphanumeric() || c == '_';
     line.match_indices(word).any(|(at, _)| {

@@ -1,22 +1,22 @@
-//! Checks the links in all documents, at any depth, and the manifests that their commands apply.
+//! Checks that links in all Markdown files resolve, and that the manifests used in their commands
+//! exist.
 
 use std::fs;
 use std::path::Path;
 
 use crate::architecture::files_with_extension;
 
-/// Returns the targets of the links within the repository, each as a path and an anchor. Either of
-/// the two may be empty.
+/// Returns each relative link as a (path, anchor) pair. Either part may be empty.
 fn links_in(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
     let within = targets.filter(|target| !target.contains("://") && !target.contains(char::is_whitespace));
-    // A regular expression such as `[a-z]([-a-z]*)` is no link.
+    // Skip regular expressions such as `[a-z]([-a-z]*)`, which look like links.
     let within = within.filter(|target| !target.contains('['));
     within.map(|target| target.split_once('#').unwrap_or((target, "")))
 }
 
-/// Returns the manifests that follow the option `-f`. A name without a directory is a file that the
-/// reader writes.
+/// Returns the manifest paths passed to `-f`. Bare file names are skipped, because the reader creates
+/// those files.
 fn applied_manifests(text: &str) -> impl Iterator<Item = &str> {
     let files = text.split(" -f ").skip(1).filter_map(|rest| rest.split([' ', '`', '\n']).next());
     files.filter(|file| has_extension(Path::new(file), "yaml") && file.contains('/') && !file.contains("://"))
@@ -26,13 +26,13 @@ fn has_extension(path: &Path, wanted: &str) -> bool {
     path.extension().is_some_and(|extension| extension == wanted)
 }
 
-/// Returns the anchor that GitHub gives to a heading.
+/// Returns the anchor that GitHub generates for a heading.
 fn anchor_of(heading: &str) -> String {
     let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
     words.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).collect()
 }
 
-/// Whether the file exists and, if it is a document, has a heading with this anchor.
+/// Whether the file exists and, if it is Markdown, has a heading with this anchor.
 fn link_resolves(file: &Path, anchor: &str) -> bool {
     if anchor.is_empty() || !has_extension(file, "md") {
         return file.exists();

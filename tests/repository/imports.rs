@@ -1,15 +1,14 @@
-//! Finds which file of `core/src/` and `src/` uses which other one: from `use` declarations and
-//! from paths in the code, without tests.
+//! Builds a module dependency graph from `use` declarations and qualified paths, ignoring test code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A module by its names from the root of the crate.
+/// A module path, relative to the crate root.
 pub(crate) type Module = Vec<String>;
 type Segments = Vec<String>;
 
-/// Module → the modules that it uses.
+/// Maps each module to the modules that it depends on.
 pub(crate) fn imports(files: &[PathBuf], roots: &[PathBuf]) -> BTreeMap<Module, BTreeSet<Module>> {
     let parsed: BTreeMap<Module, Code> = files
         .iter()
@@ -31,11 +30,11 @@ fn module(file: &Path) -> Module {
     names
 }
 
-/// What a file names.
+/// The paths that a source file references.
 struct Code {
-    /// Of `use` declarations, and whether they are public.
+    /// Paths in `use` declarations, each with whether it is re-exported.
     imports: Vec<(Segments, bool)>,
-    /// In the code itself.
+    /// Qualified paths elsewhere in the code.
     paths: Vec<Segments>,
 }
 
@@ -67,7 +66,7 @@ impl Code {
     }
 }
 
-/// Reads one branch of a `use` declaration and returns where it ends.
+/// Parses a `use` tree into `found`, and returns the index of the next token.
 fn tree(tokens: &[String], mut at: usize, before: &[String], found: &mut Vec<Segments>) -> usize {
     let mut path = before.to_vec();
     while let Some(token) = tokens.get(at) {
@@ -96,7 +95,7 @@ fn is_name(token: &str) -> bool {
     token.starts_with(|c: char| c.is_alphabetic() || c == '_')
 }
 
-/// Names and signs, without comments and texts.
+/// Splits source code into identifiers and punctuation, skipping comments and string contents.
 fn tokens(text: &str) -> Vec<String> {
     let mut out: Vec<String> = Vec::new();
     for line in text.lines() {
@@ -118,17 +117,17 @@ fn tokens(text: &str) -> Vec<String> {
     out
 }
 
-/// The line with empty texts. A text over several lines is read as code: it names no path of this
-/// crate.
+/// Empties the string literals on a line. Multi-line strings are treated as code, which is harmless
+/// because they contain no crate paths.
 fn without_texts(line: &str) -> String {
     let line = line.replace("\\\\", "").replace("\\\"", "").replace("'\"'", "");
     line.split('"').step_by(2).collect::<Vec<_>>().join("\"\"")
 }
 
-/// What names stand for.
+/// Resolves paths to the modules that define them.
 struct Known<'a> {
     files: BTreeSet<&'a Module>,
-    /// Module and name → what it publishes under that name.
+    /// Maps each re-export, as (module, name), to the original path.
     published: BTreeMap<(&'a Module, &'a str), Segments>,
 }
 
@@ -159,7 +158,7 @@ impl<'a> Known<'a> {
         let private = code.imports.iter().filter(|(_, public)| !public);
         let items = private.filter_map(|(path, _)| self.absolute(path, module, &none));
         let named = code.paths.iter().filter_map(|path| self.absolute(path, module, &modules));
-        // An imported module counts where something of it is named.
+        // Importing a module only counts as a dependency if one of its items is used.
         let used = items.chain(named).filter_map(|path| self.owner(&path));
         used.filter(|owner| owner != module && !owner.is_empty()).collect()
     }
@@ -189,7 +188,7 @@ impl<'a> Known<'a> {
         Some(base)
     }
 
-    /// The file that defines what this path names; none for a path that names a file itself.
+    /// Returns the module that defines the item at `path`, or `None` if the path is itself a module.
     fn owner(&self, path: &[String]) -> Option<Module> {
         let length = (0..=path.len()).rev().find(|length| self.files.contains(&path[..*length].to_vec()))?;
         let (module, rest) = path.split_at(length);
@@ -201,7 +200,7 @@ impl<'a> Known<'a> {
     }
 }
 
-/// Modules that use each other in a circle.
+/// Describes each module that is part of an import cycle.
 pub(crate) fn circles(imports: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<String> {
     let reached = |from: &Module| {
         let (mut seen, mut next) = (BTreeSet::new(), vec![from.clone()]);

@@ -1,4 +1,4 @@
-//! Checks what a release depends on: its tag, its notes, and the build of its image.
+//! Checks the release prerequisites: the tag, the release notes and the image build.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -44,7 +44,8 @@ fn architectures_share_no_cache() {
     assert!(mounts.iter().all(|mount| mount.contains("-${TARGETARCH},target=")), "{mounts:#?}");
 }
 
-/// Cargo refuses a workspace that lacks a member, and no other test builds the Dockerfile.
+/// Cargo fails if a workspace member is missing from the build context, and no other test builds the
+/// Dockerfile.
 #[test]
 fn the_build_of_the_image_gets_every_member_of_the_workspace() {
     let lines = include_str!("../../Cargo.toml").lines().skip_while(|line| *line != "members = [");

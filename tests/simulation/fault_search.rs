@@ -1,12 +1,12 @@
-//! Searches small worlds exhaustively: no state after a fault violates an invariant, and the final
-//! state is reached from each.
+//! Exhaustively injects faults into small clusters. Every resulting state must satisfy the invariants
+//! and converge to the desired state.
 //!
-//! `FAULTS=<n>` sets how many faults may follow each other (default 1), `STATES=<n>` limits the
-//! number of states (default: no limit). `WORLD=<shards>x<replicas>` selects one world.
+//! `FAULTS=<n>` sets the number of consecutive faults (default 1), `STATES=<n>` limits the number of
+//! states (default: no limit), and `WORLD=<shards>x<replicas>` selects one cluster size.
 //!
-//! The search over pairs of faults runs a sample: `PAIRS=<n>` or `PAIRS=all` sets its size, and
-//! `SEED=<n>` chooses another one. `PAIR=<text>,<text>` keeps the pairs whose names contain one of these
-//! texts, and `LOG=1` prints their logs.
+//! Fault pairs are sampled. `PAIRS=<n>` or `PAIRS=all` sets the sample size, and `SEED=<n>` selects a
+//! different sample. `PAIR=<text>,<text>` filters the pairs by substring, and `LOG=1` prints their
+//! logs.
 
 use std::io::Write as _;
 use std::time::Instant;

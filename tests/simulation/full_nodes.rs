@@ -1,7 +1,7 @@
-//! Tests that random runs with full nodes find the damage that each protection prevents: the
-//! operator runs without it, and a run must fail in the expected way.
+//! Checks that the simulation exercises each safeguard for nodes near their memory limit. With the
+//! safeguard disabled, a random run must fail in the expected way.
 //!
-//! Only short runs that can show the damage are tried, so that each search takes a few of them.
+//! Only short runs that could trigger the failure are tried, so each search needs just a few runs.
 
 use simulation::sim::operator::mutant::Mutant::{self, Protection};
 use simulation::sim::operator::mutant::{DEPOSED, EVICTIONS, FAIL_SAFE, PACING, ROLLBACK, SIZES};
@@ -17,8 +17,7 @@ use valkey_cluster_operator::model::valkey_config::{BUFFER_LIMITS, CLIENT_MEMORY
 /// Number of runs after which a search gives up.
 const RUNS: usize = 10;
 
-/// Tries the short random runs with a load that `is_suited` accepts, until one fails with these
-/// words.
+/// Asserts that a short random run matching `is_suited` fails with a message containing `words`.
 fn assert_found(mutant: Mutant, words: &str, is_suited: impl Fn(Load, &Script) -> bool) {
     let short = (0..1_000_000).map(random_script).filter(|s| s.faults().len() <= 2 && s.start.replicas == 1);
     let suited = short.filter(|s| s.start.load.is_some_and(|load| is_suited(load, s)));

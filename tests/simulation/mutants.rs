@@ -1,8 +1,9 @@
-//! Tests mutants: the operator without one of its rules, limits or guards. Each mutant must be
-//! detected by a plan case with another plan, or by a scripted or random run that fails.
+//! Mutation tests. A mutant is the operator with one rule, limit or guard disabled. Each mutant must
+//! change the plan in a planner test case, or make a scripted or random run fail.
 //!
-//! `just mutants` (or `RUNS=<n> cargo test --test simulation mutants -- --ignored --nocapture`)
-//! prints what first detects each mutant. `MUTANT=guard` selects by a part of the name.
+//! `just mutants` (or `RUNS=<n> cargo test --test simulation mutants -- --ignored
+//! --nocapture`) prints the first test that detects each mutant. `MUTANT=guard` filters mutants by
+//! substring.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,7 +23,7 @@ use crate::scripts;
 /// Number of random runs for each mutant unless `RUNS` is set.
 const RUNS: u64 = 300;
 
-/// Prefixes of the names of mutants that need not be detected here, with the reason.
+/// Name prefixes of the mutants that may go undetected, each with the reason.
 const SURVIVORS: &[(&str, &str)] = &[
     ("admission: the delay after a failure", "it says how soon something is tried again, never what is done"),
     (
@@ -32,14 +33,14 @@ const SURVIVORS: &[(&str, &str)] = &[
     ),
 ];
 
-/// The cluster of a plan case, and the plan that the complete operator makes for it.
+/// A planner test case's snapshot, and the unmodified operator's plan for it.
 struct PlanCase {
     world: Snapshot,
     plan: Plan,
 }
 
 impl PlanCase {
-    /// Whether the mutant makes another plan.
+    /// Whether the mutant produces a different plan.
     fn detects(&self, mutant: Mutant) -> bool {
         mutant.plan(&self.world, &FailureBackoff::default()) != self.plan
     }
@@ -80,7 +81,7 @@ fn failing_seed(mutant: Mutant, runs: u64) -> Option<u64> {
     .copied()
 }
 
-/// Returns the first item that matches, with a thread for each CPU.
+/// Returns the first matching item, searching with one thread per CPU.
 fn find_first<T: Sync>(items: &[T], matches: impl Fn(&T) -> bool + Sync) -> Option<&T> {
     let (next, first) = (AtomicUsize::new(0), AtomicUsize::new(items.len()));
     let search = || {
@@ -132,7 +133,7 @@ fn every_mutant_is_noticed() {
     let mut wrong = Vec::new();
     let only = std::env::var("MUTANT").unwrap_or_default();
     for mutant in mutants().filter(|m| m.to_string().contains(&only)) {
-        // Each kind of test takes much longer than the one before, and one failure is enough.
+        // Try the cheapest kind of test first, and stop once the mutant is detected.
         let cases = plan_cases.iter().filter(|case| case.detects(mutant)).count();
         let run = if cases == 0 { failing_script(mutant, &scripts) } else { None };
         let seed = if cases == 0 && run.is_none() { failing_seed(mutant, runs) } else { None };

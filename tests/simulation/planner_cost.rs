@@ -28,15 +28,15 @@ fn row(snapshot: &Snapshot) -> Duration {
     thread_cpu_time().saturating_sub(began) / ROW
 }
 
-/// Maximum factor between the times for four times as many nodes. Quadratic growth would mean 16.
-/// Data that no longer fits into the caches of a busy machine can double the expected factor of 4.
+/// Maximum slowdown for four times as many nodes. Linear growth gives 4, which CPU cache misses on a
+/// busy machine can double. Quadratic growth gives 16.
 const MOST_TIMES: f64 = 9.0;
 
-/// Maximum number of measurements. Other processes only add time, also through shared caches, so
-/// that the minimum counts.
+/// Maximum number of samples. The fastest sample is used, because interference from other processes,
+/// including through shared caches, can only add time.
 const ROWS: usize = 40;
 
-/// Returns the minimum time for each of the two, and stops as soon as `fine` accepts them.
+/// Returns the fastest planning time for each snapshot, stopping early once `fine` accepts them.
 fn costs(
     small: &Snapshot,
     large: &Snapshot,
@@ -82,8 +82,8 @@ fn worlds_are_what_they_say() {
 
 type World = fn(u16, u16) -> Snapshot;
 
-/// Returns the test clusters, each with the maximum time for a plan of 500 shards. Joining members
-/// are introduced to all nodes: 180,000 names in one plan.
+/// Returns the test clusters, each with its planning time limit at 500 shards. The `joining` limit is
+/// higher because new members must meet every node, which puts 180,000 names in one plan.
 fn worlds() -> [(&'static str, World, Duration); 4] {
     let (usual, names) = (Duration::from_millis(200), Duration::from_secs(1));
     [

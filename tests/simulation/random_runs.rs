@@ -1,21 +1,21 @@
-//! Tests random runs: hundreds of clusters are formed, changed and damaged at random moments, with
-//! invariants checked after every tick.
+//! Randomized simulation: hundreds of clusters are formed, changed and hit by faults at random times.
+//! Invariants are checked after every tick.
 //!
-//! - `RUNS=<n>`: their number (default 300); `FIRST=<seed>`: the first seed; `THREADS=<n>`: how
-//!   many run in parallel.
-//! - For every 50 of them there is one more, with rounds of `spec.balance`. Their seeds begin at
-//!   1000000000, so that `FIRST=1000000000` selects only such runs.
-//! - For every 100 there is one with a restore, a refill, a remedy or a one-way cut. Their seeds
-//!   begin at 2000000000.
-//! - For every 25 there is one with overlapping faults and a continuous backup, from 3000000000 on.
-//! - `LOADED=1` selects only those of them that have full nodes.
-//! - `ENDS=1` prints how each run ends. A change that keeps the behaviour keeps these lines.
-//! - `WITHOUT=<name>` omits a limit of the planner, to compare with a build that lacks it.
-//! - The test prints the number of faults of each kind. For a failure it prints the seed, a reduced
-//!   script, and the command that repeats it.
-//!   `REDUCED=<n>` does that for so many failures (default 5).
-//! - `REPLAY=<seed> cargo test --test simulation random_runs -- --nocapture` repeats a run, with
-//!   `WHOLE=1` without reducing it first.
+//! - `RUNS=<n>` sets the number of runs (default 300), `FIRST=<seed>` the first seed, and `THREADS=<n>`
+//!   the parallelism.
+//! - One extra run per 50 exercises `spec.balance`. Their seeds start at 1000000000, so
+//!   `FIRST=1000000000` selects only these runs.
+//! - One extra run per 100 has a restore, a refill, a remedy or a one-way partition. Their seeds start
+//!   at 2000000000.
+//! - One extra run per 25 has overlapping faults and continuous backup. Their seeds start
+//!   at 3000000000.
+//! - `LOADED=1` selects only runs with nodes near their memory limit.
+//! - `ENDS=1` prints each run's final state. A pure refactoring must not change this output.
+//! - `WITHOUT=<name>` disables a planner limit, for comparison with a build that lacks it.
+//! - The test prints fault counts by kind. For a failure, it prints the seed, a minimized script and
+//!   the command to reproduce it. `REDUCED=<n>` sets how many failures are minimized (default 5).
+//! - `REPLAY=<seed> cargo test --test simulation random_runs --
+//!   --nocapture` replays a run. Add `WHOLE=1` to skip minimization.
 
 use std::io::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,13 +32,13 @@ use simulation::sim::state::trace::Trace;
 
 use crate::number;
 
-/// For this many runs there is one with rounds, which takes much longer.
+/// Number of regular runs per load-balancing run, which takes much longer.
 const RUNS_PER_ROUND: u64 = 50;
 
-/// For this many runs there is one with a recovery.
+/// Number of regular runs per recovery run.
 const RUNS_PER_RECOVERY: u64 = 100;
 
-/// For this many runs there is one with overlapping faults.
+/// Number of regular runs per run with overlapping faults.
 const RUNS_PER_OVERLAP: u64 = 25;
 
 fn script_of(seed: u64) -> Script {
@@ -108,7 +108,7 @@ struct Lane {
     failures: Vec<(u64, String)>,
 }
 
-/// After this many runs the progress is printed. Failures are printed at once.
+/// Number of runs between progress messages. Failures are printed immediately.
 const REPORTED: u64 = 1000;
 
 fn several(seeds: impl Iterator<Item = u64>) -> Lane {
@@ -133,7 +133,7 @@ fn several(seeds: impl Iterator<Item = u64>) -> Lane {
     lane
 }
 
-/// Returns the operator without the limit that `WITHOUT` names.
+/// Returns the mutant that disables the limit named by `WITHOUT`, if it is set.
 fn omitted_limit() -> Mutant {
     let Ok(wanted) = std::env::var("WITHOUT") else { return Mutant::None };
     let limit = ADMISSIONS.iter().find(|name| **name == wanted);
@@ -142,7 +142,7 @@ fn omitted_limit() -> Mutant {
 
 fn replay(seed: u64) {
     let whole = script_of(seed);
-    // Reducing a run that never becomes quiet takes long.
+    // Minimizing is slow for a run that never converges.
     let as_it_is = std::env::var_os("WHOLE").is_some();
     let small = if !as_it_is && run_script(&whole, Trace::default()).failure.is_some() {
         shrink_script(&whole)

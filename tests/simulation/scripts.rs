@@ -1,11 +1,12 @@
-//! Tests scripted runs: `scripts/*.txt` contain the events of a cluster and a summary of the run.
+//! Tests scripted runs. Each `scripts/*.txt` file contains a sequence of events and the expected
+//! summary.
 //!
 //! - `UPDATE_EXPECTED=1 cargo test --test simulation every_script` rewrites the summaries. Review
 //!   the differences, because they are changes of behaviour.
 //! - `SCRIPTS=cordon,zombie` runs only these scripts, and `LOG=1` prints their full logs.
 //!
-//! A summary has a part for the start and for each `quiet` event. `33% x2` is a shard with a third
-//! of the slots and two Pods. The clients write 12 counters, which are spread over the slots.
+//! A summary has one section for startup and one for each `quiet` event. `33% x2` is a shard with a
+//! third of the slots and two Pods. The clients write 12 counters, which are spread over the slots.
 
 use std::io::Write as _;
 use std::path::Path;

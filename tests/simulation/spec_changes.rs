@@ -1,7 +1,8 @@
-//! Tests series of spec changes: each change comes at a random moment, and the final state must
-//! equal that of a new cluster with the last spec. That cluster defines the expected result.
+//! Tests sequences of randomly timed spec changes, called walks. After each walk, the cluster must
+//! match a new cluster created from the final spec.
 //!
-//! `WALKS=<n>` sets the number of series (default 40), `WALK=<seed>` runs one and prints its log.
+//! `WALKS=<n>` sets the number of walks (default 40). `WALK=<seed>` runs a single walk and prints its
+//! log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +35,7 @@ fn spec(rng: &mut StdRng) -> ValkeyClusterSpec {
     set("maxmemory-policy", &["allkeys-lru", "volatile-ttl"]);
     set("timeout", &["60", "300"]);
     set("cluster-node-timeout", &["1500", "3000"]);
-    // Cannot change at run time, so that new Pods are needed.
+    // This setting cannot be changed at runtime.
     set("databases", &["2", "4"]);
     ValkeyClusterSpec {
         shards: rng.random_range(1..=4),
@@ -79,16 +80,15 @@ fn world(spec: &ValkeyClusterSpec, seed: u64, trace: Trace) -> World {
 /// The parts of the final state that must be equal, regardless of names and addresses.
 #[derive(PartialEq, Debug)]
 struct Shape {
-    /// For each shard the number of Pods, of primaries, and of Pods with the role label, and the
-    /// revisions of all Pods.
+    /// Per shard: (Pod count, primary count, count of Pods labelled as primary, Pod revisions).
     shards: Vec<(usize, usize, usize, BTreeSet<String>)>,
-    /// The number of slots of each shard, sorted.
+    /// The shards' slot counts, sorted.
     slots: Vec<u16>,
     /// The settings of all nodes.
     settings: BTreeSet<BTreeMap<String, String>>,
     /// Whether all Pods are Ready.
     ready: bool,
-    /// Whether no worker has two copies of a shard.
+    /// Whether each shard's copies are on separate workers.
     apart: bool,
 }
 
@@ -128,7 +128,7 @@ fn shape(w: &World) -> Shape {
     }
 }
 
-/// Runs a series of changes, and compares the final state with that of a new cluster.
+/// Runs one walk and compares the result with a newly created cluster.
 fn walk(seed: u64, trace: Trace) -> (World, Result<(), String>) {
     let mut rng = StdRng::seed_from_u64(seed);
     let specs: Vec<ValkeyClusterSpec> = (0..rng.random_range(2..=6)).map(|_| spec(&mut rng)).collect();
@@ -176,13 +176,13 @@ fn every_walk_ends_where_a_fresh_cluster_begins() {
     );
 }
 
-/// Series of shard numbers. A third number is set when the second has started to move slots.
+/// Sequences of shard counts. A third count is applied while slots are still moving for the second.
 const SIZES: [&[i32]; 7] = [&[3, 4], &[4, 3], &[3, 6], &[6, 3], &[1, 3], &[3, 1], &[3, 6, 4]];
 
-/// Number of replicas before the first change, and from then on.
+/// Replica counts before and after the first change.
 const COPIES: [(i32, i32); 5] = [(0, 0), (1, 1), (2, 2), (0, 1), (2, 1)];
 
-/// Changes the size of a cluster without any fault, until it matches the last spec.
+/// Scales a cluster through `sizes` without faults, and waits for it to converge.
 fn resized(sizes: &[i32], copies: (i32, i32), image: &str, trace: Trace) -> (World, Result<(), String>) {
     let spec = |shards, replicas| ValkeyClusterSpec {
         shards,
@@ -220,7 +220,7 @@ fn every_change_of_size_ends_even_and_loses_nothing() {
                 let (w, result) = resized(sizes, copies, image, Trace::default());
                 let case = format!("shards {sizes:?}, replicas {copies:?}, {image}");
                 failures.extend(result.err().map(|why| format!("{case}: {why}")));
-                // Only the operator ended processes, so that no loss is acceptable.
+                // No faults were injected, so no lost write is acceptable.
                 assert_eq!(w.clients.excused, 0, "{case}");
                 writes += w.clients.acknowledged_writes;
             }
@@ -230,18 +230,19 @@ fn every_change_of_size_ends_even_and_loses_nothing() {
     assert!(writes > 0 && failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// Number of upgrades in the sum. Whether primaries must be balanced at the end of one is random.
+/// Number of upgrades to sum over. This evens out the noise from upgrades that happen to end by
+/// rebalancing primaries.
 const WORLDS: u64 = 6;
 
-/// Returns the ticks until the last outdated Pod of a 6×1 cluster terminates, which ends its claim
-/// to this budget. The seed determines how long Pods take to start.
+/// Returns the number of ticks until a 6×1 cluster's last outdated Pod starts terminating, when it
+/// stops counting against `max_disrupted`. The seed determines how long Pods take to start.
 fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
     let spec = ValkeyClusterSpec {
         shards: 6,
         replicas: 1,
         image: "valkey:9".to_owned(),
         max_disrupted_shards: IntOrString::Int(max_disrupted),
-        // Stable addresses add waits of their own, which neither measure shortens.
+        // Stable addresses add delays that neither a larger budget nor prestarting shortens.
         networking: serde_json::from_value(serde_json::json!({ "addresses": "Pod" })).unwrap(),
         ..ValkeyClusterSpec::default()
     };

@@ -1,4 +1,4 @@
-//! Tests which exporter a spec without an image gets.
+//! Tests which exporter is used when `spec.exporter.image` is unset.
 
 use serde_json::{Value, json};
 use valkey_cluster_core::model::Desired;
@@ -27,7 +27,8 @@ fn settings_for_redis_exporter_keep_it() {
     }
 }
 
-/// The CRD of the first release writes its default into the spec, also after a rollback.
+/// The first release's CRD stores its default image in the spec, which also happens after a rollback to
+/// it.
 #[test]
 fn the_stored_default_of_the_first_release_replaces_no_pod() {
     let revision = |exporter| resources::pod_revision(&desired(&exporter, &json!([])));

@@ -1,4 +1,4 @@
-//! The `EndpointSlices` of stable addresses.
+//! Tests the `EndpointSlices` for stable addresses.
 
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use kube::ResourceExt as _;

@@ -1,4 +1,4 @@
-//! Tests that admission refuses values that can never work, and no neighbour that can.
+//! Tests that admission rejects values that can never work, while accepting similar valid values.
 
 use serde_json::{Value, json};
 use valkey_cluster_core::model::Moment;

@@ -1,5 +1,5 @@
-//! Tests that Karpenter keeps the copies of a shard apart, by the order in which it gives up the
-//! preferences of a Pod (`Relax` in kubernetes-sigs/karpenter, `scheduling/preferences.go`).
+//! Tests that a shard's copies stay apart under Karpenter, given the order in which it relaxes a Pod's
+//! preferences (`Relax` in kubernetes-sigs/karpenter, `scheduling/preferences.go`).
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use valkey_cluster_core::resources::{self, PodIds, PodPlan};
 
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-/// Returns the affinity of a Pod for the worker `plain`, if a second worker has these labels.
+/// Returns the affinity of a Pod planned for the worker `plain`, when a second worker has `labels`.
 fn affinity_beside(desired: &Desired, labels: &Value) -> Value {
     let workers = [("plain", &json!({ "pool": "cache" })), ("other", labels)].map(|(name, labels)| {
         let node = json!({ "metadata": { "name": name, "labels": labels } });
@@ -33,8 +33,8 @@ fn affinity_beside(desired: &Desired, labels: &Value) -> Value {
     json!(resources::build_pod(desired, &"r".into(), &plan).spec.unwrap().affinity)
 }
 
-/// Returns what the preferences are about, in the order in which Karpenter gives them up: the
-/// anti-affinities from the heaviest on, and then the node affinities.
+/// Lists the preferences in the order that Karpenter relaxes them: anti-affinity terms by descending
+/// weight, then node affinity terms.
 fn given_up(affinity: &Value) -> Vec<&str> {
     let terms = |kind: &str| affinity[kind][PREFERRED].as_array().into_iter().flatten();
     let mut apart: Vec<&Value> = terms("podAntiAffinity").collect();

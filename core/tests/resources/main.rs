@@ -1,5 +1,5 @@
-//! Tests what is written to Kubernetes: the objects of a cluster, the custom resource definition,
-//! the manifests of the operator, and the preStop hook.
+//! Tests the generated Kubernetes objects: a cluster's resources, the CRD, the operator's manifests and
+//! the preStop hook.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -20,7 +20,7 @@ mod rendered_objects;
 mod security;
 mod transfer_pods;
 
-/// Returns the objects that install the operator, as users get them.
+/// Returns the objects in the published install manifest.
 fn installed_objects() -> Vec<serde_json::Value> {
     serde_saphyr::from_multiple(include_str!("../../../manifests/install.yaml")).unwrap()
 }

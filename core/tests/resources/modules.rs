@@ -1,4 +1,4 @@
-//! Tests what `spec.modules` changes in the Pods and in the policy of a cluster.
+//! Tests how `spec.modules` affects the Pods and the network policy.
 
 use serde_json::{Value, json};
 use testkit::defaults;

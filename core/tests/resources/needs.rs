@@ -1,4 +1,5 @@
-//! Tests that the needs of a cluster follow from its spec, whichever fields it has.
+//! Tests that a cluster's referenced objects and quota usage are derived correctly for every spec
+//! field.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ use valkey_cluster_core::resources::needs::Needs;
 use super::crd::refusals;
 use super::security::desired;
 
-/// Fields that cannot be in a valid spec, or that no valid Pod can use.
+/// Fields that admission always rejects, or that no valid Pod can use.
 const NEVER_VALID: [&str; 12] = [
     "spec.acl.users[].enabled",
     "spec.acl.users[].nopass",
@@ -30,8 +31,8 @@ fn needs(spec: &Value) -> Needs {
     Needs::of(&desired(spec), "operator", PodIds::default())
 }
 
-/// A new field fails here first. Its example then reaches the next test, and the scenario
-/// `shared_cluster`.
+/// This is the first test to fail when a field is added. The new field's example is then also used by
+/// the next test and the `shared_cluster` scenario.
 #[test]
 fn every_field_has_a_valid_example() {
     let mut missing = fields_without_example();
@@ -48,7 +49,7 @@ fn every_field_has_a_valid_example() {
 fn exactly_the_objects_that_a_spec_names_are_needed() {
     for spec in permitted_specs() {
         let texts = leaves(&spec).into_iter().filter_map(|(_, value)| value.as_str());
-        // The dry run of the Pod finds a missing PriorityClass, which is in no namespace.
+        // PriorityClasses are cluster-scoped, and are checked by the Pod dry run instead.
         let named: BTreeSet<&str> =
             texts.filter(|text| text.starts_with("valkey-") && *text != "valkey-priority").collect();
         let needs = needs(&spec);

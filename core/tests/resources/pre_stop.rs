@@ -1,5 +1,5 @@
-//! Tests the preStop hook in a real shell: what ends it, what does not, and which programs it needs
-//! in the image.
+//! Runs the preStop hook in a real shell to test when it exits and which binaries it needs in the
+//! image.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -11,17 +11,17 @@ use k8s_openapi::api::core::v1::PodSpec;
 use valkey_cluster_core::model::{ClusterKey, Desired, Shard, Template};
 use valkey_cluster_core::resources::{self, PodPlan, labels};
 
-/// The hook holds for this many seconds in these tests: the grace period less 15 s.
+/// The hook's timeout in these tests, in seconds: the grace period minus 15 s.
 const HELD: i64 = 20;
 
 const ANSWERS: &str = "echo PONG";
 const HANGS: &str = "exec sleep 60";
-/// `timeout` of coreutils: exit code 124 after the time-out.
+/// A fake coreutils `timeout`, which exits with 124 on expiry.
 const COREUTILS: &str =
     r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p; [ $? -gt 128 ] && exit 124; exit 0"#;
-/// A `timeout` that never expires: returns the exit code of the program.
+/// A fake `timeout` that never expires and passes on the command's exit code.
 const PROMPT: &str = r#"shift; exec "$@""#;
-/// `timeout` of `BusyBox`: returns the exit code of the program, which is the signal.
+/// A fake `BusyBox` `timeout`, which exits with the killed command's status (143) on expiry.
 const BUSYBOX: &str = r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p"#;
 
 const OTHER: &str = "a1 10.0.0.2:6379@16379,,shard-id=s,nodename=b master - 0 0 1 connected 0-100\n";
@@ -44,7 +44,7 @@ fn pod(grace_seconds: i64) -> PodSpec {
     resources::build_pod(&desired, &resources::pod_revision(&desired), &plan).spec.unwrap()
 }
 
-/// Returns the script of the preStop hook and for how many seconds it holds.
+/// Returns the preStop script and its timeout in seconds.
 fn script(pod: PodSpec) -> (String, String) {
     let lifecycle = pod.containers.into_iter().next().unwrap().lifecycle;
     let command = lifecycle.unwrap().pre_stop.unwrap().exec.unwrap().command.unwrap();
@@ -52,7 +52,7 @@ fn script(pod: PodSpec) -> (String, String) {
     (command[2].clone(), command[4].clone())
 }
 
-/// Returns the same script with `dir` instead of /dev/shm.
+/// Like [`script`], with /dev/shm replaced by `dir`.
 fn hook(dir: &Path) -> (String, String) {
     let (script, seconds) = script(pod(HELD + 15));
     (script.replace("/dev/shm", dir.to_str().unwrap()), seconds)
@@ -64,8 +64,8 @@ fn program(dir: &Path, name: &str, body: &str) {
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// Runs the hook with these programs and this `nodes.conf` (no file if empty). Returns how long the
-/// hook ran, or `None` if it was still running after `limit`.
+/// Runs the hook with fake `valkey-cli` and `timeout` scripts, and `nodes` as `nodes.conf` (omitted if
+/// empty). Returns how long it ran, or `None` if it was still running after `limit`.
 fn held(name: &str, cli: &str, timeout: &str, nodes: &str, limit: Duration) -> Option<Duration> {
     held_as(name, cli, timeout, nodes, limit, |script| script)
 }
@@ -146,8 +146,7 @@ fn a_server_that_starts_is_waited_for() {
     }
 }
 
-/// Limits how long the hook waits for a server that never writes `nodes.conf`: 30 s in a Pod, 3 s
-/// in this test.
+/// The hook gives up on a server that never writes `nodes.conf` after 30 s, shortened to 3 s here.
 #[test]
 fn a_server_that_never_starts_is_not_waited_for_without_end() {
     let sooner = |script: String| {
@@ -161,8 +160,8 @@ fn a_server_that_never_starts_is_not_waited_for_without_end() {
     }
 }
 
-/// Error replies of a server that cannot serve, or not this client. `valkey-cli` prints them with
-/// either exit code.
+/// An error does not mean that the server is hung. `valkey-cli` may exit with either 0 or 1 after
+/// printing one.
 #[test]
 fn an_error_is_an_answer() {
     let serving = format!("{}{OTHER}", own("valkey-c-0-0", "101-200"));
@@ -213,7 +212,7 @@ fn it_ends_before_the_grace_period_does() {
     assert!((HELD - 2..=HELD + 3).contains(&i64::try_from(took.as_secs()).unwrap()), "{took:?}");
 }
 
-/// Creates a directory with these programs, which stands for an image with a shell.
+/// Creates a directory of fake binaries that stands in for a container image.
 fn image(name: &str, programs: &[(&str, &str)]) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("image-{name}"));
     let _ = fs::remove_dir_all(&dir);
@@ -224,7 +223,7 @@ fn image(name: &str, programs: &[(&str, &str)]) -> PathBuf {
     dir
 }
 
-/// `sleep` of `BusyBox` built without `FANCY_SLEEP`. It records each call.
+/// A fake `BusyBox` `sleep` without `FANCY_SLEEP`. It records each call.
 const WHOLE_SECONDS: &str = r#"echo >> "$0.calls"
 case "$1" in *.*) echo "sleep: invalid number '$1'" >&2; exit 1 ;; esac
 exec /bin/sleep "$1""#;
@@ -250,7 +249,7 @@ fn it_holds_without_timeout_and_valkey_cli_and_with_a_sleep_of_whole_seconds() {
     );
 }
 
-/// Runs the command of the container in an image. Returns the process id and the output.
+/// Runs the container's command in a fake image. Returns its PID and output.
 fn start(image: &Path) -> (u32, Output) {
     let command = pod(300).containers.remove(0).command.unwrap();
     assert_eq!(command[0], "sh");

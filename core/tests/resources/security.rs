@@ -1,4 +1,4 @@
-//! Tests the network policies and the security settings of Pods, as the manifests define them.
+//! Tests the network policies and Pod security settings.
 
 use std::collections::BTreeMap;
 
@@ -83,8 +83,7 @@ fn is_peer(peer: &NetworkPolicyPeer, own_namespace: &str, from: &From<'_>) -> bo
     namespace && peer.pod_selector.as_ref().is_none_or(|s| matches(s, &map(from.pod_labels)))
 }
 
-/// Whether the policy allows a connection on a network that enforces it: without a matching rule it
-/// is refused.
+/// Whether the policy allows an incoming connection. Anything without a matching rule is denied.
 fn lets_in(policy: &NetworkPolicy, from: &From<'_>, port: i32) -> bool {
     let spec = policy.spec.as_ref().unwrap();
     assert!(spec.policy_types.iter().flatten().any(|kind| kind == "Ingress"));
@@ -95,7 +94,7 @@ fn lets_in(policy: &NetworkPolicy, from: &From<'_>, port: i32) -> bool {
     })
 }
 
-/// Whether the policy allows a connection to this Pod, where egress is denied by default.
+/// Whether the policy allows an outgoing connection, assuming default-deny egress.
 fn lets_out(policy: &NetworkPolicy, to: &From<'_>, protocol: &str, port: i32) -> bool {
     let spec = policy.spec.as_ref().unwrap();
     assert!(spec.policy_types.iter().flatten().any(|kind| kind == "Egress"));
@@ -116,7 +115,7 @@ const MEMBER: From<'_> = From {
     namespace_labels: &[("kubernetes.io/metadata.name", "ns")],
     pod_labels: &[("valkey.io/cluster-uid", "uid-1"), ("valkey.io/cluster", "c")],
 };
-/// A cluster of the same name in another namespace; within one namespace the name is unique.
+/// A member of a cluster with the same name in another namespace.
 const NAMESAKE: From<'_> = From {
     namespace: "other",
     namespace_labels: &[("kubernetes.io/metadata.name", "other")],

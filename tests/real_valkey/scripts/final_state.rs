@@ -1,5 +1,4 @@
-//! Describes the final state of a run. The text is the same for the simulated world and for real
-//! processes.
+//! Describes a run's final state in a common format, so that simulated and real runs can be compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -42,7 +41,7 @@ struct Node {
     id: NodeId,
     version: String,
     slots: u16,
-    /// The id of its primary, if it is in sync with it.
+    /// The primary's ID, if this node is an in-sync replica.
     copies: Option<NodeId>,
     leads: bool,
     lists: BTreeSet<NodeId>,
@@ -50,8 +49,7 @@ struct Node {
     users: BTreeSet<String>,
 }
 
-/// Returns the settings to compare: those of the script, and those that the operator changes
-/// temporarily.
+/// Returns the settings to compare: any that the script sets or that the operator changes temporarily.
 pub(crate) fn settings_of(script: &Script) -> Vec<String> {
     let named = script.events.iter().filter_map(|(_, action)| match action {
         Action::Config(key, _) => Some(key.clone()),
@@ -127,7 +125,7 @@ fn describe(script: &Script, members: &[Member]) -> String {
         out.push_str(&of_shard(shard, &all, script.start.strict));
     }
     let nodes: Vec<&Node> = members.iter().filter_map(|m| m.node.as_ref()).collect();
-    // Which shard owns the additional slot depends on the order of events.
+    // Sort the counts, because which shard gets the leftover slot depends on the order of events.
     let mut slots: Vec<u16> = nodes.iter().map(|n| n.slots).filter(|n| *n > 0).collect();
     slots.sort_unstable();
     let _ = writeln!(out, "slots: {slots:?}");

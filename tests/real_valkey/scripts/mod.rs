@@ -1,9 +1,9 @@
-//! Runs the scripts of `tests/simulation/scripts` with real Valkey processes. The final state
-//! must match that of the simulated world.
+//! Runs the scripts in `tests/simulation/scripts` against real Valkey processes, and checks that the
+//! final state matches the simulation.
 //!
-//! `VALKEY_SERVERS=/path/valkey-server[:…] cargo test --test real_valkey scripts -- --ignored`
-//! runs a few scripts. `SCRIPTS=all` runs all that are possible,
-//! `SCRIPTS=cordon,create_3x1@8.0.1` runs these. `AT_ONCE=<n>` sets how many run in parallel.
+//! `VALKEY_SERVERS=/path/valkey-server[:…] cargo test --test real_valkey scripts --
+//! --ignored` runs a default subset. `SCRIPTS=all` runs all supported scripts, and `SCRIPTS=cordon,create_3x1@8.0.1` runs the listed scripts. `AT_ONCE=<n>`
+//! sets the concurrency.
 
 mod final_state;
 mod run;
@@ -19,7 +19,7 @@ use valkey_cluster_operator::model::Version;
 
 use selection::{NOT, OFTEN, OLDER};
 
-/// A script, and the Valkey version that replaces its own.
+/// A script name and an optional Valkey version override.
 type Run = (String, Option<Version>);
 
 fn scripts() -> BTreeMap<String, Script> {

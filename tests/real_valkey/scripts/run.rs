@@ -1,5 +1,5 @@
-//! Runs a script with real processes. The events, their order and their pauses are those of the
-//! simulated run, and the final state must be the same.
+//! Replays a simulated run against real processes, with the same events and timing, and compares the
+//! final states.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -12,8 +12,8 @@ use valkey_cluster_operator::util::mutex::lock;
 use crate::scripts::final_state;
 use crate::world::{NOT_DONE, World};
 
-/// Runs the script. Returns the duration and the steps that were not done, or the error with all
-/// plans of the operators.
+/// Runs the script. Returns a summary of its duration and any failed or stale steps, or an error that
+/// includes the plan log.
 pub(crate) async fn run_on_real_servers(script: &Script) -> Result<String, String> {
     let simulated = run_script(script, Trace::default());
     if let Some(why) = &simulated.failure {
@@ -29,7 +29,7 @@ pub(crate) async fn run_on_real_servers(script: &Script) -> Result<String, Strin
     }
 }
 
-/// Returns the kinds of steps that were not done, as the last pass counted them.
+/// Summarizes the latest counts of failed and stale steps in the plan log.
 fn last_not_done(plans: &str) -> String {
     let lines = plans.lines().filter_map(|line| line.trim().strip_prefix(NOT_DONE));
     let last: BTreeMap<&str, &str> = lines.filter_map(|line| line.rsplit_once(' ')).collect();
@@ -37,7 +37,7 @@ fn last_not_done(plans: &str) -> String {
     words.concat()
 }
 
-/// Applies the events of the script, and waits for the final state.
+/// Applies the script's events and waits for the final state.
 async fn apply_events(world: &mut World, script: &Script, simulated: &End) -> Result<(), String> {
     let mut before = 0;
     let mut last = Instant::now();
@@ -54,8 +54,7 @@ async fn apply_events(world: &mut World, script: &Script, simulated: &End) -> Re
         .await
 }
 
-/// Waits until the world matches the final state of the simulated one and nothing is left to
-/// do.
+/// Waits until the real cluster matches the simulation's final state and the operators are idle.
 async fn wait_for_final_state(
     world: &mut World,
     since: Instant,
@@ -76,8 +75,8 @@ async fn wait_for_final_state(
     }
 }
 
-/// Checks that only those slots lost writes that also lost them in the simulated run, and that
-/// all keys were dropped where the simulated run dropped them.
+/// Checks that writes were only lost in slots where the simulation lost them too, and that every slot
+/// purged in the simulation was also purged here.
 async fn check_keys(world: World, simulated: &End) -> Result<(), String> {
     let clients = &simulated.world.clients;
     let writes = lock(&world.clients.known).writes;

@@ -1,9 +1,10 @@
-//! Selects the scripts that run with real processes, and their versions, with the reasons for the
-//! omitted ones.
+//! Lists which scripts run against real processes, on which Valkey versions, and why the others are
+//! excluded.
 
-/// Scripts of every test run: one for each kind of event, with several versions where they differ.
+/// The scripts that run by default: one per kind of event, on several Valkey versions where their
+/// behaviour differs.
 pub(crate) const OFTEN: &[(&str, Option<&str>)] = &[
-    // The longest first, so that the others run beside it.
+    // Start the longest script first, so that the others run concurrently with it.
     ("upgrade_8_0_to_9_1", None),
     ("scale_out_3_to_4", Some("8.1.1")),
     ("create_3x1", Some("8.0.1")),
@@ -21,7 +22,7 @@ pub(crate) const OFTEN: &[(&str, Option<&str>)] = &[
     ("labels_altered", None),
 ];
 
-/// Additional versions for `SCRIPTS=all`, which runs every script with its own version.
+/// Extra runs on older versions for `SCRIPTS=all`, in addition to each script's own version.
 pub(crate) const OLDER: &[(&str, &str)] = &[
     ("create_3x1", "8.0.1"),
     ("create_3x1", "8.1.1"),
@@ -35,7 +36,8 @@ pub(crate) const OLDER: &[(&str, &str)] = &[
     ("primary_deleted", "8.0.1"),
 ];
 
-/// Scripts that would need root permissions on one machine, or the sizes of the simulated world.
+/// Scripts that cannot run here, each with its reason. Most need root or depend on simulated data
+/// sizes.
 pub(crate) const NOT: &[(&str, &str)] = &[
     (
         "cut_in_two_while_forming",

@@ -1,5 +1,5 @@
-//! Issues the certificates that a script names by letters: a CA for each letter, and a certificate
-//! for each pair.
+//! Issues test certificates on demand. Scripts refer to CAs and leaf certificates by letter, and each
+//! (leaf, CA) pair gets its own certificate.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -20,13 +20,13 @@ const NAME: &str = "valkey-c.ns.svc";
 #[derive(Default)]
 pub(crate) struct Issued {
     authorities: BTreeMap<String, Ca>,
-    /// By the letters of the certificate and of its CA.
+    /// Leaf certificates, keyed by (leaf name, CA name).
     leaves: BTreeMap<(String, String), certificates::Issued>,
 }
 
 impl Issued {
-    /// Returns a Secret as cert-manager writes it: a certificate of the first CA, and all CAs.
-    /// Without a CA the Secret is unusable.
+    /// Returns a cert-manager-style Secret with a certificate signed by the first CA, and a bundle of
+    /// all the CAs. If `authorities` is empty, the Secret is deliberately invalid.
     pub(crate) fn secret(&mut self, leaf: &str, authorities: &[String]) -> Secret {
         let mut data: BTreeMap<&str, String> =
             ["tls.crt", "tls.key", "ca.crt"].map(|k| (k, "spoilt".into())).into();
@@ -63,8 +63,8 @@ impl Issued {
         self.leaves.entry(name).or_insert_with(|| ca.issue(&request()).unwrap())
     }
 
-    /// Returns the TLS settings of clients, which trust all nodes with these certificates. `None`
-    /// before the first certificate.
+    /// Returns client TLS settings that trust every certificate issued so far, or `None` if there are
+    /// none.
     pub(crate) fn client(&self) -> Option<Tls> {
         let der = |pem: &String| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let authorities: Vec<_> = self.authorities.values().map(|ca| der(&ca.pem)).collect();

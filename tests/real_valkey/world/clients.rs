@@ -1,5 +1,5 @@
-//! Clients that increment counters without a pause. They record the values that were acknowledged
-//! and are on two nodes.
+//! Clients that continuously increment counters. They record each value that was acknowledged and
+//! replicated, to detect lost writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use valkey_cluster_operator::valkey::{
 
 /// Pause between two writes to one counter.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Time for `WAIT`. A linked replica has a write within a millisecond.
+/// Timeout for `WAIT`. A connected replica normally receives a write within a millisecond.
 const WAIT_MS: &str = "200";
 
 /// The state that the clients share with the test.
@@ -28,17 +28,17 @@ pub(crate) struct Known {
     pub seeds: Vec<SocketAddr>,
     /// The TLS settings for nodes with certificates.
     pub tls: Option<Tls>,
-    /// There are no replicas: a write counts as soon as it is acknowledged.
+    /// Whether the cluster has no replicas, in which case writes are recorded without `WAIT`.
     pub without_replicas: bool,
-    /// Slot → the highest value that counts.
+    /// The highest confirmed counter value for each slot.
     acknowledged: BTreeMap<u16, i64>,
-    /// Slots whose counter was lower than an acknowledged value.
+    /// Slots whose counter fell below a confirmed value.
     pub set_back: BTreeSet<u16>,
     pub writes: u64,
 }
 
 impl Known {
-    /// Checks a value that was read from a counter.
+    /// Records a lost write if `value` is below the slot's last confirmed value.
     fn see(&mut self, slot: u16, value: i64) {
         if self.acknowledged.get(&slot).is_some_and(|known| value < *known) {
             self.set_back.insert(slot);
@@ -109,7 +109,7 @@ async fn write(slot: u16, known: Arc<Mutex<Known>>) {
     }
 }
 
-/// A connection to the owner of a slot, as far as it is known.
+/// A connection to a slot's last known owner.
 #[derive(Default)]
 struct SlotConnection {
     node: Option<Box<dyn Connection>>,
@@ -154,7 +154,7 @@ impl SlotConnection {
         Err(ValkeyError::Timeout)
     }
 
-    /// Connects without TLS, then with TLS.
+    /// Tries a plaintext connection first, and falls back to TLS.
     async fn connect(&mut self, at: SocketAddr, known: &Mutex<Known>) -> Result<(), ValkeyError> {
         let short = Duration::from_millis(500);
         let limits = CommandTimeouts { connect: short, reply: short, long_reply: short };
@@ -169,7 +169,7 @@ impl SlotConnection {
         Ok(())
     }
 
-    /// Whether the last write of this connection is on two nodes.
+    /// Whether this connection's last write has reached a replica.
     async fn is_on_a_replica(&self) -> bool {
         let Some(node) = &self.node else { return false };
         node.call(&["WAIT", "1", WAIT_MS]).await.and_then(|r| r.int()).is_ok_and(|n| n > 0)
@@ -182,7 +182,8 @@ fn redirect_address(text: &str) -> Result<SocketAddr, ValkeyError> {
     at.ok_or_else(|| ValkeyError::Protocol(text.to_owned()))
 }
 
-/// A key for each slot. Finding one takes 16,000 attempts, so each is found only once.
+/// A key for each slot. Precomputed, because finding a key for a given slot takes about 16,000
+/// attempts.
 static KEYS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let mut keys = vec![String::new(); usize::from(SLOTS)];
     let mut left = keys.len();

@@ -114,7 +114,7 @@ impl World {
         Ok(())
     }
 
-    /// Kills several servers at the same moment.
+    /// Kills several servers simultaneously.
     async fn kill_all(&mut self, action: &Action) -> Result<(), String> {
         let mut doomed = BTreeSet::new();
         if let Action::KillPrimaries(n) = action {
@@ -145,7 +145,7 @@ impl World {
         }
     }
 
-    /// Declares all nodes dead that running nodes list and that do not run.
+    /// Declares dead every node that is not running but is still listed by its peers.
     async fn declare_dead(&mut self) {
         let nodes = self.nodes().await;
         let live: BTreeSet<&NodeId> = nodes.values().map(|n| &n.id).collect();

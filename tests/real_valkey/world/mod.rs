@@ -1,5 +1,5 @@
-//! A world of real Valkey processes. The real operator works with the API server of the tests, and
-//! simulated kubelets run Pods as processes on loopback addresses.
+//! A test environment with real Valkey processes. The real operator talks to an in-process API server,
+//! and simulated kubelets run Pods as processes on loopback addresses.
 
 mod certificates;
 mod clients;
@@ -35,16 +35,14 @@ use crate::world::workers::Machines;
 
 /// The namespace of the cluster.
 pub(crate) const NAMESPACE: &str = "ns";
-/// Pause between two checks of this test.
+/// Interval between ticks.
 const LOOK: Duration = Duration::from_millis(40);
-/// If no operator makes a new plan for this long, nothing more is expected, even on a busy machine.
-/// It covers the minute without changes after which a member may move, and the pause between two
-/// passes of a settled cluster.
+/// A run is considered stalled if no new plan appears for this long. It covers the one-minute cooldown
+/// before a member may be moved, plus a stable cluster's requeue interval, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(150);
-/// Maximum time for a run whose plans never end.
+/// Overall timeout, for runs that never stop producing new plans.
 const TOO_LONG: Duration = Duration::from_mins(30);
-/// Maximum time until the Pod of an event exists: a real cluster forms a little earlier or later
-/// than a simulated one.
+/// How long to wait for the Pod that an event targets, since real and simulated timing differ slightly.
 const FOUND: Duration = Duration::from_secs(20);
 
 /// Workers, operators, clients and a user, with one cluster.
@@ -101,7 +99,7 @@ impl World {
         }
     }
 
-    /// Advances the world once: starts, ends and observes whatever is due.
+    /// Runs the workers once, restarts crashed operators and updates the clients.
     pub(crate) async fn tick(&mut self) {
         self.machines.tick().await;
         lock(&self.faults).hidden = self.machines.hidden();
@@ -123,8 +121,8 @@ impl World {
         tokio::time::sleep(LOOK).await;
     }
 
-    /// Waits for this time. The pause ends early if nothing is wrong and nothing is left to do,
-    /// because nothing would happen.
+    /// Keeps ticking until `pause` has elapsed. Returns early if all workers are healthy and the
+    /// operators are idle, because nothing else would happen.
     pub(crate) async fn wait_for_pause(&mut self, since: Instant, pause: Duration) {
         while since.elapsed() < pause
             && !(self.machines.are_all_healthy() && !self.user.paused && self.is_calm(since))
@@ -133,13 +131,13 @@ impl World {
         }
     }
 
-    /// Whether no operator has had anything to do for a while.
+    /// Whether all operators have been idle for at least [`CALM`] after `since`.
     pub(crate) fn is_calm(&self, since: Instant) -> bool {
         let calm = |o: &Operator| o.calm_since(since).is_some_and(|at| at.max(since).elapsed() >= CALM);
         !self.operators.is_empty() && self.operators.iter().all(calm)
     }
 
-    /// Waits until no operator has had anything to do for a while, in passes after `since`.
+    /// Waits until all operators have reconciled after `since` and become idle.
     pub(crate) async fn wait_until_calm(&mut self, since: Instant) -> Result<(), String> {
         let began = Instant::now();
         while !self.is_calm(since) {
@@ -149,7 +147,7 @@ impl World {
         Ok(())
     }
 
-    /// Like [`World::wait_until_calm`], and fails the test with all plans if that does not happen.
+    /// Like [`World::wait_until_calm`], but panics with the plan log on timeout.
     pub(crate) async fn settle(&mut self, since: Instant) {
         if let Err(why) = self.wait_until_calm(since).await {
             panic!("{why}\n{}", self.plan_log());
@@ -175,8 +173,8 @@ impl World {
         self.api.all()
     }
 
-    /// Returns the reports of all reachable nodes, read with the code of the operator: without TLS,
-    /// then with TLS.
+    /// Queries all reachable nodes with the operator's observation code, trying plaintext first and
+    /// then TLS.
     pub(crate) async fn nodes(&self) -> BTreeMap<String, NodeReport> {
         let mut all = BTreeMap::new();
         let tls = self.user.issued.client();
@@ -205,8 +203,8 @@ impl World {
                 let Some(pod) = read::observed_pod(p) else { return false };
                 match who {
                     Who::Primary(s) => pod.shard.0 == *s && leads(p) == Some(true),
-                    // The replica may have been elected earlier than in the simulated world. Then
-                    // the event is about the former primary.
+                    // The replica may have been elected sooner than in the simulation. The event then
+                    // targets the former primary.
                     Who::Replica(s) => {
                         let silent = pod.phase == Phase::Running && began.elapsed() > FOUND / 4;
                         pod.shard.0 == *s && leads(p).map_or(silent, |leads| !leads)
@@ -224,17 +222,17 @@ impl World {
         }
     }
 
-    /// Returns how many steps with this value of the label `step` the running operators have done.
+    /// Returns the running operators' count of completed steps with this `step` metric label.
     pub(crate) fn steps_done(&self, step: &str) -> u64 {
         self.operators.iter().map(|operator| operator.steps_done(step)).sum()
     }
 
-    /// Returns the plans of all operators, the oldest first.
+    /// Returns all operators' plans, oldest first.
     pub(crate) fn plans(&self) -> Vec<String> {
         lock(&self.log).iter().map(|(_, plan)| plan.clone()).collect()
     }
 
-    /// Returns the plans of all operators with their times.
+    /// Formats all operators' plans with timestamps.
     pub(crate) fn plan_log(&self) -> String {
         let line = |(at, plan): &(Instant, String)| {
             let indented: Vec<String> = plan.lines().map(|l| format!("          {l}\n")).collect();
@@ -243,7 +241,7 @@ impl World {
         lock(&self.log).iter().map(line).collect()
     }
 
-    /// Adds a line between the plans.
+    /// Records an event in the plan log.
     pub(crate) fn note(&self, action: &Action) {
         lock(&self.log).push((Instant::now(), format!("** {action}\n")));
     }

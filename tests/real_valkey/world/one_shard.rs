@@ -1,4 +1,4 @@
-//! Shorthands for tests of a single shard with one replica.
+//! Helpers for tests that use a single shard with one replica.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ impl World {
         world
     }
 
-    /// Starts an operator with no memory and no connections, in place of any other.
+    /// Replaces any running operators with a new operator that has no state or connections.
     pub(crate) fn restart_operator(&mut self) {
         self.set_operators(0);
         self.set_operators(1);
@@ -40,7 +40,7 @@ impl World {
         self.api.find::<ValkeyCluster>(NAMESPACE, NAME).unwrap().status.unwrap_or_default()
     }
 
-    /// Runs the world until something holds, or fails the test.
+    /// Keeps ticking until the condition holds. Panics on timeout.
     pub(crate) async fn until(&mut self, what: &str, holds: impl AsyncFn(&Self) -> bool) {
         let began = Instant::now();
         while !holds(self).await {

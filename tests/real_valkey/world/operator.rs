@@ -1,5 +1,5 @@
-//! Runs an operator: the real watches, controller, passes, guards and monitor connections. Each
-//! operator has its own runtime, so that it can be killed.
+//! Runs the real operator in-process, including its watches, controller, guards and monitor
+//! connections. Each operator has its own runtime, so that it can be killed.
 
 use std::num::NonZeroU16;
 use std::sync::{Arc, Mutex};
@@ -21,18 +21,18 @@ use valkey_cluster_operator::util::mutex::lock;
 
 use crate::world::operator_faults::{FaultyConnector, PendingFaults, Process};
 
-/// The last pass, as the test sees it.
+/// A record of the latest reconciliation.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pass {
     /// When it began.
     began: Option<Instant>,
-    /// Since when no pass has had steps or waited for anything.
+    /// When the operator became idle, with no steps to run and nothing to wait for.
     calm_since: Option<Instant>,
-    /// The metrics of the operator at its end, as Prometheus reads them.
+    /// The operator's metrics after the reconciliation, in Prometheus text format.
     metrics: String,
 }
 
-/// The plans of all operators of a run in chronological order.
+/// All operators' plans, in chronological order.
 pub(crate) type Log = Arc<Mutex<Vec<(Instant, String)>>>;
 
 /// A running operator.
@@ -43,7 +43,7 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
-    /// Starts an operator with empty memory. `brief`: it uses sampled observations, as in large
+    /// Starts a new operator. If `brief` is set, it samples its observations, as it does for large
     /// clusters.
     pub(crate) fn start(
         server: &ApiServer,
@@ -61,19 +61,19 @@ impl Operator {
         Self { runtime: Some(runtime), process, pass }
     }
 
-    /// Whether the event `crash` of a script has ended it.
+    /// Whether a script's `crash` event has killed the operator.
     pub(crate) fn is_dead(&self) -> bool {
         self.process.is_dead()
     }
 
-    /// Returns since when it has had nothing to do, if a pass began after `event`.
+    /// Returns when the operator became idle, provided it has reconciled since `event`.
     pub(crate) fn calm_since(&self, event: Instant) -> Option<Instant> {
         let pass = lock(&self.pass);
         pass.began.filter(|began| *began >= event)?;
         pass.calm_since
     }
 
-    /// Returns how many steps with this value of the label `step` it has done.
+    /// Returns the count of completed steps with this `step` metric label.
     pub(crate) fn steps_done(&self, step: &str) -> u64 {
         let series = format!("valkey_operator_steps_total{{outcome=\"done\",step=\"{step}\",");
         let pass = lock(&self.pass);
@@ -83,7 +83,7 @@ impl Operator {
 }
 
 impl Drop for Operator {
-    /// Acts like SIGKILL: running requests are cut off, and all memory is lost.
+    /// Simulates SIGKILL: in-flight requests are aborted, and all state is lost.
     fn drop(&mut self) {
         self.process.die();
         if let Some(runtime) = self.runtime.take() {
@@ -144,10 +144,10 @@ async fn one_pass(
     ended
 }
 
-/// Prefix of a line about steps that have not been done so far.
+/// Prefix of the log lines that count failed and stale steps.
 pub(crate) const NOT_DONE: &str = "not done so far: ";
 
-/// Returns the number of steps of each kind that have not been done.
+/// Formats the failed and stale step counts in `metrics` as log lines.
 fn not_done(metrics: &str) -> String {
     let not_done = |line: &&str| line.contains("outcome=\"failed\"") || line.contains("outcome=\"stale\"");
     let words = |line: &str| {
@@ -157,12 +157,12 @@ fn not_done(metrics: &str) -> String {
     metrics.lines().filter(not_done).map(words).collect()
 }
 
-/// Whether a line of a plan means that nothing is left to do. A blocked step does not count as
-/// waiting; `Plan::quiet` has the same rule.
+/// Whether a plan line indicates that the operator is idle. As in `Plan::quiet`, a blocked step does
+/// not count as waiting.
 fn is_calm(line: &str) -> bool {
     line == "quiet" || line.starts_with("blocked ")
 }
 
-/// Minimum time without changes before a cluster counts as settled. By then a process that has just
-/// ended is noticed.
+/// How long the operator must be idle before a cluster counts as settled. This is long enough to notice
+/// a process that has just exited.
 pub(crate) const CALM: Duration = Duration::from_millis(1500);

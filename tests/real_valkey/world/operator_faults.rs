@@ -1,5 +1,6 @@
-//! Injects faults into the operators: crashes between two effects, delays, refusals, lost replies,
-//! an unreachable API server, and nodes that only the operators cannot reach.
+//! Injects operator faults: crashes, delays, rejected requests, lost replies, an unreachable API
+//! server, and nodes that only the operators cannot reach. An *effect* is a mutating request to the API
+//! server or a node.
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -19,28 +20,28 @@ use valkey_cluster_operator::valkey::{
     ConnectOptions, Connection, Connector, FredConnector, Reply, ValkeyError,
 };
 
-/// Delay before each effect of a slow operator: one tick of the simulated world.
+/// Delay before each of a slow operator's effects, equal to one simulation tick.
 const SLOW: Duration = Duration::from_millis(100);
-/// Delay of the time-out error for an unreachable node.
+/// How long a request to an unreachable node takes to time out.
 const NO_REPLY: Duration = Duration::from_secs(2);
-/// Maximum number of delayed effects in a pass. The simulated world waits one tick for each step,
-/// but a key-by-key migration is one step with thousands of commands.
+/// Maximum number of delayed effects per reconciliation. The simulation delays each step by one tick,
+/// but a key-by-key migration is a single step with thousands of commands.
 const SLOW_EFFECTS: usize = 10;
 
-/// Faults that are still to come. They hit the next operator that acts.
+/// Queued faults, which apply to the next operator that acts.
 #[derive(Default)]
 pub(crate) struct PendingFaults {
     /// The operator crashes after this many effects.
     pub crash_after: Option<usize>,
     pub refuse: usize,
     pub lose: usize,
-    /// This many passes with effects are slow.
+    /// Number of upcoming reconciliations to slow down, not counting any without effects.
     pub slow: usize,
     /// Whether the API server is unreachable for the operators.
     pub api_away: bool,
     /// Names of the objects that the operators may not read.
     pub forbidden: BTreeSet<&'static str>,
-    /// Addresses that do not reply to the operators.
+    /// Addresses that the operators cannot reach.
     pub hidden: BTreeSet<IpAddr>,
 }
 
@@ -52,7 +53,7 @@ enum EffectResult {
     Lost,
 }
 
-/// One operator process, shared by its connections to the API server and to the nodes.
+/// One operator's fault state, shared by its API server and node connections.
 pub(crate) struct Process {
     shared: Arc<Mutex<PendingFaults>>,
     dead: AtomicBool,
@@ -65,7 +66,7 @@ impl Process {
         Arc::new(Self { shared, dead: AtomicBool::new(false), effects: AtomicUsize::new(0) })
     }
 
-    /// Whether the operator has crashed: none of its requests leaves it.
+    /// Whether the operator has crashed, after which none of its requests are sent.
     pub(crate) fn is_dead(&self) -> bool {
         self.dead.load(SeqCst)
     }
@@ -74,7 +75,7 @@ impl Process {
         self.dead.store(true, SeqCst);
     }
 
-    /// Returns a time-out error if the operators cannot reach this address.
+    /// Returns a timeout error if the operators cannot reach this address.
     async fn hidden(&self, ip: IpAddr) -> Result<(), ValkeyError> {
         if !lock(&self.shared).hidden.contains(&ip) {
             return Ok(());
@@ -83,7 +84,7 @@ impl Process {
         Err(ValkeyError::Timeout)
     }
 
-    /// Ends a pass and returns the number of its effects.
+    /// Marks the end of a reconciliation and returns its effect count.
     pub(crate) fn pass_ended(&self) -> usize {
         let effects = self.effects.swap(0, SeqCst);
         if effects > 0 {
@@ -93,8 +94,8 @@ impl Process {
         effects
     }
 
-    /// Decides the result of the next effect and whether it is slow. `None`: the operator crashes
-    /// before it.
+    /// Returns the next effect's outcome and whether to delay it, or `None` if the operator crashes
+    /// first.
     fn next_result(&self) -> Option<(EffectResult, bool)> {
         let mut left = lock(&self.shared);
         if self.is_dead() {
@@ -229,18 +230,19 @@ struct FaultyConnection {
     node: Box<dyn Connection>,
     process: Arc<Process>,
     at: IpAddr,
-    /// The directory that stands for the root of the server's file system.
+    /// The host directory that acts as the container's root.
     dir: PathBuf,
 }
 
 impl FaultyConnection {
-    /// Translates paths in one argument of a command. Keys may contain any bytes.
+    /// Translates container paths to host paths in a command argument. Non-UTF-8 arguments, such as
+    /// binary keys, are unchanged.
     fn with_host_paths(&self, word: &[u8]) -> Vec<u8> {
         std::str::from_utf8(word)
             .map_or_else(|_| word.to_vec(), |w| with_host_paths(&self.dir, w).into_bytes())
     }
 
-    /// Translates paths in a reply, so that settings name files as in a container.
+    /// Translates host paths in a reply back to container paths.
     fn as_in_a_container(&self, reply: Reply) -> Reply {
         match reply {
             Reply::Text(text) => Reply::Text(text.replace(&*self.dir.to_string_lossy(), "")),

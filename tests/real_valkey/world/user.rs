@@ -1,4 +1,4 @@
-//! Simulates a user with `kubectl`: changes of the spec, annotations, deletions.
+//! Simulates a `kubectl` user who edits the spec, sets annotations and deletes Pods.
 
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
@@ -16,20 +16,20 @@ use crate::world::certificates::{Issued, SECRET};
 /// The name of the cluster.
 pub(crate) const NAME: &str = "c";
 
-/// A user with a separate client.
+/// A simulated user with their own API client.
 pub(crate) struct User {
     api: ApiServer,
     client: kube::Client,
     pub issued: Issued,
     users: Vec<Value>,
     rotations: u32,
-    /// The values in the current spec.
+    /// The current `spec.replicas`.
     pub replicas: u16,
     pub paused: bool,
 }
 
 impl User {
-    /// Creates the cluster of the script.
+    /// Creates the script's initial cluster.
     pub(crate) fn new(api: &ApiServer, start: &Start) -> Self {
         let mode =
             |required: bool| json!({ "shard": { "mode": if required { "Required" } else { "Preferred" } } });
@@ -38,7 +38,7 @@ impl User {
             "metadata": { "namespace": NAMESPACE, "name": NAME },
             "spec": {
                 "shards": start.shards, "replicas": start.replicas, "image": "valkey:9",
-                // Nothing routes the addresses of Services on the loopback network.
+                // There is no kube-proxy to route Service IPs on the loopback network.
                 "networking": { "addresses": "Pod" },
                 "scheduling": {
                     "node": { "spread": mode(start.strict) }, "zone": { "spread": mode(start.strict_zones) },
@@ -57,7 +57,7 @@ impl User {
         }
     }
 
-    /// Changes the spec, if the event is about it.
+    /// Applies the event if it is a spec change.
     pub(crate) async fn edit(&mut self, action: &Action) {
         let spec = match action {
             Action::Shards(n) => json!({ "shards": n }),
@@ -84,7 +84,8 @@ impl User {
         self.patch(json!({ "spec": spec })).await;
     }
 
-    /// Writes a certificate into a Secret and names it in the spec, or removes TLS from the spec.
+    /// Stores a certificate in the TLS Secret and enables TLS. If `leaf` is `off`, disables TLS
+    /// instead.
     pub(crate) async fn certify(&mut self, leaf: &str, authorities: &[String]) {
         if leaf == "off" {
             self.patch(json!({ "spec": { "networking": { "tls": null } } })).await;
@@ -110,7 +111,7 @@ impl User {
         self.patch(json!({ "metadata": { "annotations": { key: value } } })).await;
     }
 
-    /// Merges this into the `ValkeyCluster`.
+    /// Applies a merge patch to the `ValkeyCluster`.
     pub(crate) async fn patch(&self, body: Value) {
         let api: Api<ValkeyCluster> = Api::namespaced(self.client.clone(), NAMESPACE);
         api.patch(NAME, &PatchParams::default(), &Patch::Merge(body)).await.unwrap();
@@ -124,8 +125,8 @@ impl User {
         let _ = api.delete(&pod.name_any(), &how).await;
     }
 
-    /// Changes the ConfigMap, removes all labels of one Pod, and labels another one as a member of
-    /// another shard.
+    /// Introduces drift: edits the ConfigMap, strips one Pod's labels, and gives a second Pod the wrong
+    /// shard label.
     pub(crate) async fn drift(&self) {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), NAMESPACE);
         let mut names: Vec<String> =

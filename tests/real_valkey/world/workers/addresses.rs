@@ -1,11 +1,11 @@
-//! Gives each server of a run its address, as the network of Pods does.
+//! Allocates an IP address to each server, as the Pod network would.
 
 use std::net::IpAddr;
 
 use testkit::valkey::Subnet;
 use valkey_cluster_operator::model::tls_mode::CLIENT_PORT;
 
-/// The addresses of one run.
+/// The address pool for one run.
 pub(crate) struct Addresses {
     subnet: Subnet,
     free: Vec<IpAddr>,

@@ -1,4 +1,4 @@
-//! Simulates the kubelet of a worker for one Pod, from its binding to its end.
+//! Simulates a kubelet's handling of a Pod, from binding to removal.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -14,26 +14,25 @@ use simulation::pod_server::{PodServer, status_patch, volume_files};
 use crate::world::NAMESPACE;
 use crate::world::workers::{Machines, SHUTDOWN};
 
-/// Time from the binding of a Pod to the start of its server, in milliseconds; the same as in the
-/// simulated world.
+/// Delay between binding a Pod and starting its server, in milliseconds. Matches the simulation.
 const STARTS: std::ops::RangeInclusive<u64> = 300..=1200;
-/// Time from the end of a server to the removal of its Pod object.
+/// Delay between a server exiting and its Pod being removed.
 const REMOVED_AFTER: Duration = Duration::from_millis(500);
-/// For this long a process survives its Pod object.
+/// How long a process keeps running after its Pod is force-deleted.
 const ORPHANED: Duration = Duration::from_secs(3);
 /// Minimum time from SIGTERM to SIGKILL.
 const TERM_TO_KILL: Duration = Duration::from_secs(2);
-/// For this long the server of a crashing image runs.
+/// How long a server with a `crashing` image runs before it is killed.
 const CRASHES: Duration = Duration::from_secs(1);
 
-/// A Pod on a worker, from the view of its kubelet.
+/// The kubelet's state for one Pod.
 pub(crate) struct BoundPod {
     pub worker: String,
     pub server: Option<PodServer>,
     starts: Instant,
-    /// The server has ended, and the kubelet has reported it.
+    /// The server has exited, and the kubelet has reported it.
     ended: bool,
-    /// The worker lost its power: the kubelet only knows that the server has ended.
+    /// The worker lost power, so the kubelet has no details about the server's exit.
     pub lost: bool,
     /// The end of the grace period, once the Pod is terminating.
     until: Option<Instant>,
@@ -43,7 +42,8 @@ pub(crate) struct BoundPod {
 }
 
 impl BoundPod {
-    /// Runs the preStop hook for at most this time, then sends SIGTERM, then SIGKILL.
+    /// Advances termination: runs the preStop hook for at most `within`, then sends SIGTERM, then
+    /// SIGKILL.
     fn ends(&mut self, pod: &Pod, within: Duration) {
         let until = *self.until.get_or_insert_with(|| Instant::now() + within);
         let Some(server) = &mut self.server else { return };
@@ -59,7 +59,7 @@ impl BoundPod {
 }
 
 impl Machines {
-    /// Runs one sync of the kubelet for a Pod. `files`: also updates the files of its volumes.
+    /// Runs one kubelet sync for a Pod. If `files` is set, also refreshes its mounted volumes.
     pub(super) async fn kubelet(&mut self, pod: &Pod, files: bool) {
         let (Some(uid), Some(worker)) = (pod.uid(), pod.spec.as_ref().and_then(|s| s.node_name.clone()))
         else {
@@ -124,7 +124,7 @@ impl Machines {
         self.patch(pod, body, true).await;
     }
 
-    /// Reports that the server has ended or never started.
+    /// Reports that the server has exited or never started.
     async fn report_end(&mut self, pod: &Pod, uid: &str, shuts_down: bool) {
         let bound = self.bound_pods.get_mut(uid).unwrap();
         bound.ended = true;
@@ -139,7 +139,7 @@ impl Machines {
             None => status_patch("Failed", &json!({ "terminated": { "exitCode": 137, "reason": "Error" } })),
         };
         if bound.lost {
-            // A kubelet that has just started reports neither the time nor the address.
+            // After a reboot, the kubelet reports neither the exit time nor the Pod IP.
             body = status_patch("Failed", &json!({ "terminated": { "exitCode": 137, "reason": "Unknown" } }));
             (body["status"]["podIP"], body["status"]["podIPs"]) = (Value::Null, Value::Null);
         }
@@ -150,7 +150,7 @@ impl Machines {
         self.patch(pod, body, true).await;
     }
 
-    /// Ends processes whose Pod objects are gone, on workers whose kubelet runs.
+    /// Kills processes whose Pods no longer exist, except on unreachable workers.
     pub(super) fn orphans(&mut self, known: &BTreeSet<String>) {
         let workers = &self.workers;
         let mut free = Vec::new();

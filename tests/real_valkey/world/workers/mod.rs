@@ -1,5 +1,5 @@
-//! Simulates the workers and their kubelets: starts a process for each Pod, reports processes that
-//! end, and runs the preStop hook of terminating Pods.
+//! Simulates the workers and their kubelets: starts a process for each Pod, reports exits, and runs
+//! preStop hooks.
 
 mod addresses;
 mod kubelet;
@@ -25,11 +25,11 @@ use crate::world::workers::addresses::Addresses;
 use crate::world::workers::kubelet::BoundPod;
 use crate::world::workers::scheduler::Place;
 
-/// A worker is not ready after this time without a heartbeat of its kubelet.
+/// A worker becomes `NotReady` after this long without a kubelet heartbeat.
 const GRACE: Duration = Duration::from_secs(4);
-/// The time that a kubelet gives its Pods when its worker shuts down.
+/// The grace period that Pods get when their worker shuts down.
 pub(super) const SHUTDOWN: Duration = Duration::from_secs(20);
-/// Capacity for all Pods of a test.
+/// Default Pod capacity of a worker, which is enough for any test.
 const ROOM: usize = 100;
 /// Interval between two updates of mounted files. A real kubelet takes up to 90 s.
 const FILES: Duration = Duration::from_secs(1);
@@ -41,7 +41,7 @@ pub(crate) struct Machine {
     pub cordoned: bool,
     pub fenced: bool,
     pub room: usize,
-    /// Since when the worker is unreachable: its network is cut, or it has no power.
+    /// When the worker became unreachable through a network partition or power loss.
     pub(super) away: Option<Instant>,
     off: bool,
     /// Unreachable for the operators only.
@@ -49,7 +49,7 @@ pub(crate) struct Machine {
     pub(super) shutdown: Option<Instant>,
     /// Whether it boots as soon as it has shut down.
     boots: bool,
-    /// The state in its API object: the status of the condition `Ready`, cordoned, out of service.
+    /// The state last published to the Node object: (`Ready` status, cordoned, out of service).
     shown: Option<(&'static str, bool, bool)>,
     since: Option<Timestamp>,
 }
@@ -94,7 +94,7 @@ impl Machines {
         }
     }
 
-    /// Whether all workers are in order.
+    /// Whether every worker is reachable, schedulable and at its default capacity.
     pub(crate) fn are_all_healthy(&self) -> bool {
         let well = |m: &Machine| {
             !m.cordoned && !m.hidden && m.room == ROOM && m.away.is_none() && m.shutdown.is_none()
@@ -115,7 +115,7 @@ impl Machines {
         self.bound_pods.iter().filter(|(_, g)| reached(g)).filter_map(at).collect()
     }
 
-    /// Kills the servers of these Pods with SIGKILL at the same moment.
+    /// Sends SIGKILL to these Pods' servers simultaneously.
     pub(crate) fn kill(&mut self, uids: &BTreeSet<String>) {
         for (_, bound) in self.bound_pods.iter_mut().filter(|(uid, _)| uids.contains(*uid)) {
             if let Some(server) = &mut bound.server {
@@ -129,8 +129,8 @@ impl Machines {
         self.bound_pods[uid].server.as_ref().unwrap().process.signal(name);
     }
 
-    /// Makes a worker unreachable by suspending its processes. Processes that keep running behind a
-    /// network partition are the one thing that these tests do not cover.
+    /// Makes a worker unreachable by suspending its processes. These tests therefore do not cover
+    /// processes that keep running during a network partition.
     pub(crate) fn silence(&mut self, worker: &str, off: bool) {
         let Some(machine) = self.workers.get_mut(worker) else { return };
         machine.away = machine.away.or(Some(Instant::now()));
@@ -153,8 +153,8 @@ impl Machines {
         }
     }
 
-    /// Restores the power of a worker, or schedules a boot for the end of its shutdown. The kubelet
-    /// then reports which servers have ended.
+    /// Powers a worker on, or schedules a boot for when its shutdown finishes. The kubelet then reports
+    /// its servers as terminated.
     pub(crate) fn boot(&mut self, worker: &str) {
         let Some(machine) = self.workers.get_mut(worker) else { return };
         if !machine.off {
@@ -260,7 +260,7 @@ impl Machines {
             }
             if let Some(place) = scheduler::choose_worker(pod, &open, &all) {
                 self.patch(pod, json!({ "spec": { "nodeName": place.name } }), false).await;
-                // The next Pod must count this one.
+                // Record the binding, so that it counts when scheduling the remaining Pods.
                 all[i].spec.get_or_insert_default().node_name = Some(place.name.clone());
             } else {
                 let message = format!("0/{} nodes are available", self.workers.len());

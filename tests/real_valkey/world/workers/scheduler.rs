@@ -44,8 +44,8 @@ fn ended(pod: &Pod) -> bool {
     matches!(phase, Some("Failed" | "Succeeded"))
 }
 
-/// Returns the worker for a Pod, if one can take it. `open` are the workers that accept Pods, `all`
-/// all existing Pods.
+/// Returns a worker that can run the Pod, if any. `open` lists the schedulable workers, and `all` the
+/// existing Pods.
 pub(crate) fn choose_worker<'a>(pod: &Pod, open: &'a [Place], all: &[Pod]) -> Option<&'a Place> {
     let load = |place: &Place| all.iter().filter(|p| on(p) == Some(&place.name)).count();
     let wished = wishes(pod);
@@ -95,8 +95,8 @@ fn matches(selector: Option<&LabelSelector>, pod: &Pod) -> bool {
     wanted.is_some_and(|w| w.iter().all(|(key, value)| pod.labels().get(key) == Some(value)))
 }
 
-/// Evaluates `DoNotSchedule` with `nodeTaintsPolicy: Honor`: only zones or workers with an open
-/// worker count, and terminating Pods do not.
+/// Evaluates a `DoNotSchedule` constraint with `nodeTaintsPolicy: Honor`. It ignores terminating Pods,
+/// and topology domains with no schedulable worker.
 fn keeps_even(
     constraint: &TopologySpreadConstraint,
     pod: &Pod,
