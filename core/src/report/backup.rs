@@ -28,10 +28,10 @@ pub(super) fn backup_status(
     status.running = is_running.then(|| transfer_pod_name(&s.desired.key.name, TransferKind::Backup));
     let refill_from = status.refill_from.take();
     if let Some(ended) = ended_backup(s, done) {
-        record_end_of_backup(&mut status, ended);
+        record_finished_backup(&mut status, ended);
     }
     record_failed_verification(s, done, &mut status);
-    status.refill_from = complete_storage(s, &status).or(refill_from);
+    status.refill_from = new_refill_source(s, &status).or(refill_from);
     let next = recorded_backup(&status).and_then(|last| next_planned_backup(&s.desired, &last));
     status.next_at = next.map(|(at, _)| api_time(at));
     Some(status)
@@ -39,7 +39,7 @@ pub(super) fn backup_status(
 
 /// Returns the spec's storage as the refill source, once it has all the data that the previous storage
 /// had.
-fn complete_storage(s: &Snapshot, status: &BackupStatus) -> Option<RefillFrom> {
+fn new_refill_source(s: &Snapshot, status: &BackupStatus) -> Option<RefillFrom> {
     let storage = &s.desired.backup.as_ref()?.storage;
     let task = s.kubernetes.transfers.active_journal().and_then(|(_, pod)| pod.task.as_ref());
     let is_recording_there = task.is_some_and(|task| task.work.storage() == Some(storage));
@@ -57,7 +57,7 @@ pub(super) fn recorded_refill_source(status: &BackupStatus) -> Option<RefillSour
     Some(RefillSource { storage: serde_json::from_str(storage).ok()?, backup: backup.clone() })
 }
 
-fn record_end_of_backup(status: &mut BackupStatus, EndedRun { task, result, run }: EndedRun<'_>) {
+fn record_finished_backup(status: &mut BackupStatus, EndedRun { task, result, run }: EndedRun<'_>) {
     let storage = task.work.storage().map(|storage| fingerprint_of(storage).to_string());
     if status.storage != storage {
         *status = BackupStatus { running: status.running.take(), storage, ..BackupStatus::default() };
@@ -147,15 +147,15 @@ pub(super) fn recorded_backup(status: &BackupStatus) -> Option<BackupRecord> {
 /// Returns the `BackupReady` condition's status, reason and message.
 pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, &'static str, String) {
     let settings = s.desired.backup.as_ref();
-    let is_of_this_storage =
+    let is_current_storage =
         status.storage == settings.map(|settings| fingerprint_of(&settings.storage).to_string());
     let stuck = match s.kubernetes.transfers.backup.as_ref().map(|pod| &pod.state) {
         Some(TransferState::Pending(problem)) => problem.clone(),
         _ => None,
     };
-    let last_error = status.last_error.clone().filter(|_| is_of_this_storage);
+    let last_error = status.last_error.clone().filter(|_| is_current_storage);
     let error = missing_secret(s).or(stuck).or(last_error).or_else(|| schedule_error(s));
-    match (error, status.recent.first().filter(|_| is_of_this_storage)) {
+    match (error, status.recent.first().filter(|_| is_current_storage)) {
         (Some(error), _) => (false, "BackupFailed", error),
         (None, Some(newest)) => (true, "BackupCompleted", describe_backup(newest)),
         (None, None) => {

@@ -11,7 +11,7 @@ use crate::protocol::rdb::unknown_release_warning;
 use crate::view::ClusterView;
 
 /// Maximum number of held backups to name in a message.
-const NAMED: usize = 3;
+const MAX_LISTED: usize = 3;
 
 /// Returns a cluster's backup notices.
 pub(super) fn backup_notices(
@@ -19,9 +19,9 @@ pub(super) fn backup_notices(
     status: &BackupStatus,
     verification: Option<&LastVerification>,
 ) -> Vec<Problem> {
-    let held = |of_others: bool| {
-        let chosen = status.held.iter().filter(|held| (held.reason == OTHER_CLUSTER) == of_others);
-        joined(chosen.take(NAMED).map(|held| held.message.clone()))
+    let held = |is_foreign: bool| {
+        let chosen = status.held.iter().filter(|held| (held.reason == OTHER_CLUSTER) == is_foreign);
+        joined(chosen.take(MAX_LISTED).map(|held| held.message.clone()))
     };
     let blocks_latest = status.held.iter().any(|held| held.reason != LineageCause::Rewound.to_string());
     let effect =
@@ -29,8 +29,9 @@ pub(super) fn backup_notices(
     let kept = held(false).map(|text| format!("{text}. It is held until you release it, {effect}"));
     let shared = held(true)
         .map(|text| format!("{text}, which uses the same path. This would block restoring from latest"));
-    let damage = verification
-        .filter(|last| last.result == VerificationResult::Damaged && is_listed(status, &last.backup));
+    let damage = verification.filter(|last| {
+        last.result == VerificationResult::Damaged && is_restore_candidate(status, &last.backup)
+    });
     let warnings = damage.map(|last| last.message.clone()).into_iter().chain(unknown_version(v));
     let all = [
         (StatusReason::BackupHeld, kept),
@@ -41,15 +42,16 @@ pub(super) fn backup_notices(
 }
 
 /// Whether a restore could select this backup automatically, because it is the newest or is held.
-fn is_listed(status: &BackupStatus, name: &str) -> bool {
+fn is_restore_candidate(status: &BackupStatus, name: &str) -> bool {
     status.recent.first().is_some_and(|newest| newest.name == name)
         || status.held.iter().any(|held| held.name == name)
 }
 
 /// Warns if the running or desired Valkey version may write snapshots that the operator cannot read.
 fn unknown_version(v: &ClusterView<'_>) -> Option<String> {
-    let wanted = known_faults::oldest_version_of_image(&v.snapshot.desired.template.image);
-    let all: BTreeSet<Version> = v.responding().map(|(_, node)| node.version).chain(wanted).collect();
+    let desired_version = known_faults::oldest_version_of_image(&v.snapshot.desired.template.image);
+    let all: BTreeSet<Version> =
+        v.responding().map(|(_, node)| node.version).chain(desired_version).collect();
     unknown_release_warning(*all.last()?)
 }
 

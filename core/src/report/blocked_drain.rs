@@ -13,7 +13,7 @@ use crate::view::{ClusterView, Member};
 /// Returns a message that names the draining workers, the Pods that block them, and the fix.
 pub(super) fn blocked_drain(health: &Health<'_, '_>) -> Option<String> {
     let v = health.view;
-    let held: Vec<&Member<'_>> = v.all_members().filter(|m| holds_up_a_drain(v, m)).collect();
+    let held: Vec<&Member<'_>> = v.all_members().filter(|m| blocks_drain(v, m)).collect();
     if held.is_empty() {
         return None;
     }
@@ -29,7 +29,7 @@ pub(super) fn blocked_drain(health: &Health<'_, '_>) -> Option<String> {
 }
 
 /// Whether the member is on a draining worker, and its shard's budget prevents its eviction.
-fn holds_up_a_drain(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+fn blocks_drain(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let s = v.snapshot;
     if !s.desired.budget || !is_running(m) || !s.worker_of(m.pod).is_some_and(|worker| worker.draining) {
         return false;

@@ -9,7 +9,7 @@ use crate::view::{ClusterView, Member};
 
 /// How long a primary may be unreachable before it is reported as missing, in milliseconds, unless
 /// other evidence shows earlier that it is dead.
-const MOMENT_MS: i64 = 5_000;
+const BUSY_GRACE_MS: i64 = 5_000;
 
 /// Returns a message about the shards with busy primaries, if there are any.
 pub(super) fn busy_primaries_message(v: &ClusterView<'_>, without_primary: &[Shard]) -> Option<String> {
@@ -23,28 +23,31 @@ pub(super) fn busy_primaries_message(v: &ClusterView<'_>, without_primary: &[Sha
 /// within the grace period.
 pub(super) fn is_busy(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.snapshot.recorded.formation_complete
-        && silent_primaries(v, shard)
-            .any(|m| v.is_alive(m) || is_locked_out(v, m) || is_silent_for_a_moment(v, m))
+        && unresponsive_primaries(v, shard)
+            .any(|m| v.is_alive(m) || is_locked_out(v, m) || is_briefly_unresponsive(v, m))
 }
 
 /// Whether the shard's primary has only just stopped responding.
 pub(super) fn is_busy_for_a_moment(v: &ClusterView<'_>, shard: Shard) -> bool {
-    silent_primaries(v, shard).any(|m| is_silent_for_a_moment(v, m))
+    unresponsive_primaries(v, shard).any(|m| is_briefly_unresponsive(v, m))
 }
 
 /// Returns the shard's running but unresponsive members that could be its primary.
-fn silent_primaries<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> impl Iterator<Item = &'v Member<'a>> {
+fn unresponsive_primaries<'v, 'a>(
+    v: &'v ClusterView<'a>,
+    shard: Shard,
+) -> impl Iterator<Item = &'v Member<'a>> {
     let running = v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running && m.node().is_none());
     running.filter(|m| missing_owner_at(v, m).is_some() || v.missing_slot_owners().is_empty())
 }
 
 /// Whether the node has only just stopped responding, and is not flagged as failing by a majority of
 /// the slot owners.
-fn is_silent_for_a_moment(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+fn is_briefly_unresponsive(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let lists = v.peer_lists();
     let is_lost = |line: Option<&Peer>| line.is_some_and(|peer| peer.suspected || peer.failed);
     *m.observed == Observed::Unreachable(ProbeFailure::Timeout)
-        && v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) < MOMENT_MS
+        && v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) < BUSY_GRACE_MS
         && missing_owner_at(v, m).is_none_or(|id| lists.count_owners_if(id, is_lost) < lists.voters() / 2 + 1)
 }
 

@@ -20,7 +20,7 @@ use crate::resources::labels::transfer_pod_name;
 use crate::view::ClusterView;
 
 /// How far the last restorable time must advance to trigger a status update, in milliseconds.
-const SHOWN_STEP_MS: i64 = 30_000;
+const MIN_STATUS_ADVANCE_MS: i64 = 30_000;
 /// Tolerated lag beyond the journal interval, for example during a failover, in milliseconds.
 const TOLERATED_LAG_MS: u64 = 15_000;
 
@@ -50,7 +50,7 @@ pub(super) fn continuous_status(
         }
         // During a storage change, keep describing the old storage, which refills still read from.
         if !is_changing_storage(s) {
-            show_windows(&mut status, report);
+            update_windows(&mut status, report);
             record_last_segment(&mut status, report, &s.recorded.journal);
         }
     }
@@ -89,7 +89,7 @@ fn rounded_windows(report: &JournalReport) -> Vec<(Time, Time)> {
     earlier.chain(&report.windows).filter_map(rounded).collect()
 }
 
-fn show_windows(status: &mut ContinuousStatus, report: &JournalReport) {
+fn update_windows(status: &mut ContinuousStatus, report: &JournalReport) {
     let windows = rounded_windows(report);
     status.only_restorable_time =
         report.windows.last().filter(|_| windows.is_empty()).map(|window| window.until.rfc_3339());
@@ -112,7 +112,8 @@ fn show_windows(status: &mut ContinuousStatus, report: &JournalReport) {
         ..status.clone()
     };
     let shown = status.last_restorable_time.as_ref().map(moment_of);
-    let is_close = shown.is_some_and(|shown| (0..SHOWN_STEP_MS).contains(&moment_of(last).since(shown)));
+    let is_close =
+        shown.is_some_and(|shown| (0..MIN_STATUS_ADVANCE_MS).contains(&moment_of(last).since(shown)));
     if new != *status || !is_close || !report.is_whole || report.problem.is_some() {
         *status = ContinuousStatus { last_restorable_time: Some(last.clone()), ..new };
     }

@@ -13,10 +13,10 @@ use crate::view::{ClusterView, Member};
 
 /// Losses of the same kind within this many seconds are merged, because shards that die together are
 /// recovered over several passes.
-const TOGETHER_S: i64 = 60;
+const MERGE_WINDOW_S: i64 = 60;
 
 /// Window for deduplicating a loss that another operator Pod detected and reported first, in seconds.
-const SAME_FINDING_S: i64 = 5;
+const DUPLICATE_WINDOW_S: i64 = 5;
 
 /// A loss that this pass reports.
 pub(super) struct Loss {
@@ -45,7 +45,7 @@ fn is_reported(writes: &LostWrites, last: Option<&DataLoss>) -> bool {
     let later_s = last.time.0.as_second() - api_time(writes.at).0.as_second();
     let is_same = last.reason == StatusReason::WritesLost.as_str()
         && last.slots.parse().is_ok_and(|slots: Slots| writes.slots.minus(&slots).is_empty());
-    later_s > 0 || (is_same && later_s >= -SAME_FINDING_S)
+    later_s > 0 || (is_same && later_s >= -DUPLICATE_WINDOW_S)
 }
 
 /// Returns the loss recorded in a shard's in-sync set, unless the status already shows it or a later
@@ -149,12 +149,12 @@ pub(super) fn last_loss(
 ) -> Option<DataLoss> {
     let add = |before: Option<DataLoss>, loss: &Loss| {
         let time = api_time(now);
-        let is_together = |earlier: &DataLoss| {
+        let should_merge = |earlier: &DataLoss| {
             earlier.reason == loss.reason.as_str()
-                && time.0.as_second() - earlier.time.0.as_second() <= TOGETHER_S
+                && time.0.as_second() - earlier.time.0.as_second() <= MERGE_WINDOW_S
         };
         let earlier: Option<Slots> =
-            before.filter(is_together).and_then(|earlier| earlier.slots.parse().ok());
+            before.filter(should_merge).and_then(|earlier| earlier.slots.parse().ok());
         let slots = earlier.unwrap_or_default().or(&loss.slots).to_string();
         let backup = newest_backup.map(str::to_owned);
         Some(DataLoss { time, reason: loss.reason.to_string(), slots, message: loss.message.clone(), backup })
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn each_finding_is_reported_once() {
+    fn reports_each_loss_once() {
         let first = lost(100_100, "0-9");
         assert!(!is_reported(&first, None));
         let status = last_loss(None, &[loss_of_former_primary(&first)], None, Moment(100_200));

@@ -40,11 +40,11 @@ pub(super) fn current_operation(
     let name = format!("{stage:?}");
     let moves = kind == OperationKind::Rebalancing && health.view.misplaced.is_some();
     let replacing = moves || matches!(kind, OperationKind::Upgrading | OperationKind::Evacuating);
-    let (left, natural, unit) =
+    let (left, current_total, unit) =
         if replacing { replacement_counts(health.view) } else { stage_counts(health, stage) };
     let same = before.filter(|b| b.kind == kind);
     let counting = same.filter(|b| (replacing || b.stage == name) && b.unit == unit);
-    let total = counting.map_or(natural, |b| b.total.max(natural));
+    let total = counting.map_or(current_total, |b| b.total.max(current_total));
     let done = (total - left).max(counting.map_or(0, |b| b.done)).clamp(0, total);
     let now = api_time(health.view.snapshot.now);
     let since = same.and_then(|b| b.since.clone()).unwrap_or_else(|| now.clone());
@@ -158,12 +158,15 @@ fn replacement_kind(
     let v = health.view;
     let mut reasons = v.all_members().filter(|m| m.is_staying()).filter_map(|m| v.replacement_reason(m));
     if let Some(first) = reasons.next() {
-        let most = reasons.chain([first]).fold(OperationKind::Rebalancing, |most, why| match (most, why) {
-            (_, Reason::Evacuate) | (OperationKind::Evacuating, _) => OperationKind::Evacuating,
-            (_, Reason::Upgrade) => OperationKind::Upgrading,
-            (most, _) => most,
-        });
-        return Some(most);
+        let most_urgent =
+            reasons.chain([first]).fold(OperationKind::Rebalancing, |most_urgent, why| {
+                match (most_urgent, why) {
+                    (_, Reason::Evacuate) | (OperationKind::Evacuating, _) => OperationKind::Evacuating,
+                    (_, Reason::Upgrade) => OperationKind::Upgrading,
+                    (most_urgent, _) => most_urgent,
+                }
+            });
+        return Some(most_urgent);
     }
     let before = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
     // Members that the operator itself has removed, emptied or retired do not count as evacuated.
@@ -197,7 +200,7 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
     let v = health.view;
     let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
     let members = count(v.snapshot.desired.members());
-    let minus = |total: i64, there: usize| (total - count(there)).max(0);
+    let minus = |total: i64, completed: usize| (total - count(completed)).max(0);
     match stage {
         Stage::DroppingKeys => {
             let primaries = count(usize::from(v.snapshot.desired.shards));
@@ -211,7 +214,7 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
             (i64::from(SLOTS.saturating_sub(health.known_slots)), i64::from(SLOTS), "slots")
         }
         Stage::Syncing => {
-            let wanted =
+            let desired_count =
                 count(usize::from(v.snapshot.desired.shards) * usize::from(v.snapshot.desired.replicas));
             let in_sync = v
                 .snapshot
@@ -219,7 +222,7 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
                 .shards()
                 .map(|s| v.synced_replicas(s).len().min(v.snapshot.desired.replicas.into()))
                 .sum();
-            (minus(wanted, in_sync), wanted, "replicas")
+            (minus(desired_count, in_sync), desired_count, "replicas")
         }
         Stage::MovingSlots => {
             let left = i64::from(slot_ownership::slots_left(v));
@@ -238,11 +241,14 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
             let unreached = v.responding().filter(|(_, n)| {
                 v.snapshot.desired.access.external.is_some() && external::external_endpoint(v, n).is_none()
             });
-            let on_the_way = WantedEndpoints::new(v).count_members_on_the_way(v);
+            let in_transition = WantedEndpoints::new(v).count_members_on_the_way(v);
             let is_stable = v.snapshot.desired.access.has_stable_addresses();
-            let at_other = v.responding().filter(|(_, n)| n.announced_ip().is_some() != is_stable).count();
-            let left =
-                host_names::count_members_to_switch(v).max(on_the_way).max(unreached.count()).max(at_other);
+            let with_old_address =
+                v.responding().filter(|(_, n)| n.announced_ip().is_some() != is_stable).count();
+            let left = host_names::count_members_to_switch(v)
+                .max(in_transition)
+                .max(unreached.count())
+                .max(with_old_address);
             (count(left), count(v.all_members().count()), "nodes")
         }
         Stage::ResizingPods => replacement_counts(v),
@@ -258,8 +264,8 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
 }
 
 fn count_surplus_members(v: &ClusterView<'_>, shard: crate::model::Shard) -> usize {
-    let wanted = if v.snapshot.desired.wants(shard) { v.snapshot.desired.copies() } else { 0 };
-    v.staying(shard).count().saturating_sub(wanted)
+    let desired_count = if v.snapshot.desired.wants(shard) { v.snapshot.desired.copies() } else { 0 };
+    v.staying(shard).count().saturating_sub(desired_count)
 }
 
 /// Counts the nodes that know, and are known by, all other responsive nodes.

@@ -15,11 +15,11 @@ use crate::plan::analysis::rewind::{closed_offsets, new_request, obstacle, time_
 
 /// How long a blocked request waits before it is rejected, in milliseconds. A rewind must not take
 /// effect hours later.
-const CHECKING_MS: i64 = 300_000;
-/// How often a long-running check or backup resets the [`CHECKING_MS`] timeout, in milliseconds.
+const CHECK_TIMEOUT_MS: i64 = 300_000;
+/// How often a long-running check or backup resets the [`CHECK_TIMEOUT_MS`] timeout, in milliseconds.
 const RENEWAL_MS: i64 = 60_000;
 /// How long clients may be locked out without progress, in milliseconds.
-const CLOSING_MS: i64 = 120_000;
+const CLOSE_TIMEOUT_MS: i64 = 120_000;
 /// How far the requested time may be ahead of the operator's clock, in milliseconds.
 const CLOCK_SKEW_MS: i64 = 5_000;
 
@@ -55,8 +55,8 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
             RewindPhase::Loading if is_open => record.phase = RewindPhase::Done,
             RewindPhase::Loading | RewindPhase::Done | RewindPhase::Refused(_) => {}
         }
-        let is_unloaded = record.phase == RewindPhase::Loading || s.recorded.restore.is_some();
-        if !is_unloaded && has_backed_up_current_data(s, health.done) {
+        let is_loading = record.phase == RewindPhase::Loading || s.recorded.restore.is_some();
+        if !is_loading && has_backed_up_current_data(s, health.done) {
             record.refill_to = None;
         }
     }
@@ -127,7 +127,7 @@ fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase
         return refused;
     }
     let mut delay = current_obstacle(health, record).map(str::to_owned);
-    let is_overdue = s.now.since(record.since) > CHECKING_MS;
+    let is_overdue = s.now.since(record.since) > CHECK_TIMEOUT_MS;
     let inputs = wanted_check(s).map(|(_, inputs)| inputs);
     let ended = ended_run(s, health.done, |work| matches!(work, Work::CheckRewind { .. }), None);
     if let Some(ended) = ended.filter(|ended| Some(&ended.task.order.settings) == inputs.as_ref()) {
@@ -166,7 +166,7 @@ fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded:
     }
     let obstacle = current_obstacle(health, record);
     let offsets = closed_offsets(health.view).filter(|_| obstacle.is_none()).unwrap_or_default();
-    if s.now.since(record.since) > CLOSING_MS {
+    if s.now.since(record.since) > CLOSE_TIMEOUT_MS {
         record.phase =
             RewindPhase::Refused(obstacle.unwrap_or("the last writes were not stored in time").to_owned());
     } else if !offsets.keys().eq(recorded.keys()) {

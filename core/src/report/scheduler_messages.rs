@@ -3,23 +3,23 @@
 use crate::model::{Scheduling, SpreadMode};
 
 /// Appends the relevant spec fields to a Kubernetes error message.
-pub(super) fn with_related_fields(words: &str, scheduling: &Scheduling) -> String {
-    let fields = related_fields(words, scheduling);
-    if fields.is_empty() { words.to_owned() } else { format!("{words} (see {})", fields.join(" and ")) }
+pub(super) fn with_related_fields(text: &str, scheduling: &Scheduling) -> String {
+    let fields = related_fields(text, scheduling);
+    if fields.is_empty() { text.to_owned() } else { format!("{text} (see {})", fields.join(" and ")) }
 }
 
 /// Returns the spec fields relevant to a message. The matched phrases come from the scheduler plugins
 /// (`pkg/scheduler/framework/plugins` in Kubernetes 1.29 to 1.35) and the Priority admission plugin.
-fn related_fields(words: &str, scheduling: &Scheduling) -> Vec<&'static str> {
+fn related_fields(text: &str, scheduling: &Scheduling) -> Vec<&'static str> {
     let Scheduling { node_selector, affinity, topology_spread_constraints, node, zone, pinned, .. } =
         scheduling;
     let affinity = affinity.as_ref();
     let required = |mode: SpreadMode| mode == SpreadMode::Required;
-    let contains = |part: &str| words.contains(part);
+    let contains = |part: &str| text.contains(part);
     let selected = contains("node affinity") || contains("node selector");
     let spread = contains("topology spread constraints");
     let anti = contains("anti-affinity");
-    let asked = [
+    let candidates = [
         (selected && !node_selector.is_empty(), "spec.scheduling.nodeSelector"),
         (selected && !pinned.is_empty(), "spec.scheduling.zone.pinning"),
         (
@@ -41,14 +41,14 @@ fn related_fields(words: &str, scheduling: &Scheduling) -> Vec<&'static str> {
         (contains("Insufficient "), "spec.resources"),
         (contains("no PriorityClass"), "spec.scheduling.priorityClassName"),
     ];
-    asked.into_iter().filter(|(speaks, _)| *speaks).map(|(_, field)| field).collect()
+    candidates.into_iter().filter(|(applies, _)| *applies).map(|(_, field)| field).collect()
 }
 
 /// Returns the first sentence of the scheduler's message about a transfer Pod, followed by the fix. The
 /// remaining sentences are only about preemption.
 pub fn explain_unscheduled_transfer(message: &str) -> String {
     let verdict = message.split(". ").next().unwrap_or_default().trim_end_matches('.');
-    let says = |words: &str| verdict.to_lowercase().contains(words);
+    let says = |text: &str| verdict.to_lowercase().contains(text);
     let next = if says("persistentvolumeclaim") {
         "run kubectl describe pvc to see why the claim has no volume"
     } else if says("persistentvolume's node affinity") || says("volume node affinity") {
@@ -70,7 +70,7 @@ mod tests {
     use crate::model::{Spread, Zone};
 
     #[test]
-    fn each_complaint_names_the_fields_that_are_set() {
+    fn scheduler_errors_name_relevant_fields() {
         let selector =
             Scheduling { node_selector: [("disk".into(), "ssd".into())].into(), ..Scheduling::default() };
         let pinned = Scheduling { pinned: vec![Zone::new("a")], ..Scheduling::default() };
@@ -85,7 +85,7 @@ mod tests {
         let uneven = "0/3 nodes are available: 3 node(s) didn't match pod topology spread constraints.";
         let together = "0/3 nodes are available: 3 node(s) didn't match pod anti-affinity rules.";
         let tainted = "0/1 nodes are available: 1 node(s) had untolerated taint(s).";
-        for (words, scheduling, field) in [
+        for (text, scheduling, field) in [
             (unmatched, &selector, "scheduling.nodeSelector"),
             (unmatched, &pinned, "scheduling.zone.pinning"),
             (unmatched, &affinity, "scheduling.affinity.nodeAffinity"),
@@ -95,7 +95,7 @@ mod tests {
             ("0/3 nodes are available: 3 Insufficient memory.", &plain, "resources"),
             ("is forbidden: no PriorityClass with name x was found", &plain, "scheduling.priorityClassName"),
         ] {
-            assert_eq!(with_related_fields(words, scheduling), format!("{words} (see spec.{field})"));
+            assert_eq!(with_related_fields(text, scheduling), format!("{text} (see spec.{field})"));
         }
         assert_eq!(
             with_related_fields(unmatched, &plain),

@@ -9,22 +9,22 @@ use crate::view::ClusterView;
 
 /// How long steps may keep failing before they are reported, in milliseconds. This allows five
 /// attempts.
-const FAILING_MS: i64 = 15_000;
+const FAILURE_GRACE_MS: i64 = 15_000;
 /// How long most stages may last without progress, in seconds.
-const USUAL_S: i64 = 60;
+const DEFAULT_TIMEOUT_S: i64 = 60;
 /// Stall timeout in seconds for stages that wait for a kubelet or DNS caches, which can take up to two
 /// minutes.
-const SLOW_S: i64 = 180;
+const SLOW_STAGE_TIMEOUT_S: i64 = 180;
 /// Stall timeout in seconds while a node builds its search indexes, which cannot be estimated from the
 /// data size alone.
-const INDEXING_S: i64 = 3600;
+const INDEXING_TIMEOUT_S: i64 = 3600;
 /// The slowest transfer rate that counts as normal, in bytes per second. This is 5% of the throughput
 /// with small values on two cores.
-const SLOWEST_COPY: u64 = 2_000_000;
+const MIN_BYTES_PER_SECOND: u64 = 2_000_000;
 
 /// Reports a step that keeps failing and has no more specific status reason.
 pub(super) fn failing_step(health: &Health<'_, '_>) -> Option<Problem> {
-    standstill_s(health)?;
+    stalled_for_s(health)?;
     let failure = failing_steps(health).filter(|failure| reason_of(failure).is_none()).min()?;
     let message = format!("{} keeps failing: {}", failure.activity, failure.error);
     Some(Problem::new(StatusReason::StepFails, message))
@@ -47,39 +47,47 @@ pub(super) fn undone_step(v: &ClusterView<'_>) -> Option<Problem> {
 
 /// Reports a cluster whose plan has made no progress for too long.
 pub(super) fn no_progress(health: &Health<'_, '_>) -> Option<Problem> {
-    let (lasted_s, patience_s) = (standstill_s(health)?, patience_s(health));
-    let what = (lasted_s >= patience_s).then(|| standstill_cause(health)).flatten()?;
+    let (lasted_s, stall_timeout_s) = (stalled_for_s(health)?, stall_timeout_s(health));
+    let what = (lasted_s >= stall_timeout_s).then(|| stall_cause(health)).flatten()?;
     Some(Problem::new(StatusReason::NoProgress, format!("No progress for longer than expected: {what}")))
 }
 
-/// Returns the seconds since the last progress; `None` until [`FAILING_MS`] has passed.
-fn standstill_s(health: &Health<'_, '_>) -> Option<i64> {
+/// Returns the seconds since the last progress; `None` until [`FAILURE_GRACE_MS`] has passed.
+fn stalled_for_s(health: &Health<'_, '_>) -> Option<i64> {
     let s = health.view.snapshot;
-    let ms = s.history.progress.standstill_ms(health.plan, s.desired.generation, s.now, FAILING_MS)?;
+    let ms = s.history.progress.standstill_ms(health.plan, s.desired.generation, s.now, FAILURE_GRACE_MS)?;
     Some(ms / 1000)
 }
 
 /// Returns the longest stall timeout among the current waits, in seconds.
-fn patience_s(health: &Health<'_, '_>) -> i64 {
+fn stall_timeout_s(health: &Health<'_, '_>) -> i64 {
     let v = health.view;
     let largest = v.responding().filter_map(|(_, node)| node.memory).map(|memory| memory.data).max();
-    let copy_s = i64::try_from(largest.unwrap_or(0) / SLOWEST_COPY).unwrap_or(i64::MAX);
+    let copy_s = i64::try_from(largest.unwrap_or(0) / MIN_BYTES_PER_SECOND).unwrap_or(i64::MAX);
     let is_indexing = v.responding().any(|(_, node)| node.modules.is_indexing);
-    let of_stage = |stage| match stage {
-        Stage::Syncing | Stage::HandingOver if is_indexing => INDEXING_S,
-        Stage::Syncing | Stage::MovingSlots => copy_s.saturating_add(2 * USUAL_S),
-        Stage::AddingPods | Stage::LoadingCertificates | Stage::SwitchingEndpoints => SLOW_S,
+    let stage_timeout = |stage| match stage {
+        Stage::Syncing | Stage::HandingOver if is_indexing => INDEXING_TIMEOUT_S,
+        Stage::Syncing | Stage::MovingSlots => copy_s.saturating_add(2 * DEFAULT_TIMEOUT_S),
+        Stage::AddingPods | Stage::LoadingCertificates | Stage::SwitchingEndpoints => SLOW_STAGE_TIMEOUT_S,
         // The restore Pod has its own timeouts, and an import waits indefinitely for its cutover.
         Stage::Restoring => i64::MAX,
-        _ => USUAL_S,
+        _ => DEFAULT_TIMEOUT_S,
     };
-    let grace_s = v.snapshot.desired.template.termination_grace_period_seconds.saturating_add(USUAL_S);
+    let grace_s =
+        v.snapshot.desired.template.termination_grace_period_seconds.saturating_add(DEFAULT_TIMEOUT_S);
     let ending = v.all_members().any(|m| m.pod.terminating).then_some(grace_s);
-    health.plan.waiting.iter().map(|waiting| of_stage(waiting.stage)).chain(ending).max().unwrap_or(USUAL_S)
+    health
+        .plan
+        .waiting
+        .iter()
+        .map(|waiting| stage_timeout(waiting.stage))
+        .chain(ending)
+        .max()
+        .unwrap_or(DEFAULT_TIMEOUT_S)
 }
 
 /// Describes what is stalled, the affected Pods and a remedy.
-fn standstill_cause(health: &Health<'_, '_>) -> Option<String> {
+fn stall_cause(health: &Health<'_, '_>) -> Option<String> {
     describe_skipped_step(health)
         .or_else(|| describe_wait(health))
         .or_else(|| describe_delay(health))
@@ -95,14 +103,14 @@ fn describe_skipped_step(health: &Health<'_, '_>) -> Option<String> {
 
 fn describe_wait(health: &Health<'_, '_>) -> Option<String> {
     let first = health.first_wait()?;
-    let pods = concerned_pods(health.view, first.shard);
+    let pods = affected_pods(health.view, first.shard);
     Some(format!("{}{pods}; {}", first.message, stage_advice(first.stage)))
 }
 
 fn describe_delay(health: &Health<'_, '_>) -> Option<String> {
     let is_delay = |code| matches!(code, BlockReason::WouldLoseCopy | BlockReason::DisruptionBudget);
     let first = health.plan.blocked.iter().find(|blocked| is_delay(blocked.code))?;
-    let pods = concerned_pods(health.view, None);
+    let pods = affected_pods(health.view, None);
     Some(format!("{}{pods}; {}", first.message, stage_advice(Stage::Syncing)))
 }
 
@@ -114,13 +122,13 @@ fn describe_repeated_step(health: &Health<'_, '_>) -> Option<String> {
 
 /// Lists the Pods that are not in service, within `shard` if given. If all are in service, lists them
 /// all.
-fn concerned_pods(v: &ClusterView<'_>, shard: Option<Shard>) -> String {
-    let concerned =
+fn affected_pods(v: &ClusterView<'_>, shard: Option<Shard>) -> String {
+    let affected =
         || v.all_members().map(|m| m.pod).filter(|pod| shard.is_none_or(|shard| pod.shard == shard));
-    let unready = concerned().filter(|pod| pod.gate != Some(true) || pod.terminating);
+    let unready = affected().filter(|pod| pod.gate != Some(true) || pod.terminating);
     let mut names: Vec<String> = unready.map(|pod| pod.name.to_string()).collect();
     if names.is_empty() {
-        names = concerned().map(|pod| pod.name.to_string()).collect();
+        names = affected().map(|pod| pod.name.to_string()).collect();
     }
     if names.is_empty() { String::new() } else { format!(" ({})", short_list(names)) }
 }

@@ -13,7 +13,7 @@ use crate::model::{
 };
 
 /// Maximum length of a list in a note, in bytes, so that the whole note fits into an event.
-const LISTED: usize = 900;
+const MAX_LIST_BYTES: usize = 900;
 
 /// The steps of one kind: the message prefix, the changed objects, and the Pod if exactly one was
 /// affected.
@@ -25,18 +25,18 @@ pub(super) fn step_events(done: &[StepResult], previous: Option<&ValkeyClusterSt
     let new = previous.is_none_or(|p| !p.formed);
     let mut kinds: BTreeMap<(usize, &str), StepsOfKind> = BTreeMap::new();
     for d in done.iter().filter(|d| d.outcome == Outcome::Done) {
-        if let Some((rank, reason, says, what)) = event_for_step(&d.proposal, new) {
-            let (_, items, pod) = kinds.entry((rank, reason)).or_insert((says, Vec::new(), None));
+        if let Some((rank, reason, prefix, what)) = event_for_step(&d.proposal, new) {
+            let (_, items, pod) = kinds.entry((rank, reason)).or_insert((prefix, Vec::new(), None));
             if !items.contains(&what) {
                 items.push(what);
             }
             *pod = pod_of(&d.proposal.step).cloned().filter(|_| items.len() == 1);
         }
     }
-    let one = |((_, reason), (says, items, pod)): (_, StepsOfKind)| {
-        (event_note(false, reason, format!("{says} {}", list_within_limit(&items))), pod)
+    let to_event = |((_, reason), (prefix, items, pod)): (_, StepsOfKind)| {
+        (event_note(false, reason, format!("{prefix} {}", list_within_limit(&items))), pod)
     };
-    kinds.into_iter().map(one).collect()
+    kinds.into_iter().map(to_event).collect()
 }
 
 /// Returns summary events that count the formation steps, using the valkey-io operator's event reasons.
@@ -65,7 +65,7 @@ pub(super) fn formation_events(
 fn list_within_limit(items: &[String]) -> String {
     let mut text = String::new();
     for (at, item) in items.iter().enumerate() {
-        if at > 0 && text.len() + item.len() > LISTED {
+        if at > 0 && text.len() + item.len() > MAX_LIST_BYTES {
             return format!("{text} and {} more", items.len() - at);
         }
         text = if at == 0 { item.clone() } else { format!("{text}, {item}") };
@@ -213,11 +213,11 @@ fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
 }
 
 fn tls_switch_event(nodes: usize, to: TlsMode) -> StepEvent {
-    let (reason, says) = match to {
+    let (reason, prefix) = match to {
         TlsMode::Tls => ("TlsSwitchedOn", "Enabled TLS on"),
         TlsMode::Plain => ("TlsSwitchedOff", "Disabled TLS on"),
     };
-    (5, reason, says, format!("{nodes} nodes"))
+    (5, reason, prefix, format!("{nodes} nodes"))
 }
 
 fn apply_reason(object: Object, new: bool) -> Option<&'static str> {

@@ -10,7 +10,7 @@ use crate::view::Member;
 
 /// Size budget for worker names in bytes, out of etcd's 1.5 MiB object limit. It covers 6,000 Pods with
 /// 63-character worker names, but names can be up to 253 characters long.
-const MOST_WORKER_BYTES: usize = 384 << 10;
+const MAX_WORKER_NAME_BYTES: usize = 384 << 10;
 
 /// Returns the shards, sorted by index. The list is empty until formation completes, so any entry means
 /// that data may exist.
@@ -37,7 +37,7 @@ fn within_size_limit(mut topology: Vec<ShardTopology>) -> Vec<ShardTopology> {
         primary.chain(shard.replicas.iter_mut().map(|replica| &mut replica.worker))
     });
     let workers: Vec<&mut String> = workers.collect();
-    if workers.iter().map(|name| name.len()).sum::<usize>() > MOST_WORKER_BYTES {
+    if workers.iter().map(|name| name.len()).sum::<usize>() > MAX_WORKER_NAME_BYTES {
         workers.into_iter().for_each(String::clear);
     }
     topology
@@ -111,7 +111,7 @@ mod tests {
     /// The default of etcd's `--max-request-bytes`.
     const ETCD_LIMIT: usize = 1536 << 10;
     /// Bytes reserved for the metadata, spec, conditions and messages.
-    const REST: usize = 256 << 10;
+    const RESERVED_BYTES: usize = 256 << 10;
 
     /// Builds the `managedFields` entry that server-side apply would record for this value.
     fn managed_fields(schema: &Value, value: &Value) -> Value {
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_of_the_largest_cluster_fits_into_etcd() {
+    fn largest_status_fits_in_etcd() {
         let crd = json!(api::crd());
         let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
         // Seven copies means that every shard also has a replacement Pod.
@@ -154,7 +154,10 @@ mod tests {
             let layout: Vec<&String> = topology.iter().map(|shard| &shard.slots).collect();
             let status = json!({ "topology": topology, "balance": { "layout": layout } });
             let stored = json!([status, managed_fields(schema, &status)]).to_string().len();
-            assert!(stored + REST <= ETCD_LIMIT, "{stored} bytes with {copies} copies and names of {length}");
+            assert!(
+                stored + RESERVED_BYTES <= ETCD_LIMIT,
+                "{stored} bytes with {copies} copies and names of {length}"
+            );
         }
     }
 }

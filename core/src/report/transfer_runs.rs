@@ -23,11 +23,11 @@ pub(super) struct EndedRun<'a> {
 pub(super) fn ended_run<'a>(
     s: &'a Snapshot,
     done: &'a [StepResult],
-    is_wanted: fn(&Work) -> bool,
+    is_relevant: fn(&Work) -> bool,
     last: Option<&LastRun>,
 ) -> Option<EndedRun<'a>> {
     let not_created = done.iter().find_map(|result| match (&result.proposal.step, &result.outcome) {
-        (Step::Api(ApiStep::StartTransfer(task)), Outcome::Failed(error)) if is_wanted(&task.work) => {
+        (Step::Api(ApiStep::StartTransfer(task)), Outcome::Failed(error)) if is_relevant(&task.work) => {
             let why = format!("its Pod cannot be created: {error}{}", refusal_hint(error, task.work.kind()));
             Some((&**task, "", TransferResult::Failed(why)))
         }
@@ -35,7 +35,7 @@ pub(super) fn ended_run<'a>(
     });
     let (task, uid, result) = not_created.or_else(|| {
         s.kubernetes.transfers.all().filter(|pod| !is_recorded(pod, last)).find_map(|pod| {
-            let task = pod.task.as_ref().filter(|task| is_wanted(&task.work))?;
+            let task = pod.task.as_ref().filter(|task| is_relevant(&task.work))?;
             let result = pod.result().filter(|result| !pod.terminating || !has_failed(result))?;
             Some((task, pod.uid.as_str(), result.clone()))
         })

@@ -34,7 +34,7 @@ fn ended_verification(s: &Snapshot, done: &[StepResult]) -> Option<LastVerificat
 }
 
 fn outcome_of(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerification> {
-    let Work::Verify { name: wanted, .. } = &task.work else { return None };
+    let Work::Verify { name: requested, .. } = &task.work else { return None };
     let (backup, result, message) = match result {
         TransferResult::Verified(Verified { name, keys, damage: None, journal }) => {
             let journal = journal.map(|(segments, until)| {
@@ -52,9 +52,9 @@ fn outcome_of(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerifi
             (name, VerificationResult::Damaged, message)
         }
         TransferResult::Failed(why) => (
-            wanted.clone(),
+            requested.clone(),
             VerificationResult::Failed,
-            format!("Backup {wanted} could not be verified: {why}"),
+            format!("Backup {requested} could not be verified: {why}"),
         ),
         TransferResult::BackedUp(_)
         | TransferResult::Loaded(_)
