@@ -66,7 +66,7 @@ impl Passes {
 }
 
 /// A running controller.
-pub struct Controlled {
+pub struct RunningController {
     /// The log of reconcile passes.
     pub passes: Passes,
     /// Stops the controller when cancelled.
@@ -79,7 +79,7 @@ pub struct Controlled {
 pub fn run_controller<F>(
     ctx: &Arc<Ctx>,
     pass: impl Fn(Arc<ValkeyCluster>, Arc<Ctx>) -> F + Send + Sync + 'static,
-) -> Controlled
+) -> RunningController
 where
     F: Future<Output = Result<Action>> + Send + 'static,
 {
@@ -91,7 +91,7 @@ where
     };
     let concurrency = NonZeroU16::new(4).unwrap();
     let task = tokio::spawn(controller::run(Arc::clone(ctx), concurrency, reconcile, stop.clone()));
-    Controlled { passes, stop, task }
+    RunningController { passes, stop, task }
 }
 
 /// Waits long enough for all running work to finish.
