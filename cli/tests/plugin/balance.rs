@@ -19,7 +19,7 @@ use super::{expect, healthy, planned, sizes, style, titled};
 const MILLICORE: u64 = 1_000_000;
 /// Hot slots in shard 0, with their load in millicores. Together they carry nearly half of the total
 /// load.
-const TENANTS: [(u16, u64); 4] = [(685, 110), (1200, 150), (3300, 90), (4100, 70)];
+const HOT_SLOTS: [(u16, u64); 4] = [(685, 110), (1200, 150), (3300, 90), (4100, 70)];
 /// A layout in which two of the hot slots have moved.
 const MOVED: [&str; 3] = ["0-684 686-1199 1201-5460", "1200 5461-10921", "685 10922-16383"];
 
@@ -55,10 +55,10 @@ fn with_condition(mut cluster: ValkeyCluster, reason: &str, message: &str) -> Va
 
 /// Returns load facts for a full measurement window, with the given hot slots.
 fn facts(cluster: &ValkeyCluster, hot: &[(u16, u64)]) -> LoadFacts {
-    let per_slot = |usual: u64, of_hot: fn(u64) -> u64| -> PerSlot {
+    let per_slot = |usual: u64, hot_value: fn(u64) -> u64| -> PerSlot {
         (0..SLOTS)
             .map(|slot| (slot, usual))
-            .chain(hot.iter().map(|(slot, load)| (*slot, of_hot(*load))))
+            .chain(hot.iter().map(|(slot, load)| (*slot, hot_value(*load))))
             .collect()
     };
     let (settings, owners) = (desired(cluster).unwrap().balance.unwrap(), slots_by_shard(cluster));
@@ -82,11 +82,11 @@ fn facts(cluster: &ValkeyCluster, hot: &[(u16, u64)]) -> LoadFacts {
 }
 
 #[test]
-fn the_load_has_a_verdict() {
+fn load_verdicts_match_golden_files() {
     let (automatic, report) = (balanced_by("CPU", "Automatic"), balanced_by("CPU", "Report"));
-    expect("load", &render_load(&report, &facts(&report, &TENANTS), &style()));
+    expect("load", &render_load(&report, &facts(&report, &HOT_SLOTS), &style()));
     let changed = |change: fn(&mut LoadFacts)| {
-        let mut facts = facts(&automatic, &TENANTS);
+        let mut facts = facts(&automatic, &HOT_SLOTS);
         change(&mut facts);
         facts
     };
@@ -111,12 +111,12 @@ fn the_load_has_a_verdict() {
 }
 
 #[test]
-fn each_measure_has_its_unit_and_the_hottest_slot_is_first() {
+fn lists_hottest_slot_first_with_unit() {
     for (by, row) in
         [("CPU", "1200 0 150m"), ("Traffic", "1200 0 143.0 MiB/s"), ("Memory", "1200 0 143.0 MiB")]
     {
         let cluster = balanced_by(by, "Report");
-        let lines = render_load(&cluster, &facts(&cluster, &TENANTS), &style());
+        let lines = render_load(&cluster, &facts(&cluster, &HOT_SLOTS), &style());
         let first = lines.iter().skip_while(|line| !line.starts_with("SLOT")).nth(1).unwrap();
         assert_eq!(
             first.split_whitespace().collect::<Vec<_>>().join(" "),
@@ -126,11 +126,11 @@ fn each_measure_has_its_unit_and_the_hottest_slot_is_first() {
 }
 
 #[test]
-fn a_forecast_has_the_layout_of_the_operator() {
+fn forecast_uses_operator_layout() {
     let (automatic, report) = (balanced_by("CPU", "Automatic"), balanced_by("CPU", "Report"));
     let (moving, recorded) = (with_record(automatic.clone(), false), with_record(report.clone(), true));
-    let load = |cluster| Some(Ok(facts(cluster, &TENANTS)));
-    let mut large = facts(&recorded, &TENANTS);
+    let load = |cluster| Some(Ok(facts(cluster, &HOT_SLOTS)));
+    let mut large = facts(&recorded, &HOT_SLOTS);
     large.load.bytes.extend([(685, 1 << 30), (1200, 1 << 30)]);
     let cases: [(&str, &ValkeyCluster, &[&str], _); 11] = [
         ("by the load", &automatic, &["shards=4"], load(&automatic)),
@@ -152,7 +152,7 @@ fn a_forecast_has_the_layout_of_the_operator() {
 }
 
 #[test]
-fn only_moves_in_a_cluster_with_balance_ask_the_operator() {
+fn queries_load_only_for_balanced_moves() {
     let (with, without) = (balanced_by("CPU", "Report"), healthy());
     let larger = |cluster: &ValkeyCluster| {
         let mut larger = cluster.clone();
@@ -165,7 +165,7 @@ fn only_moves_in_a_cluster_with_balance_ask_the_operator() {
 }
 
 #[test]
-fn the_status_shows_an_imbalance_and_a_round() {
+fn status_shows_imbalance_and_rebalancing() {
     let cluster = || balanced_by("CPU", "Automatic");
     let summary = |title, cluster| titled(title, render_summary(&cluster, None, &style()));
     let cases = [
@@ -179,17 +179,17 @@ fn the_status_shows_an_imbalance_and_a_round() {
 }
 
 #[test]
-fn an_unknown_load_is_explained() {
+fn explains_unknown_load() {
     let measured = balanced_by("CPU", "Report");
     assert_eq!(why_not_measured(&with_condition(measured.clone(), "HotSlot", "")), None);
     let crashing =
         with_condition(measured.clone(), "NoStatistics", "Slot statistics would crash Valkey 8.0.1");
     let mut lines: Vec<String> = [healthy(), crashing].iter().map(|c| why_not_measured(c).unwrap()).collect();
     let silent = LoadError::Failed("cannot query the operator Pod a: it is not responding".to_owned());
-    for unread in [LoadError::Denied, LoadError::OlderOperator, silent, LoadError::NotMeasured] {
+    for error in [LoadError::Denied, LoadError::OlderOperator, silent, LoadError::NotMeasured] {
         let facts = facts(&measured, &[]);
-        assert_eq!(best_answer(vec![Err(unread.clone()), Ok(facts.clone())]), Ok(facts));
-        lines.push(best_answer(vec![Err(LoadError::NotMeasured), Err(unread)]).unwrap_err());
+        assert_eq!(best_answer(vec![Err(error.clone()), Ok(facts.clone())]), Ok(facts));
+        lines.push(best_answer(vec![Err(LoadError::NotMeasured), Err(error)]).unwrap_err());
     }
     expect("load-unknown", &lines);
 }
@@ -198,23 +198,23 @@ fn an_unknown_load_is_explained() {
 /// stream open, unless it truncates the body by `missing` bytes.
 async fn read_reply(code: &str, body: &str, missing: usize) -> Result<LoadFacts, LoadError> {
     let reply = format!("HTTP/1.0 {code}\r\ncontent-length: {}\r\n\r\n{body}", body.len() + missing);
-    let (near, mut far) = tokio::io::duplex(1000);
+    let (client, mut server) = tokio::io::duplex(1000);
     let serve = async {
         let mut request = Vec::new();
         while !request.ends_with(b"\r\n\r\n") {
-            request.push(far.read_u8().await.unwrap());
+            request.push(server.read_u8().await.unwrap());
         }
-        far.write_all(reply.as_bytes()).await.unwrap();
+        server.write_all(reply.as_bytes()).await.unwrap();
         if missing > 0 {
-            far.shutdown().await.unwrap();
+            server.shutdown().await.unwrap();
         }
     };
-    tokio::join!(fetch_load(near, "/metrics/load/ns/c"), serve).0
+    tokio::join!(fetch_load(client, "/metrics/load/ns/c"), serve).0
 }
 
 #[tokio::test]
-async fn the_replies_of_operators_are_told_apart() {
-    let facts = facts(&balanced_by("CPU", "Report"), &TENANTS);
+async fn classifies_operator_responses() {
+    let facts = facts(&balanced_by("CPU", "Report"), &HOT_SLOTS);
     assert_eq!(read_reply("200 OK", &serde_json::to_string(&facts).unwrap(), 0).await, Ok(facts));
     let older = "not found; use GET and /metrics, /metrics/nodes, /metrics/targets, /livez or /readyz\n";
     assert_eq!(read_reply("404 Not Found", older, 0).await, Err(LoadError::OlderOperator));

@@ -25,7 +25,7 @@ fn assignments_become_one_patch() {
 }
 
 #[test]
-fn a_manifest_removes_what_only_the_earlier_one_had() {
+fn apply_patch_removes_dropped_fields() {
     let (now, before) = (json!({ "shards": 3 }), json!({ "shards": 3, "replicas": 1 }));
     assert_eq!(kubectl_apply_patch(&now, Some(&before)), json!({ "shards": 3, "replicas": null }));
     assert_eq!(kubectl_apply_patch(&now, None), now);
@@ -35,7 +35,7 @@ fn a_manifest_removes_what_only_the_earlier_one_had() {
 }
 
 #[test]
-fn differences_are_paths_and_values_get_the_types_of_the_schema() {
+fn diffs_paths_and_coerces_types() {
     let (old, new) = (json!({ "a": { "b": 1, "c": 2 }, "d": [1] }), json!({ "a": { "b": 2, "c": 2 } }));
     assert_eq!(differing_paths(&old, &new), [vec!["a".to_owned(), "b".to_owned()], vec!["d".to_owned()]]);
     let typed = with_types(&json!({ "restartedAt": 5, "x": null }), &json!({ "restartedAt": "5" }));
@@ -51,7 +51,7 @@ fn commas_separate_assignments_outside_of_values() {
 }
 
 #[test]
-fn unknown_fields_are_named_with_the_nearest() {
+fn unknown_fields_suggest_nearest_name() {
     assert_eq!(unknown_fields(&set(&["shard=4"])), ["unknown field spec.shard; did you mean shards?"]);
     let below =
         unknown_fields(&json!({ "users": [{ "name": "a", "enable": true }], "config": { "any": "1" } }));

@@ -59,42 +59,49 @@ fn healthy() -> Installation {
 }
 
 /// Formats all findings that are not `Ok`, one per line.
-fn wrong(findings: Vec<Finding>) -> String {
+fn format_problems(findings: Vec<Finding>) -> String {
     let texts =
         findings.into_iter().filter(|f| f.level != Level::Ok).map(|f| format!("{:?}: {}", f.level, f.text));
     texts.collect::<Vec<_>>().join("\n")
 }
 
-fn with(change: impl FnOnce(&mut Installation)) -> String {
+fn problems_after(change: impl FnOnce(&mut Installation)) -> String {
     let mut found = healthy();
     change(&mut found);
-    wrong(check_installation(&found, now()))
+    format_problems(check_installation(&found, now()))
 }
 
 #[test]
-fn each_fault_of_an_installation_is_named() {
-    assert_eq!(with(|_| ()), "");
-    assert_eq!(with(|f| f.operator.deployments = Ok(Vec::new())), "Failure: no operator is installed");
+fn reports_installation_faults() {
+    assert_eq!(problems_after(|_| ()), "");
+    assert_eq!(
+        problems_after(|f| f.operator.deployments = Ok(Vec::new())),
+        "Failure: no operator is installed"
+    );
     let two = || Ok(vec![deployment("a", 1, ""), deployment("b", 1, "")]);
     assert_eq!(
-        with(|f| f.operator.deployments = two()),
+        problems_after(|f| f.operator.deployments = two()),
         "Failure: 2 operators manage the same clusters: a/valkey-cluster-operator, b/valkey-cluster-operator"
     );
     let other = || deployment("b", 0, "y");
-    assert_eq!(with(|f| f.operator.deployments = Ok(vec![other(), deployment("a", 1, "x,shop")])), "");
-    let none = with(|f| f.operator.deployments = Ok(vec![other()]));
+    assert_eq!(
+        problems_after(|f| f.operator.deployments = Ok(vec![other(), deployment("a", 1, "x,shop")])),
+        ""
+    );
+    let none = problems_after(|f| f.operator.deployments = Ok(vec![other()]));
     assert_eq!(none, "Failure: no operator manages namespace shop");
     assert!(
-        with(|f| f.operator.deployments = Ok(vec![deployment("a", 0, "")]))
+        problems_after(|f| f.operator.deployments = Ok(vec![deployment("a", 0, "")]))
             .starts_with("Failure: no Pod of a/")
     );
-    assert!(with(|f| f.operator.lease = Ok(Some(lease(60)))).starts_with("Failure: no leader"));
-    assert!(with(|f| f.operator.lease = Ok(None)).starts_with("Failure: no leader"));
-    assert!(with(|f| f.pods = Ok(Vec::new())).ends_with("is not an operator Pod"));
-    let denied = with(|f| f.missing_permissions = Ok(vec!["create pods".to_owned()]));
+    assert!(problems_after(|f| f.operator.lease = Ok(Some(lease(60)))).starts_with("Failure: no leader"));
+    assert!(problems_after(|f| f.operator.lease = Ok(None)).starts_with("Failure: no leader"));
+    assert!(problems_after(|f| f.pods = Ok(Vec::new())).ends_with("is not an operator Pod"));
+    let denied = problems_after(|f| f.missing_permissions = Ok(vec!["create pods".to_owned()]));
     assert_eq!(denied, "Failure: the operator is missing permissions: create pods");
-    let missing =
-        with(|f| f.definition = Err("requires permission to get customresourcedefinitions".to_owned()));
+    let missing = problems_after(|f| {
+        f.definition = Err("requires permission to get customresourcedefinitions".to_owned())
+    });
     assert_eq!(
         missing,
         "Unchecked: CustomResourceDefinition: requires permission to get customresourcedefinitions"
@@ -102,11 +109,11 @@ fn each_fault_of_an_installation_is_named() {
 }
 
 #[test]
-fn the_reason_of_an_operator_that_does_not_run_is_named() {
+fn explains_why_operator_is_down() {
     let ended = |state: Value| {
         let container = json!({ "name": "operator", "image": "", "imageID": "", "ready": false, "restartCount": 3,
             "lastState": { "terminated": state } });
-        with(|f| {
+        problems_after(|f| {
             f.operator.deployments = Ok(vec![deployment("a", 0, "")]);
             f.pods = Ok(vec![pod("pod-1", &json!({ "containerStatuses": [container] }))]);
         })
@@ -116,11 +123,11 @@ fn the_reason_of_an_operator_that_does_not_run_is_named() {
     let mut refused = deployment("a", 0, "");
     let condition = json!({ "type": "ReplicaFailure", "status": "True", "message": "no PriorityClass" });
     refused.status = serde_json::from_value(json!({ "conditions": [condition] })).unwrap();
-    assert!(with(|f| f.operator.deployments = Ok(vec![refused])).ends_with(": no PriorityClass"));
+    assert!(problems_after(|f| f.operator.deployments = Ok(vec![refused])).ends_with(": no PriorityClass"));
 }
 
 #[test]
-fn an_operator_is_inactive_only_if_that_can_be_seen() {
+fn operator_inactivity_requires_evidence() {
     let inactivity =
         |deployments, lease| Presence { namespace: "shop".to_owned(), deployments, lease }.inactivity(now());
     let (running, hidden) = (|| Ok(vec![deployment("a", 1, "")]), || "requires a permission".to_owned());
@@ -131,7 +138,7 @@ fn an_operator_is_inactive_only_if_that_can_be_seen() {
 }
 
 #[test]
-fn an_operator_is_updated_as_it_was_installed() {
+fn update_advice_matches_install_method() {
     let next = |deployments: Vec<Deployment>| {
         let mut found = Installation { missing_permissions: Ok(vec!["x".into()]), ..healthy() };
         found.operator.deployments = Ok(deployments);
@@ -150,12 +157,12 @@ fn an_operator_is_updated_as_it_was_installed() {
 }
 
 #[test]
-fn an_old_or_foreign_definition_is_named() {
+fn reports_outdated_or_foreign_crd() {
     let changed = |change: fn(&mut Value)| {
         let mut definition = serde_json::to_value(crd()).unwrap();
         change(&mut definition);
         let definition = serde_json::from_value(definition).unwrap();
-        with(|f| f.definition = Ok(Some(definition)))
+        problems_after(|f| f.definition = Ok(Some(definition)))
     };
     let old = changed(|definition| {
         let status = "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties";
@@ -212,14 +219,14 @@ fn eviction_held_by(budget: &str) -> EvictionTrial {
     EvictionTrial::of(Err(kube::Error::Api(serde_json::from_value(status).unwrap())), "demo")
 }
 
-pub(crate) fn judged(found: &ClusterFacts) -> String {
-    wrong(check_cluster(found, &Ok(Vec::new()), now()))
+pub(crate) fn problem_text(found: &ClusterFacts) -> String {
+    format_problems(check_cluster(found, &Ok(Vec::new()), now()))
 }
 
 #[test]
-fn each_fault_of_a_cluster_is_named() {
+fn reports_cluster_faults() {
     let none = json!([]);
-    assert_eq!(judged(&facts(&none)), "");
+    assert_eq!(problem_text(&facts(&none)), "");
     for (reason, expected) in [
         ("ImagePullBackOff", "Failure: it says why (ImagePullBackOff)"),
         ("NodeSilent", "Failure: network: it says why (NodeSilent)"),
@@ -227,11 +234,11 @@ fn each_fault_of_a_cluster_is_named() {
     ] {
         let condition = json!([{ "type": "Degraded", "status": "True", "reason": reason,
             "message": "it says why", "lastTransitionTime": "2026-01-02T03:04:05Z" }]);
-        assert_eq!(judged(&facts(&condition)), expected);
+        assert_eq!(problem_text(&facts(&condition)), expected);
     }
     for (seconds, expected) in [(-1, "Failure: the certificate has expired"), (7 * 86_400, "Warning: ")] {
         let end = Timestamp::from_second(NOW + seconds).unwrap();
-        let text = judged(&ClusterFacts {
+        let text = problem_text(&ClusterFacts {
             certificate: Some(Ok(Certificate { expires: end, names: vec!["*.shop.svc".to_owned()] })),
             ..facts(&none)
         });
@@ -239,17 +246,17 @@ fn each_fault_of_a_cluster_is_named() {
     }
     let cordoned = json!({ "metadata": { "name": "w2" }, "spec": { "unschedulable": true } });
     let workers = Ok(vec![serde_json::from_value(cordoned).unwrap()]);
-    let text = wrong(check_cluster(&facts(&none), &workers, now()));
+    let text = format_problems(check_cluster(&facts(&none), &workers, now()));
     assert_eq!(text, "Warning: Pods are on cordoned workers: w2");
 }
 
 #[test]
-fn a_backup_that_fails_is_a_failure_and_is_named_once() {
+fn reports_failed_backup_once() {
     let failed = json!([{ "type": "BackupReady", "status": "False", "reason": "BackupFailed",
         "message": "no Secret", "lastTransitionTime": now() }]);
     let found =
         ClusterFacts { backup_needs: vec![Trial::Refused(Advice::new("no Secret", ""))], ..facts(&failed) };
-    assert_eq!(judged(&found), "Failure: backups are failing: no Secret (BackupFailed)");
+    assert_eq!(problem_text(&found), "Failure: backups are failing: no Secret (BackupFailed)");
 }
 
 /// Returns the facts about a cluster whose only shard is closed for this reason.
@@ -267,17 +274,17 @@ pub(crate) fn closed(reason: &str, import: &Value) -> ClusterFacts {
 }
 
 #[test]
-fn shards_that_are_being_loaded_are_closed_on_purpose() {
+fn loading_shards_are_not_failures() {
     for (reason, line) in
         [("Create", "to cut over: kubectl valkey import cut demo"), ("ShardLost", "until it is refilled")]
     {
         let found = closed(reason, &Value::Null);
-        assert_eq!(judged(&found), "");
+        assert_eq!(problem_text(&found), "");
         let all = check_cluster(&found, &Ok(Vec::new()), now());
         assert_eq!(all.iter().filter(|finding| finding.text.contains(line)).count(), 1);
     }
     let readiness = json!({ "crossSlotCommands": 2, "crossSlotTransactions": 0, "unsupportedCommands": 0, "examples": ["MSET"] });
-    let text = judged(&closed(
+    let text = problem_text(&closed(
         "Create",
         &json!({ "readiness": readiness, "sourceProblem": "the source is not responding" }),
     ));
@@ -286,17 +293,17 @@ fn shards_that_are_being_loaded_are_closed_on_purpose() {
 }
 
 #[test]
-fn a_budget_that_holds_an_only_copy_is_no_fault() {
+fn budget_protecting_only_copy_is_ok() {
     let mut found = ClusterFacts { eviction: Some(eviction_held_by("valkey-demo")), ..facts(&json!([])) };
-    assert!(judged(&found).contains("a drain would wait"));
+    assert!(problem_text(&found).contains("a drain would wait"));
     found.cluster.spec.replicas = 0;
-    assert!(!judged(&found).contains("a drain would wait"));
+    assert!(!problem_text(&found).contains("a drain would wait"));
 }
 
 pub(crate) type Change = fn(&mut ClusterFacts);
 
 #[test]
-fn a_healthy_status_does_not_hide_what_is_missing() {
+fn finds_missing_prerequisites_despite_healthy_status() {
     let cases: [(Change, &str); 5] = [
         (
             |f| {
@@ -336,11 +343,11 @@ fn a_healthy_status_does_not_hide_what_is_missing() {
             "the next backup will fail: the Secret key does not exist",
         ),
     ];
-    assert_each_is_named(&cases);
+    assert_each_is_reported(&cases);
 }
 
 #[test]
-fn a_healthy_status_is_not_believed() {
+fn finds_faults_despite_healthy_status() {
     let cases: [(Change, &str); 19] = [
         (
             |f| {
@@ -398,12 +405,12 @@ fn a_healthy_status_is_not_believed() {
             "last data loss",
         ),
     ];
-    assert_each_is_named(&cases);
+    assert_each_is_reported(&cases);
 }
 
 /// Asserts that each change to a healthy cluster yields exactly one finding, with the expected text and
 /// a next step.
-pub(crate) fn assert_each_is_named(cases: &[(Change, &str)]) {
+pub(crate) fn assert_each_is_reported(cases: &[(Change, &str)]) {
     for (change, expected) in cases {
         let mut found = facts(&json!([]));
         change(&mut found);

@@ -24,7 +24,7 @@ use valkey_cluster_core::api::desired;
 use valkey_cluster_core::model::Shard;
 use valkey_cluster_core::resources::{build_network_policy, labels};
 
-use super::checks::{facts, judged, now};
+use super::checks::{facts, now, problem_text};
 
 /// Returns the facts for a healthy cluster with this spec patch applied. Every allowed peer matches a
 /// Pod.
@@ -51,7 +51,7 @@ fn problems(found: &ClusterFacts) -> Vec<Finding> {
 }
 
 #[test]
-fn status_check_and_plan_all_name_a_mistake_of_the_spec() {
+fn all_commands_report_spec_mistakes() {
     let s3 = json!({ "s3": { "bucket": "a", "secretName": "a" } });
     for (patch, expected) in [
         (json!({ "users": [{ "name": "default", "enabled": false }] }), "no client can log in"),
@@ -66,18 +66,18 @@ fn status_check_and_plan_all_name_a_mistake_of_the_spec() {
         let found = with_spec(&patch);
         let status = render_status(&found.cluster, None, &Style::plain(now())).concat();
         let plan = forecast_creation(&found.cluster).notes.concat();
-        for text in [status, judged(&found), plan] {
+        for text in [status, problem_text(&found), plan] {
             assert!(text.contains(expected), "{expected}: {text}");
         }
     }
     assert_eq!(
-        judged(&with_spec(&external("NodePort", &json!([{ "ipBlock": { "cidr": "10.0.0.0/8" } }])))),
+        problem_text(&with_spec(&external("NodePort", &json!([{ "ipBlock": { "cidr": "10.0.0.0/8" } }])))),
         ""
     );
 }
 
 #[test]
-fn node_ports_need_the_addresses_of_the_workers_and_not_of_the_clients() {
+fn node_ports_require_worker_ip_blocks() {
     let status = json!({ "addresses": [{ "type": "InternalIP", "address": "10.0.0.7" }] });
     let workers =
         Ok(vec![serde_json::from_value(json!({ "metadata": { "name": "w1" }, "status": status })).unwrap()]);
@@ -97,17 +97,17 @@ fn node_ports_need_the_addresses_of_the_workers_and_not_of_the_clients() {
 }
 
 #[test]
-fn a_gateway_is_not_taken_for_admitted() {
+fn gateway_access_is_unchecked() {
     let mut spec = external("SNI", &json!([{ "podSelector": {} }]));
     spec["networking"]["tls"] = json!({ "certificates": { "server": { "secretName": "tls" } } });
     let found = with_spec(&spec);
-    for text in [judged(&found), forecast_creation(&found.cluster).unchecked.concat()] {
+    for text in [problem_text(&found), forecast_creation(&found.cluster).unchecked.concat()] {
         assert!(text.contains("allows the gateway Pods"), "{text}");
     }
 }
 
 #[test]
-fn a_password_is_not_sent_to_a_domain_that_the_spec_chooses() {
+fn withholds_password_from_custom_domains() {
     let networking =
         |domain| json!({ "discovery": { "preferredEndpointType": "Hostname" }, "clusterDomain": domain });
     for (domain, expected) in [("cluster.local", true), ("example.com", false)] {
@@ -119,7 +119,7 @@ fn a_password_is_not_sent_to_a_domain_that_the_spec_chooses() {
 }
 
 #[test]
-fn a_requested_failover_is_not_called_a_repair() {
+fn requested_failover_is_not_shown_as_repair() {
     let mut cluster = with_spec(&json!({})).cluster;
     let mut status = serde_json::to_value(&cluster.status).unwrap();
     status["operation"] = json!({ "kind": "Repairing", "stage": "HandingOver", "done": 0, "total": 0, "unit": "", "progress": "" });
@@ -130,20 +130,20 @@ fn a_requested_failover_is_not_called_a_repair() {
 }
 
 #[test]
-fn a_peer_without_a_pod_is_named() {
+fn warns_about_unmatched_peer() {
     let mut found = with_spec(
         &json!({ "networking": { "allowedClients": [{ "podSelector": { "matchLabels": { "app": "shpo" } } }] } }),
     );
-    assert_eq!(judged(&found), "");
+    assert_eq!(problem_text(&found), "");
     found.policies.clients.as_mut().unwrap()[0].is_matched = Ok(false);
-    assert!(judged(&found).starts_with("Warning: no Pod matches the podSelector app=shpo in"));
+    assert!(problem_text(&found).starts_with("Warning: no Pod matches the podSelector app=shpo in"));
     let mut by_default = with_spec(&json!({}));
     by_default.policies.clients = Some(Vec::new());
-    assert!(judged(&by_default).contains("do not allow any existing application"));
+    assert!(problem_text(&by_default).contains("do not allow any existing application"));
 }
 
 #[test]
-fn the_policies_of_a_namespace_add_up() {
+fn network_policies_are_additive() {
     let shop = json!({ "podSelector": { "matchLabels": { "app": "shop" } } });
     let own = build_network_policy(
         &desired(&with_spec(&json!({ "networking": { "allowedClients": [shop] } })).cluster).unwrap(),
@@ -168,7 +168,7 @@ fn the_policies_of_a_namespace_add_up() {
 }
 
 #[test]
-fn each_obstacle_of_a_client_has_its_next_step() {
+fn client_failures_have_next_steps() {
     let inside = "internal-demo-nodes.shop.svc.cluster.lokal:6379";
     let outside = "valkey-demo-0-0.valkey.example.com:6379";
     let accepted = || LoginResult::Accepted(BTreeMap::new());
@@ -212,7 +212,7 @@ fn printed(replies: &str, errors: &str) -> CliOutput {
 }
 
 #[test]
-fn the_output_of_valkey_cli_is_understood() {
+fn classifies_valkey_cli_output() {
     let cannot = |why: &str| printed("", &format!("Could not connect to Valkey at a:6379: {why}\n"));
     assert_eq!(
         classify_connection(&cannot("Temporary failure in name resolution"), false),
@@ -242,7 +242,7 @@ fn the_output_of_valkey_cli_is_understood() {
 }
 
 #[test]
-fn check_and_status_fit_a_narrow_terminal() {
+fn output_fits_narrow_terminal() {
     let found = with_spec(&external("NodePort", &json!([{ "podSelector": {} }])));
     let lines = |style: &Style| {
         let findings = render_findings(&check_cluster(&found, &Ok(Vec::new()), now()), true, style);
@@ -255,7 +255,7 @@ fn check_and_status_fit_a_narrow_terminal() {
 }
 
 #[test]
-fn hot_slots_are_shown_from_two_readings_of_a_primary() {
+fn computes_hot_slots_from_two_samples() {
     let reading = |busy: u64| {
         let slot = |slot: u16, bytes: u64| {
             json!([

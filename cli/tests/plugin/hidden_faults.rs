@@ -9,7 +9,7 @@ use kubectl_valkey::render::status::render_summary;
 use kubectl_valkey::trials::Trial;
 use serde_json::{Value, from_value, json};
 
-use super::checks::{Change, assert_each_is_named, closed, facts, judged, now};
+use super::checks::{Change, assert_each_is_reported, closed, facts, now, problem_text};
 
 fn printed(found: &ClusterFacts) -> String {
     render_findings(&check_cluster(found, &Ok(Vec::new()), now()), true, &Style::plain(now())).join("\n")
@@ -24,7 +24,7 @@ fn add_service(found: &mut ClusterFacts, service: Value) {
 }
 
 #[test]
-fn what_others_have_changed_is_named() {
+fn reports_external_changes() {
     let cases: [(Change, &str); 5] = [
         (
             |f| add_service(f, json!({ "spec": { "internalTrafficPolicy": "Local" } })),
@@ -51,20 +51,20 @@ fn what_others_have_changed_is_named() {
             "not valid for valkey-demo.shop.svc",
         ),
     ];
-    assert_each_is_named(&cases);
+    assert_each_is_reported(&cases);
 }
 
 #[test]
-fn an_earlier_backup_proves_neither_the_storage_nor_a_newer_secret() {
+fn old_backup_leaves_storage_and_secret_unverified() {
     let mut found = facts(&json!([]));
     let backup = json!({ "name": "a", "finishedAt": "2026-01-01T02:00:00Z", "keys": 1, "bytes": 1 });
     found.cluster.status.as_mut().unwrap().backup = from_value(json!({ "recent": [backup] })).unwrap();
     found.backup_secrets.insert("bucket".to_owned(), "2026-01-01T01:00:00Z".parse().unwrap());
-    assert_eq!(judged(&found), "Unchecked: whether the storage is reachable and still has that backup");
+    assert_eq!(problem_text(&found), "Unchecked: whether the storage is reachable and still has that backup");
     assert!(printed(&found).contains("kubectl valkey backup verify demo -n shop a"));
 
     found.backup_secrets.insert("bucket".to_owned(), "2026-01-01T09:30:00Z".parse().unwrap());
-    assert!(judged(&found).contains("Warning: the Secret bucket was updated at 09:30"));
+    assert!(problem_text(&found).contains("Warning: the Secret bucket was updated at 09:30"));
 }
 
 #[test]
@@ -79,11 +79,11 @@ fn harmless_changes_give_no_warning() {
             .users
             .push(from_value(json!({ "name": name, "permissions": permissions })).unwrap());
     }
-    assert_eq!(judged(&found), "");
+    assert_eq!(problem_text(&found), "");
 }
 
 #[test]
-fn nothing_is_called_ok_that_a_fault_contradicts() {
+fn faults_suppress_contradicting_ok_findings() {
     let cases: [(Change, &str); 3] = [
         (|f| f.primaries[0].memory.as_mut().unwrap().used = 100, "accept writes"),
         (|f| f.cluster.status.as_mut().unwrap().topology[0].replicas.clear(), "on different workers"),
@@ -98,9 +98,9 @@ fn nothing_is_called_ok_that_a_fault_contradicts() {
 }
 
 #[test]
-fn a_missing_service_is_named_once_and_also_during_a_pause() {
+fn reports_missing_service_once_even_when_paused() {
     let with = |conditions: Value, trial| {
-        judged(&ClusterFacts { missing_service: Some(("a".to_owned(), trial)), ..facts(&conditions) })
+        problem_text(&ClusterFacts { missing_service: Some(("a".to_owned(), trial)), ..facts(&conditions) })
     };
     let refused = Trial::Refused("why".to_owned());
     assert_eq!(with(condition("Degraded", "AddressUnusable"), refused), "Failure: why (AddressUnusable)");
@@ -111,7 +111,7 @@ fn a_missing_service_is_named_once_and_also_during_a_pause() {
 }
 
 #[test]
-fn during_a_refill_nobody_is_told_to_back_up_or_to_load_the_data() {
+fn refill_suppresses_backup_advice() {
     let mut found = closed("ShardLost", &Value::Null);
     let status = found.cluster.status.as_mut().unwrap();
     status.conditions = from_value(condition("BackupReady", "BackupFailed")).unwrap();
@@ -125,7 +125,7 @@ fn during_a_refill_nobody_is_told_to_back_up_or_to_load_the_data() {
 }
 
 #[test]
-fn the_remedy_of_a_notice_comes_last() {
+fn notice_remedy_comes_last() {
     let found = facts(&json!([condition("KnownFault", "KnownFault")[0], condition("Paused", "Paused")[0]]));
     let lines = render_summary(&found.cluster, None, &Style::plain(now()));
     let first = lines.iter().find(|line| line.starts_with("Action")).unwrap();
@@ -133,8 +133,11 @@ fn the_remedy_of_a_notice_comes_last() {
 }
 
 #[test]
-fn without_the_pods_the_path_of_a_client_is_unchecked() {
+fn connectivity_is_unchecked_without_pod_access() {
     let found =
         ClusterFacts { pods: Err("requires permission to list pods".to_owned()), ..facts(&json!([])) };
-    assert_eq!(judged(&found), "Unchecked: Pods and client connectivity: requires permission to list pods");
+    assert_eq!(
+        problem_text(&found),
+        "Unchecked: Pods and client connectivity: requires permission to list pods"
+    );
 }

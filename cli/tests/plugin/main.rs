@@ -80,7 +80,7 @@ fn all_clusters() -> Vec<(String, ValkeyCluster)> {
 }
 
 #[test]
-fn every_status_is_explained() {
+fn status_output_matches_golden_files() {
     let all = all_clusters();
     for (name, cluster) in &all {
         expect(&format!("status-{name}"), &render_status(cluster, None, &style()));
@@ -93,13 +93,13 @@ fn every_status_is_explained() {
 }
 
 #[test]
-fn a_cluster_without_a_status_waits_for_the_operator() {
+fn missing_status_shows_waiting() {
     let cluster = ValkeyCluster { status: None, ..healthy() };
     expect("no-status", &render_status(&cluster, None, &style()));
 }
 
 #[test]
-fn without_an_operator_the_status_is_called_old() {
+fn status_is_stale_without_operator() {
     expect("no-operator", &render_status(&healthy(), Some("no operator is installed"), &style()));
 }
 
@@ -135,7 +135,7 @@ fn titled(title: &str, lines: Vec<String>) -> Vec<String> {
 }
 
 #[test]
-fn changes_have_a_cost() {
+fn change_forecasts_match_golden_file() {
     let (old, mut lines) = (healthy(), Vec::new());
     for change in [
         &["config.maxmemory-policy=allkeys-lru"][..],
@@ -178,7 +178,7 @@ fn changes_have_a_cost() {
 }
 
 #[test]
-fn the_fix_for_an_invalid_spec_is_compared_with_the_last_working_one() {
+fn forecast_compares_against_last_working_spec() {
     let (fixed, mut invalid) = (healthy(), healthy());
     invalid.spec.shards = 0;
     invalid.status.as_mut().unwrap().last_working_spec = serde_json::to_string(&fixed.spec).ok();
@@ -199,7 +199,7 @@ fn lowered_canary_counts_updated_shards() {
 }
 
 #[test]
-fn a_creation_has_a_cost() {
+fn creation_forecast_matches_golden_file() {
     let new = ValkeyCluster { status: None, ..healthy() };
     expect("creation", &render::forecast::render_forecast(&forecast_creation(&new), &style()));
 }

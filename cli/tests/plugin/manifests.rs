@@ -12,7 +12,7 @@ fn refusals(text: &str) -> String {
 }
 
 #[test]
-fn every_encoding_with_a_byte_order_mark_is_read() {
+fn decodes_utf8_and_utf16_with_bom() {
     let text = "\u{feff}note: größer\r\n";
     let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
     for bytes in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
@@ -23,7 +23,7 @@ fn every_encoding_with_a_byte_order_mark_is_read() {
 }
 
 #[test]
-fn values_mean_what_they_mean_to_kubectl() {
+fn parses_values_like_kubectl() {
     let read = |text: &str| parse_documents(text.as_bytes()).unwrap();
     assert_eq!(
         read("a: 1\na: 2\nb: 010\nc: off\nd: 'no'"),
@@ -36,7 +36,7 @@ fn values_mean_what_they_mean_to_kubectl() {
 }
 
 #[test]
-fn what_kubectl_refuses_is_refused() {
+fn rejects_manifests_that_kubectl_rejects() {
     for (rest, expected) in [
         ("spec: {config: {activedefrag: yes}}", "spec.config.activedefrag cannot be true"),
         ("spec: {modules: [{path: /a.so, args: [--threads, 2]}]}", "spec.modules[0].args[1] cannot be 2"),
@@ -47,13 +47,13 @@ fn what_kubectl_refuses_is_refused() {
         ("metadata: {name: a, lables: {a: b}}", "unknown field metadata.lables"),
         ("apiVersion: valkey.io/v1", "apiVersion must be valkey.io/v1alpha1"),
     ] {
-        let said = refusals(&format!("{HEAD}{rest}"));
-        assert!(said.contains(expected), "{rest}: {said}");
+        let errors = refusals(&format!("{HEAD}{rest}"));
+        assert!(errors.contains(expected), "{rest}: {errors}");
     }
 }
 
 #[test]
-fn an_empty_namespace_is_none_and_every_document_needs_a_kind() {
+fn ignores_empty_namespace_and_requires_kind() {
     let select = |rest: &str| {
         select_cluster(&parse_documents(format!("{HEAD}{rest}").as_bytes()).unwrap(), None, Some("shop"))
     };
@@ -62,7 +62,7 @@ fn an_empty_namespace_is_none_and_every_document_needs_a_kind() {
 }
 
 #[test]
-fn the_api_server_judges_the_labels_of_a_manifest() {
+fn dry_run_includes_manifest_labels() {
     let server = Server::with_bodies(|method, _, body| match method {
         "POST" => refusal(422, body),
         _ => (404, json!({ "status": "Failure", "reason": "NotFound", "code": 404 }).to_string()),
@@ -76,7 +76,7 @@ fn the_api_server_judges_the_labels_of_a_manifest() {
 }
 
 #[test]
-fn no_valid_spec_is_refused() {
+fn accepts_all_valid_specs() {
     for spec in testkit::every_field::permitted_specs() {
         assert_eq!(refusals(&format!("{HEAD}spec: {spec}")), "");
     }
@@ -87,7 +87,7 @@ fn no_valid_spec_is_refused() {
 }
 
 #[test]
-fn a_name_that_is_none_is_a_mistake_of_the_user() {
+fn invalid_name_is_usage_error() {
     let server = Server::with_bodies(|_, _, _| refusal(400, "it was asked"));
     for words in
         [&["plan", "my cache", "--set", "shards=2"][..], &["status", "a?b"], &["check", "-n", "my shop"]]

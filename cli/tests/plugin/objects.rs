@@ -12,14 +12,14 @@ use kubectl_valkey::render::status::render_status;
 use serde_json::json;
 
 #[test]
-fn similar_names_are_proposed() {
+fn suggests_similar_names() {
     let names = ["orders", "sessions", "session-cache"].map(str::to_owned);
     assert_eq!(nearest_names("sesions", &names).first(), Some(&"sessions"));
     assert!(nearest_names("zzz", &names).is_empty());
 }
 
 #[test]
-fn the_object_of_another_operator_is_named() {
+fn rejects_cluster_of_another_operator() {
     let object = |manager: &str| -> DynamicObject {
         let fields = json!([{ "manager": "kubectl" }, { "manager": manager, "subresource": "status" }]);
         let metadata = json!({ "name": "demo", "managedFields": fields });
@@ -30,7 +30,7 @@ fn the_object_of_another_operator_is_named() {
 }
 
 #[test]
-fn a_status_of_a_newer_operator_is_read_as_far_as_possible() {
+fn tolerates_status_from_newer_operator() {
     let operation =
         json!({ "kind": "Juggling", "stage": "x", "done": 0, "total": 1, "unit": "x", "progress": "" });
     let status = json!({ "state": "Ready", "operation": operation, "balls": 3 });
@@ -40,7 +40,7 @@ fn a_status_of_a_newer_operator_is_read_as_far_as_possible() {
 }
 
 #[test]
-fn values_that_could_be_secret_are_removed() {
+fn redacts_sensitive_values() {
     let variables = json!([{ "name": "KEY", "value": "hunter2" }, { "name": "IP", "valueFrom": {} }]);
     let applied = "kubectl.kubernetes.io/last-applied-configuration";
     let annotations = json!({ applied: "hunter2", "a": "b" });
@@ -52,13 +52,13 @@ fn values_that_could_be_secret_are_removed() {
 }
 
 #[test]
-fn commands_stay_in_the_container_of_the_server_only() {
+fn redacts_commands_outside_server_container() {
     let words = json!(["sh", "-c", "hunter2"]);
     let probe = json!({ "exec": { "command": words } });
     let added = json!({ "name": "backup", "command": words, "args": words, "livenessProbe": probe });
     let header = json!([{ "name": "Authorization", "value": "hunter2" }]);
-    let asked = json!({ "name": "web", "livenessProbe": { "httpGet": { "httpHeaders": header } } });
-    let spec = json!({ "exporter": { "args": words }, "containers": [added, asked] });
+    let probed = json!({ "name": "web", "livenessProbe": { "httpGet": { "httpHeaders": header } } });
+    let spec = json!({ "exporter": { "args": words }, "containers": [added, probed] });
     let text = redacted_yaml(json!({ "metadata": { "name": "demo" }, "spec": spec })).unwrap();
     assert!(!text.contains("hunter2") && text.contains("Authorization"), "{text}");
     let server = json!({ "name": "server", "command": ["valkey-server"], "preStop": probe });
@@ -67,7 +67,7 @@ fn commands_stay_in_the_container_of_the_server_only() {
 }
 
 #[test]
-fn users_and_replicas_are_read_in_both_notations() {
+fn reads_both_user_and_replica_notations() {
     let cluster = |spec: serde_json::Value| {
         parse_cluster(
             serde_json::from_value(json!({ "metadata": { "name": "demo" }, "spec": spec })).unwrap(),
@@ -87,7 +87,7 @@ fn users_and_replicas_are_read_in_both_notations() {
 }
 
 #[test]
-fn access_from_outside_is_shown_and_its_mistakes_are_named() {
+fn shows_and_validates_external_access() {
     let cluster = |image: &str, users| {
         let networking = json!({ "discovery": { "preferredEndpointType": "Hostname" },
             "external": { "mode": "NodePort", "domain": "example.com" } });

@@ -101,7 +101,7 @@ pub(crate) fn demo() -> Value {
 }
 
 #[test]
-fn a_wrong_command_line_is_2_and_an_unreadable_cluster_3() {
+fn exit_codes_distinguish_usage_and_access_errors() {
     let server =
         Server::new(|_, _| refusal(403, r#"forbidden: User "u" cannot list resource "valkeyclusters""#));
     for (words, code, expected) in [
@@ -119,7 +119,7 @@ fn a_wrong_command_line_is_2_and_an_unreadable_cluster_3() {
 }
 
 #[test]
-fn a_command_without_the_login_that_it_needs_names_the_users() {
+fn missing_login_suggests_users() {
     let mut object = demo();
     object["metadata"]["uid"] = json!("u");
     object["spec"]["users"] = json!([{ "name": "app" }, { "name": "default", "enabled": false }]);
@@ -137,7 +137,7 @@ fn a_command_without_the_login_that_it_needs_names_the_users() {
 }
 
 #[test]
-fn a_refused_change_is_1_with_the_reason() {
+fn rejected_change_exits_1_with_reason() {
     let message = "admission webhook \"freeze\" denied the request: no changes today";
     let server = Server::new(move |method, _| match method {
         "GET" => (200, demo().to_string()),
@@ -149,7 +149,7 @@ fn a_refused_change_is_1_with_the_reason() {
 }
 
 #[test]
-fn logs_follow_a_pod_whose_container_is_created_later() {
+fn logs_retry_until_container_starts() {
     let asked = AtomicUsize::new(0);
     let server = Server::new(move |_, path| match path.rsplit('/').next() {
         Some("demo") => (200, demo().to_string()),

@@ -11,7 +11,7 @@ use kubectl_valkey::trials::Trial;
 use serde_json::{Value, from_value, json};
 use valkey_cluster_core::model::advice::Advice;
 
-use super::checks::{facts, judged, now};
+use super::checks::{facts, now, problem_text};
 
 fn condition(type_: &str, status: &str, reason: &str, message: &str) -> Value {
     json!({ "type": type_, "status": status, "reason": reason, "message": message, "lastTransitionTime": now() })
@@ -37,7 +37,7 @@ fn each_problem_has_its_own_action() {
 }
 
 #[test]
-fn check_starts_with_each_cause_once() {
+fn check_sorts_and_deduplicates_failures() {
     let mut found = facts(&json!([
         condition("KnownFault", "True", "KnownFault", "a bug"),
         condition("BackupReady", "False", "BackupFailed", "no backup Pod; set its CPU"),
@@ -50,9 +50,9 @@ fn check_starts_with_each_cause_once() {
 }
 
 #[test]
-fn failed_verification_fails_the_check() {
+fn failed_verification_fails_check() {
     let found = facts(&json!([condition("BackupReady", "False", "VerificationFailed", "unknown key")]));
-    assert_eq!(judged(&found), "Failure: unknown key (VerificationFailed)");
+    assert_eq!(problem_text(&found), "Failure: unknown key (VerificationFailed)");
 }
 
 #[test]
@@ -69,12 +69,12 @@ fn warns_about_risky_restores_and_requests() {
     assert!(notes.contains("readable without a password") && notes.contains("below the limit"), "{notes}");
     found.cluster.status.as_mut().unwrap().last_restore =
         from_value(json!({ "finishedAt": now(), "keys": 1 })).unwrap();
-    let text = judged(&found);
+    let text = problem_text(&found);
     assert!(text.contains("without the writes after 2026") && text.contains("below the limit"), "{text}");
 }
 
 #[test]
-fn rewind_says_what_it_discards() {
+fn rewind_describes_discarded_writes() {
     let mut cluster = facts(&json!([])).cluster;
     let at = |time: &str| format!("2026-01-01T{time}Z");
     assert!(describe_discarded(&cluster, now(), now()).unwrap_err().contains("no continuous backup"));

@@ -7,7 +7,7 @@ use kubectl_valkey::forecast::manifest::{self, parse_documents};
 use serde_json::{Value, json};
 
 #[test]
-fn a_failover_is_repeated_while_the_annotation_or_the_status_has_it() {
+fn detects_repeated_failover_request() {
     let cluster = |annotations: Value, status: Value| {
         let metadata = json!({ "name": "demo", "annotations": annotations });
         let object = json!({ "metadata": metadata, "spec": { "shards": 3 }, "status": status });
@@ -21,7 +21,7 @@ fn a_failover_is_repeated_while_the_annotation_or_the_status_has_it() {
 }
 
 #[test]
-fn resume_also_removes_the_annotation_that_pauses() {
+fn resume_removes_pause_annotation() {
     let annotation = "/metadata/annotations/valkey.io~1pause-reconciliation";
     let (pause, resume) = (pause_patch(true), pause_patch(false));
     assert_eq!((pause["spec"]["paused"].as_bool(), pause.pointer(annotation)), (Some(true), None));
@@ -32,7 +32,7 @@ fn resume_also_removes_the_annotation_that_pauses() {
 }
 
 #[test]
-fn only_the_refusal_of_an_action_is_a_missing_permission() {
+fn distinguishes_rbac_from_admission_denials() {
     let forbidden = |why: &str| {
         let message = format!("valkeyclusters.valkey.io \"demo\" is forbidden: {why}");
         lacks_permission(&Status::failure(&message, "Forbidden").with_code(403))
@@ -42,7 +42,7 @@ fn only_the_refusal_of_an_action_is_a_missing_permission() {
 }
 
 #[test]
-fn a_manifest_is_selected_by_name_and_namespace() {
+fn selects_manifest_by_name_and_namespace() {
     let select_cluster = |text: &str, name, namespace| {
         manifest::select_cluster(&parse_documents(text.as_bytes()).unwrap(), name, namespace)
     };

@@ -19,7 +19,7 @@ use tungstenite::{Message, WebSocket};
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec};
 
 use super::program::demo;
-use super::workplace::{Tls, Workplace, answer_as_usual, header, http_proxy, outcome, reply};
+use super::workplace::{TestEnv, Tls, default_reply, header, http_proxy, outcome, reply};
 
 /// A fake `valkey-cli` that handles two fixed commands, and otherwise echoes its input.
 const VALKEY_CLI: &str = r#"shift
@@ -90,26 +90,26 @@ fn read_to_close(mut socket: WebSocket<Tls>) {
 }
 
 /// Returns a test environment whose API server hands each exec request to `serve`.
-fn with_exec(version: u8, serve: impl Fn(&str, WebSocket<Tls>) + Send + Sync + 'static) -> Workplace {
-    Workplace::with(move |head, mut stream| {
+fn with_exec(version: u8, serve: impl Fn(&str, WebSocket<Tls>) + Send + Sync + 'static) -> TestEnv {
+    TestEnv::with(move |head, mut stream| {
         if head.contains("/exec?") {
             serve(head, accept(head, stream, version));
         } else {
-            answer_as_usual(head, &mut stream);
+            default_reply(head, &mut stream);
         }
     })
 }
 
 #[test]
-fn cli_has_input_output_and_exit_code_over_both_versions_and_through_a_proxy() {
+fn cli_relays_streams_and_exit_code() {
     for version in [4, 5] {
         let folder = Arc::new(OnceLock::<std::path::PathBuf>::new());
         let programs = folder.clone();
-        let place =
+        let env =
             with_exec(version, move |head, socket| serve_exec(socket, start_command(head, programs.wait())));
-        folder.set(place.folder.clone()).unwrap();
-        place.install("valkey-cli", VALKEY_CLI);
-        let (proxy, tunnels) = http_proxy(place.port);
+        folder.set(env.folder.clone()).unwrap();
+        env.install("valkey-cli", VALKEY_CLI);
+        let (proxy, tunnels) = http_proxy(env.port);
         let long = "x".repeat(20_000);
         for (words, input, code, expected) in [
             ("-- ping", "", 0, "PONG\n".to_owned()),
@@ -118,23 +118,21 @@ fn cli_has_input_output_and_exit_code_over_both_versions_and_through_a_proxy() {
             ("--", "", 0, "<>\n".to_owned()),
             ("-- -x set a", &long, 0, format!("<{long}>\n")),
         ] {
-            place.write("input", input);
-            let mut command = place.command(&format!("cli demo --pod p {words}"));
-            command
-                .env("HTTPS_PROXY", &proxy)
-                .stdin(std::fs::File::open(place.folder.join("input")).unwrap());
+            env.write("input", input);
+            let mut command = env.command(&format!("cli demo --pod p {words}"));
+            command.env("HTTPS_PROXY", &proxy).stdin(std::fs::File::open(env.folder.join("input")).unwrap());
             assert_eq!(outcome(&command.output().unwrap()), (Some(code), expected), "v{version} {words}");
-            assert_eq!(tunnels.take().len(), place.requests.take().len());
+            assert_eq!(tunnels.take().len(), env.requests.take().len());
         }
         // A command given as arguments must not wait for stdin to close.
         let (input, _open) = std::io::pipe().unwrap();
-        let output = place.command("cli demo --pod p ping").stdin(input).output().unwrap();
+        let output = env.command("cli demo --pod p ping").stdin(input).output().unwrap();
         assert_eq!(outcome(&output), (Some(0), "PONG\n".to_owned()));
     }
 }
 
 #[test]
-fn an_exec_without_a_result_is_a_failure() {
+fn exec_without_exit_status_fails() {
     let closed: fn(WebSocket<Tls>) = |mut socket| {
         socket.close(None).unwrap();
         while socket.read().is_ok() {}
@@ -147,8 +145,8 @@ fn an_exec_without_a_result_is_a_failure() {
     for (end, expected) in
         [(closed, "without a result"), (drop, "without a result"), (refused, "container not found")]
     {
-        let place = with_exec(4, move |_, socket| end(socket));
-        let (code, text) = outcome(&place.command("cli demo --pod p ping").output().unwrap());
+        let env = with_exec(4, move |_, socket| end(socket));
+        let (code, text) = outcome(&env.command("cli demo --pod p ping").output().unwrap());
         assert!(code == Some(3) && text.contains(expected), "{code:?} {text}");
     }
 }
@@ -171,9 +169,9 @@ fn serve_port_forward(mut socket: WebSocket<Tls>) {
 }
 
 #[test]
-fn a_port_forward_passes_a_proxy_and_names_a_missing_permission() {
+fn port_forward_uses_proxy_and_reports_denial() {
     for (is_allowed, expected) in [(true, "has not measured it yet"), (false, "kubectl valkey rights top")] {
-        let place = Workplace::with(move |head, mut stream| {
+        let env = TestEnv::with(move |head, mut stream| {
             let mut cluster = demo();
             cluster["spec"]["balance"] = json!({ "by": "CPU" });
             match head.split([' ', '?']).nth(1).unwrap().rsplit('/').next().unwrap() {
@@ -183,21 +181,20 @@ fn a_port_forward_passes_a_proxy_and_names_a_missing_permission() {
                 "portforward" => {
                     reply(head, &mut stream, 403, &json!({ "code": 403, "reason": "Forbidden" }));
                 }
-                _ => answer_as_usual(head, &mut stream),
+                _ => default_reply(head, &mut stream),
             }
         });
-        let (proxy, tunnels) = http_proxy(place.port);
-        let (_, text) =
-            outcome(&place.command("top demo --slots").env("HTTPS_PROXY", proxy).output().unwrap());
+        let (proxy, tunnels) = http_proxy(env.port);
+        let (_, text) = outcome(&env.command("top demo --slots").env("HTTPS_PROXY", proxy).output().unwrap());
         assert!(text.contains(expected), "{text}");
-        assert_eq!(tunnels.take().len(), place.requests.take().len());
+        assert_eq!(tunnels.take().len(), env.requests.take().len());
     }
 }
 
 #[tokio::test]
-async fn an_announced_host_name_leads_to_its_pod_even_if_that_is_new() {
+async fn resolves_hostnames_of_new_pods() {
     let lists = AtomicUsize::new(0);
-    let place = Workplace::with(move |head, mut stream| {
+    let env = TestEnv::with(move |head, mut stream| {
         if head.contains("/services") {
             return reply(head, &mut stream, 403, &json!({}));
         }
@@ -208,10 +205,10 @@ async fn an_announced_host_name_leads_to_its_pod_even_if_that_is_new() {
         }
     });
     let direct = |c: &mut Value| {
-        c["clusters"][0]["cluster"]["server"] = json!(format!("https://127.0.0.1:{}", place.port));
+        c["clusters"][0]["cluster"]["server"] = json!(format!("https://127.0.0.1:{}", env.port));
     };
-    place.configure(direct);
-    let kubeconfig = place.folder.join("config");
+    env.configure(direct);
+    let kubeconfig = env.folder.join("config");
     let words = ["kubectl valkey", "status", "--kubeconfig", kubeconfig.to_str().unwrap()];
     let connection = Connection::open(&Arguments::parse_from(words).selection).await.unwrap();
     let cluster = ValkeyCluster::new("demo", ValkeyClusterSpec::default());

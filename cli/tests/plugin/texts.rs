@@ -8,7 +8,7 @@ use kubectl_valkey::render::text::{
 use kubectl_valkey::render::{Style, Tone};
 
 #[test]
-fn amounts_have_a_unit_that_fits() {
+fn formats_values_with_suitable_units() {
     assert_eq!([119, 120, 7200, 200_000].map(format_duration), ["119 s", "2 min", "2 h", "2 d"]);
     assert_eq!([5, 1536, 5_153_960_755].map(format_bytes), ["5 B", "1.5 KiB", "4.7 GiB"]);
     assert_eq!([format_count(1, "Pod"), format_count(0, "Pod")], ["1 Pod", "0 Pods"]);
@@ -17,7 +17,7 @@ fn amounts_have_a_unit_that_fits() {
 }
 
 #[test]
-fn a_sentence_is_broken_between_words_on_a_terminal_only() {
+fn wraps_text_only_on_terminals() {
     let style = Style::plain(Timestamp::UNIX_EPOCH);
     let sentence = "one two three four five six seven eight nine ten";
     let entries = [sentence, "eleven"].map(|text| Entry::new(Tone::Plain, "Waiting", text));
@@ -30,7 +30,7 @@ fn a_sentence_is_broken_between_words_on_a_terminal_only() {
 }
 
 #[test]
-fn columns_that_do_not_fit_are_cut() {
+fn drops_columns_that_do_not_fit() {
     let rows: [Vec<Cell>; 2] =
         [vec!["0".into(), "valkey-c-0-0".into(), "w1".into()], vec!["".into(), "b".into()]];
     let style = Style::plain(Timestamp::UNIX_EPOCH);

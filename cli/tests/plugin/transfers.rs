@@ -79,14 +79,14 @@ fn backed_up() -> Value {
     merged(demo(), &json!({ "spec": { "backup": backup }, "status": status }))
 }
 
-const GOOD: &str = "20260101T030000Z-u";
+const HELD_BACKUP: &str = "20260101T030000Z-u";
 
-fn after_a_loss() -> Value {
-    let message = format!("Backup {GOOD} with 1200 keys is the last one before the loss of a shard");
-    let held = merged(backups(GOOD)[0].clone(), &json!({ "reason": "ShardLost", "message": message }));
+fn after_data_loss() -> Value {
+    let message = format!("Backup {HELD_BACKUP} with 1200 keys is the last one before the loss of a shard");
+    let held = merged(backups(HELD_BACKUP)[0].clone(), &json!({ "reason": "ShardLost", "message": message }));
     let foreign = merged(backups("20260102T020000Z-v")[0].clone(), &json!({ "cluster": "shop/staging" }));
     let backup = json!({ "recent": [backups("20260102T030000Z-u")[0], foreign], "held": [held], "nextAt": "2026-01-02T06:00:00Z" });
-    let loss = json!({ "time": TIME, "reason": "ShardLost", "slots": "0-99", "message": "Data was lost", "backup": GOOD });
+    let loss = json!({ "time": TIME, "reason": "ShardLost", "slots": "0-99", "message": "Data was lost", "backup": HELD_BACKUP });
     let conditions = [condition("BackupHeld", "True", "BackupHeld", &message)];
     let spec = json!({ "backup": { "keep": { "pinned": ["20250101T000000Z-u"] } } });
     merged(
@@ -105,7 +105,7 @@ fn readiness() -> Value {
     json!({ "crossSlotCommands": 3, "crossSlotTransactions": 1, "unsupportedCommands": 0, "examples": examples })
 }
 
-fn with_silent_source() -> Value {
+fn with_unresponsive_source() -> Value {
     let import =
         json!({ "sourceProblem": "the source is not responding (old:6379: timed out waiting for a reply)" });
     merged(importing(true), &json!({ "status": { "restore": { "lagBytes": null, "import": import } } }))
@@ -121,7 +121,7 @@ fn importing(follow: bool) -> Value {
 }
 
 #[test]
-fn a_backup_ends_with_its_name_or_its_failure() {
+fn backup_prints_name_or_error() {
     let answer = |result: Value| {
         serve(backed_up(), move |object| {
             let request = json!({ "request": object["metadata"]["annotations"]["valkey.io/backup"] });
@@ -139,7 +139,7 @@ fn a_backup_ends_with_its_name_or_its_failure() {
 }
 
 #[test]
-fn a_verification_succeeds_only_for_an_intact_backup() {
+fn verify_succeeds_only_for_intact_backup() {
     for (result, code) in [("Intact", 0), ("Damaged", 1), ("Failed", 1)] {
         let server = serve(backed_up(), move |object| {
             let request = object["metadata"]["annotations"]["valkey.io/verify-backup"].as_str().unwrap();
@@ -152,22 +152,22 @@ fn a_verification_succeeds_only_for_an_intact_backup() {
 }
 
 #[test]
-fn a_backup_is_pinned_and_unpinned_and_only_a_held_one_is_released() {
-    let server = serve(after_a_loss(), |object| {
-        let is_released = object["spec"]["backup"]["keep"]["released"] == json!([GOOD]);
+fn pins_unpins_and_releases_backups() {
+    let server = serve(after_data_loss(), |object| {
+        let is_released = object["spec"]["backup"]["keep"]["released"] == json!([HELD_BACKUP]);
         if is_released { json!({ "backup": { "held": null } }) } else { json!({}) }
     });
-    expect(&server, &format!("backup pin demo {GOOD}"), 0, "is pinned");
+    expect(&server, &format!("backup pin demo {HELD_BACKUP}"), 0, "is pinned");
     expect(&server, "backup list demo", 0, "pinned, held (ShardLost)");
-    expect(&server, &format!("backup unpin demo {GOOD}"), 0, "is no longer pinned");
-    expect(&server, &format!("backup unpin demo {GOOD}"), 1, "is not pinned");
+    expect(&server, &format!("backup unpin demo {HELD_BACKUP}"), 0, "is no longer pinned");
+    expect(&server, &format!("backup unpin demo {HELD_BACKUP}"), 1, "is not pinned");
     expect(&server, "backup release demo 20260102T030000Z-u", 1, "is not held");
-    expect(&server, &format!("backup release demo {GOOD}"), 0, "is released");
+    expect(&server, &format!("backup release demo {HELD_BACKUP}"), 0, "is released");
     expect(&server, "backup list demo", 0, "20250101T000000Z-u");
 }
 
 #[test]
-fn the_plan_refuses_a_backup_that_cannot_work() {
+fn plan_rejects_broken_backup_config() {
     let server = Server::with_bodies(|method, path, body| match (method, path.rsplit('/').next().unwrap()) {
         ("GET", "demo") => (200, merged(demo(), &json!({ "metadata": { "uid": "u" } })).to_string()),
         ("PATCH", _) => (200, merged(demo(), &serde_json::from_str(body).unwrap()).to_string()),
@@ -201,7 +201,7 @@ fn the_plan_refuses_a_backup_that_cannot_work() {
 }
 
 #[test]
-fn a_backup_needs_a_storage_and_no_pause() {
+fn backup_requires_storage_and_unpaused_cluster() {
     let server = serve(demo(), |_| panic!("a change"));
     expect(&server, "backup now demo", 1, "set spec.backup.storage");
     expect(&server, "backup list demo", 1, "set spec.backup.storage");
@@ -210,7 +210,7 @@ fn a_backup_needs_a_storage_and_no_pause() {
 }
 
 #[test]
-fn a_later_request_answers_for_this_one_and_an_earlier_one_does_not() {
+fn backup_request_accepts_only_newer_results() {
     let is_answered = |annotation: &str, request: &str| {
         let metadata = json!({ "annotations": { "valkey.io/backup": annotation } });
         let change = json!({ "metadata": metadata, "status": { "backup": { "request": request } } });
@@ -221,7 +221,7 @@ fn a_later_request_answers_for_this_one_and_an_earlier_one_does_not() {
 }
 
 #[test]
-fn a_restart_does_not_wait_for_a_backup() {
+fn restart_does_not_wait_for_backup() {
     let during = |kind: &'static str| {
         let operation =
             json!({ "kind": kind, "stage": "x", "done": 0, "total": 1, "unit": "x", "progress": "" });
@@ -232,7 +232,7 @@ fn a_restart_does_not_wait_for_a_backup() {
 }
 
 #[test]
-fn a_cut_over_prints_its_seconds_and_needs_an_import_that_follows() {
+fn cutover_prints_duration_and_requires_active_import() {
     let opening = |warning: Option<&'static str>| {
         serve(importing(true), move |object| {
             assert_eq!(object["spec"], importing(false)["spec"]);
@@ -251,7 +251,7 @@ fn a_cut_over_prints_its_seconds_and_needs_an_import_that_follows() {
 }
 
 #[test]
-fn a_refused_cut_over_is_called_off_and_only_force_opens_the_cluster() {
+fn blocked_cutover_is_cancelled_unless_forced() {
     let operator = |object: &Value| {
         let server = &object["spec"]["restore"]["server"];
         if server["forceCutOver"] == true {
@@ -280,7 +280,7 @@ fn a_refused_cut_over_is_called_off_and_only_force_opens_the_cluster() {
     );
     expect(&server, "import cut demo --force", 0, "compared with the source: 5 keys at the source");
     expect(&serve(importing(false), operator), "import cut demo --force", 0, "  LMOVE \"queue:default\"");
-    let silent = serve(with_silent_source(), |_| panic!("a change"));
+    let silent = serve(with_unresponsive_source(), |_| panic!("a change"));
     expect(
         &silent,
         "import cut demo",
@@ -295,30 +295,37 @@ fn a_refused_cut_over_is_called_off_and_only_force_opens_the_cluster() {
 }
 
 #[test]
-fn the_plan_says_what_a_change_does_to_a_running_import() {
-    let of = |restore: Value| remarks(&forecast(importing(true), &json!({ "restore": restore })));
-    assert!(of(json!({ "server": { "follow": false } })).contains("once the source is idle"));
+fn plan_describes_changes_to_running_import() {
+    let remarks_for = |restore: Value| remarks(&forecast(importing(true), &json!({ "restore": restore })));
+    assert!(remarks_for(json!({ "server": { "follow": false } })).contains("once the source is idle"));
     assert!(
-        of(json!({ "server": { "follow": false, "forceCutOver": true } })).contains("may be left behind")
+        remarks_for(json!({ "server": { "follow": false, "forceCutOver": true } }))
+            .contains("may be left behind")
     );
-    assert!(of(json!({ "excludeKeys": ["tmp:*"] })).contains("the data is loaded again"));
-    assert!(of(Value::Null).contains("only the keys loaded so far"));
+    assert!(remarks_for(json!({ "excludeKeys": ["tmp:*"] })).contains("the data is loaded again"));
+    assert!(remarks_for(Value::Null).contains("only the keys loaded so far"));
 }
 
 #[test]
-fn the_status_shows_backups_and_imports() {
+fn status_shows_backups_and_imports() {
     let failed = [condition("BackupReady", "False", "BackupFailed", "no such bucket")];
     let failing = merged(backed_up(), &json!({ "status": { "conditions": failed } }));
     let mut lines = Vec::new();
-    let clusters =
-        [backed_up(), failing, importing(true), with_silent_source(), after_a_loss(), restored_empty()];
+    let clusters = [
+        backed_up(),
+        failing,
+        importing(true),
+        with_unresponsive_source(),
+        after_data_loss(),
+        restored_empty(),
+    ];
     let clusters: Vec<ValkeyCluster> = clusters.into_iter().map(parsed).collect();
     for cluster in &clusters {
         lines.extend(render_summary(cluster, None, &style()));
         lines.push(String::new());
     }
     lines.extend(render_overview(&clusters, false, &BTreeMap::new(), &style()));
-    let cluster = parsed(after_a_loss());
+    let cluster = parsed(after_data_loss());
     lines.push(String::new());
     lines.extend(render_backups(
         &cluster,
@@ -343,7 +350,7 @@ fn forecast(object: Value, spec: &Value) -> Forecast {
 }
 
 #[test]
-fn the_plan_of_a_new_cluster_does_not_promise_that_its_restore_fits() {
+fn plan_leaves_restore_size_unchecked() {
     let with = remarks(&forecast_creation(&parsed(importing(false))));
     assert!(
         with.contains("clients are rejected until") && with.contains("fits in any slot layout"),
@@ -353,7 +360,7 @@ fn the_plan_of_a_new_cluster_does_not_promise_that_its_restore_fits() {
 }
 
 #[test]
-fn the_plan_of_a_scale_out_does_not_go_by_the_sizes_of_closed_shards() {
+fn plan_ignores_sizes_of_closed_shards() {
     let more_shards = json!({ "shards": 2 });
     let closed = forecast(importing(false), &more_shards);
     assert_eq!(closed.bytes, None);
@@ -365,7 +372,7 @@ fn the_plan_of_a_scale_out_does_not_go_by_the_sizes_of_closed_shards() {
 }
 
 #[test]
-fn the_plan_says_that_a_restore_into_a_formed_cluster_has_no_effect() {
+fn plan_warns_about_ignored_restore() {
     let formed = merged(backed_up(), &json!({ "status": { "formed": true } }));
     let cost = forecast(formed, &json!({ "restore": { "backup": {} } }));
     assert!(remarks(&cost).contains("spec.restore has no effect"), "{cost:?}");

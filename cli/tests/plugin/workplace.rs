@@ -22,9 +22,9 @@ pub(crate) type Tls = StreamOwned<ServerConnection, TcpStream>;
 
 /// The request heads (request line and headers) that a server has received.
 #[derive(Clone, Default)]
-pub(crate) struct Heads(Arc<Mutex<Vec<String>>>);
+pub(crate) struct RequestLog(Arc<Mutex<Vec<String>>>);
 
-impl Heads {
+impl RequestLog {
     fn add(&self, head: String) {
         self.0.lock().unwrap().push(head);
     }
@@ -36,23 +36,23 @@ impl Heads {
 }
 
 /// A mock API server, and a temporary directory with a kubeconfig named `config`.
-pub(crate) struct Workplace {
+pub(crate) struct TestEnv {
     pub(crate) folder: PathBuf,
     pub(crate) port: u16,
     pub(crate) ca: Ca,
     /// The received requests. `certified` is appended to any that came with a client certificate.
-    pub(crate) requests: Heads,
+    pub(crate) requests: RequestLog,
 }
 
-impl Workplace {
+impl TestEnv {
     /// Starts an API server that serves the cluster `demo`, and empty lists for everything else.
     pub(crate) fn new() -> Self {
-        Self::with(|head, mut stream| answer_as_usual(head, &mut stream))
+        Self::with(|head, mut stream| default_reply(head, &mut stream))
     }
 
     /// Starts an API server that passes each request head and its connection to `answer`.
     pub(crate) fn with(answer: impl Fn(&str, Tls) + Send + Sync + 'static) -> Self {
-        let (ca, requests) = (Ca::new("kubernetes").unwrap(), Heads::default());
+        let (ca, requests) = (Ca::new("kubernetes").unwrap(), RequestLog::default());
         let (tls, heads) = (server_config(&ca), requests.clone());
         let port = listen(move |socket| {
             let mut stream = StreamOwned::new(ServerConnection::new(tls.clone()).unwrap(), socket);
@@ -62,10 +62,10 @@ impl Workplace {
         });
         let folder = std::env::temp_dir().join(format!("kubectl-valkey-{}-{port}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
-        let place = Self { folder, port, ca, requests };
-        place.write("ca.pem", &place.ca.pem);
-        place.configure(|_| {});
-        place
+        let env = Self { folder, port, ca, requests };
+        env.write("ca.pem", &env.ca.pem);
+        env.configure(|_| {});
+        env
     }
 
     /// Writes the default kubeconfig with `change` applied. The server address is 0.0.0.0, which
@@ -113,7 +113,7 @@ impl Workplace {
     }
 }
 
-impl Drop for Workplace {
+impl Drop for TestEnv {
     fn drop(&mut self) {
         std::fs::remove_dir_all(&self.folder).unwrap();
     }
@@ -185,7 +185,7 @@ pub(crate) fn reply(head: &str, stream: &mut Tls, code: u16, body: &Value) {
 }
 
 /// Replies with the cluster `demo`, a list containing it, or an empty list, depending on the path.
-pub(crate) fn answer_as_usual(head: &str, stream: &mut Tls) {
+pub(crate) fn default_reply(head: &str, stream: &mut Tls) {
     let body = match head.split([' ', '?']).nth(1).unwrap().rsplit('/').next() {
         Some("demo") => demo(),
         Some("valkeyclusters") => json!({ "metadata": {}, "items": [demo()] }),
@@ -196,7 +196,7 @@ pub(crate) fn answer_as_usual(head: &str, stream: &mut Tls) {
 
 /// Starts an HTTP proxy that tunnels every request to the local port `to`. Returns its address and
 /// request log.
-pub(crate) fn http_proxy(to: u16) -> (String, Heads) {
+pub(crate) fn http_proxy(to: u16) -> (String, RequestLog) {
     proxy(to, |socket| {
         let head = read_head(socket).unwrap();
         socket.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
@@ -205,7 +205,7 @@ pub(crate) fn http_proxy(to: u16) -> (String, Heads) {
 }
 
 /// Starts an IPv4 SOCKS proxy (RFC 1928) that logs each requested destination.
-pub(crate) fn socks_proxy(to: u16) -> (String, Heads) {
+pub(crate) fn socks_proxy(to: u16) -> (String, RequestLog) {
     proxy(to, |socket| {
         socket.read_exact(&mut [0; 3]).unwrap();
         socket.write_all(&[5, 0]).unwrap();
@@ -217,19 +217,19 @@ pub(crate) fn socks_proxy(to: u16) -> (String, Heads) {
     })
 }
 
-fn proxy(to: u16, greet: fn(&mut TcpStream) -> String) -> (String, Heads) {
-    let requests = Heads::default();
+fn proxy(to: u16, handshake: fn(&mut TcpStream) -> String) -> (String, RequestLog) {
+    let requests = RequestLog::default();
     let heads = requests.clone();
-    let port = listen(move |mut near| {
-        heads.add(greet(&mut near));
-        let far = TcpStream::connect(("127.0.0.1", to)).unwrap();
-        let pass = |mut from: &TcpStream, mut to: &TcpStream| {
+    let port = listen(move |mut client| {
+        heads.add(handshake(&mut client));
+        let upstream = TcpStream::connect(("127.0.0.1", to)).unwrap();
+        let relay = |mut from: &TcpStream, mut to: &TcpStream| {
             let _ = std::io::copy(&mut from, &mut to);
             let _ = to.shutdown(Shutdown::Write);
         };
         std::thread::scope(|scope| {
-            scope.spawn(|| pass(&near, &far));
-            pass(&far, &near);
+            scope.spawn(|| relay(&client, &upstream));
+            relay(&upstream, &client);
         });
     });
     (format!("127.0.0.1:{port}"), requests)
