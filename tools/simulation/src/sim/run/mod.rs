@@ -27,7 +27,7 @@ use crate::sim::world::World;
 use crate::sim::{TICK_MS, ticks};
 
 /// Ticks without changes after which a cluster counts as quiet.
-pub const CALM: i64 = 60;
+pub const QUIET_TICKS: i64 = 60;
 
 /// Maximum number of ticks from the last event to the final state.
 pub const PATIENCE: i64 = 3000;
@@ -77,14 +77,14 @@ fn continue_with(mut world: World, script: &Script) -> End {
         PATIENCE + script.start.load.map_or(0, |load| EXTRA_FULL_SYNCS * ticks(load.copy_ms(load.limit())));
     loop {
         // The operator also looks idle while it measures the load, so allow time for that.
-        let is_quiet = world.now - quiet_since >= CALM + world.measuring_ticks();
+        let is_quiet = world.now - quiet_since >= QUIET_TICKS + world.measuring_ticks();
         while let Some((when, action)) = events.peek() {
             let due = match when {
                 When::At(tick) => *tick <= world.now,
                 When::Round(tick) => {
                     world.watch.rounds.last_start.unwrap_or(DEFAULT_ROUND_START) + tick <= world.now
                 }
-                When::Quiet => is_quiet && last_event + CALM <= world.now,
+                When::Quiet => is_quiet && last_event + QUIET_TICKS <= world.now,
             };
             if !due {
                 break;
@@ -112,7 +112,7 @@ fn continue_with(mut world: World, script: &Script) -> End {
         if let Some((_, why)) = world.watch.first_break.clone() {
             return end(world, Some(why));
         }
-        if events.peek().is_none() && world.now - quiet_since >= 2 * CALM + world.measuring_ticks() {
+        if events.peek().is_none() && world.now - quiet_since >= 2 * QUIET_TICKS + world.measuring_ticks() {
             let pass = world.pass(0);
             // Keep waiting if more work is coming. A member may be relocated after a quiet minute,
             // which could be right now. A retry backoff or the rebalancing cooldown can also outlast
@@ -192,7 +192,7 @@ impl World {
     /// Runs passes until the cluster settles, then checks the final state.
     pub fn rest(&mut self) -> Result<(), String> {
         let (began, mut quiet_since) = (self.now, self.now);
-        while self.now - quiet_since < 2 * CALM {
+        while self.now - quiet_since < 2 * QUIET_TICKS {
             if self.step() {
                 quiet_since = self.now;
             }

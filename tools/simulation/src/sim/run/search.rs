@@ -11,7 +11,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::sim::run::script::{Action, Who};
-use crate::sim::run::{CALM, PATIENCE};
+use crate::sim::run::{PATIENCE, QUIET_TICKS};
 use crate::sim::state::start::Start;
 use crate::sim::state::trace::Trace;
 use crate::sim::world::World;
@@ -92,7 +92,7 @@ impl Search {
             if let Some((_, why)) = world.watch.first_break.clone() {
                 return fail(why);
             }
-            if world.now - quiet_since >= 2 * CALM {
+            if world.now - quiet_since >= 2 * QUIET_TICKS {
                 let pass = world.clone().pass(0);
                 match world.unfinished(&pass.plan, false) {
                     Some(why) => return fail(format!("quiet, and yet: {why}")),
