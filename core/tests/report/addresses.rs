@@ -7,7 +7,7 @@ use valkey_cluster_core::report::report;
 use super::clusters::planned;
 
 #[test]
-fn a_refused_service_is_named_once_and_before_its_consequence() {
+fn reports_rejected_service_once_and_first() {
     let s = parse_world(&[
         "cluster 1x1 healthy",
         "addresses Service served",

@@ -29,7 +29,7 @@ fn backed_up() -> Passes {
 }
 
 #[test]
-fn a_cluster_stays_ready_during_its_first_backup() {
+fn stays_ready_during_first_backup() {
     let mut c = running();
     assert_eq!(c.after(&["transfer backup copying"]), NOTHING);
     assert!(c.is_ready() && c.condition("BackupReady").starts_with("False NoBackupYet"), "{:?}", c.status);
@@ -44,7 +44,7 @@ fn a_cluster_stays_ready_during_its_first_backup() {
 }
 
 #[test]
-fn each_value_of_the_annotation_gives_one_backup() {
+fn each_request_triggers_one_backup() {
     let mut c = backed_up();
     assert_eq!(c.after(&["backup request=a"]), [START]);
     assert_eq!(c.after(&["backup request=b"]), NOTHING, "one at a time");
@@ -56,7 +56,7 @@ fn each_value_of_the_annotation_gives_one_backup() {
 }
 
 #[test]
-fn each_time_of_the_schedule_gives_one_backup_and_so_do_all_missed_ones() {
+fn schedule_coalesces_missed_backups() {
     let mut c = backed_up();
     assert_eq!(c.after(&["backup schedule=@hourly"]), NOTHING);
     c.wait(3599 - c.snapshot.now.0 / 1000);
@@ -68,7 +68,7 @@ fn each_time_of_the_schedule_gives_one_backup_and_so_do_all_missed_ones() {
 }
 
 #[test]
-fn a_schedule_without_a_time_is_named_and_requests_still_count() {
+fn invalid_schedule_still_allows_requests() {
     let mut c = backed_up();
     assert_eq!(c.after(&["backup schedule=@never request=a"]), [START]);
     assert!(
@@ -77,7 +77,7 @@ fn a_schedule_without_a_time_is_named_and_requests_still_count() {
 }
 
 #[test]
-fn a_failed_backup_is_named_and_repeated_later_and_later() {
+fn failed_backup_retries_with_backoff() {
     let mut c = backed_up();
     c.after(&["backup request=a"]);
     assert_eq!(c.after(&[FAILED]), [STOP]);
@@ -92,7 +92,7 @@ fn a_failed_backup_is_named_and_repeated_later_and_later() {
 }
 
 #[test]
-fn a_pod_that_cannot_start_is_named_and_another_storage_is_tried_at_once() {
+fn storage_change_replaces_stuck_pod() {
     let mut c = backed_up();
     c.after(&["backup claim=wrong"]);
     assert!(c.condition("BackupReady").starts_with("False NoBackupYet"));
@@ -102,7 +102,7 @@ fn a_pod_that_cannot_start_is_named_and_another_storage_is_tried_at_once() {
 }
 
 #[test]
-fn a_pod_that_cannot_be_created_is_a_failed_backup_of_a_ready_cluster() {
+fn rejected_pod_fails_backup_not_cluster() {
     let mut c = backed_up();
     c.refusal = Some("exceeded quota");
     assert_eq!(c.after(&["backup request=a"]), [START]);
@@ -115,7 +115,7 @@ fn a_pod_that_cannot_be_created_is_a_failed_backup_of_a_ready_cluster() {
 }
 
 #[test]
-fn a_deleted_pod_is_started_again_and_has_not_failed() {
+fn deleted_pod_is_recreated_without_failure() {
     let mut c = backed_up();
     c.after(&["backup request=a"]);
     assert_eq!(c.after(&["transfer backup terminating", FAILED]), NOTHING);
@@ -124,7 +124,7 @@ fn a_deleted_pod_is_started_again_and_has_not_failed() {
 }
 
 #[test]
-fn a_new_operator_neither_stops_nor_repeats_a_backup() {
+fn backup_survives_operator_restart() {
     let mut c = running();
     c.restart_operator();
     assert_eq!(c.after(&[]), NOTHING);
@@ -135,7 +135,7 @@ fn a_new_operator_neither_stops_nor_repeats_a_backup() {
 }
 
 #[test]
-fn a_backup_gives_way_to_moving_slots_and_is_made_after_them() {
+fn backup_yields_to_slot_migration() {
     let mut c = running();
     let before = c.snapshot.valkey.nodes.clone();
     assert_eq!(c.after(&["node 2-0 job=0-0:10922-11000", "node 0-0 incoming=2-0:10922-11000"]), [STOP]);
@@ -144,21 +144,21 @@ fn a_backup_gives_way_to_moving_slots_and_is_made_after_them() {
 }
 
 #[test]
-fn a_backup_that_is_due_waits_for_a_primary_of_each_shard() {
+fn backup_waits_for_all_primaries() {
     let mut c = backed_up();
     assert_eq!(c.after(&["node 1-0 silent=Timeout", "backup request=a"]), NOTHING);
     assert_eq!(c.after(&["pod 1-0 absent", "node 1-1 primary=5461-10921 epoch=9", "known"]), [START]);
 }
 
 #[test]
-fn nothing_of_the_backups_stays_in_the_status_without_the_field() {
+fn disabling_backups_clears_status() {
     let mut c = running();
     assert_eq!(c.after(&["backup off"]), [STOP]);
     assert_eq!((c.is_ready(), c.condition("BackupReady"), c.status.backup), (true, String::new(), None));
 }
 
 #[test]
-fn a_backup_gives_way_for_a_minute_to_a_member_that_a_quota_refuses() {
+fn backup_briefly_yields_quota_to_member() {
     let mut c = running();
     let now = c.snapshot.now;
     c.snapshot.history.quota_refusals = Some(QuotaRefusals { first: now, last: now });
@@ -179,7 +179,7 @@ fn end_with(c: &mut Passes, result: TransferResult) -> Vec<String> {
 }
 
 #[test]
-fn the_status_has_the_time_of_the_next_backup() {
+fn status_shows_next_backup_time() {
     let mut c = backed_up();
     let next = |c: &Passes| c.status.backup.as_ref().unwrap().next_at.as_ref().map(|at| at.0.as_second());
     assert_eq!(next(&c), None);
@@ -188,7 +188,7 @@ fn the_status_has_the_time_of_the_next_backup() {
 }
 
 #[test]
-fn a_loss_names_the_backup_before_it_and_restarts_the_one_that_runs() {
+fn loss_records_last_backup_and_restarts_current() {
     let mut c = Passes::new(&["cluster 3x0 healthy", "backup"]);
     c.after(&[SUCCEEDED]);
     c.after(&["backup request=a"]);
@@ -201,7 +201,7 @@ fn a_loss_names_the_backup_before_it_and_restarts_the_one_that_runs() {
 }
 
 #[test]
-fn a_held_backup_is_named_until_a_backup_has_recorded_its_release() {
+fn reports_held_backup_until_released() {
     let mut c = running();
     let entry = |name: &str, cluster: Option<&str>| BackupEntry {
         name: name.to_owned(),
@@ -237,14 +237,14 @@ fn a_held_backup_is_named_until_a_backup_has_recorded_its_release() {
 }
 
 #[test]
-fn a_backup_that_does_not_know_of_a_new_pin_is_started_again() {
+fn new_pin_restarts_running_backup() {
     let mut c = running();
     assert_eq!(c.after(&["backup pin=old"]), [STOP, START]);
     assert!(matches!(&task_of(&c).work, Work::Backup { keep, .. } if keep.pinned.contains("old")));
 }
 
 #[test]
-fn a_verification_waits_for_the_backup_and_is_no_backup_itself() {
+fn verification_waits_and_is_recorded_separately() {
     let mut c = running();
     assert_eq!(c.after(&["backup verify=latest"]), NOTHING);
     assert_eq!(c.after(&[SUCCEEDED]), [STOP, "verify backup latest"]);
@@ -307,7 +307,7 @@ fn reason_shows_failing_backup_or_journal() {
 }
 
 #[test]
-fn a_deleted_encryption_key_is_named_before_the_next_backup() {
+fn reports_deleted_encryption_key_early() {
     let mut c = backed_up();
     c.snapshot.desired.backup.as_mut().unwrap().storage.key_secret = Some("key".to_owned());
     assert_eq!([c.after(&[]), c.after(&[SUCCEEDED])].concat(), [START, STOP]);
@@ -321,17 +321,17 @@ fn a_deleted_encryption_key_is_named_before_the_next_backup() {
 }
 
 #[test]
-fn a_version_of_valkey_that_is_newer_than_the_reader_is_named_before_it_runs() {
+fn warns_about_unsupported_valkey_version() {
     let mut c = backed_up();
-    for (tag, is_named) in [("9.2.1", false), ("9", false), ("9.3", true), ("10.0.0", true)] {
+    for (tag, should_warn) in [("9.2.1", false), ("9", false), ("9.3", true), ("10.0.0", true)] {
         c.snapshot.desired.template.image = format!("valkey/valkey:{tag}");
         c.pass();
-        assert_eq!(c.condition("BackupWarning").contains("upgrade the operator"), is_named, "{tag}");
+        assert_eq!(c.condition("BackupWarning").contains("upgrade the operator"), should_warn, "{tag}");
     }
 }
 
 #[test]
-fn a_quota_on_cpu_points_to_the_resources_of_the_backup() {
+fn cpu_quota_error_suggests_backup_resources() {
     let mut c = backed_up();
     c.refusal = Some("must specify limits.cpu for: transfer");
     c.after(&["backup request=a"]);
@@ -339,7 +339,7 @@ fn a_quota_on_cpu_points_to_the_resources_of_the_backup() {
 }
 
 #[test]
-fn the_schedule_goes_on_after_the_clock_of_the_operator_was_ahead() {
+fn schedule_recovers_from_clock_jump() {
     let mut c = backed_up();
     c.wait(365 * 86_400);
     assert_eq!([c.after(&["backup schedule=@hourly"]), c.after(&[SUCCEEDED])].concat(), [START, STOP]);

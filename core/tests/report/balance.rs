@@ -9,10 +9,10 @@ use super::clusters::{planned, said};
 use super::passes::Passes;
 
 /// Three hot slots in shard 0, which rebalancing spreads across the shards.
-const TENANTS: &str = "load weights 0-16383=1000 100,200,300=3000000";
+const HOT_SLOTS: &str = "load weights 0-16383=1000 100,200,300=3000000";
 const HOT_KEY: &str = "load weights 0-16383=1000 100=90000000";
 const EVEN: &str = "load weights 0-16383=5000";
-const ROUND: [&str; 3] = ["0-199 201-299 301-5460", "300 5461-10921", "200 10922-16383"];
+const BALANCED_LAYOUT: [&str; 3] = ["0-199 201-299 301-5460", "300 5461-10921", "200 10922-16383"];
 const MOVED: [&str; 3] = [
     "node 0-0 primary=0-199,201-299,301-5460",
     "node 1-0 primary=300,5461-10921",
@@ -26,34 +26,34 @@ fn cluster(lines: &[&str]) -> Passes {
 }
 
 /// Applies these changes, and returns whether the next pass updates the status or emits an event.
-fn writes(c: &mut Passes, lines: &[&str]) -> bool {
+fn causes_update(c: &mut Passes, lines: &[&str]) -> bool {
     let before = (c.status.clone(), c.events.len());
     c.change(lines);
     c.pass();
     before != (c.status.clone(), c.events.len())
 }
 
-fn assert_unbalanced(c: &Passes, reason: &str, words: &str) {
+fn assert_unbalanced(c: &Passes, reason: &str, expected: &str) {
     let text = c.condition("Unbalanced");
-    assert!(text.starts_with(&format!("True {reason}: ")) && text.contains(words), "{text}");
+    assert!(text.starts_with(&format!("True {reason}: ")) && text.contains(expected), "{text}");
 }
 
 fn notes(c: &Passes) -> Vec<String> {
     let events = said(&c.snapshot, Some(&c.status)).events;
-    let of_rounds = events.iter().filter(|event| event.reason.starts_with("Balancing"));
-    of_rounds.map(|event| format!("{}: {}", event.reason, event.note)).collect()
+    let balancing_events = events.iter().filter(|event| event.reason.starts_with("Balancing"));
+    balancing_events.map(|event| format!("{}: {}", event.reason, event.note)).collect()
 }
 
 #[test]
-fn an_even_or_unknown_load_adds_nothing_to_the_status() {
+fn even_or_unknown_load_is_not_reported() {
     let without = Passes::new(&["cluster 3x1 healthy"]);
-    for lines in [&[EVEN][..], &[], &[TENANTS, "load looks 4"]] {
+    for lines in [&[EVEN][..], &[], &[HOT_SLOTS, "load looks 4"]] {
         assert_eq!(cluster(lines).status, without.status, "{lines:?}");
     }
 }
 
 #[test]
-fn each_imbalance_has_its_reason_and_leaves_the_cluster_ready() {
+fn reports_imbalance_and_stays_ready() {
     let paused = "layout Load 0-5460 5461-10921 10922-16383 reached=1000";
     let cases: [(&[&str], &str, &str); 4] = [
         (
@@ -61,15 +61,17 @@ fn each_imbalance_has_its_reason_and_leaves_the_cluster_ready() {
             "HotSlot",
             "Shard 0 has more traffic than spec.balance allows, and moving slots would not help because slot 100 ",
         ),
-        (&[TENANTS, FULL, LARGE_SLOTS], "NoRoom", "raise the memory limits"),
-        (&["balance mode=Report", TENANTS], "ReportOnly", "set spec.balance.mode to Automatic"),
-        (&[TENANTS, paused], "Waiting", "no other operation is in progress, but not before "),
+        (&[HOT_SLOTS, FULL, LARGE_SLOTS], "NoRoom", "raise the memory limits"),
+        (&["balance mode=Report", HOT_SLOTS], "ReportOnly", "set spec.balance.mode to Automatic"),
+        (&[HOT_SLOTS, paused], "Waiting", "no other operation is in progress, but not before "),
     ];
-    for (lines, reason, words) in cases {
+    for (lines, reason, expected) in cases {
         let mut c = cluster(lines);
-        assert_unbalanced(&c, reason, words);
-        assert!(c.is_ready() && !writes(&mut c, &[]), "{reason}");
-        assert!(writes(&mut c, &["load weights 0-16383=5000"]) && c.condition("Unbalanced").is_empty());
+        assert_unbalanced(&c, reason, expected);
+        assert!(c.is_ready() && !causes_update(&mut c, &[]), "{reason}");
+        assert!(
+            causes_update(&mut c, &["load weights 0-16383=5000"]) && c.condition("Unbalanced").is_empty()
+        );
     }
 }
 
@@ -87,29 +89,32 @@ fn missing_statistics_are_explained() {
         (&["node 2-1 version=8.1.0"], "set spec.image to 8.1.1"),
         (&threads, "set spec.balance.by to Traffic"),
     ];
-    for (lines, words) in cases {
+    for (lines, expected) in cases {
         let mut c = cluster(lines);
-        assert_unbalanced(&c, "NoStatistics", words);
-        assert!(writes(&mut c, &["balance by=Memory"]) && c.condition("Unbalanced").is_empty(), "{words}");
+        assert_unbalanced(&c, "NoStatistics", expected);
+        assert!(
+            causes_update(&mut c, &["balance by=Memory"]) && c.condition("Unbalanced").is_empty(),
+            "{expected}"
+        );
     }
     assert_eq!(cluster(&threads[..2]).condition("Unbalanced"), "");
 }
 
 #[test]
-fn a_round_is_proposed_once() {
+fn proposes_rebalancing_once() {
     let mut c = cluster(&["balance mode=Report"]);
-    c.change(&[TENANTS]);
+    c.change(&[HOT_SLOTS]);
     let note = "BalancingProposed: Automatic mode would move slot 300 from shard 0 to 1, slot 200 from \
                 shard 0 to 2, which takes the busiest shard's traffic from 170% to 100% of the mean";
     assert_eq!(notes(&c), [note]);
     c.after(&[]);
     assert_eq!((c.count_events("BalancingProposed"), c.status.balance.is_none()), (1, true));
-    assert!(writes(&mut c, &["balance mode=Automatic"]) && c.count_events("BalancingStarted") == 1);
+    assert!(causes_update(&mut c, &["balance mode=Automatic"]) && c.count_events("BalancingStarted") == 1);
 }
 
 #[test]
-fn a_slot_that_neither_end_reports_for_a_moment_does_not_end_ready() {
-    let mut c = cluster(&[TENANTS]);
+fn briefly_unowned_slot_keeps_cluster_ready() {
+    let mut c = cluster(&[HOT_SLOTS]);
     c.change(&[MOVED[0]]);
     c.pass();
     assert!(c.status.waiting.iter().any(|step| step.reason == "AssigningSlots"), "{:?}", c.status.waiting);
@@ -120,10 +125,10 @@ fn a_slot_that_neither_end_reports_for_a_moment_does_not_end_ready() {
 }
 
 #[test]
-fn a_round_is_recorded_followed_and_ended_while_the_cluster_is_ready() {
-    let mut c = cluster(&[TENANTS]);
+fn stays_ready_throughout_rebalancing() {
+    let mut c = cluster(&[HOT_SLOTS]);
     let planned = c.status.balance.clone().unwrap();
-    assert_eq!(planned.layout, ROUND);
+    assert_eq!(planned.layout, BALANCED_LAYOUT);
     assert_eq!((planned.planned_for, &planned.reached_at), (PlannedFor::Load, &None));
     assert!(c.is_ready() && c.condition("Unbalanced").is_empty());
     assert!(
@@ -149,17 +154,17 @@ fn a_round_is_recorded_followed_and_ended_while_the_cluster_is_ready() {
     assert_eq!(notes(&c), ["BalancingCompleted: Rebalancing finished; all planned slots have moved"]);
     c.pass();
     assert!(c.is_ready());
-    c.after(&[TENANTS]);
+    c.after(&[HOT_SLOTS]);
     let reached = c.status.balance.clone().unwrap();
     assert!(reached.reached_at.is_some() && reached.planned_at == planned.planned_at);
     assert_eq!(["BalancingStarted", "BalancingCompleted"].map(|reason| c.count_events(reason)), [1, 1]);
     assert!(c.condition("Progressing").starts_with("False") && c.status.operation.is_none());
-    assert!(!writes(&mut c, &[]));
+    assert!(!causes_update(&mut c, &[]));
 }
 
 #[test]
-fn a_round_that_has_lost_its_room_says_so() {
-    let mut c = cluster(&[TENANTS]);
+fn reports_slots_skipped_for_capacity() {
+    let mut c = cluster(&[HOT_SLOTS]);
     c.change(&[FULL, "load bytes 200,300=3000"]);
     assert_eq!(notes(&c), ["BalancingCompleted: Rebalancing finished, but skipped slots that did not fit"]);
     c.pass();
@@ -169,7 +174,7 @@ fn a_round_that_has_lost_its_room_says_so() {
 }
 
 #[test]
-fn a_round_hides_no_failure_and_no_scaling() {
+fn rebalancing_does_not_mask_failures_or_scaling() {
     let cases: [(&str, bool); 8] = [
         ("node 0-0 job=1-0:300:failed", true),
         ("dead 2-0 Refused", false),
@@ -181,7 +186,7 @@ fn a_round_hides_no_failure_and_no_scaling() {
         ("spec replicas=2", false),
     ];
     for (line, stays_ready) in cases {
-        let mut c = cluster(&[TENANTS]);
+        let mut c = cluster(&[HOT_SLOTS]);
         c.change(&[line]);
         for _ in 0..3 {
             c.pass();
@@ -191,19 +196,19 @@ fn a_round_hides_no_failure_and_no_scaling() {
 }
 
 #[test]
-fn scaling_records_a_layout_without_the_events_of_a_round() {
-    let c = cluster(&[TENANTS, "spec shards=2"]);
+fn scaling_records_layout_without_balancing_events() {
+    let c = cluster(&[HOT_SLOTS, "spec shards=2"]);
     let recorded = c.status.balance.as_ref().unwrap();
     assert_eq!((recorded.layout.len(), recorded.planned_for), (2, PlannedFor::Scaling));
     assert!(!c.is_ready() && c.events.iter().all(|reason| !reason.starts_with("Balancing")));
 }
 
 #[test]
-fn noise_causes_no_write() {
+fn load_noise_does_not_update_status() {
     let cases: [(&str, &[&[&str]]); 6] = [
-        ("figures", &[&[TENANTS], &["load weights 100=3500000 200=2600000"]]),
-        ("the tolerance", &[&[TENANTS], &["load calm 4"]]),
-        ("the floor", &[&[TENANTS], &["load weights 0-16383=500 100,200,300=1500000"]]),
+        ("figures", &[&[HOT_SLOTS], &["load weights 100=3500000 200=2600000"]]),
+        ("the tolerance", &[&[HOT_SLOTS], &["load calm 4"]]),
+        ("the floor", &[&[HOT_SLOTS], &["load weights 0-16383=500 100,200,300=1500000"]]),
         (
             "two hot slots",
             &[&["load weights 7=50000000 8=49000000", "load keys 7,8=200000"], &["load weights 8=51000000"]],
@@ -215,26 +220,26 @@ fn noise_causes_no_write() {
         let mut c = cluster(&[&["balance mode=Report"], loads[0]].concat());
         assert!(!c.condition("Unbalanced").is_empty(), "{name}");
         for load in loads.iter().cycle().take(4) {
-            assert!(!writes(&mut c, load), "{name}: {}", c.condition("Unbalanced"));
+            assert!(!causes_update(&mut c, load), "{name}: {}", c.condition("Unbalanced"));
         }
     }
 }
 
 #[test]
-fn a_clear_change_of_the_load_changes_the_condition() {
+fn significant_load_change_updates_condition() {
     let mut c = cluster(&["balance mode=Report", HOT_KEY]);
     c.after(&["load weights 100=1000 200=90000000"]);
     assert_unbalanced(&c, "HotSlot", "slot 200 ");
     c.after(&["load weights 200=60000000 6000=90000000"]);
     assert_unbalanced(&c, "HotSlot", "Shard 1 ");
-    c.after(&[TENANTS]);
+    c.after(&[HOT_SLOTS]);
     assert_unbalanced(&c, "ReportOnly", "Shard 0 ");
 }
 
 #[test]
-fn the_record_is_read_back_as_it_was_planned() {
+fn balance_record_round_trips() {
     let mut c = cluster(&[]);
-    for lines in [&[TENANTS][..], &MOVED, &["spec shards=2"]] {
+    for lines in [&[HOT_SLOTS][..], &MOVED, &["spec shards=2"]] {
         c.change(lines);
         let record = planned(&c.snapshot).balance_record;
         c.pass();
@@ -243,7 +248,7 @@ fn the_record_is_read_back_as_it_was_planned() {
 }
 
 #[test]
-fn a_damaged_layout_moves_nothing_and_leaves_the_status() {
+fn discards_invalid_layout() {
     let damaged: [&[&str]; 6] = [
         &[],
         &["0-5460", "5461-10921"],
@@ -253,7 +258,7 @@ fn a_damaged_layout_moves_nothing_and_leaves_the_status() {
         &["5460-0", "5461-10921", "10922-16383"],
     ];
     for layout in damaged {
-        let mut c = cluster(&[TENANTS]);
+        let mut c = cluster(&[HOT_SLOTS]);
         c.status.balance.as_mut().unwrap().layout = layout.iter().map(|slots| (*slots).to_owned()).collect();
         c.snapshot.recorded = recorded_state(&c.status);
         c.change(&[EVEN]);
@@ -262,16 +267,16 @@ fn a_damaged_layout_moves_nothing_and_leaves_the_status() {
 }
 
 #[test]
-fn a_standby_records_no_round() {
+fn standby_does_not_start_rebalancing() {
     let mut c = cluster(&[]);
     c.snapshot.leadership = LeadershipState::Standby;
-    c.after(&[TENANTS]);
+    c.after(&[HOT_SLOTS]);
     assert_eq!((c.count_events("BalancingStarted"), c.status.balance), (0, None));
 }
 
 #[test]
-fn nothing_stays_after_the_field_is_removed() {
-    let mut c = cluster(&[TENANTS]);
+fn disabling_balance_clears_status() {
+    let mut c = cluster(&[HOT_SLOTS]);
     c.after(&MOVED);
     c.after(&[HOT_KEY]);
     assert_unbalanced(&c, "HotSlot", "slot 100 ");
@@ -288,7 +293,7 @@ fn nothing_stays_after_the_field_is_removed() {
 }
 
 /// Returns a cluster that has completed a rebalancing round.
-fn after_a_round() -> Passes {
+fn rebalanced() -> Passes {
     let layout = "layout Load 0-199,201-299,301-5460 300,5461-10921 200,10922-16383 reached=1000";
     let mut c = cluster(&[&[EVEN, layout][..], &MOVED].concat());
     c.pass();
@@ -297,19 +302,19 @@ fn after_a_round() -> Passes {
 }
 
 #[test]
-fn silent_primaries_keep_their_slots_and_are_no_move_by_hand() {
-    let mut c = after_a_round();
+fn unresponsive_primaries_keep_their_slots() {
+    let mut c = rebalanced();
     c.change(&["node 0-0 silent=Timeout", "node 1-0 silent=Timeout"]);
     let owners = said(&c.snapshot, Some(&c.status)).load.unwrap().owners;
-    assert_eq!(owners.values().map(ToString::to_string).collect::<Vec<_>>(), ROUND);
+    assert_eq!(owners.values().map(ToString::to_string).collect::<Vec<_>>(), BALANCED_LAYOUT);
     c.pass();
     assert_eq!(c.count_events("SlotsMovedByHand"), 0);
     assert!(c.status.waiting.iter().all(|step| step.reason != "MovingSlots"), "{:?}", c.status.waiting);
 }
 
 #[test]
-fn slots_on_another_shard_are_a_move_by_hand() {
-    let mut c = after_a_round();
+fn detects_manually_moved_slots() {
+    let mut c = rebalanced();
     c.change(&["node 0-0 primary=0-199,201-5460", "node 1-0 primary=5461-10921 known"]);
     c.pass();
     assert_eq!(c.count_events("SlotsMovedByHand"), 1);

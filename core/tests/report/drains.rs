@@ -25,7 +25,7 @@ fn drain_notice(s: &Snapshot, creation: &Outcome) -> Option<String> {
 }
 
 #[test]
-fn every_shard_with_a_pod_keeps_its_last_copy() {
+fn budgets_protect_last_copy() {
     let budgets = |lines: &[&str]| -> Vec<(u16, u16)> {
         let s = world(lines);
         protected_shards(&s).into_iter().map(|shard| (shard.0, min_available(&s.desired, shard))).collect()
@@ -38,7 +38,7 @@ fn every_shard_with_a_pod_keeps_its_last_copy() {
 }
 
 #[test]
-fn a_drain_that_cannot_go_on_says_what_it_needs() {
+fn blocked_drain_reports_remedy() {
     let drained = ["cluster 1x0 healthy", "pod 0-0 worker=w1", "worker w1 cordoned"];
     let with = |more: &[&str]| world(&[&drained, more].concat());
     assert_eq!(drain_notice(&with(&[]), &Outcome::Done), None, "the replacement is on its way");
@@ -57,14 +57,14 @@ fn a_drain_that_cannot_go_on_says_what_it_needs() {
 }
 
 #[test]
-fn a_member_that_can_be_evicted_blocks_no_drain() {
+fn evictable_member_does_not_block_drain() {
     let lines = ["cluster 1x1 healthy", "pod 0-0 worker=w1", "pod 0-1 worker=w2", "worker w1 cordoned"];
     let s = world(&[&lines[..], &["spec paused=true"]].concat());
     assert_eq!(drain_notice(&s, &Outcome::Done), None);
 }
 
 #[test]
-fn budgets_are_written_during_a_pause() {
+fn applies_budgets_while_paused() {
     let mut s = world(&["cluster 2x1 healthy", "spec paused=true"]);
     s.kubernetes.outdated_objects = [Object::Budget].into();
     let steps = planned(&s).steps;
@@ -72,7 +72,7 @@ fn budgets_are_written_during_a_pause() {
 }
 
 #[test]
-fn refusals_by_a_quota_are_one_series_until_a_pod_is_created() {
+fn tracks_consecutive_quota_rejections() {
     let mut s = world(&["cluster 1x1 healthy", "pod 0-1 absent"]);
     let steps = planned(&s).steps;
     let create = &steps.iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap().step;

@@ -5,7 +5,7 @@ use valkey_cluster_core::model::{Observed, ProbeFailure, Snapshot};
 use super::clusters::{formed, lose, pod_uid, said};
 
 #[test]
-fn a_deleted_cluster_has_no_lost_or_short_shards() {
+fn deleted_cluster_reports_no_unhealthy_shards() {
     let counts = |s: &Snapshot| ["lost", "short"].map(|state| said(s, None).gauges.shards[state]);
     let mut s = formed(1);
     lose(&mut s, 1, 0);
@@ -16,7 +16,7 @@ fn a_deleted_cluster_has_no_lost_or_short_shards() {
 }
 
 #[test]
-fn a_primary_that_misses_a_reply_is_lost_only_after_five_seconds() {
+fn unresponsive_primary_is_lost_after_five_seconds() {
     let lost = |s: &Snapshot| said(s, None).gauges.shards["lost"];
     let mut s = formed(1);
     s.valkey.nodes.insert(pod_uid(1, 0), Observed::Unreachable(ProbeFailure::Timeout));

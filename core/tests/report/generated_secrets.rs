@@ -66,7 +66,7 @@ impl Namespace {
 }
 
 #[test]
-fn rotation_keeps_the_previous_password() {
+fn rotation_keeps_previous_password() {
     let mut namespace = Namespace::with(None);
     assert_eq!(namespace.entry("uri"), format!("redis://app%40shop:first@{}:6379", namespace.entry("host")));
     namespace.rotate("second");

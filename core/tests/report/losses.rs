@@ -18,7 +18,7 @@ fn after_loss(slots: &str, seconds: i64, previous: &ValkeyClusterStatus) -> Valk
 }
 
 #[test]
-fn the_last_loss_stays_in_a_healthy_status() {
+fn healthy_status_retains_last_loss() {
     let slots = |status: &ValkeyClusterStatus| status.last_loss.clone().unwrap().slots;
     let first = after_loss("0-99", 0, &healthy());
     let later = said(&formed(1), Some(&first)).status;

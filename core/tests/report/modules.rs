@@ -28,7 +28,7 @@ fn with_module(name: &str, handles_io_errors: bool, args: &[&str]) -> Snapshot {
 }
 
 #[test]
-fn a_bundle_without_modules_is_a_warning() {
+fn warns_about_bundle_without_modules() {
     let warns = |image: &str, mut s: Snapshot| {
         image.clone_into(&mut s.desired.template.image);
         notice(&s, "ModulesNotLoaded").is_some()
@@ -41,7 +41,7 @@ fn a_bundle_without_modules_is_a_warning() {
 }
 
 #[test]
-fn a_module_that_works_only_in_part_is_named() {
+fn reports_module_limitations() {
     let limit = |s: Snapshot| notice(&s, "ModuleLimited");
     assert_eq!(limit(with_module("json", true, &[])), None);
     assert!(limit(with_module("old", false, &[])).unwrap().contains("Module old does not declare"));
@@ -50,7 +50,7 @@ fn a_module_that_works_only_in_part_is_named() {
 }
 
 #[test]
-fn the_search_module_with_a_deadlock_is_a_known_fault() {
+fn reports_search_module_deadlock_bug() {
     let warns = |version: u32| {
         let mut s = with_module("search", true, &["--use-coordinator"]);
         change(&mut s, 0, 0, |n| n.modules.search_version = version);

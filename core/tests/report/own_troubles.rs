@@ -18,7 +18,7 @@ fn observe(s: &mut Snapshot) {
 }
 
 #[test]
-fn an_invalid_spec_does_not_hide_a_lost_primary() {
+fn invalid_spec_does_not_mask_lost_primary() {
     let mut s = parse_world(&["cluster 1x1 healthy", "dead 0-0 Refused"]).unwrap();
     s.desired.source = SpecSource::LastWorking("a typo".to_owned());
     let status = said(&s, None).status;
@@ -27,7 +27,7 @@ fn an_invalid_spec_does_not_hide_a_lost_primary() {
 }
 
 #[test]
-fn an_expired_certificate_comes_first_and_no_pod_is_to_be_deleted() {
+fn reports_expired_certificate_as_root_cause() {
     for failure in ["Auth", "Reset"] {
         let silent = format!("all nodes silent={failure}");
         let mut s = parse_world(&["cluster 1x1 healthy", "tls wanted=b/m given=a/l", &silent]).unwrap();
@@ -45,7 +45,7 @@ fn an_expired_certificate_comes_first_and_no_pod_is_to_be_deleted() {
 }
 
 #[test]
-fn a_tripped_fence_has_a_condition_and_a_gauge() {
+fn tripped_fence_sets_condition_and_gauge() {
     let mut s = parse_world(&["cluster 1x1 healthy", "past expired", "node 0-1 silent=Timeout"]).unwrap();
     assert_eq!(said(&s, None).gauges.tripped_fences, 0);
     change_world(&mut s, &["node 0-0 config.min-replicas-to-write=1 config.min-replicas-max-lag=2"]).unwrap();
@@ -55,7 +55,7 @@ fn a_tripped_fence_has_a_condition_and_a_gauge() {
 }
 
 #[test]
-fn a_change_that_keeps_being_undone_backs_off_and_is_reported() {
+fn reverted_change_backs_off_and_warns() {
     let lines = [
         "cluster 1x1 healthy",
         "spec config.hz=20",
@@ -85,7 +85,7 @@ fn a_change_that_keeps_being_undone_backs_off_and_is_reported() {
 }
 
 #[test]
-fn a_slow_optional_move_is_not_degraded() {
+fn slow_optional_move_does_not_degrade() {
     let moving = "pod 0-2 worker=w4 asked=w4 instead-of=0-1 age=30000 trouble=SlowStart";
     let mut s = parse_world(&["cluster 3x1 healthy", "worker w4 open", "pod 0-2 pending", moving]).unwrap();
     assert_eq!(condition(&said(&s, None).status, "Degraded"), None);
@@ -114,7 +114,7 @@ fn new_maxmemory_of_primary(s: &Snapshot) -> Option<String> {
 }
 
 #[test]
-fn maxmemory_rises_only_with_the_smallest_replica() {
+fn smallest_replica_caps_maxmemory() {
     assert_eq!(new_maxmemory_of_primary(&resized(&[])), None);
     assert_eq!(
         new_maxmemory_of_primary(&resized(&["dead 0-1 Refused", "pod 0-1 finished=900000:100"])),
@@ -128,7 +128,7 @@ fn maxmemory_rises_only_with_the_smallest_replica() {
 }
 
 #[test]
-fn maxmemory_is_lowered_only_if_that_evicts_nothing() {
+fn lowers_maxmemory_only_without_evictions() {
     let light = resized(&["node 0-0 config.maxmemory=348966092 used=10000000"]);
     assert_eq!(new_maxmemory_of_primary(&light).as_deref(), Some("65431142"));
     let full = resized(&["node 0-0 config.maxmemory=348966092 used=150000000"]);

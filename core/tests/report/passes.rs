@@ -11,7 +11,7 @@ use valkey_cluster_core::view::history::record_snapshot;
 use super::clusters::planned;
 
 /// Number of passes for a change to take full effect. Each pass advances the clock by one second.
-const SETTLED: usize = 6;
+const PASSES_TO_SETTLE: usize = 6;
 
 pub(crate) struct Passes {
     pub(crate) snapshot: Snapshot,
@@ -67,7 +67,11 @@ impl Passes {
             use ApiStep::{CutOver, StartTransfer, StopTransfer};
             matches!(step, Step::Api(StartTransfer(_) | StopTransfer { .. } | CutOver { .. }))
         };
-        (0..SETTLED).flat_map(|_| self.pass()).filter(is_transfer).map(|step| step.to_string()).collect()
+        (0..PASSES_TO_SETTLE)
+            .flat_map(|_| self.pass())
+            .filter(is_transfer)
+            .map(|step| step.to_string())
+            .collect()
     }
 
     pub(crate) fn wait(&mut self, seconds: i64) {

@@ -37,7 +37,7 @@ fn assert_prestarts_pause(mut s: Snapshot) {
 }
 
 #[test]
-fn a_quota_that_refuses_a_prestart_is_not_reported_and_not_asked_again() {
+fn quota_rejection_silently_suspends_prestarts() {
     let mut s = upgrading();
     let proposal = planned(&s).steps.into_iter().find(|p| p.step.is_prestart()).unwrap();
     let refused = StepResult { proposal, outcome: Outcome::Failed("exceeded quota".to_owned()) };
@@ -47,7 +47,7 @@ fn a_quota_that_refuses_a_prestart_is_not_reported_and_not_asked_again() {
 }
 
 #[test]
-fn a_prestarted_pod_without_a_worker_is_not_reported_and_not_made_again() {
+fn unschedulable_pod_silently_suspends_prestarts() {
     let (mut s, mut later) = (upgrading(), upgrading());
     change_world(
         &mut s,
@@ -60,7 +60,7 @@ fn a_prestarted_pod_without_a_worker_is_not_reported_and_not_made_again() {
 }
 
 #[test]
-fn nothing_is_prestarted_while_the_replacement_whose_turn_it_is_waits_for_the_quota() {
+fn no_prestart_while_replacement_awaits_quota() {
     let s = parse_world(&["cluster 1x1 healthy", "pod 0-0 revision=old"]).unwrap();
     let needed = planned(&s).steps.into_iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap();
     let mut attempts = FailureBackoff::default();

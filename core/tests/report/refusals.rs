@@ -6,7 +6,7 @@ use valkey_cluster_core::model::NodeReport;
 use super::clusters::{change, formed, healthy, said};
 
 #[test]
-fn refused_writes_are_named_with_the_words_of_the_server() {
+fn rejected_writes_quote_server_error() {
     type Change = fn(&mut NodeReport);
     let cases: [(Change, &str, &str); 4] = [
         (|n| n.writes.is_log_failing = true, "PersistenceFailed", "MISCONF Errors writing to the AOF file"),
@@ -32,14 +32,14 @@ fn refused_writes_are_named_with_the_words_of_the_server() {
             "kubectl valkey cli c -n ns --pod valkey-c-1-0 -- client unpause",
         ),
     ];
-    for (refuse, reason, words) in cases {
+    for (refuse, reason, expected) in cases {
         let mut s = formed(1);
         change(&mut s, 1, 0, refuse);
         let status = said(&s, Some(&healthy())).status;
         assert_eq!(status.reason, reason);
         assert_ne!(status.state, Some(State::Ready), "{reason}");
         assert!(
-            status.message.contains(words) && status.message.contains("valkey-c-1-0"),
+            status.message.contains(expected) && status.message.contains("valkey-c-1-0"),
             "{}",
             status.message
         );
@@ -47,7 +47,7 @@ fn refused_writes_are_named_with_the_words_of_the_server() {
 }
 
 #[test]
-fn what_stops_no_write_is_healthy() {
+fn harmless_write_states_stay_healthy() {
     let mut s = formed(1);
     change(&mut s, 0, 0, |n| n.writes.has_failed_snapshot = true);
     change(&mut s, 1, 0, |n| n.writes.paused_ms = 500);

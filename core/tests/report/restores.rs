@@ -55,7 +55,7 @@ fn restored() -> Passes {
 }
 
 #[test]
-fn a_new_cluster_is_closed_and_makes_no_backup_until_its_pod_has_succeeded() {
+fn stays_closed_until_restore_succeeds() {
     let mut c = loading("restore backup");
     c.wait(86_400);
     assert_eq!(c.after(&["transfer restore copying"]), NOTHING);
@@ -68,7 +68,7 @@ fn a_new_cluster_is_closed_and_makes_no_backup_until_its_pod_has_succeeded() {
 }
 
 #[test]
-fn users_get_keys_only_after_the_restore_has_lost_its_own() {
+fn revokes_restore_user_before_opening() {
     let mut c = loading("restore backup");
     c.change(&[SUCCEEDED]);
     let mut next = || {
@@ -79,7 +79,7 @@ fn users_get_keys_only_after_the_restore_has_lost_its_own() {
 }
 
 #[test]
-fn a_failed_restore_is_named_and_repeated_and_never_opens_the_cluster() {
+fn failed_restore_retries_and_stays_closed() {
     let mut c = loading("restore backup");
     for _ in 0..3 {
         assert_eq!(c.after(&["transfer restore failed"]), [STOP]);
@@ -93,7 +93,7 @@ fn a_failed_restore_is_named_and_repeated_and_never_opens_the_cluster() {
 }
 
 #[test]
-fn a_deleted_pod_begins_again() {
+fn deleted_pod_restarts_restore() {
     let mut c = loading("restore backup");
     assert_eq!(c.after(&["transfer restore terminating", "transfer restore failed"]), NOTHING);
     assert_eq!(c.after(&["transfer restore absent"]), [START]);
@@ -101,7 +101,7 @@ fn a_deleted_pod_begins_again() {
 }
 
 #[test]
-fn a_new_operator_keeps_the_pod_and_opens_the_cluster_after_it() {
+fn restore_survives_operator_restart() {
     let mut c = loading("restore backup");
     c.restart_operator();
     assert_eq!(c.after(&[]), NOTHING);
@@ -112,7 +112,7 @@ fn a_new_operator_keeps_the_pod_and_opens_the_cluster_after_it() {
 }
 
 #[test]
-fn a_result_counts_only_for_the_primaries_that_were_loaded() {
+fn failover_invalidates_restore_result() {
     let mut c = loading("restore backup");
     assert_eq!(c.after(&[SUCCEEDED, "node 1-0 silent=Timeout"]), NOTHING);
     assert_closed(&c);
@@ -121,7 +121,7 @@ fn a_result_counts_only_for_the_primaries_that_were_loaded() {
 }
 
 #[test]
-fn a_shard_that_is_lost_during_a_restore_stays_closed_and_all_is_loaded_again() {
+fn shard_loss_restarts_restore() {
     let mut c = loading("restore backup");
     c.change(&[SUCCEEDED, "dead 1-0 Refused", "dead 1-1 Refused", "pod 1-0 absent", "pod 1-1 absent"]);
     assert_eq!(c.after(&["pod 1-2 fresh", "node 1-2 admitted=true", "known"]), [STOP, START]);
@@ -129,14 +129,14 @@ fn a_shard_that_is_lost_during_a_restore_stays_closed_and_all_is_loaded_again() 
 }
 
 #[test]
-fn a_result_does_not_count_for_another_source() {
+fn source_change_invalidates_restore_result() {
     let mut c = loading("restore backup");
     assert_eq!(c.after(&[SUCCEEDED, "restore import"]), [STOP, START]);
     assert_closed(&c);
 }
 
 #[test]
-fn removing_the_field_opens_the_cluster_with_a_warning() {
+fn removing_restore_opens_cluster_with_warning() {
     let mut c = loading("restore backup");
     assert_eq!(c.after(&["backup off", "restore off"]), [STOP]);
     assert_open(&c, ALL);
@@ -147,20 +147,20 @@ fn removing_the_field_opens_the_cluster_with_a_warning() {
 }
 
 #[test]
-fn the_field_changes_nothing_in_a_running_cluster() {
-    for is_named in [true, false] {
-        let mut c = if is_named { Passes::new(&["cluster 3x1 healthy"]) } else { restored() };
+fn running_cluster_ignores_restore() {
+    for should_warn in [true, false] {
+        let mut c = if should_warn { Passes::new(&["cluster 3x1 healthy"]) } else { restored() };
         for line in ["restore backup", "restore follow"] {
             c.change(&[line]);
             assert_eq!((c.pass(), c.pass()), (vec![], vec![]));
             assert_open(&c, ALL);
-            assert_eq!(c.condition("RestoreIgnored").starts_with("True"), is_named);
+            assert_eq!(c.condition("RestoreIgnored").starts_with("True"), should_warn);
         }
     }
 }
 
 #[test]
-fn an_outdated_record_does_not_close_a_cluster_again() {
+fn stale_record_does_not_close_cluster() {
     let mut c = loading("restore backup");
     let outdated = (c.status.clone(), c.snapshot.recorded.clone());
     c.after(&["backup off", SUCCEEDED]);
@@ -170,11 +170,11 @@ fn an_outdated_record_does_not_close_a_cluster_again() {
 }
 
 #[test]
-fn an_erased_status_does_not_make_a_cluster_with_keys_a_new_one() {
-    for is_silent_at_first in [false, true] {
+fn erased_status_does_not_repeat_restore() {
+    for starts_unresponsive in [false, true] {
         let mut c = restored();
         (c.status, c.snapshot.recorded) = (ValkeyClusterStatus::default(), RecordedState::default());
-        if is_silent_at_first {
+        if starts_unresponsive {
             let nodes = c.snapshot.valkey.nodes.clone();
             c.after(&["all nodes silent=Timeout"]);
             c.snapshot.valkey.nodes = nodes;
@@ -185,7 +185,7 @@ fn an_erased_status_does_not_make_a_cluster_with_keys_a_new_one() {
 }
 
 #[test]
-fn an_erased_status_does_not_open_a_cluster_that_is_being_loaded() {
+fn erased_status_keeps_loading_cluster_closed() {
     let mut c = loading("restore backup");
     (c.status, c.snapshot.recorded) = (ValkeyClusterStatus::default(), RecordedState::default());
     assert_eq!(c.after(&[]), [STOP, START]);
@@ -193,7 +193,7 @@ fn an_erased_status_does_not_open_a_cluster_that_is_being_loaded() {
 }
 
 #[test]
-fn a_paused_cluster_opens_when_it_is_resumed() {
+fn paused_cluster_opens_on_resume() {
     let mut c = loading("restore backup");
     assert_eq!(c.after(&["backup off", "spec paused=true", SUCCEEDED]), NOTHING);
     assert_closed(&c);
@@ -202,7 +202,7 @@ fn a_paused_cluster_opens_when_it_is_resumed() {
 }
 
 #[test]
-fn keys_expire_on_a_node_that_was_silent_when_an_import_was_taken_back() {
+fn cancelled_import_resets_mode_on_returning_node() {
     let mut c = Passes::new(&["cluster 1x0 fresh", "restore import", "node 0-0 config.import-mode=no"]);
     let import_mode = |c: &Passes| {
         c.snapshot.valkey.nodes.values().find_map(Observed::reported).unwrap().config["import-mode"].clone()
@@ -217,7 +217,7 @@ fn keys_expire_on_a_node_that_was_silent_when_an_import_was_taken_back() {
 }
 
 #[test]
-fn an_import_follows_until_the_cut_over() {
+fn import_follows_until_cutover() {
     let import_mode = |c: &Passes| -> Vec<String> {
         let nodes = c.snapshot.valkey.nodes.values().filter_map(Observed::reported);
         nodes.map(|node| node.config["import-mode"].clone()).collect()
@@ -234,7 +234,7 @@ fn an_import_follows_until_the_cut_over() {
 }
 
 #[test]
-fn a_refused_cut_over_is_called_off_without_a_new_copy() {
+fn cancelling_cutover_does_not_resync() {
     let mut c = loading("restore follow");
     c.after(&["backup off", "transfer restore silent"]);
     let restore = c.status.restore.clone().unwrap();
@@ -253,7 +253,7 @@ fn a_refused_cut_over_is_called_off_without_a_new_copy() {
 }
 
 #[test]
-fn the_next_pod_of_an_import_checks_the_cut_over_and_goes_on_counting() {
+fn new_import_pod_resumes_checks_and_counters() {
     let mut c = loading("restore follow");
     c.after(&["backup off", "transfer restore following"]);
     c.after(&["restore import"]);
@@ -267,14 +267,14 @@ fn the_next_pod_of_an_import_checks_the_cut_over_and_goes_on_counting() {
 }
 
 #[test]
-fn an_import_that_is_to_follow_begins_again_when_its_pod_has_ended() {
+fn following_import_restarts_if_pod_exits() {
     let mut c = loading("restore follow");
     assert_eq!(c.after(&[SUCCEEDED]), [STOP, START]);
     assert_closed(&c);
 }
 
 #[test]
-fn a_running_pod_keeps_its_password_in_a_rotation() {
+fn rotation_keeps_restore_pod_password() {
     let mut c = loading("restore follow");
     assert_eq!(c.after(&["passwords new"]), NOTHING);
     for node in c.snapshot.valkey.nodes.values().filter_map(Observed::reported) {
@@ -284,7 +284,7 @@ fn a_running_pod_keeps_its_password_in_a_rotation() {
 }
 
 #[test]
-fn the_layout_that_a_pod_asks_for_is_reached_before_the_next_one_starts() {
+fn applies_requested_layout_before_retrying() {
     let mut c = loading("restore backup");
     c.change(&["all nodes keys=0"]);
     assert_eq!(c.after(&["backup off", "transfer restore needs=10922-16383/0-99/100-10921"]), [STOP]);
@@ -315,7 +315,7 @@ pub(crate) fn lose(c: &mut Passes, shard: u16, index: u16) {
 }
 
 #[test]
-fn a_lost_shard_alone_is_closed_and_refilled_each_time_and_no_backup_sees_it_empty() {
+fn refills_only_lost_shard_before_next_backup() {
     let mut c = with_refill();
     for index in 0..2 {
         lose(&mut c, 1, index);
@@ -331,7 +331,7 @@ fn a_lost_shard_alone_is_closed_and_refilled_each_time_and_no_backup_sees_it_emp
 }
 
 #[test]
-fn a_shard_that_is_added_after_a_failed_refill_is_loaded_too() {
+fn refill_includes_newly_added_shard() {
     let mut c = with_refill();
     lose(&mut c, 1, 0);
     c.after(&[]);
@@ -349,7 +349,7 @@ fn a_shard_that_is_added_after_a_failed_refill_is_loaded_too() {
 }
 
 #[test]
-fn a_running_backup_is_stopped_before_a_refill() {
+fn refill_stops_running_backup() {
     let mut c = with_refill();
     c.after(&["backup request=a"]);
     lose(&mut c, 1, 0);
@@ -357,7 +357,7 @@ fn a_running_backup_is_stopped_before_a_refill() {
 }
 
 #[test]
-fn a_second_lost_shard_joins_the_refill_even_as_that_ends() {
+fn second_lost_shard_joins_finishing_refill() {
     let mut c = with_refill();
     lose(&mut c, 1, 0);
     c.after(&[]);
@@ -368,7 +368,7 @@ fn a_second_lost_shard_joins_the_refill_even_as_that_ends() {
 }
 
 #[test]
-fn a_primary_that_comes_back_with_its_keys_is_not_refilled() {
+fn returning_primary_cancels_refill() {
     let mut c = Passes::new(&["cluster 3x1 healthy", "backup refill"]);
     c.after(&["transfer backup succeeded"]);
     let before = c.snapshot.valkey.clone();

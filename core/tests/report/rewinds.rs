@@ -61,7 +61,7 @@ fn phase(c: &Passes) -> RewindState {
 }
 
 #[test]
-fn reopens_if_the_last_writes_are_not_stored() {
+fn reopens_if_final_writes_are_not_stored() {
     let mut c = checked(Ok(()));
     assert_eq!(c.after(&["backup request=a"]), NOTHING);
     assert_eq!((phase(&c), c.nodes_open_to("default").as_str()), (RewindState::Closing, ""));
@@ -84,7 +84,7 @@ fn never_opens_half_loaded() {
 }
 
 #[test]
-fn new_request_replaces_a_failing_load() {
+fn new_request_replaces_failing_load() {
     let mut c = loading();
     let undo_to = c.status.rewind.clone().unwrap().undo_to;
     c.after(&["transfer restore failed"]);
@@ -94,7 +94,7 @@ fn new_request_replaces_a_failing_load() {
 }
 
 #[test]
-fn new_request_waits_for_a_healthy_load() {
+fn new_request_waits_for_healthy_load() {
     let mut c = loading();
     assert_eq!(request(&mut c, 3, TIME.plus_ms(1)), NOTHING);
     c.after(&["transfer restore succeeded"]);
@@ -102,7 +102,7 @@ fn new_request_waits_for_a_healthy_load() {
 }
 
 #[test]
-fn request_from_before_an_upgrade_is_refused() {
+fn rejects_request_predating_upgrade() {
     let mut c = recording();
     c.snapshot.recorded.image = None;
     assert_eq!(request(&mut c, 1, TIME), NOTHING);
@@ -110,7 +110,7 @@ fn request_from_before_an_upgrade_is_refused() {
 }
 
 #[test]
-fn outlasts_a_long_check_but_not_a_frozen_operator() {
+fn survives_long_check_but_not_frozen_operator() {
     let mut c = recording();
     request(&mut c, 1, TIME);
     for _ in 0..10 {
@@ -135,7 +135,7 @@ fn stays_closing_while_paused() {
 }
 
 #[test]
-fn reopens_a_user_whose_secret_was_deleted() {
+fn reopens_user_with_deleted_secret() {
     let mut c = loading();
     c.snapshot.secrets.user_passwords.clear();
     c.after(&["transfer restore succeeded"]);
@@ -162,7 +162,7 @@ fn ignores_used_numbers_and_other_uids() {
 }
 
 #[test]
-fn erased_status_does_not_repeat_a_rewind() {
+fn erased_status_does_not_repeat_rewind() {
     let mut c = loading();
     c.after(&["transfer restore succeeded"]);
     c.status = ValkeyClusterStatus::default();
@@ -172,7 +172,7 @@ fn erased_status_does_not_repeat_a_rewind() {
 }
 
 #[test]
-fn outdated_record_never_replaces_a_newer_one() {
+fn stale_record_never_supersedes_newer() {
     let mut c = checked(Ok(()));
     let closing = c.status.rewind.clone().unwrap();
     c.wait(120);
@@ -183,7 +183,7 @@ fn outdated_record_never_replaces_a_newer_one() {
 }
 
 #[test]
-fn windows_follow_the_storage() {
+fn windows_reflect_storage_contents() {
     let shown = |c: &mut Passes| -> Vec<Span> {
         c.pass();
         let windows = c.status.backup.as_ref().unwrap().continuous.as_ref().unwrap().windows();
@@ -199,7 +199,7 @@ fn windows_follow_the_storage() {
 }
 
 #[test]
-fn window_shorter_than_a_second_is_shown() {
+fn shows_subsecond_window() {
     let mut c = recording();
     journal(&mut c).windows = vec![Span { from: Moment(800_100), until: Moment(800_400) }];
     c.pass();

@@ -5,7 +5,7 @@ use testkit::moving_slots::{HALF_IN, HALF_OUT, IN, OUT, SLOT_BYTES, world};
 use super::clusters::{golden, said};
 
 #[test]
-fn slots_move_to_a_new_shard() {
+fn reports_scale_out_progress() {
     let new = &["status served=0,1,2"];
     let begun = said(&world(OUT, new, 0), None).status;
     let operation = begun.operation.as_ref().unwrap();
@@ -21,7 +21,7 @@ fn slots_move_to_a_new_shard() {
 }
 
 #[test]
-fn slots_leave_a_shard_that_is_to_go() {
+fn reports_scale_in_progress() {
     let fewer = &["spec shards=3"];
     let begun = said(&world(IN, fewer, 0), None).status;
     assert_eq!(begun.operation.as_ref().unwrap().progress, "MovingSlots 0/4096, 0/768 MiB, 0 MiB/s");

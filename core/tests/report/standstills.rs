@@ -19,7 +19,7 @@ fn after(mut s: Snapshot, seconds: i64, outcome: &Outcome) -> ValkeyClusterStatu
     status
 }
 
-fn with_a_changed_setting() -> Snapshot {
+fn with_changed_setting() -> Snapshot {
     let mut s = formed(1);
     change(&mut s, 1, 1, |n| drop(n.config.insert("cluster-node-timeout".to_owned(), "9".to_owned())));
     s
@@ -31,10 +31,10 @@ fn degraded(status: &ValkeyClusterStatus) -> Option<(&str, &str)> {
 }
 
 #[test]
-fn a_step_that_keeps_failing_is_named_with_its_pod_and_its_error() {
+fn reports_repeatedly_failing_step() {
     let failed = Outcome::Failed("ERR no".to_owned());
-    assert_eq!(degraded(&after(with_a_changed_setting(), 10, &failed)), None);
-    let status = after(with_a_changed_setting(), 20, &failed);
+    assert_eq!(degraded(&after(with_changed_setting(), 10, &failed)), None);
+    let status = after(with_changed_setting(), 20, &failed);
     let (reason, message) = degraded(&status).unwrap();
     assert!(
         reason == "StepFails" && message.contains("valkey-c-1-1") && message.contains("ERR no"),
@@ -43,9 +43,9 @@ fn a_step_that_keeps_failing_is_named_with_its_pod_and_its_error() {
 }
 
 #[test]
-fn a_step_without_a_lasting_effect_is_named() {
-    assert_eq!(degraded(&after(with_a_changed_setting(), 50, &Outcome::Done)), None);
-    let status = after(with_a_changed_setting(), 70, &Outcome::Done);
+fn reports_step_without_lasting_effect() {
+    assert_eq!(degraded(&after(with_changed_setting(), 50, &Outcome::Done)), None);
+    let status = after(with_changed_setting(), 70, &Outcome::Done);
     let (reason, message) = degraded(&status).unwrap();
     assert!(reason == "NoProgress" && message.contains("valkey-c-1-1"), "{message}");
 }
