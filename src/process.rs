@@ -1,7 +1,7 @@
-//! Runs the operator: starts its parts, stops them in order and sets the exit code. Or runs another
-//! program that a subcommand names.
+//! Runs the operator or a subcommand: starts the components, shuts them down in order and sets the exit
+//! code.
 //!
-//! `--help` lists the exit codes, with the text in `cli.rs`.
+//! The exit codes are documented in the `--help` text in `cli.rs`.
 
 use std::pin::pin;
 use std::process::ExitCode;
@@ -31,17 +31,19 @@ use crate::telemetry::http::{self, LaterPages};
 use crate::telemetry::{Metrics, Readiness, logs};
 use crate::{transfer, valkey};
 
-/// The fewest runtime threads, so that planning a large cluster does not delay other passes or the Lease.
+/// Minimum number of runtime threads, so that planning a large cluster does not delay other passes or
+/// Lease renewal.
 const MIN_THREADS: usize = 2;
-/// The most runtime threads. They are enough to read from a thousand nodes, which is mostly waiting.
+/// Maximum number of runtime threads. This is enough for a thousand nodes, because querying them is
+/// I/O-bound.
 const MAX_THREADS: usize = 4;
-/// Time that running passes have to end after a signal. A pass is limited to much less; the grace
-/// period of the Pod is 30 s.
+/// How long in-progress passes may take to finish after a signal. A pass's own timeouts are much
+/// shorter, and the Pod's grace period is 30 s.
 const DRAIN: Duration = Duration::from_secs(20);
-/// Time that the guards of forks then have to end their copies and free the writers.
+/// How long the fork guards may take at shutdown to abort their full syncs and unpause writes.
 const GUARDS_END: Duration = Duration::from_secs(4);
 
-/// Runs the program that the command line selects, and returns its exit code.
+/// Runs the operator or the selected subcommand, and returns the exit code.
 pub fn run() -> ExitCode {
     let flags = Flags::parse();
     let ended = match &flags.command {
@@ -68,8 +70,8 @@ pub fn run() -> ExitCode {
 }
 
 fn start_runtime(flags: &Flags) -> anyhow::Result<ExitCode> {
-    // Install it before the first TLS configuration is created. It fails only if a provider is
-    // already installed.
+    // The crypto provider must be installed before any TLS configuration is built. This only fails if
+    // one is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     logs::start_logging(flags.log_format, &flags.log_level)?;
     std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "panic")));
@@ -90,8 +92,8 @@ fn build_runtime(name: &str, threads: usize) -> anyhow::Result<Runtime> {
         .context("failed to start the asynchronous runtime")
 }
 
-/// Raises the soft limit of open files to the hard one. Each node keeps up to three connections, and
-/// containerd 2 starts containers with a soft limit of 1024.
+/// Raises the soft open-file limit to the hard limit. The operator keeps up to three connections per
+/// node, and containerd 2 starts containers with a soft limit of 1024.
 fn raise_open_files_limit() {
     match rlimit::increase_nofile_limit(u64::MAX) {
         Ok(limit) => tracing::info!(limit, "set the limit on open files"),
@@ -99,7 +101,7 @@ fn raise_open_files_limit() {
     }
 }
 
-/// Runs the program of a subcommand, which is told to stop when a signal arrives.
+/// Runs a subcommand, cancelling its token when a signal arrives.
 fn run_until_signal<T>(
     flags: &Flags,
     program: impl AsyncFnOnce(CancellationToken) -> anyhow::Result<T>,
@@ -122,8 +124,8 @@ fn run_until_signal<T>(
         })
 }
 
-/// Starts the parts that every replica runs: health checks, metrics, watches and the leader
-/// election. Then runs the controllers, with all effects only while the lease is held.
+/// Starts the components that both leader and standby run: health checks, metrics, watches and leader
+/// election. Then runs the controllers, which check leadership before making changes.
 async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitCode> {
     tracing::info!(version = env!("CARGO_PKG_VERSION"), "starting");
     raise_open_files_limit();
@@ -160,13 +162,13 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
     let code = supervise_controllers(flags, Arc::clone(&ctx), election, watching, &mut signals).await;
     last_pass::reset_fences(&ctx).await;
     stop_serving.cancel();
-    // The server limits this wait itself.
+    // The server enforces its own shutdown timeout.
     let _ = served.await;
     tracing::info!("stopped");
     code
 }
 
-/// Running leader election, and the token that stops it.
+/// The leader election task and its cancellation token.
 struct Candidacy {
     task: JoinHandle<Ended>,
     stop: CancellationToken,
@@ -206,7 +208,8 @@ async fn supervise_controllers(
     tokio::select! {
         () = signals.next() => tracing::info!("shutting down, waiting for running reconciles"),
         ended = &mut lost => {
-            // Another process already acts: abort the running passes instead of waiting for them.
+            // Another process is already the leader, so abort in-progress passes instead of draining
+            // them.
             acting.abort();
             stop_guards(&ctx).await;
             if matches!(ended, Ok(Ended::Unauthorized)) {
@@ -233,22 +236,23 @@ async fn supervise_controllers(
     }
     stop_guards(&ctx).await;
     if let Some(give_back) = give_back {
-        // Release the lease only now, when nothing in this process acts any more.
+        // Release the lease last, once the controllers and fork guards have stopped.
         give_back.cancel();
         let _ = lost.await;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Ends the guards of forks. Their pauses would otherwise hold writers until the next operator acts.
+/// Stops the fork guards. Otherwise their write pauses would block clients until the next leader takes
+/// over.
 async fn stop_guards(ctx: &Ctx) {
     if tokio::time::timeout(GUARDS_END, ctx.memory.stop_guards()).await.is_err() {
         tracing::warn!(timeout = ?GUARDS_END, "fork guards still running, leaving them to the next leader");
     }
 }
 
-/// Runs the controllers once the caches are filled. A standby observes clusters, too; the cleanup
-/// runs only after this process has acquired the lease.
+/// Runs the controllers once the caches have synced. A standby also observes clusters, but cleanup only
+/// starts after acquiring the lease.
 async fn run_controllers(ctx: Arc<Ctx>, concurrency: std::num::NonZeroU16, stop: CancellationToken) {
     tokio::select! {
         () = ctx.stores.filled() => {}

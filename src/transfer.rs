@@ -1,7 +1,7 @@
-//! The subcommand `transfer`: the program in the Pod of a backup, restore or import, or of the journal.
+//! The `transfer` subcommand, which runs in backup, restore, import and journal Pods.
 //!
-//! It reads its task from a file, serves its progress, and leaves its result as the termination
-//! message of its container.
+//! It reads its task from a file, serves its progress over HTTP, and writes its result as the
+//! container's termination message.
 
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
@@ -27,12 +27,13 @@ use crate::state::node_access::tls_client;
 use crate::telemetry::http::{self, Page, Pages};
 use crate::valkey::tls::is_issued_by;
 
-/// The file whose content the kubelet reports when the container has ended.
+/// The kubelet reports this file's contents when the container exits.
 const TERMINATION_MESSAGE: &str = "/dev/termination-log";
-/// How long the journal goes on after a signal. The rest of the grace period is for the result.
+/// How long the journal keeps running after a signal. The rest of the grace period is reserved for
+/// writing the result.
 const JOURNAL_GRACE: Duration = Duration::from_secs(JOURNAL_GRACE_SECONDS.unsigned_abs() - 2);
 
-/// Does the task of this Pod, unless `stop` comes first. Returns whether it has succeeded.
+/// Runs this Pod's task until it finishes or `stop` is cancelled. Returns whether it succeeded.
 ///
 /// # Errors
 /// If the progress cannot be served, or the result cannot be written.
@@ -52,7 +53,7 @@ pub async fn run(stop: CancellationToken) -> anyhow::Result<bool> {
     tokio::spawn(http::serve_pages(listener, Arc::new(pages), stop.clone()));
     let is_journal = task.as_ref().is_ok_and(|task| matches!(task.work, Work::Journal { .. }));
     let grace = if is_journal { JOURNAL_GRACE } else { Duration::ZERO };
-    // A thread that nothing waits for: after a signal, the process ends in the middle of its work.
+    // The thread is detached, so that the process can exit mid-task after a signal.
     let ((sender, result), process) = (oneshot::channel(), Arc::new(ThisProcess::default()));
     let shared = Arc::clone(&process);
     std::thread::spawn(move || {
@@ -92,8 +93,9 @@ impl Process for ThisProcess {
     }
 }
 
-/// Returns the TLS configuration for the members. Like the operator, it presents their certificate.
-/// It trusts that one and its CA, so that it outlasts a renewal, but no CA that is only for clients.
+/// Returns the TLS configuration for connecting to members. Like the operator, the transfer presents
+/// the nodes' own certificate. It trusts that certificate and, to survive a renewal, its issuer, but
+/// not client-only CAs.
 fn members_tls(mounts: &Mounts) -> Result<Tls, Error> {
     let files =
         mounts.files(folders::CERTIFICATES).into_iter().map(|(name, bytes)| (name, ByteString(bytes)));
@@ -109,7 +111,7 @@ fn members_tls(mounts: &Mounts) -> Result<Tls, Error> {
 
 struct StatusPage {
     progress: Arc<Progress>,
-    /// The only path at which the report of an import is shown.
+    /// The only path that serves the import report.
     import_path: Option<String>,
 }
 

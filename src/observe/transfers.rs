@@ -1,4 +1,4 @@
-//! Reads the Pods of backups, restores and the journal.
+//! Observes the backup, restore and journal Pods.
 
 use std::time::Duration;
 
@@ -21,14 +21,14 @@ use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::state::progress_poll::ProgressPoll;
 
-/// The age in milliseconds from which a Pod that has not started is a problem. Kubernetes reports
-/// a volume that cannot be mounted only in events.
+/// How long a Pod may be pending before it is reported as stuck, in milliseconds. A timeout is needed
+/// because volume mount failures only appear in events.
 const SLOW_START_MS: i64 = 60_000;
 
-/// How long a Pod may be silent before its lag counts as unknown.
+/// How long a Pod may be unresponsive before its lag is treated as unknown.
 const STALE_LAG: Duration = Duration::from_secs(3);
 
-/// Returns the transfers of a cluster, and keeps polling the progress of those that run.
+/// Returns a cluster's transfers, and keeps a progress poller active for each running Pod.
 pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut ClusterMemory) -> Transfers {
     let read = |kind| {
         let name = ObjectRef::new(&labels::transfer_pod_name(&key.name, kind)).within(&key.namespace);
@@ -69,12 +69,12 @@ fn status_path(pod: &TransferPod) -> String {
     }
 }
 
-/// Drops the lag of a Pod that has stopped replying. Its other figures stay true.
+/// Clears the lag if the Pod has become unresponsive. The other progress figures remain valid.
 fn present_progress(last: TransferProgress, silence: Duration) -> TransferProgress {
     if silence < STALE_LAG { last } else { TransferProgress { lag_bytes: None, ..last } }
 }
 
-/// Returns the poll of a Pod that runs, which is the earlier one if that is of the same Pod.
+/// Returns the poller for a running Pod, reusing `earlier` if it polls the same Pod.
 fn poll_of<T>(pod: &TransferPod, earlier: Option<ProgressPoll<T>>, path: &str) -> Option<ProgressPoll<T>>
 where
     T: DeserializeOwned + Clone + Send + Sync + 'static,
@@ -108,7 +108,7 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
     if let Some(end) = &container.terminated {
         return TransferState::Ended(result_of(name, end));
     }
-    // The kubelet has not admitted the Pod, or has evicted it.
+    // The kubelet rejected or evicted the Pod.
     if status.phase.as_deref() == Some("Failed") {
         let why = format!("Pod {name} failed: {}", words(&status.reason, &status.message));
         return TransferState::Ended(TransferResult::Failed(why));

@@ -1,8 +1,8 @@
-//! Observes every node: one connection and one burst of commands for each, all in parallel and in
-//! limited time.
+//! Observes all nodes concurrently and with timeouts, using one connection and one command pipeline per
+//! node.
 //!
-//! Only reads. A node that does not reply is recorded with the kind of failure. This is not an
-//! error, so that one unreachable node never stops work on the others.
+//! All commands are read-only. An unresponsive node is recorded with its failure kind rather than
+//! returned as an error, so that it never blocks work on the other nodes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,24 +30,24 @@ use crate::valkey::protocol::{
     parse_cluster_nodes, parse_slot_migrations,
 };
 
-/// Index of the slot migrations in the burst.
+/// Position of `CLUSTER GETSLOTMIGRATIONS` in the pipeline.
 const JOBS: usize = 4;
-/// Index of the users in the burst.
+/// Position of `ACL LIST` in the pipeline.
 const USERS: usize = 5;
-/// Setting with the password that a node uses for its primary. Only its digest is kept.
+/// The setting that holds a node's replication password. Only the password's digest is kept.
 const PRIMARY_PASSWORD: &str = "primaryauth";
 
 /// Timeouts and parallelism.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProbeLimits {
-    /// Timeout of a connection. A node on a failed worker costs this time.
+    /// Connection timeout. A node on a failed worker delays the observation by this long.
     pub connect: Duration,
-    /// Timeout of the replies. A node that hangs costs this time.
+    /// Reply timeout. A hung node delays the observation by this long.
     pub reply: Duration,
-    /// Timeout of a connection to a node that did not reply the last time either. It must not delay
-    /// every pass.
+    /// Shorter connection timeout for a node that was already unresponsive, so that it does not slow
+    /// down every pass.
     pub again: Duration,
-    /// Nodes that are observed at the same time.
+    /// Maximum number of nodes observed concurrently.
     pub parallel: usize,
 }
 
@@ -65,15 +65,16 @@ impl Default for ProbeLimits {
 /// Node to observe.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Probe {
-    /// Pod of the node.
+    /// The UID of the node's Pod.
     pub uid: PodUid,
-    /// Its address and client port.
+    /// The node's client address.
     pub addr: SocketAddr,
-    /// Whether no reply is expected: there was none the last time, or its worker seems lost.
+    /// Whether the node is expected to be unresponsive, because the last probe failed or its worker
+    /// appears to be down.
     pub silent: bool,
 }
 
-/// Returns the reports of the nodes. `asked` contains the settings to read.
+/// Returns the nodes' reports. `asked` lists the settings to read.
 pub async fn observe_nodes(
     probes: &[Probe],
     asked: &[String],
@@ -87,8 +88,8 @@ pub async fn observe_nodes(
     seen
 }
 
-/// Observes the addresses of listed nodes without a Pod. If a node with another id replies, the
-/// process of the listed one is gone, as after a refused connection.
+/// Probes podless nodes at their last known addresses. A reply from a different node ID means that the
+/// process is gone, so it counts as a refused connection.
 pub async fn observe_podless_nodes(
     addresses: &BTreeMap<NodeId, SocketAddr>,
     access: &ConnectOptions,
@@ -122,13 +123,13 @@ async fn probe_all<K: Ord + Clone + Send + Sync>(
     targets.iter().map(|(key, ..)| (*key).clone()).zip(seen).collect()
 }
 
-/// Returns the options with the timeouts of an observation.
+/// Returns the connection options with the probe timeouts applied.
 pub(super) fn with_probe_timeouts(access: &ConnectOptions, bounds: &ProbeLimits) -> ConnectOptions {
     let limits = CommandTimeouts { connect: bounds.connect, reply: bounds.reply, ..access.limits };
     ConnectOptions { limits, ..access.clone() }
 }
 
-/// Returns the options for a node that did not reply the last time either.
+/// Returns the connection options for a node that was already unresponsive.
 pub(super) fn with_retry_timeouts(access: &ConnectOptions, bounds: &ProbeLimits) -> ConnectOptions {
     ConnectOptions { limits: CommandTimeouts { connect: bounds.again, ..access.limits }, ..access.clone() }
 }
@@ -158,12 +159,12 @@ async fn connect_and_read(
     read_report(node.as_ref(), asked).await
 }
 
-/// Reads the report of one node in one burst of commands.
+/// Reads a node's report with one pipeline.
 pub async fn read_report(node: &dyn Connection, asked: &[String]) -> Result<NodeReport, ValkeyError> {
     read_report_and_counters(node, asked).await.map(|(report, _)| report)
 }
 
-/// Reads the report of one node, with its counters of the whole cluster, in one burst of commands.
+/// Reads a node's report and its cluster-wide counters with one pipeline.
 pub(super) async fn read_report_and_counters(
     node: &dyn Connection,
     asked: &[String],
@@ -192,16 +193,15 @@ pub(super) async fn read_report_and_counters(
         burst.push(settings);
     }
     let mut answers = node.call_many(&burst).await;
-    // Before 9.0 there are no slot migrations; the same burst shows the version. A node that loads
-    // its data does not list them (measured on 9.1.2), but replies to all other commands of the
-    // burst.
+    // Treat the migration list as empty if it is unavailable. Versions before 9.0 lack the command, and
+    // a loading node rejects it while answering the rest of the pipeline (measured on 9.1.2).
     let loads = matches!(answers.get(JOBS), Some(Err(ValkeyError::Loading)));
     let is_missing =
         |a: &Result<Reply, ValkeyError>| a.as_ref().is_err_and(ValkeyError::is_unknown_command) || loads;
     if let Some(answer) = answers.get_mut(JOBS).filter(|a| is_missing(a)) {
         *answer = Ok(Reply::List(Vec::new()));
     }
-    // A node that an earlier operator has set up does not allow this one to read its users yet.
+    // A node set up by an earlier release does not yet permit the operator to run `ACL LIST`.
     if let Some(answer) = answers.get_mut(USERS).filter(|a| matches!(a, Err(ValkeyError::Denied(_)))) {
         *answer = Ok(Reply::Nil);
     }
@@ -279,8 +279,8 @@ fn assemble_report(
     })
 }
 
-/// Whether the replication user has the permissions for slot migrations, which it needs from 9.0 on. An
-/// older version does not know these permissions.
+/// Whether the replication user has the slot migration permission that 9.0 and later require. Always
+/// true on older versions, which have no such permission.
 fn may_import(user: &AclUser, info: &Info) -> bool {
     info.version().is_ok_and(|v| v < SLOT_MIGRATION_SINCE) || user.commands.contains(IMPORT_PERMISSION)
 }
@@ -296,8 +296,8 @@ fn open_slots(open: &[OpenSlot]) -> OpenSlots {
     OpenSlots { outgoing: with(Direction::Migrating), incoming: with(Direction::Importing) }
 }
 
-/// Returns the role of the node in the cluster. During a failover, its replication state can differ
-/// from that for a moment; the replication link is then down.
+/// Returns the node's cluster role. During a failover, its replication role can briefly disagree, in
+/// which case the link is reported as down.
 fn cluster_role(own: &NodeLine, replication: &Replication) -> Role {
     let Some(of) = own.primary.clone() else { return Role::Primary { slots: own.slots.clone() } };
     let link = match replication {
@@ -309,7 +309,7 @@ fn cluster_role(own: &NodeLine, replication: &Replication) -> Role {
     Role::Replica { of, link }
 }
 
-/// Converts a line of the node list. `now_ms` is the clock of the node that sent it.
+/// Converts a `CLUSTER NODES` line. `now_ms` is the current time on the reporting node.
 fn peer_from_line(line: NodeLine, now_ms: i64) -> Peer {
     Peer {
         handshake: line.has_flag(Flag::Handshake),

@@ -1,5 +1,5 @@
-//! Context of every pass: clients, caches, the right to act, and the memory between passes.
-//! Everything else is observed again in each pass.
+//! The controller context: clients, caches, leadership and in-memory state. Everything else is observed
+//! afresh in each pass.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -35,65 +35,63 @@ use crate::util::mutex::lock;
 use crate::valkey::reserve::ReserveConnector;
 use crate::valkey::{Change, Connector, Event, FredConnector, HealthMonitors, LinkSettings, Ports};
 
-/// Context of every pass; one for the whole process.
+/// The context shared by all passes in this process.
 pub struct Ctx {
-    /// Clients of the API server.
+    /// Kubernetes API clients.
     pub clients: Clients,
     /// Caches of Kubernetes objects.
     pub stores: Stores,
-    /// Triggers for passes, also for lost connections and other causes that are not Kubernetes
-    /// objects.
+    /// Triggers passes, including for non-Kubernetes events such as lost connections.
     pub triggers: ReconcileTriggers,
-    /// Publishes events beside the passes. A failure is logged and otherwise ignored.
+    /// Publishes events in the background. Failures are logged and otherwise ignored.
     pub recorder: Recorder,
     /// All metrics.
     pub metrics: Metrics,
-    /// Whether an effect may be started now.
+    /// Whether this process may currently make changes.
     pub leadership: Leadership,
     /// Which clusters may need a forced failover.
     pub urgency: Arc<Urgency>,
-    /// The tasks that write statuses beside the passes.
+    /// Background tasks that write status updates.
     pub status_writers: TaskTracker,
-    /// The workers as converted for the planner.
+    /// Cache of workers converted to the planner's model.
     pub converted_workers: ConvertedWorkers,
-    /// Delays after failures.
+    /// Per-cluster backoff after failed passes.
     pub backoff: Backoff,
     /// Opens connections to nodes.
     pub connector: Arc<dyn Connector>,
-    /// One open connection to every running node. Its loss triggers a pass over the cluster at
-    /// once.
+    /// One open connection to every running node. Losing a connection triggers a pass immediately.
     pub monitors: HealthMonitors<ClusterKey, PodUid>,
     /// Where the monitors and fence renewals run.
     pub runtimes: Runtimes,
-    /// Memory of each cluster.
+    /// Per-cluster in-memory state.
     pub memory: OperatorMemory,
     /// Ports of the Valkey nodes.
     pub ports: Ports,
     /// The defaults for the network policies of all clusters.
     pub network_defaults: Option<NetworkDefaults>,
-    /// Cluster size from which observations are sampled.
+    /// Sampling settings for observing large clusters.
     pub sampling: Sampling,
-    /// Clock of every pass.
+    /// The clock used by all passes.
     pub clock: Clock,
-    /// When the API server last refused a field of the status, and the CRD that is assumed since.
+    /// When the API server last rejected a status field, and which CRD version has been assumed since.
     pub crd_outdated: Mutex<Option<(Moment, InstalledCrd)>>,
-    /// Name of this replica, which in Kubernetes is that of its Pod.
+    /// This process's identity. In Kubernetes, it is the Pod name.
     pub instance: String,
     /// Whether this process runs in a Pod, and so uses cluster DNS.
     pub is_in_pod: bool,
 }
 
-/// The runtimes of tasks that must not queue behind passes. Otherwise, a busy operator sees slow nodes and lets fences
-/// trip, both of which trigger yet more passes.
+/// Dedicated runtimes for tasks that must not queue behind passes. Without them, a busy operator would
+/// mistake nodes for slow and let fences trip, both of which trigger even more passes.
 pub struct Runtimes {
     /// Runs the health monitors.
     pub monitors: Handle,
-    /// Runs only the fence renewals, because a late one makes a healthy primary reject writes.
+    /// Runs only fence renewals, because a late renewal makes a healthy primary reject writes.
     pub fences: Handle,
 }
 
 impl Ctx {
-    /// Creates the context; `instance` is the name of this replica in events.
+    /// Creates the context. `instance` identifies this process in events.
     pub fn new(
         clients: Clients,
         (stores, triggers): (Stores, ReconcileTriggers),
@@ -132,11 +130,11 @@ impl Ctx {
         }
     }
 
-    /// Returns the image of this process. It is read from its Pod, because installers change the
-    /// image in that one place. `None` outside a Pod, or without the right to read it.
+    /// Returns the operator's own image, read from its Pod because installers only override the image
+    /// there. Returns `None` outside a Pod or without permission to read it.
     ///
     /// # Errors
-    /// If the API server does not reply.
+    /// If the API request fails for any other reason.
     pub async fn own_image(&self) -> kube::Result<Option<String>> {
         let pods = kube::Api::<Pod>::default_namespaced(self.clients.api.clone());
         let pod = match pods.get(&self.instance).await {
@@ -149,7 +147,8 @@ impl Ctx {
         Ok(containers.find(|c| c.name == CONTAINER).and_then(|c| c.image))
     }
 
-    /// Returns a connector that also reaches the members of this cluster that admit no new connection.
+    /// Returns a connector that falls back to the monitors' connections for members that reject new
+    /// connections.
     pub fn member_connector(&self, key: &ClusterKey) -> ReserveConnector {
         ReserveConnector { connector: Arc::clone(&self.connector), reserve: self.monitors.reserve(key) }
     }
@@ -161,7 +160,7 @@ impl Ctx {
         pods
     }
 
-    /// Returns all Pods of this operator in a namespace, with any owner, as of one moment.
+    /// Returns all managed Pods in a namespace, regardless of owner, from a single cache read.
     pub fn pods_in(&self, namespace: &str) -> Vec<Arc<Pod>> {
         self.stores.pods.state_filter(|pod| pod.metadata.namespace.as_deref() == Some(namespace))
     }
@@ -176,55 +175,53 @@ impl Ctx {
         self.stores.workers.get(&ObjectRef::new(name.as_str()))
     }
 
-    /// Returns a Service of this operator.
+    /// Returns a managed Service from the cache.
     pub fn service(&self, namespace: &str, name: &str) -> Option<Arc<Service>> {
         self.stores.services.get(&ObjectRef::new(name).within(namespace))
     }
 
-    /// Returns a `ConfigMap` of this operator.
+    /// Returns a managed `ConfigMap` from the cache.
     pub fn config_map(&self, namespace: &str, name: &str) -> Option<Arc<ConfigMap>> {
         self.stores.config_maps.get(&ObjectRef::new(name).within(namespace))
     }
 
-    /// Returns a `NetworkPolicy` of this operator.
+    /// Returns a managed `NetworkPolicy` from the cache.
     pub fn policy(&self, namespace: &str, name: &str) -> Option<Arc<NetworkPolicy>> {
         self.stores.policies.get(&ObjectRef::new(name).within(namespace))
     }
 
-    /// Returns a `PodDisruptionBudget` of this operator.
+    /// Returns a managed `PodDisruptionBudget` from the cache.
     pub fn budget(&self, namespace: &str, name: &str) -> Option<Arc<PodDisruptionBudget>> {
         self.stores.budgets.get(&ObjectRef::new(name).within(namespace))
     }
 
-    /// Returns the metadata of a Secret, without labels and annotations if it is not of this
-    /// operator.
+    /// Returns a Secret's cached metadata. Labels and annotations are only cached for managed Secrets.
     pub fn secret_meta(&self, namespace: &str, name: &str) -> Option<Arc<SecretMeta>> {
         self.stores.secrets.get(&ObjectRef::new(name).within(namespace))
     }
 
-    /// Returns the user and group for Pods in a namespace. An operator for some namespaces only may
-    /// not read their annotations, and gets the defaults.
+    /// Returns the user and group IDs for Pods in a namespace. A namespace-scoped operator cannot read
+    /// namespace annotations, so it gets the defaults.
     pub fn pod_ids(&self, namespace: &str) -> PodIds {
         let found = self.stores.namespaces.get(&ObjectRef::new(namespace));
         found.map_or_else(PodIds::default, |n| PodIds::in_namespace(n.annotations()))
     }
 
-    /// Returns whether a namespace is being deleted, as far as this operator may see it. This
-    /// cannot be undone.
+    /// Returns whether a namespace is terminating, which is irreversible. Always `false` if the
+    /// operator cannot read the namespace.
     pub fn is_namespace_terminating(&self, namespace: &str) -> bool {
         let found = self.stores.namespaces.get(&ObjectRef::new(namespace));
         found.is_some_and(|n| n.metadata.deletion_timestamp.is_some())
     }
 
-    /// Returns whether the caches contain exactly this `ValkeyCluster`, not another one of the same
-    /// name.
+    /// Returns whether this `ValkeyCluster` is cached, matching by UID as well as name.
     pub fn knows(&self, key: &ClusterKey) -> bool {
         let found = self.stores.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
         found.is_some_and(|cluster| cluster.metadata.uid.as_deref() == Some(key.uid.as_str()))
     }
 
-    /// Returns whether passes reconcile exactly this `ValkeyCluster` until its last Pod is gone.
-    /// This is not possible for one that is being deleted with a spec that cannot be used.
+    /// Returns whether the main controller will reconcile this `ValkeyCluster` until its last Pod is
+    /// gone. It cannot if the cluster is being deleted with an invalid spec.
     pub fn sees_to_the_end_of(&self, key: &ClusterKey) -> bool {
         let found = self.stores.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
         let usable = |c: &ValkeyCluster| c.metadata.deletion_timestamp.is_none() || api::desired(c).is_ok();
@@ -238,21 +235,22 @@ impl Ctx {
         }
     }
 
-    /// Removes the memory of a deleted `ValkeyCluster`.
+    /// Drops the in-memory state of a deleted `ValkeyCluster`.
     pub fn forget(&self, key: &ClusterKey) {
         self.backoff.clear(key);
         self.monitors.forget(key);
         self.urgency.forget(&key.uid);
         self.memory.forget(&key.uid);
-        // Series are identified by name, not by UID: keep those of another cluster with this name.
+        // Metric series are keyed by name rather than UID, so keep them if a new cluster has the same
+        // name.
         if self.stores.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace)).is_none() {
             self.metrics.forget_cluster(&key.namespace, &key.name);
         }
     }
 }
 
-/// Triggers a pass when a connection is lost or restored, or when a monitor sees a node change. The
-/// pass observes the facts itself.
+/// Triggers a pass when a monitor loses or restores a connection, or sees a node change. The pass then
+/// makes its own observation.
 async fn trigger_by_monitors(
     mut events: mpsc::UnboundedReceiver<Event<ClusterKey, PodUid>>,
     triggers: ReconcileTriggers,
@@ -276,13 +274,13 @@ async fn trigger_by_monitors(
     }
 }
 
-/// Number of passes in a row that have failed, for each object. The delays grow, and the first
-/// success resets them.
+/// Per-cluster exponential backoff, based on the number of consecutive failed passes. A success resets
+/// it.
 #[derive(Debug, Default)]
 pub struct Backoff(Mutex<BTreeMap<ClusterKey, u32>>);
 
 impl Backoff {
-    /// First delay; each further one is twice as long.
+    /// Initial delay, which doubles with each further failure.
     pub const FIRST: Duration = Duration::from_millis(250);
     /// Maximum delay.
     pub const LONGEST: Duration = Duration::from_secs(30);

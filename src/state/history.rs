@@ -1,5 +1,5 @@
-//! What passes have observed and tried. It has no effects, so that the simulation keeps the same
-//! history as the operator.
+//! The history of observations and step outcomes. It performs no I/O, so the simulation shares it with
+//! the operator.
 
 use super::sampling::{ReportSampler, ShardMembership};
 use crate::model::{
@@ -7,26 +7,26 @@ use crate::model::{
 };
 use crate::view::history::record_snapshot;
 
-/// What earlier passes have observed and tried.
+/// Observations and step outcomes from earlier passes.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct PassHistory {
     /// Recent failures.
     pub failures: FailureBackoff,
     /// Results of earlier observations.
     pub observations: ObservationHistory,
-    /// Selects the nodes of a large cluster that give a full report in the next observation.
+    /// Selects which nodes in a large cluster are queried for a full report next.
     pub sampler: ReportSampler,
-    /// Generation of the spec to which `failures` belong.
+    /// The spec generation that `failures` applies to.
     generation: i64,
-    /// Whether they belong to the previous Pod template.
+    /// Whether `failures` was recorded while falling back to the previous Pod template.
     had_previous_template: bool,
     /// The number of Pods at the last observation, and how many of them had exited.
     pod_counts: (usize, usize),
 }
 
 impl PassHistory {
-    /// Records a snapshot. A new spec clears the failures, so that a corrected value is tried at
-    /// once.
+    /// Records a snapshot. A spec change clears the backoff, so that a corrected value is tried
+    /// immediately.
     pub fn record_observation(&mut self, snapshot: &Snapshot) {
         record_snapshot(&mut self.observations, snapshot);
         let has_previous_template = snapshot.desired.source == SpecSource::PreviousTemplate;
@@ -37,7 +37,7 @@ impl PassHistory {
             self.generation = snapshot.desired.generation;
             self.failures.clear();
         }
-        // A Pod frees its quota between its exit and its removal.
+        // A Pod's quota is freed at some point between its exit and its removal, so retry after either.
         let pods = &snapshot.kubernetes.pods;
         let exited = pods.values().filter(|pod| matches!(pod.phase, Phase::Finished { .. })).count();
         let (pods_before, exited_before) = std::mem::replace(&mut self.pod_counts, (pods.len(), exited));

@@ -1,4 +1,4 @@
-//! Measures the load of a cluster beside its passes, so that no failover waits for a look.
+//! Measures a cluster's load in the background, so that measuring never delays a failover.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,10 +17,10 @@ use crate::valkey::load::{read_counters, sample_key_sizes};
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{ConnectOptions, Connector};
 
-/// Primaries that are read at the same time.
+/// Maximum number of primaries queried concurrently.
 const PARALLEL: usize = 8;
 
-/// What to measure, as of the last pass.
+/// Measurement settings and targets, updated by each pass.
 #[derive(Clone, Debug)]
 pub struct LoadOrder {
     /// `spec.balance`.
@@ -29,11 +29,11 @@ pub struct LoadOrder {
     pub has_io_threads: bool,
     /// The address of each primary.
     pub primaries: BTreeMap<Shard, SocketAddr>,
-    /// Options of the connections.
+    /// Connection options.
     pub access: ConnectOptions,
 }
 
-/// The load of one cluster. It is measured until this is dropped.
+/// Measures one cluster's load until dropped.
 #[derive(Debug)]
 pub struct LoadWatch {
     since: Moment,
@@ -43,19 +43,19 @@ pub struct LoadWatch {
 }
 
 impl LoadWatch {
-    /// Starts to measure, with a first look at once.
+    /// Starts measuring, taking the first sample immediately.
     pub fn start(order: LoadOrder, connector: Arc<dyn Connector>, since: Moment) -> Self {
         let ((order, orders), (results, latest)) = (watch::channel(order), watch::channel(None));
         Self { since, order, latest, task: tokio::spawn(measure(orders, results, connector)) }
     }
 
-    /// Whether its looks are those that these settings ask for.
+    /// Whether this watch uses the metric and window that `settings` specifies.
     pub fn measures_for(&self, settings: &BalanceSettings) -> bool {
         let own = self.order.borrow().settings;
         (own.by, own.window_ms) == (settings.by, settings.window_ms)
     }
 
-    /// Gives the order for the next looks, and returns what is known so far.
+    /// Updates the configuration for future samples and returns the latest result.
     pub fn renew(&self, order: LoadOrder) -> LoadObservation {
         self.order.send_replace(order);
         LoadObservation { since: self.since, latest: self.latest.borrow().clone() }
@@ -85,7 +85,7 @@ async fn measure(
     }
 }
 
-/// Reads the counters of all primaries, and gives the window the sizes of keys if it needs them.
+/// Reads all primaries' counters, and also samples key sizes if the window needs them.
 async fn look_at_primaries(
     order: &LoadOrder,
     connector: &dyn Connector,

@@ -1,8 +1,7 @@
-//! State of each cluster that is kept between passes, in memory only. Losing it may delay an
-//! action; it must never make one unsafe.
+//! Per-cluster state that is kept in memory between passes. Losing it may delay an action, but must
+//! never make an action unsafe.
 //!
-//! It contains passwords, too: the Pods of a deleted cluster may still run after its Secret is
-//! gone.
+//! The state includes passwords, because a deleted cluster's Pods may outlive its Secret.
 
 pub(crate) mod api_wait;
 pub mod context;
@@ -45,63 +44,63 @@ use size_watch::SizeWatch;
 use status_queue::StatusQueue;
 use user_secrets::UserSecret;
 
-/// Maximum number of nodes of all clusters with the lowest node timeout at the same time. On two
-/// cores, 100 such nodes are overloaded by pings, and 30 form a cluster in 0.5 s (both measured).
+/// Maximum number of nodes, across all clusters, that may use the minimum node timeout at once.
+/// Measured on two CPUs: 100 such nodes are overloaded by pings, while 30 form a cluster in 0.5 s.
 pub const FAST_NODES: usize = 40;
 
-/// Values that were set live and read back.
+/// Values that were applied to running nodes and then read back.
 pub type Applied = Arc<Mutex<acl::AppliedValues>>;
 
-/// Memory of one cluster.
+/// One cluster's in-memory state.
 #[derive(Debug, Default)]
 pub struct ClusterMemory {
     /// Open connections to the nodes.
     pub connections: Connections,
     /// Passwords and certificates, as last read or written.
     pub credentials: KnownCredentials,
-    /// What this process has last written to the status and to the log.
+    /// The status and plan that this process last published.
     pub published: LastPublished,
-    /// What earlier passes have observed and tried.
+    /// Observations and step outcomes from earlier passes.
     pub history: PassHistory,
     /// Function libraries of the slot owners.
     pub functions: LibraryWatch,
-    /// The measurement of the load, with `spec.balance`.
+    /// Background load measurement, active if `spec.balance` is set.
     pub load: Option<LoadWatch>,
-    /// The measurement of the sizes of the slots, while slots may have to move.
+    /// Background slot size measurement, active while slots may need to migrate.
     pub sizes: Option<SizeWatch>,
-    /// Observed moves of slots, for the metrics.
+    /// Observed slot migrations, for the metrics.
     pub traffic: SlotTraffic,
-    /// When events were last read, and what they say about each Pod that does not start.
+    /// When events were last read, and the problem they reported for each stuck Pod.
     pub slow_starts: (Moment, BTreeMap<PodUid, PodProblem>),
     /// Pod names that turned out to be in use.
     pub taken_names: BTreeSet<PodName>,
-    /// When each Pod was created that the watch has not shown yet.
+    /// Creation times of Pods that have not appeared in the cache yet.
     pub expected_pods: BTreeMap<PodName, tokio::time::Instant>,
-    /// Start of the last pass, and the number of connections that had been lost by then.
+    /// The last pass's start time, and the lost-connection count at that time.
     pub last_pass: Option<(Instant, u64)>,
     /// See [`Applied`].
     pub applied: Applied,
     /// Whether the namespace is being deleted. The API server also reports this when it refuses to
     /// create an object.
     pub is_namespace_deleted: bool,
-    /// Whether the process is exiting, and has no time for the API server.
+    /// Whether the process is exiting and cannot wait for the API server.
     pub is_last_pass: bool,
 }
 
 /// Open connections to the nodes.
 #[derive(Debug, Default)]
 pub struct Connections {
-    /// Connections for observations of the nodes.
+    /// The pool used to observe nodes.
     pub observation: ConnectionPool,
-    /// Further connections, for key-by-key migrations.
+    /// A separate pool for key-by-key migrations.
     pub migration: ConnectionPool,
-    /// The guards of forks, each with a connection of its own.
+    /// Fork guards, each with a dedicated connection.
     pub guards: ForkGuards,
-    /// The fences of the nodes, each with a connection of its own.
+    /// Fences, each with a dedicated connection.
     pub fences: Fences,
-    /// The progress of the running transfers.
+    /// Progress pollers for running transfers.
     pub transfers: BTreeMap<TransferKind, ProgressPoll<TransferProgress>>,
-    /// The report of the running journal.
+    /// The poller for the running journal's report.
     pub journal: Option<ProgressPoll<JournalReport>>,
 }
 
@@ -112,40 +111,41 @@ pub struct KnownCredentials {
     pub system_users: Option<Credentials>,
     /// Certificates, and the transport to the nodes.
     pub certificates: CertificateState,
-    /// Secret of the system users, as last read or written.
+    /// The system users' Secret, as last read or written.
     pub system_secret: Option<Secret>,
-    /// Secrets that users of the spec name, by name.
+    /// Secrets referenced by `spec.users`, keyed by name.
     pub user_secrets: BTreeMap<String, UserSecret>,
-    /// Secrets under the names of the generated ones, as last read.
+    /// Generated password Secrets, or unrelated Secrets that have their names, as last read.
     pub generated_secrets: BTreeMap<String, Secret>,
 }
 
-/// What this process has last written to the status and to the log.
+/// The status and plan that this process last published.
 #[derive(Debug, Default)]
 pub struct LastPublished {
     /// Whether this process has written `status.formed`. The watch may not show it yet.
     pub formed: bool,
     /// Last status. It may still be queued, and the watch may not show it yet.
     pub status: Option<ValkeyClusterStatus>,
-    /// The in-sync sets as this process last read or wrote them, until the watch shows the same.
+    /// The in-sync sets as this process last read or wrote them, kept until the cache catches up.
     pub in_sync: Option<InSyncSets>,
-    /// Whether that status is still to be written or queued.
+    /// Whether `status` has yet to be written or queued.
     pub is_deferred: bool,
-    /// Time of the last write of a status.
+    /// When the status was last written.
     pub written_at: Option<tokio::time::Instant>,
     /// Last logged plan, so that only a changed plan is logged.
     pub plan: String,
-    /// Number of passes in a row that have repeated this plan.
+    /// Number of consecutive passes that have repeated this plan.
     pub repeats: u32,
-    /// The status that is written beside the passes.
+    /// The queue for background status writes.
     pub queue: Arc<StatusQueue>,
-    /// The newest loss of data. The write of the status that had it may have failed.
+    /// The most recent data loss, kept here in case the status write that recorded it failed.
     loss: Option<DataLoss>,
 }
 
 impl LastPublished {
-    /// Returns the newest status: the one that this process has written, or else the watched one. The watched one
-    /// also wins if it is further along in a rewind, since repeating a phase could discard new writes.
+    /// Returns the status that this process last wrote, falling back to the cached object's status. The
+    /// cached status also wins if it is further along in a rewind, since repeating a phase could
+    /// discard new writes.
     pub fn last_status<'a>(&'a self, cluster: &'a ValkeyCluster) -> Option<&'a ValkeyClusterStatus> {
         let watched = cluster.status.as_ref();
         let Some(own) = &self.status else { return watched };
@@ -155,14 +155,14 @@ impl LastPublished {
         }
     }
 
-    /// Returns the newest loss of data, whether or not the status has it.
+    /// Returns the most recent data loss, even if it has not been written to the status.
     pub fn last_loss<'a>(&'a self, cluster: &'a ValkeyCluster) -> Option<&'a DataLoss> {
         let written = self.last_status(cluster).and_then(|status| status.last_loss.as_ref());
         self.loss.iter().chain(written).max_by_key(|loss| loss.time.0)
     }
 
-    /// Gives the status the newest loss of data that it or an earlier one has had. A loss of this pass is
-    /// the newest, even if a wrong clock has dated the one before it later.
+    /// Carries the most recent data loss over into `status`. A loss detected in this pass always wins,
+    /// even if clock skew gave an earlier loss a later timestamp.
     pub fn keep_last_loss(&mut self, cluster: &ValkeyCluster, status: &mut ValkeyClusterStatus) {
         let before = self.last_status(cluster).and_then(|before| before.last_loss.as_ref());
         if status.last_loss.as_ref() == before || status.last_loss.is_none() {
@@ -171,8 +171,8 @@ impl LastPublished {
         self.loss.clone_from(&status.last_loss);
     }
 
-    /// Leaves the queued status to a later write of a pass. Returns the queue, in which a write may
-    /// still be running.
+    /// Discards the queued status and marks it as deferred, so that a pass writes it later. Returns the
+    /// queue, which may still have a write in progress.
     pub fn withdraw_queued_status(&mut self) -> Arc<StatusQueue> {
         self.is_deferred = true;
         self.queue.clear();
@@ -181,7 +181,7 @@ impl LastPublished {
 }
 
 impl ClusterMemory {
-    /// Returns the operator's access to the nodes; `None` while passwords or certificates are not
+    /// Returns the operator's connection options, or `None` until the passwords and certificates are
     /// known.
     pub fn access(&self) -> Option<ConnectOptions> {
         let tls = match &self.credentials.certificates.transport {
@@ -196,13 +196,13 @@ impl ClusterMemory {
             .map(|credentials| ConnectOptions { exceptions, ..operator_access(credentials, tls) })
     }
 
-    /// Stores the Secret of the system users and the passwords in it.
+    /// Caches the system users' Secret and its passwords.
     pub fn store_system_secret(&mut self, secret: Secret, credentials: Credentials) {
         self.credentials.system_secret = Some(secret);
         self.credentials.system_users = Some(credentials);
     }
 
-    /// Takes over the names of the last Pods from the status that an earlier process has written.
+    /// Seeds the history of recently used Pod names from the status that a previous process wrote.
     pub fn take_over_pod_names(&mut self, status: Option<&ValkeyClusterStatus>, now: Moment) {
         if self.published.status.is_some() || !self.history.observations.pod_names.is_empty() {
             return;
@@ -215,16 +215,16 @@ impl ClusterMemory {
     }
 }
 
-/// How tasks other than passes reach the nodes of a cluster.
+/// Lets background tasks connect to a cluster's nodes.
 #[derive(Clone, Debug)]
 pub struct SharedAccess {
-    /// The credentials and the encryption.
+    /// Credentials and TLS settings.
     pub options: ConnectOptions,
-    /// The connections that observations keep open.
+    /// The observation connection pool.
     pub connections: ConnectionPool,
 }
 
-/// Memory of all clusters, by UID.
+/// In-memory state for all clusters, keyed by UID.
 #[derive(Debug, Default)]
 pub struct OperatorMemory {
     clusters: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<ClusterMemory>>>>,
@@ -234,14 +234,14 @@ pub struct OperatorMemory {
 }
 
 impl OperatorMemory {
-    /// Locks the memory of a cluster for the time of one pass. There is one pass at a time for each
-    /// cluster, so that it does not wait.
+    /// Locks a cluster's state for the duration of a pass. The lock is uncontended, because each
+    /// cluster runs one pass at a time.
     pub async fn lock_cluster(&self, uid: &str) -> OwnedMutexGuard<ClusterMemory> {
         let memory = Arc::clone(lock(&self.clusters).entry(uid.to_owned()).or_default());
         memory.lock_owned().await
     }
 
-    /// Ends the guards of the forks of all clusters, after their passes have ended.
+    /// Stops every cluster's fork guards, waiting for any in-progress pass first.
     pub async fn stop_guards(&self) {
         let clusters: Vec<_> = lock(&self.clusters).values().cloned().collect();
         let stops =
@@ -249,7 +249,8 @@ impl OperatorMemory {
         futures::future::join_all(stops).await;
     }
 
-    /// Offers the access to the nodes of a cluster to tasks that must not wait for its pass.
+    /// Shares a cluster's connection options and pool with tasks that must not wait for the cluster's
+    /// lock.
     pub fn share_access(&self, uid: &str, memory: &ClusterMemory) {
         let connections = memory.connections.observation.clone();
         let mut shared = lock(&self.shared);
@@ -259,12 +260,12 @@ impl OperatorMemory {
         };
     }
 
-    /// Returns the access to the nodes of a cluster as of its last observation.
+    /// Returns a cluster's connection options and pool as of its last observation.
     pub fn shared_access(&self, uid: &str) -> Option<SharedAccess> {
         lock(&self.shared).get(uid).cloned()
     }
 
-    /// Offers the load of a cluster to the HTTP server; `None` withdraws it.
+    /// Shares a cluster's load with the HTTP server. `None` removes it.
     pub fn share_load(&self, uid: &str, load: Option<LoadFacts>) {
         let mut loads = lock(&self.loads);
         match load {
@@ -278,7 +279,7 @@ impl OperatorMemory {
         lock(&self.loads).get(uid).cloned()
     }
 
-    /// Removes the memory of a cluster.
+    /// Drops a cluster's state.
     pub fn forget(&self, uid: &str) {
         lock(&self.clusters).remove(uid);
         lock(&self.shared).remove(uid);
@@ -286,8 +287,8 @@ impl OperatorMemory {
         self.release_low_timeout(uid);
     }
 
-    /// Requests the lowest node timeout for `members` nodes. Returns for how many it is granted: 0
-    /// if other clusters use the budget.
+    /// Requests the minimum node timeout for `members` nodes. Returns `members` if granted, or 0 if
+    /// that would exceed the shared [`FAST_NODES`] budget.
     pub fn reserve_low_timeout(&self, uid: &str, members: usize) -> usize {
         let mut reserved = lock(&self.reserved);
         let others: usize = reserved.iter().filter(|(u, _)| *u != uid).map(|(_, n)| n).sum();
@@ -296,14 +297,13 @@ impl OperatorMemory {
         granted
     }
 
-    /// Releases the budget of a cluster.
+    /// Releases a cluster's share of the [`FAST_NODES`] budget.
     pub fn release_low_timeout(&self, uid: &str) {
         lock(&self.reserved).remove(uid);
     }
 }
 
-/// How often libraries were loaded and how often they were deleted on a node. Equal numbers mean
-/// equal libraries.
+/// A node's library load and delete counts. If they are unchanged, so are its libraries.
 pub(crate) type Trace = (u64, u64);
 
 /// Function libraries from earlier observations.
@@ -313,8 +313,7 @@ pub struct LibraryWatch {
     /// Time of the last change.
     pub(crate) since: Moment,
     pub(crate) read: BTreeMap<NodeId, (Trace, NodeLibraries)>,
-    /// Whether the libraries differ in a way that can be repaired, so that the next observation
-    /// follows soon.
+    /// Whether the libraries have a repairable mismatch, which shortens the requeue delay.
     pub is_repairable: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Asks the Pod of a transfer for its progress, beside the passes. A Pod that does not reply only
-//! keeps its last figures.
+//! Polls a transfer Pod's progress in the background. If the Pod is unresponsive, its last reply is
+//! kept.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -16,28 +16,29 @@ use tokio::time::{sleep, timeout};
 use crate::model::PodUid;
 use crate::resources::pod::transfer::STATUS_PORT;
 
-/// Time between two requests, and the time limit of one.
+/// The polling interval, also used as the request timeout.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The longest reply, in bytes. That of the journal names every primary.
+/// Maximum reply size in bytes. The journal's reply can be large, because it lists every primary.
 const LONGEST: usize = 1 << 20;
 
-/// One page of one Pod. It is polled until this is dropped.
+/// Polls one HTTP endpoint on one Pod until dropped.
 #[derive(Debug)]
 pub struct ProgressPoll<T> {
-    /// The Pod.
+    /// The Pod's UID.
     pub uid: PodUid,
     latest: watch::Receiver<(Option<T>, Duration)>,
 }
 
 impl<T: DeserializeOwned + Clone + Send + Sync + 'static> ProgressPoll<T> {
-    /// Starts to poll a path of the Pod at this address.
+    /// Starts polling `path` on the Pod at `ip`.
     pub fn start(uid: PodUid, ip: IpAddr, path: String) -> Self {
         let (sender, latest) = watch::channel((None, Duration::ZERO));
         tokio::spawn(async move {
             while !sender.is_closed() {
                 match timeout(INTERVAL, read_page(SocketAddr::new(ip, STATUS_PORT), &path)).await {
                     Ok(Ok(reply)) => drop(sender.send_replace((Some(reply), Duration::ZERO))),
-                    // Attempts are counted, so that the time for which the operator was frozen is not.
+                    // Count attempts rather than elapsed time, so that a stalled operator does not make
+                    // the Pod look unresponsive.
                     Ok(Err(_)) => sender.send_modify(|(_, silence)| *silence += INTERVAL),
                     Err(_) => sender.send_modify(|(_, silence)| *silence += 2 * INTERVAL),
                 }
@@ -47,7 +48,7 @@ impl<T: DeserializeOwned + Clone + Send + Sync + 'static> ProgressPoll<T> {
         Self { uid, latest }
     }
 
-    /// Returns the last reply, and for how long the Pod has been asked in vain since.
+    /// Returns the last reply, and how long polls have been failing since then.
     pub fn latest(&self) -> (Option<T>, Duration) {
         self.latest.borrow().clone()
     }

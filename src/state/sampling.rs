@@ -27,53 +27,53 @@ use crate::model::step::{NodeStep, Step};
 /// The cluster size above which sampling is used, and the number of nodes in the rotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sampling {
-    /// Up to this number of nodes, all give full reports.
+    /// In clusters of up to this many nodes, every node gives a full report.
     pub above: usize,
-    /// Slot owners whose lists are used for other nodes.
+    /// Number of slot owners to sample. Other nodes' peer lists are inferred from theirs.
     pub owners: usize,
-    /// Further nodes of any kind.
+    /// Number of additional nodes, of any role, that give a full report.
     pub others: usize,
 }
 
 impl Default for Sampling {
-    /// A full list has 125 bytes per node: at 50 nodes, all lists together are as long as two lists
-    /// of a cluster with 1,250 nodes.
+    /// A peer list takes 125 bytes per node, so fetching every list in a 50-node cluster costs as much
+    /// as fetching two in a 1,250-node cluster.
     fn default() -> Self {
         Self { above: 50, owners: 3, others: 1 }
     }
 }
 
-/// Last full reports of the nodes of one cluster.
+/// Chooses which of a cluster's nodes to sample, and remembers their last full reports.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct ReportSampler {
     turn: usize,
     now: Moment,
     known: BTreeMap<PodUid, Known>,
-    /// Recent lists of the sample by their cluster counters. A change takes a moment to reach all
-    /// nodes.
+    /// Recently sampled peer lists, keyed by cluster counters. Older lists are kept because changes
+    /// take a moment to reach all nodes.
     lists: VecDeque<(ClusterCounters, PeerEntries)>,
 }
 
-/// Maximum number of lists that are kept.
+/// Maximum number of recent peer lists to keep.
 const KINDS: usize = 16;
 
-/// Maximum number of shards that give full reports because the plan waits for them.
+/// Maximum number of shards that give full reports because the plan is waiting for them.
 const AWAITED: usize = 8;
 
 #[derive(Clone, PartialEq, Debug)]
 struct Known {
-    /// Last full report, without its list.
+    /// The last full report, without its peer list.
     report: NodeReport,
     /// Time of this report.
     at: Moment,
-    /// Whether the node has to give a full report the next time.
+    /// Whether the next observation needs a full report from this node.
     is_due: bool,
 }
 
 /// First round of an observation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FirstRound {
-    /// Slot owners whose lists are used for other nodes.
+    /// The sampled slot owners, from whose peer lists the other nodes' lists are inferred.
     sample: BTreeSet<PodUid>,
     /// Nodes that give a full report; all others give a summary.
     pub whole: BTreeSet<PodUid>,
@@ -82,15 +82,14 @@ pub struct FirstRound {
 /// Second round of an observation, after the first replies.
 #[derive(Clone, PartialEq, Debug)]
 pub struct SecondRound {
-    /// Reports whose lists are inferred.
+    /// Reports with inferred peer lists.
     inferred: BTreeMap<PodUid, NodeReport>,
     /// Nodes that also have to give a full report.
     pub whole: BTreeSet<PodUid>,
 }
 
 impl ReportSampler {
-    /// Starts an observation of the nodes of these Pods. Returns `None` if all of them give full
-    /// reports.
+    /// Starts observing these Pods' nodes. Returns `None` if the cluster is too small for sampling.
     pub fn first_round(
         &mut self,
         asked: &BTreeSet<PodUid>,
@@ -126,8 +125,8 @@ impl ReportSampler {
         next.into_iter()
     }
 
-    /// Evaluates the first replies, and selects the nodes that also have to give a full report.
-    /// `long` returns whether a node has been unreachable for long.
+    /// Evaluates the first round and selects additional nodes for a full report. `long` returns whether
+    /// a node has been unreachable for a long time.
     pub fn second_round(
         &mut self,
         first: &FirstRound,
@@ -179,8 +178,8 @@ impl ReportSampler {
         SecondRound { inferred, whole }
     }
 
-    /// Returns the common list of the sampled nodes for each value of the cluster counters. Also
-    /// returns recent lists, as far as the sample still confirms them.
+    /// Groups the sampled peer lists by cluster counters and returns the entries that each group agrees
+    /// on. Also includes recent lists, reduced to the entries that the sample still confirms.
     fn lists(
         &mut self,
         sampled: &[(ClusterCounters, PeerEntries)],
@@ -239,7 +238,7 @@ impl ReportSampler {
         self.known.insert(uid.clone(), Known { report, at: self.now, is_due });
     }
 
-    /// Requests full reports from the shards that were changed or that the plan waits for.
+    /// Requests full reports from shards that a step changed or that the plan is waiting for.
     pub fn request_full_reports<'p>(
         &mut self,
         done: impl Iterator<Item = &'p Step>,
@@ -310,12 +309,13 @@ fn must_prove_death(
         })
 }
 
-/// Whether the list has a node at this address that has not failed.
+/// Whether the peer list has a node at this address that is not marked as failed.
 fn lists_as_alive(lines: &PeerEntries, address: Option<&IpAddr>) -> bool {
     address.is_some_and(|at| lines.values().any(|peer| peer.ip == Some(*at) && !peer.failed))
 }
 
-/// Shard of each Pod, and the shards whose members are not as they should be.
+/// Maps Pods to shards, and tracks unsettled shards, which have the wrong member count or a Pod that is
+/// stopping or not running.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ShardMembership {
     of: BTreeMap<PodUid, Shard>,

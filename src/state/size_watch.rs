@@ -1,4 +1,4 @@
-//! Measures the sizes of the slots beside the passes, so that no failover waits for them.
+//! Measures slot sizes in the background, so that measuring never delays a failover.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,23 +13,23 @@ use crate::valkey::load::read_sizes;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{ConnectOptions, Connector};
 
-/// Primaries that are read at the same time.
+/// Maximum number of primaries queried concurrently.
 const PARALLEL: usize = 8;
 
-/// The counters of a primary, and the mean bytes of a few keys of each of its slots.
+/// A primary's counters, and the mean size in bytes of a few sampled keys per slot.
 type Sample = (Reading, Vec<(u16, u64)>);
 
-/// The sizes of the slots of one cluster. Dropping it ends a measurement that is under way.
+/// Measures one cluster's slot sizes. Dropping it cancels any measurement in progress.
 #[derive(Debug, Default)]
 pub struct SizeWatch {
     survey: SizeSurvey,
-    /// At most one task.
+    /// The measurement task, if one is running.
     running: JoinSet<Vec<Result<Sample, ValkeyError>>>,
 }
 
 impl SizeWatch {
-    /// Returns what is known so far, and starts to measure the primaries that are due. `port` is
-    /// their client port.
+    /// Returns the latest sizes and starts measuring the primaries that are due. `port` is their client
+    /// port.
     pub fn renew(
         &mut self,
         s: &Snapshot,

@@ -1,5 +1,5 @@
-//! The status of one cluster that waits to be written beside the passes. A newer one replaces it,
-//! and only one is written at a time.
+//! Queues a cluster's status for writing in the background. A newer status replaces the queued one, and
+//! writes never overlap.
 
 use std::sync::{Arc, Mutex};
 
@@ -12,7 +12,7 @@ use crate::util::mutex::lock;
 /// A status, with the object from which it was derived.
 pub type QueuedStatus = (Arc<ValkeyCluster>, ValkeyClusterStatus);
 
-/// The queue of one cluster, which has room for one status.
+/// A per-cluster queue that holds at most one status.
 #[derive(Debug, Default)]
 pub struct StatusQueue {
     next: Mutex<Option<QueuedStatus>>,
@@ -23,7 +23,8 @@ pub struct StatusQueue {
 }
 
 impl StatusQueue {
-    /// Queues a status. Returns whether it needs a writer: one that it replaces has a writer.
+    /// Queues a status. Returns `true` if the queue was empty, in which case the caller must spawn a
+    /// writer.
     pub fn replace(&self, status: QueuedStatus) -> bool {
         lock(&self.next).replace(status).is_none()
     }
@@ -36,25 +37,25 @@ impl StatusQueue {
         is_newest
     }
 
-    /// Waits until no status is being written, and takes the waiting one out of the queue. Nobody
-    /// else writes until the guard is dropped.
+    /// Acquires the write lock and takes the queued status. Other writers wait until the guard is
+    /// dropped.
     pub async fn take_turn(&self) -> (MutexGuard<'_, ()>, Option<QueuedStatus>) {
         let turn = self.writing.lock().await;
         (turn, lock(&self.next).take())
     }
 
-    /// Drops the waiting status.
+    /// Discards the queued status.
     pub(super) fn clear(&self) {
         lock(&self.next).take();
     }
 
-    /// Records the metadata that the API server has returned for a write of the status.
+    /// Records the metadata returned by a status write.
     pub fn record_write(&self, written: &ObjectMeta) {
         *lock(&self.version) = written.generation.zip(written.resource_version.clone());
     }
 
-    /// Returns the resource version for the next write. A pass often begins before the watch shows
-    /// the last write, and the watched version would then be a conflict.
+    /// Returns the resource version for the next write. The cache often lags behind the last write, so
+    /// using its version would cause a conflict.
     pub fn latest_version(&self, watched: &ObjectMeta) -> Option<String> {
         match &*lock(&self.version) {
             Some((generation, version)) if watched.generation == Some(*generation) => Some(version.clone()),

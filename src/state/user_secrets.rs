@@ -1,22 +1,22 @@
-//! Passwords in the Secrets of users, as digests.
+//! Cached digests of the passwords in user Secrets.
 
 use std::collections::BTreeMap;
 
 use crate::error::Result;
 use crate::model::acl::Digest;
 
-/// Secret that users of the spec name, as last read.
+/// A Secret referenced by `spec.users`, as last read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UserSecret {
     pub(crate) version: Option<String>,
     pub(crate) passwords: BTreeMap<String, Result<Kept, &'static str>>,
 }
 
-/// Password as Valkey stores it.
+/// A password hashed the way Valkey stores it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Kept {
     /// Digest of the password as written.
     pub(crate) digest: Digest,
-    /// Digest of the password without the line break at its end, if there is one.
+    /// Digest of the password without its trailing newline, if it has one.
     pub(crate) trimmed: Option<Digest>,
 }

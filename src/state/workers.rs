@@ -1,5 +1,5 @@
-//! Keeps the workers as converted for the planner, so that a pass converts only those that have
-//! changed. Clusters with equal scheduling rules and resources share the result.
+//! Caches the conversion from Kubernetes Nodes to the planner's workers, so that a pass only converts
+//! Nodes that changed. Clusters with the same scheduling rules and resources share an entry.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -10,23 +10,23 @@ use crate::model::{Scheduling, Template, Worker, WorkerName};
 use crate::resources::worker::{runs_linux, worker_from_node};
 use crate::util::mutex::lock;
 
-/// Number of conversions that are kept, each for other rules or resources. One takes about 0.5 MB
-/// for 1,000 workers.
+/// Maximum number of cache entries, one per combination of scheduling rules and resources. An entry
+/// takes about 0.5 MB per 1,000 workers.
 const KEPT: usize = 16;
 
-/// The conversions that were used last, the most recent one at the end.
+/// An LRU cache of conversions, with the most recently used entry last.
 #[derive(Debug, Default)]
 pub struct ConvertedWorkers(Mutex<Vec<Arc<Conversion>>>);
 
-/// All workers, as Pods with these rules and resources may use them.
+/// All workers, evaluated against one set of scheduling rules and resources.
 #[derive(Debug)]
 struct Conversion {
     scheduling: Scheduling,
     resources: ResourceRequirements,
-    /// By the address of the cached object, which a watch replaces at each change.
+    /// Keyed by the cached Node's memory address, which changes whenever the watch updates the Node.
     workers: BTreeMap<usize, Arc<Worker>>,
     by_name: Arc<BTreeMap<WorkerName, Worker>>,
-    /// The objects that were converted, in the order of the cache. A weak reference keeps an address from being reused.
+    /// The source Nodes, in cache order. The weak references prevent their addresses from being reused.
     nodes: Vec<Weak<Node>>,
 }
 
@@ -37,7 +37,7 @@ impl Conversion {
 }
 
 impl ConvertedWorkers {
-    /// Returns those of `nodes` that run Linux, as Pods of this template may use them.
+    /// Returns the Linux workers among `nodes`, evaluated against this Pod template.
     pub fn for_template(
         &self,
         nodes: &[Arc<Node>],
@@ -54,7 +54,7 @@ impl ConvertedWorkers {
     ) -> Arc<BTreeMap<WorkerName, Worker>> {
         let fits =
             |c: &Arc<Conversion>| c.scheduling == template.scheduling && c.resources == template.resources;
-        // The lock is not held during the work, so that no pass waits for another one.
+        // Release the lock while converting, so that passes do not block each other.
         let known = lock(&self.0).iter().find(|c| fits(c)).cloned();
         if let Some(known) = known.as_ref().filter(|known| known.is_of(nodes)) {
             lock(&self.0).sort_by_key(|c| Arc::ptr_eq(c, known));

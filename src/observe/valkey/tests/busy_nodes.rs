@@ -1,4 +1,4 @@
-//! Reports of real nodes while another client keeps them busy.
+//! Tests observing real nodes that are busy or use IPv6.
 //!
 //! Ignored by default. Run them with:
 //! `VALKEY_SERVERS=/path/valkey-server[:…] cargo test --lib -- --ignored on_real_servers`.
@@ -17,9 +17,9 @@ use crate::resources::system_users::OPERATOR_USER;
 use crate::valkey::testing::{REAL_PORTS, start_server};
 use crate::valkey::{FredConnector, commands};
 
-/// Number of keys that a replica needs some seconds to load.
+/// Enough keys that a replica takes a few seconds to load them.
 const KEYS: usize = 20_000;
-/// Makes a node load slowly, and reply often meanwhile.
+/// Arguments that make a node load slowly while staying responsive.
 const SLOW: [&str; 4] = ["--key-load-delay", "100", "--loading-process-events-interval-bytes", "1024"];
 
 fn credentials() -> Credentials {
@@ -34,8 +34,8 @@ async fn look(server: &Server) -> Observed<NodeReport> {
     seen.remove(&PodUid::new("u")).unwrap()
 }
 
-/// Observes the node until its report is as wanted. Until then, only timeouts and refused
-/// connections are accepted as failures.
+/// Polls the node until its report satisfies `wanted`. Panics on any failure other than a timeout or a
+/// refused connection.
 async fn until(server: &Server, what: &str, wanted: impl Fn(&NodeReport) -> bool) -> NodeReport {
     let begun = Instant::now();
     loop {
@@ -91,7 +91,7 @@ async fn a_dump_by_the_socket_and_a_load_hide_no_report_on_real_servers() {
     }
 }
 
-/// Starts a server on the IPv6 loopback address. Returns it with the port of its cluster bus.
+/// Starts a server on the IPv6 loopback address. Returns the server and its cluster bus port.
 fn start_on_ipv6(program: &str) -> (Server, u16) {
     let sockets = [(); 2].map(|()| TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).unwrap());
     let [client, bus] = sockets.map(|socket| socket.local_addr().unwrap().port());

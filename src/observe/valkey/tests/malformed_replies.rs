@@ -1,5 +1,5 @@
-//! Nodes with malformed or false replies. They must not delay, change or end the observation of the
-//! others.
+//! Tests that one node's malformed or incorrect replies cannot delay, alter or abort the observation of
+//! other nodes.
 
 use std::net::SocketAddr;
 use std::sync::LazyLock;
@@ -12,8 +12,8 @@ use super::*;
 use crate::valkey::FredConnector;
 use crate::valkey::testing::{TinyServer, access, bulk};
 
-/// Starts a server that completes the handshake of Valkey and replies to everything else with these
-/// bytes, followed by data without end if `endless`.
+/// Starts a server that completes the Valkey handshake and sends `answer` in reply to everything else,
+/// followed by an infinite stream of data if `endless` is set.
 async fn broken_server(answer: &'static [u8], endless: bool) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
@@ -55,7 +55,8 @@ async fn send(stream: &mut tokio::net::TcpStream, answer: &[u8], endless: bool) 
     }
 }
 
-/// 50,000 nested lists, without and with an end: half of what the stack has room for.
+/// 50,000 nested lists, both unterminated and terminated. This is half the depth that fits on the
+/// stack.
 static NESTED: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
     let lists = b"*1\r\n".repeat(50_000);
     [lists.clone(), [lists, b":1\r\n".to_vec()].concat()]
@@ -63,15 +64,15 @@ static NESTED: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
 
 #[test]
 fn lists_within_lists_do_not_end_the_process() {
-    // The thread that ends a runtime drops its remaining values, list by list. This needs the same
-    // stack.
+    // Shutting down the runtime drops the nested lists recursively on the calling thread, so it needs
+    // the large stack too.
     let room = std::thread::Builder::new().stack_size(crate::valkey::STACK);
     room.spawn(nested_lists_are_read).unwrap().join().unwrap();
 }
 
 fn nested_lists_are_read() {
-    // The threads and their stacks are as in `main`. While one of them reads the lists, the others
-    // continue.
+    // Use the same threads and stack size as the operator, so that other threads keep running while one
+    // parses the lists.
     let threads = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(4)
         .thread_stack_size(crate::valkey::STACK)
@@ -100,7 +101,7 @@ async fn a_malformed_reply_does_not_affect_other_reports() {
     affect_no_other_report(lies, Duration::from_millis(300)).await;
 }
 
-/// Description, reply, and whether the reply continues without end.
+/// A description, the reply, and whether infinite data follows the reply.
 type BadReply = (&'static str, &'static [u8], bool);
 
 async fn affect_no_other_report(lies: &[BadReply], limit: Duration) {
@@ -131,8 +132,8 @@ async fn affect_no_other_report(lies: &[BadReply], limit: Duration) {
     }
 }
 
-/// Description, changes to the correct list of a node that owns 0-5460, and the resulting report:
-/// whether the id is its own, its slots, its epoch, and the number of failed peers.
+/// A description, edits to the recorded replies of a node that owns slots 0-5460, and the expected
+/// report: whether the node ID is unchanged, the slots, the epoch and the number of failed peers.
 type WellFormed = (&'static str, &'static [(&'static str, &'static str)], (bool, &'static str, u64, usize));
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Reports from recorded replies, and every kind of failure.
+//! Tests building reports from recorded replies, and classifying each kind of failure.
 
 mod busy_nodes;
 mod malformed_replies;
@@ -10,7 +10,8 @@ use crate::valkey::FredConnector;
 use crate::valkey::testing::{LINES, recorded};
 use crate::valkey::testing::{SILENCE, TinyServer, access, bulk};
 
-/// Replies to the burst of a pass as recorded from a node of this version.
+/// Returns a handler that answers the observation pipeline with replies recorded from the given release
+/// line.
 fn recorded_server(
     line: &'static str,
     nodes: &'static str,
