@@ -74,7 +74,7 @@ fn all_clusters() -> Vec<(String, ValkeyCluster)> {
     let found = STATUSES.iter().filter_map(|path| fs::read_dir(folder(path)).ok()).flatten();
     let mut paths: Vec<PathBuf> = found.map(|entry| entry.unwrap().path()).collect();
     paths.sort();
-    assert!(paths.len() > 20, "the expected statuses were found: {}", paths.len());
+    assert!(paths.len() > 20, "too few golden statuses: {}", paths.len());
     let name = |path: &Path| path.file_stem().unwrap().to_str().unwrap().to_owned();
     paths.iter().map(|path| (name(path), cluster(path))).collect()
 }

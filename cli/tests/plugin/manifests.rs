@@ -88,7 +88,7 @@ fn accepts_all_valid_specs() {
 
 #[test]
 fn invalid_name_is_usage_error() {
-    let server = Server::with_bodies(|_, _, _| refusal(400, "it was asked"));
+    let server = Server::with_bodies(|_, _, _| refusal(400, "unexpected request"));
     for words in
         [&["plan", "my cache", "--set", "shards=2"][..], &["status", "a?b"], &["check", "-n", "my shop"]]
     {

@@ -177,8 +177,8 @@ mod tests {
         assert!(!is_reported(&first, None));
         let status = last_loss(None, &[loss_of_former_primary(&first)], None, Moment(100_200));
         assert!(is_reported(&first, status.as_ref()));
-        assert!(is_reported(&lost(102_000, "0-9"), status.as_ref()), "a standby has found it later");
+        assert!(is_reported(&lost(102_000, "0-9"), status.as_ref()), "a standby detected the same loss");
         assert!(!is_reported(&lost(100_900, "10-19"), status.as_ref()), "another shard in the same second");
-        assert!(!is_reported(&lost(130_000, "0-9"), status.as_ref()), "another cut");
+        assert!(!is_reported(&lost(130_000, "0-9"), status.as_ref()), "a later partition");
     }
 }

@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(
             with_related_fields(unmatched, &plain),
             unmatched,
-            "the spec asks for nothing of the kind"
+            "the spec sets no selector or affinity"
         );
         assert_eq!(with_related_fields("image not found", &selector), "image not found");
     }

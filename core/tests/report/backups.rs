@@ -165,7 +165,7 @@ fn backup_briefly_yields_quota_to_member() {
     assert_eq!(c.after(&[]), [STOP]);
     assert_eq!(c.after(&[]), NOTHING);
     c.wait(60);
-    assert_eq!(c.after(&[]), [START], "its room did not help");
+    assert_eq!(c.after(&[]), [START], "freeing its quota did not help");
 }
 
 fn task_of(c: &Passes) -> &Task {
@@ -231,7 +231,7 @@ fn reports_held_backup_until_released() {
     assert!(c.condition("BackupWarning").ends_with("it says why") && c.is_ready());
     assert_eq!(c.after(&["backup release=other"]), NOTHING);
     assert_eq!(c.after(&["backup release=good"]), [START]);
-    assert_eq!(c.after(&[FAILED]), [STOP], "it is repeated like any other");
+    assert_eq!(c.after(&[FAILED]), [STOP], "it is retried like any backup");
     assert_eq!([c.after(&[]), c.after(&[SUCCEEDED])].concat(), [START, STOP]);
     assert_eq!(c.condition("BackupHeld"), "");
 }
@@ -271,7 +271,7 @@ fn verification_waits_and_is_recorded_separately() {
         ["verify backup other", STOP]
     );
     c.wait(1000);
-    assert_eq!(c.after(&[]), NOTHING, "it is not repeated");
+    assert_eq!(c.after(&[]), NOTHING, "it is not retried");
     assert_eq!(c.status.last_verification.as_ref().unwrap().result, VerificationResult::Failed);
 }
 

@@ -139,7 +139,7 @@ fn stays_ready_throughout_rebalancing() {
 
     c.restart_operator();
     c.change(&["load unknown 0", "sizes unknown 0"]);
-    assert!(c.pass().is_empty() && c.is_ready(), "the sizes of the slots come first");
+    assert!(c.pass().is_empty() && c.is_ready(), "waits for the slot sizes");
     c.change(&["sizes unknown 30000"]);
     assert_eq!(c.pass().len(), 2);
     assert!(c.is_ready() && c.status.balance.as_ref() == Some(&planned));
@@ -214,7 +214,7 @@ fn load_noise_does_not_update_status() {
             &[&["load weights 7=50000000 8=49000000", "load keys 7,8=200000"], &["load weights 8=51000000"]],
         ),
         ("two hot shards", &[&["load weights 7=50000000 6000=49000000"], &["load weights 6000=51000000"]]),
-        ("the least gain", &[&["load weights 0-16383=1000 7=35000000"], &["load weights 7=30000000"]]),
+        ("minimum gain", &[&["load weights 0-16383=1000 7=35000000"], &["load weights 7=30000000"]]),
     ];
     for (name, loads) in cases {
         let mut c = cluster(&[&["balance mode=Report"], loads[0]].concat());
@@ -281,7 +281,7 @@ fn disabling_balance_clears_status() {
     c.after(&[HOT_KEY]);
     assert_unbalanced(&c, "HotSlot", "slot 100 ");
     c.change(&["balance off"]);
-    assert!(!c.pass().is_empty(), "the numbers of slots become even");
+    assert!(!c.pass().is_empty(), "slots are spread evenly again");
     assert!(c.status.balance.is_some() && c.condition("Unbalanced").is_empty());
     c.after(&[
         "node 0-0 primary=0-5460",

@@ -19,7 +19,7 @@ const FAILOVER: [&str; 3] = ["pod 1-0 absent", "node 1-1 primary=5461-10921 epoc
 /// Returns a new cluster with this `spec.restore`, whose restore Pod has just started.
 fn loading(restore: &str) -> Passes {
     let mut c = Passes::new(&["cluster 3x1 fresh", restore, "backup"]);
-    assert!(c.status.restore.is_some() && !c.status.formed, "the record comes first");
+    assert!(c.status.restore.is_some() && !c.status.formed, "recorded before formation");
     assert_eq!(c.after(&[]), NOTHING);
     assert!(c.status.formed);
     assert_closed(&c);

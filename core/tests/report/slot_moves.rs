@@ -17,7 +17,7 @@ fn reports_scale_out_progress() {
     // Client writes and elapsed time alone do not change the counters.
     let later = world(HALF_OUT, &["node 1-0 job=3-0:6144-6825", "node 2-0 data=9"], 9000);
     assert_eq!(said(&later, Some(&half.status)).status.operation, half.status.operation);
-    assert!(said(&world(IN, &[], 12_000), Some(&half.status)).status.operation.is_none(), "all has moved");
+    assert!(said(&world(IN, &[], 12_000), Some(&half.status)).status.operation.is_none(), "all slots moved");
 }
 
 #[test]
