@@ -134,12 +134,12 @@ async fn has_pods(connection: &Connection, peer: &NetworkPolicyPeer) -> Known<bo
     }
     let is_application = |pod: &kube::core::PartialObjectMeta<Pod>| !labels::is_managed(pod);
     let matching = ListParams::default().labels_from(&selector(peer.pod_selector.as_ref())?);
-    let Some(of_namespaces) = &peer.namespace_selector else {
+    let Some(namespace_selector) = &peer.namespace_selector else {
         return Ok(known(connection.pods().list_metadata(&matching).await, "list pods")?
             .iter()
             .any(is_application));
     };
-    let selected = ListParams::default().labels_from(&selector(Some(of_namespaces))?);
+    let selected = ListParams::default().labels_from(&selector(Some(namespace_selector))?);
     let namespaces = Api::<Namespace>::all(connection.client.clone()).list_metadata(&selected).await;
     let namespaces: BTreeSet<String> =
         known(namespaces, "list namespaces")?.iter().map(kube::ResourceExt::name_any).collect();

@@ -41,43 +41,43 @@ const NETWORK_REASONS: [StatusReason; 5] = [
 ];
 
 /// Returns the findings about a cluster.
-pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Timestamp) -> Vec<Finding> {
-    let name = found.cluster.name_any();
-    let Some(status) = &found.cluster.status else {
+pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Timestamp) -> Vec<Finding> {
+    let name = facts.cluster.name_any();
+    let Some(status) = &facts.cluster.status else {
         let text = "the operator has not reported on this cluster";
         return vec![
             Finding::new(&name, Level::Failure, text)
                 .with_next_step("check the operator's log and which namespaces it watches"),
         ];
     };
-    let mut all = check_state(found, status);
-    all.extend(check_last_loss(&found.cluster, status, now));
-    all.extend(check_backups(found, status, now));
-    all.extend(status.restore.iter().flat_map(|restore| check_loading(&found.cluster, restore)));
-    all.extend(check_services(found, status, now));
-    all.extend(check_unserved_slots(&found.cluster, status));
-    all.extend(check_writes(found, status));
-    match &found.pods {
-        Ok(pods) => all.extend(check_members(&found.cluster, status, pods)),
+    let mut all = check_state(facts, status);
+    all.extend(check_last_loss(&facts.cluster, status, now));
+    all.extend(check_backups(facts, status, now));
+    all.extend(status.restore.iter().flat_map(|restore| check_loading(&facts.cluster, restore)));
+    all.extend(check_services(facts, status, now));
+    all.extend(check_unserved_slots(&facts.cluster, status));
+    all.extend(check_writes(facts, status));
+    match &facts.pods {
+        Ok(pods) => all.extend(check_members(&facts.cluster, status, pods)),
         Err(why) => {
             all.push(Finding::new(&name, Level::Unchecked, format!("Pods and client connectivity: {why}")));
         }
     }
-    let memory = desired(&in_effect(&found.cluster)).ok().as_ref().and_then(unreserved_memory);
+    let memory = desired(&in_effect(&facts.cluster)).ok().as_ref().and_then(unreserved_memory);
     for advice in
-        [held_update(&found.cluster), leftover_point_in_time(&found.cluster), memory].into_iter().flatten()
+        [held_update(&facts.cluster), leftover_point_in_time(&facts.cluster), memory].into_iter().flatten()
     {
         all.push(Finding::new(&name, Level::Warning, advice.problem).with_next_step(advice.next));
     }
-    all.extend(check_needs(found));
-    all.extend(found.foreign_selectors.iter().cloned());
-    all.extend(found.eviction.as_ref().map(|trial| check_eviction(&found.cluster, trial)));
+    all.extend(check_needs(facts));
+    all.extend(facts.foreign_selectors.iter().cloned());
+    all.extend(facts.eviction.as_ref().map(|trial| check_eviction(&facts.cluster, trial)));
     match workers {
         Ok(workers) => all.extend(check_cordoned_workers(&name, status, workers)),
         Err(why) => all.push(Finding::new(&name, Level::Unchecked, format!("workers: {why}"))),
     }
     // If the spec is invalid, the status already explains why.
-    if let Ok(desired) = desired(&in_effect(&found.cluster)) {
+    if let Ok(desired) = desired(&in_effect(&facts.cluster)) {
         if desired.replicas == 0 {
             all.push(single_copy_warning(&name));
         } else {
@@ -85,36 +85,36 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         }
         all.extend(check_failover(&name, &desired, status));
         all.extend(check_missing_backup(&name, &desired));
-        all.extend(check_memory(found, &desired));
+        all.extend(check_memory(facts, &desired));
         all.extend(check_open_access(&name, &desired));
         let workers = workers.as_deref().unwrap_or_default();
-        all.extend(check_admission(&desired, &found.policies, workers, status.state == Some(State::Ready)));
-        all.extend(found.client_path.iter().flat_map(|path| check_path(&desired, path)));
-        all.extend(check_copies_while_paused(&found.cluster, &desired, status));
-        all.extend(found.certificate.iter().flat_map(|read| check_certificate(&desired, read, now)));
+        all.extend(check_admission(&desired, &facts.policies, workers, status.state == Some(State::Ready)));
+        all.extend(facts.client_path.iter().flat_map(|path| check_path(&desired, path)));
+        all.extend(check_copies_while_paused(&facts.cluster, &desired, status));
+        all.extend(facts.certificate.iter().flat_map(|read| check_certificate(&desired, read, now)));
     }
-    all.extend(found.is_protected.as_ref().map(|is_protected| check_protection(&name, is_protected)));
+    all.extend(facts.is_protected.as_ref().map(|is_protected| check_protection(&name, is_protected)));
     all
 }
 
 /// Reports the problems in the status with their remedies, or confirms that there are none.
-fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Finding> {
-    let (cluster, name) = (&found.cluster, found.cluster.name_any());
+fn check_state(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Finding> {
+    let (cluster, name) = (&facts.cluster, facts.cluster.name_any());
     let state = status.state.map(|state| state.to_string()).unwrap_or_default();
-    if let Some(why) = &found.inactive {
+    if let Some(why) = &facts.inactive {
         let text = format!("the status ({state}) is stale and nothing is being repaired: {why}");
         return vec![
             Finding::new(&name, Level::Failure, text)
                 .with_next_step("fix the operator first: see the operator section of kubectl valkey check"),
         ];
     }
-    let found = problems_of(cluster).into_iter().map(|Problem { reason, is_failure, advice }| {
+    let problems = problems_of(cluster).into_iter().map(|Problem { reason, is_failure, advice }| {
         let network = if NETWORK_REASONS.contains(&reason) { "network: " } else { "" };
         let level = if is_failure { Level::Failure } else { Level::Warning };
         Finding::new(&name, level, format!("{network}{} ({reason})", advice.problem))
             .with_next_step(advice.next)
     });
-    let mut all: Vec<Finding> = found.collect();
+    let mut all: Vec<Finding> = problems.collect();
     if pause_condition(status).is_some() {
         let next = remedy_for(cluster, StatusReason::Paused.as_str()).unwrap_or_default();
         let backups = if cluster.spec.backup.is_some() { ", and no backups are taken" } else { "" };
@@ -203,10 +203,10 @@ fn check_copies_while_paused(
 }
 
 /// Reports each primary of an open shard that failed the test write, or confirms that all accepted it.
-fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Finding> {
-    let (name, cluster_args) = (found.cluster.name_any(), cluster_arguments(&found.cluster));
+fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Finding> {
+    let (name, cluster_args) = (facts.cluster.name_any(), cluster_arguments(&facts.cluster));
     let failure = |text: String| Finding::new(&name, Level::Failure, text);
-    let findings = found.primaries.iter().filter_map(|primary| {
+    let findings = facts.primaries.iter().filter_map(|primary| {
         let who = format!("{} of shard {}", primary.pod, primary.shard);
         let cli = format!("kubectl valkey cli {cluster_args} --pod {}", primary.pod);
         match &primary.write {
@@ -216,7 +216,7 @@ fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
             }
             WriteTrial::Refused(reply) => {
                 let next = reason_of_error_reply(reply)
-                    .and_then(|reason| remedy_for(&found.cluster, reason.as_str()));
+                    .and_then(|reason| remedy_for(&facts.cluster, reason.as_str()));
                 let compare = "compare the node's users and settings with the spec; an active operator \
                      restores them unless the cluster is paused";
                 Some(
@@ -241,8 +241,8 @@ fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
     all.dedup();
     // The test write is a deletion, which succeeds even on a node that is out of memory.
     let is_full =
-        found.primaries.iter().any(|primary| primary.memory.is_some_and(|memory| memory.is_full(true)));
-    if all.is_empty() && !found.primaries.is_empty() && !are_all_closed(status) && !is_full {
+        facts.primaries.iter().any(|primary| primary.memory.is_some_and(|memory| memory.is_full(true)));
+    if all.is_empty() && !facts.primaries.is_empty() && !are_all_closed(status) && !is_full {
         let which =
             if status.restore.is_some() { "the primaries of the open shards" } else { "all primaries" };
         all.push(Finding::new(&name, Level::Ok, format!("{which} accept writes")));
@@ -306,8 +306,8 @@ fn single_copy_warning(name: &str) -> Finding {
         .with_next_step("set spec.replicas to 1 or more")
 }
 
-fn check_memory(found: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
-    let name = found.cluster.name_any();
+fn check_memory(facts: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
+    let name = facts.cluster.name_any();
     let unlimited = valkey_conf::memory_limit(desired).is_none().then(|| {
         Finding::new(
             &name,
@@ -317,12 +317,12 @@ fn check_memory(found: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
         .with_next_step("set spec.resources.limits.memory")
     });
     let is_full = |used: u64, limit: u64| limit > 0 && used * 100 >= limit * FULL_PERCENT;
-    let full = found.primaries.iter().filter(|p| p.memory.is_some_and(|m| is_full(m.used, m.limit)));
+    let full = facts.primaries.iter().filter(|p| p.memory.is_some_and(|m| is_full(m.used, m.limit)));
     let full: Vec<&str> = full.map(|primary| primary.pod.as_str()).collect();
     let used = if !full.is_empty() {
         let text = format!("at least {FULL_PERCENT}% of maxmemory is in use on {}", full.join(", "));
         Some(Finding::new(&name, Level::Warning, text).with_next_step("add memory or shards"))
-    } else if found.primaries.iter().any(|primary| primary.memory.is_none()) {
+    } else if facts.primaries.iter().any(|primary| primary.memory.is_none()) {
         Some(Finding::new(
             &name,
             Level::Unchecked,

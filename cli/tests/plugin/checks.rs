@@ -416,8 +416,8 @@ pub(crate) fn assert_each_is_reported(cases: &[(Change, &str)]) {
         change(&mut found);
         let mut findings = check_cluster(&found, &Ok(Vec::new()), now());
         findings.retain(|finding| finding.level != Level::Ok);
-        let is_named =
+        let is_reported =
             matches!(&findings[..], [only] if only.text.contains(expected) && !only.next.is_empty());
-        assert!(is_named, "{expected}: {findings:?}");
+        assert!(is_reported, "{expected}: {findings:?}");
     }
 }
