@@ -1,4 +1,4 @@
-//! Drives the journal's [`LogicalClock`] with the clocks of this process.
+//! Drives the journal's [`LogicalClock`] from the system and monotonic clocks.
 
 use std::time::Instant;
 

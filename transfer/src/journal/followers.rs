@@ -1,5 +1,5 @@
-//! Follows each primary: starts and ends its reader, notices the clients that wait for the storage, and
-//! confirms their writes.
+//! Follows each primary: starts and stops its stream reader, detects clients blocked in `WAITAOF`, and
+//! acknowledges their writes once they are stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,22 +13,23 @@ use valkey_cluster_core::model::{Moment, NodeId};
 use super::link::{Intake, Link, Piece, create_backlog};
 use super::sighting::{Clients, Sighting};
 
-/// For how long a primary without slots is left alone. Each new member is one for a moment.
+/// How long to ignore a new primary without slots, because every new member briefly starts as an empty
+/// primary.
 const NEWCOMER: Duration = Duration::from_secs(1);
-/// The pause between two attempts to read a stream.
+/// Delay between attempts to connect a reader.
 const RETRY: Duration = Duration::from_millis(250);
-/// The pause between two attempts to make a primary keep a backlog.
+/// Delay between attempts to make a primary create a replication backlog.
 const BACKLOG_RETRY: Duration = Duration::from_secs(2);
-/// Time between two acknowledgements that confirm nothing new.
+/// Interval between keepalive acknowledgements.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
-/// For how long after a `WAITAOF` each request for an acknowledgement is taken for another one.
+/// How long after a `WAITAOF` call every `REPLCONF GETACK` is assumed to come from `WAITAOF` too.
 const WAITAOF_IN_USE: Duration = Duration::from_mins(1);
-/// For how long after a renewal the fence is one of the blocked clients.
+/// How long after a renewal the fence's own connection counts as a blocked client.
 const FENCE: Duration = Duration::from_secs(3);
-/// For how long the reader of a primary stays that does not reply. It may be busy.
+/// How long to keep the reader for an unresponsive primary, which may just be busy.
 const REMEMBERED: Duration = Duration::from_secs(20);
 
-/// The primaries, by their replication ids.
+/// The followed primaries, keyed by replication ID.
 pub(super) struct Followers {
     intake: Arc<Intake>,
     all: BTreeMap<String, Follower>,
@@ -36,24 +37,25 @@ pub(super) struct Followers {
 
 struct Follower {
     link: Option<Link>,
-    /// Whether the primary has accepted the reader, and the reader is to stay.
+    /// Whether the reader is connected and the primary has accepted it.
     is_up: bool,
-    /// The earliest time for the next reader.
+    /// The earliest time to start a new reader.
     retry_at: Instant,
     seen_at: Instant,
-    /// The last write before a request for an acknowledgement that is not judged yet.
+    /// The offset of the last write before a `REPLCONF GETACK` that has not been processed yet.
     asked_for: Option<u64>,
-    /// The writes for which clients may be waiting, and which no closed segment covers.
+    /// Writes that clients may be waiting for and that are not in a closed segment yet.
     awaited: Option<Awaited>,
-    /// The offset that the in-sync replicas had in the last round.
+    /// The offset that the in-sync replicas had reached in the last round.
     confirmable: u64,
-    /// Whether its replicas allowed an acknowledgement in that round.
+    /// Whether the replicas' state in the last round allows an acknowledgement.
     may_acknowledge: bool,
-    /// The offset up to which closed segments have the writes, and the in-sync replicas had them by then.
+    /// The offset up to which writes are in closed segments, and had reached the in-sync replicas when
+    /// those were closed.
     closed: u64,
-    /// The offset up to which they are safe.
+    /// The offset up to which writes are durably stored.
     stored: u64,
-    /// The offset that the primary was told, and when.
+    /// The last offset acknowledged to the primary, and when it was sent.
     confirmed: (u64, Option<Instant>),
     demand: Demand,
 }
@@ -66,8 +68,8 @@ struct Awaited {
     since: Instant,
 }
 
-/// Tells the requests of `WAITAOF` from those of `WAIT`, which the fence sends all the time. The stream
-/// has the same command for both, and each segment costs money.
+/// Distinguishes `WAITAOF` from `WAIT`, which the fence runs constantly. Both appear in the stream as
+/// `REPLCONF GETACK`, but only `WAITAOF` justifies the cost of storing an extra segment.
 #[derive(Default)]
 struct Demand {
     last: Clients,
@@ -87,8 +89,9 @@ impl Demand {
         self.last = clients;
     }
 
-    /// A call is counted only when it ends. For the first one, any blocked client is reason enough, but
-    /// only once a second.
+    /// Whether a `REPLCONF GETACK` probably comes from `WAITAOF`. Valkey only counts a call once it
+    /// completes, so to catch the first call, any blocked client other than the fence qualifies, at
+    /// most once per second.
     fn is_of_waitaof(&mut self, now: Instant) -> bool {
         let is_within = |at: Option<Instant>, span| at.is_some_and(|at| now < at + span);
         if is_within(self.waitaof_at, WAITAOF_IN_USE) {
@@ -108,7 +111,7 @@ impl Followers {
         Self { intake, all: BTreeMap::new() }
     }
 
-    /// Takes what a reader has read.
+    /// Records a piece that a reader has received.
     pub(super) fn note(&mut self, piece: &Piece, recorder: &mut Recorder) {
         recorder.note_read(&piece.id, (piece.read, piece.last_write), &piece.flushes);
         let Some(follower) = self.all.get_mut(&piece.id) else { return };
@@ -118,19 +121,19 @@ impl Followers {
         }
     }
 
-    /// Takes the end of a reader, after all its pieces.
+    /// Records that a reader has stopped. Call this after processing all its pieces.
     pub(super) fn note_unlinked(&mut self, id: &str) {
         if let Some(follower) = self.all.get_mut(id) {
             (follower.link, follower.is_up, follower.confirmed) = (None, false, (0, None));
         }
     }
 
-    /// Whether the stream of this primary is being read.
+    /// Whether this primary's stream is being read.
     pub(super) fn is_up(&self, sighting: &Sighting) -> bool {
         self.all.get(&sighting.primary.end.id).is_some_and(|follower| follower.is_up)
     }
 
-    /// Acts on what a primary has just said.
+    /// Starts, updates or stops a primary's reader, based on a fresh observation.
     pub(super) fn attend(&mut self, sighting: &Sighting, recorder: &mut Recorder, at: Moment) {
         let (now, primary) = (Instant::now(), &sighting.primary);
         let is_newcomer = primary.slots.is_empty() && !recorder.knows(primary);
@@ -138,7 +141,8 @@ impl Followers {
         let follower = self.all.entry(primary.end.id.clone()).or_insert_with(|| Follower::new(first_try));
         (follower.seen_at, follower.may_acknowledge) = (now, sighting.replicas.allow_acknowledgement());
         follower.demand.note(sighting.clients, now);
-        // A server that shuts down waits for a reader that never acknowledges its offset.
+        // A server that is shutting down would keep waiting for the reader, which never acknowledges a
+        // replication offset.
         let has_to_leave =
             sighting.replicas.are_too_few() || (sighting.is_shutting_down && recorder.has_read(primary));
         match &follower.link {
@@ -161,8 +165,8 @@ impl Followers {
         }
     }
 
-    /// Ends the readers of the primaries that have not replied for long, and then forgets those. No segment is
-    /// hurried for a primary that has missed the round that began at this time.
+    /// Stops and then removes the readers of long-unresponsive primaries. A primary that missed the
+    /// round started at `round` gets no acknowledgements and triggers no early segment.
     pub(super) fn tidy(&mut self, round: Instant) {
         for silent in self.all.values_mut().filter(|follower| follower.seen_at < round) {
             (silent.confirmable, silent.may_acknowledge) = (0, false);
@@ -176,7 +180,8 @@ impl Followers {
         self.all.retain(|_, follower| follower.link.is_some() || !is_gone(follower));
     }
 
-    /// Whether a primary has asked for an acknowledgement of writes that no closed segment has.
+    /// Whether a primary has requested an acknowledgement for writes that are not in a closed segment
+    /// yet.
     pub(super) fn is_asked(&self) -> bool {
         self.all
             .values()
@@ -188,7 +193,8 @@ impl Followers {
         self.all.values().any(|f| f.is_up && f.awaited.is_some_and(|awaited| awaited.first <= f.confirmable))
     }
 
-    /// Returns the shortest time for which clients have waited for an in-sync replica, if any are waiting.
+    /// Returns the shortest time that any client has been waiting for an in-sync replica, if any are
+    /// waiting.
     pub(super) fn wait_for_replicas(&self) -> Option<Duration> {
         let waiting = self
             .all
@@ -216,7 +222,7 @@ impl Followers {
         }
     }
 
-    /// Confirms the stored writes as far as the last round allows.
+    /// Acknowledges stored writes, up to the offsets that the last round allows.
     pub(super) fn acknowledge(&mut self) {
         for follower in self.all.values_mut().filter(|follower| follower.is_up) {
             follower.acknowledge(Instant::now());
@@ -224,7 +230,7 @@ impl Followers {
     }
 }
 
-/// Returns the targets to which these primaries give keys one by one.
+/// Returns the targets of these primaries' key-by-key slot migrations.
 pub(super) fn importers_of(sightings: &[Sighting]) -> BTreeSet<&NodeId> {
     sightings.iter().flat_map(|sighting| sighting.primary.outgoing.keys()).collect()
 }
@@ -247,7 +253,8 @@ impl Follower {
         }
     }
 
-    /// Starts the reader at an offset. Without one, the primary has no backlog.
+    /// Starts the reader at `offset`. `None` means that the primary has no backlog, so this creates the
+    /// backlog instead.
     fn link(&mut self, sighting: &Sighting, offset: Option<u64>, intake: &Arc<Intake>) {
         let address = sighting.address.clone();
         if let Some(offset) = offset {
@@ -279,7 +286,7 @@ impl Follower {
 
     fn acknowledge(&mut self, now: Instant) {
         let Some(link) = self.link.as_ref().filter(|_| self.may_acknowledge) else { return };
-        // The terms may have changed while the segment was being stored.
+        // The required replicas may have changed while the segment was being stored.
         let offset = self.stored.min(self.confirmable);
         let (before, sent_at) = self.confirmed;
         if offset > before || sent_at.is_none_or(|at| at + KEEP_ALIVE <= now) {

@@ -1,5 +1,6 @@
-//! Watches the storage beside the main loop: for new backups, for the end of the former Pod, and for the
-//! beginning of the next one. Each look costs a request, so it looks often only while it expects something.
+//! Polls the storage in the background for new backups, for the previous Pod's last segment, and for a
+//! successor Pod's first segment. Requests cost money, so polling is only frequent while a change is
+//! expected.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -13,36 +14,36 @@ use super::surroundings::{Event, Findings, Surroundings};
 use crate::archive::{Archive, BackupName};
 use crate::error::Result;
 
-/// Time between two checks of what is due.
+/// Interval for checking whether a poll is due.
 const TICK: Duration = Duration::from_millis(50);
-/// Time between two looks when something has just become expected. It grows with the wait.
+/// Initial poll interval when a change is expected. It grows the longer the wait lasts.
 const SOON: Duration = Duration::from_millis(250);
-/// Time between two looks otherwise.
+/// Poll interval when no change is expected.
 const SELDOM: Duration = Duration::from_mins(1);
-/// How long the former Pod may take to store its last segment.
+/// Timeout for the previous Pod to store its last segment.
 const TAKEOVER: Duration = Duration::from_secs(20);
 
-/// What the main loop expects.
+/// Flags with which the main loop signals the changes that it expects.
 #[derive(Default)]
 pub(super) struct Expectations {
-    /// It has stored a segment, which tells the former Pod to end.
+    /// This Pod has stored its first segment, which tells the previous Pod to exit.
     pub(super) has_begun: AtomicBool,
-    /// It waits for a backup.
+    /// The journal is waiting for a new backup.
     pub(super) backup: AtomicBool,
-    /// Another reader is at a primary, which may be the former Pod or the next one.
+    /// Another reader is connected to a primary. It may be the previous or the next journal Pod.
     pub(super) has_rival: AtomicBool,
 }
 
 pub(super) struct Keeper {
     pub(super) cluster: ClusterKey,
-    /// The run of this Pod.
+    /// The name of this Pod's run.
     pub(super) run: String,
     pub(super) surroundings: Arc<dyn Surroundings>,
     pub(super) expectations: Arc<Expectations>,
     pub(super) events: Sender<Event>,
 }
 
-/// The times of one kind of look.
+/// The schedule for one kind of poll.
 #[derive(Default)]
 struct Pace {
     last: Option<Instant>,
@@ -66,12 +67,12 @@ impl Keeper {
     /// Runs until the main loop has ended.
     pub(super) fn run(self) {
         let (mut backups, mut runs, mut takeover) = (Pace::default(), Pace::default(), Pace::default());
-        // The names in the directory at the last reading, without a backup that was running.
+        // The backup names seen in the last poll, excluding a backup in progress.
         let mut known: Option<Vec<BackupName>> = None;
         let (mut begun_at, mut has_taken_over, mut has_read) = (None, false, false);
         while Arc::strong_count(&self.expectations) > 1 {
             let expects = |flag: &AtomicBool| flag.load(SeqCst);
-            // In this order: the round before the first segment has looked for rivals.
+            // Read `has_begun` first: once it is set, a round has already updated `has_rival`.
             let has_begun = expects(&self.expectations.has_begun);
             let has_rival = expects(&self.expectations.has_rival);
             if backups.is_due(expects(&self.expectations.backup) || !has_read) {
@@ -90,7 +91,7 @@ impl Keeper {
         }
     }
 
-    /// Returns whether the look has succeeded.
+    /// Runs one poll and forwards its event. Returns whether it succeeded.
     fn attempt(&self, look: impl FnOnce(&Archive) -> Result<Option<Event>>) -> bool {
         match self.surroundings.archive().and_then(|archive| look(&archive)) {
             Ok(event) => event.is_none_or(|event| self.events.send(event).is_ok()),
@@ -127,7 +128,7 @@ impl Keeper {
             let shards = manifest.snapshots().into_iter().map(|snapshot| snapshot.position).collect();
             Some(Base { start: manifest.journal?, shards })
         });
-        // These are only displayed, so an error must not hold up this cluster's journal.
+        // These windows are informational, so an error must not block this cluster's journal.
         let earlier_windows = archive
             .windows_of_predecessors(&catalog, &self.cluster)
             .inspect_err(|error| tracing::warn!(%error, "failed to read the journal of an earlier cluster"))

@@ -1,5 +1,5 @@
-//! Reads the replication stream of one primary on a thread of its own. It never waits for the storage:
-//! when too many bytes wait, it disconnects.
+//! Reads a primary's replication stream on a dedicated thread. It never blocks on the storage, and
+//! disconnects if too much data is buffered.
 
 use std::io::{BufRead as _, ErrorKind};
 use std::net::{Shutdown, TcpStream};
@@ -17,27 +17,30 @@ use crate::error::{Error, Result};
 use crate::node::{Connection, PSYNC, continue_stream, request_snapshot};
 use crate::parallel::locked;
 
-/// How long a primary may be silent. It sends a `PING` every 2 s, and drops a reader after 20 s.
+/// Read timeout for the stream. A primary sends a `PING` every 2 s, and drops an inactive reader after
+/// 20 s.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How long the rest of a TLS record may take before the connection is free for an acknowledgement.
+/// How long to wait for the rest of a TLS record before unlocking the connection, so that
+/// acknowledgements can be sent.
 const RECORD: Duration = Duration::from_millis(5);
-/// The pause after a small read. Reading each command by itself would cost more CPU than a replica needs.
+/// Delay after a small read, to batch commands. Reading each command separately would use more CPU than
+/// a replica does.
 const NAP: Duration = Duration::from_millis(1);
-/// The bytes of a small read, at most.
+/// Reads below this many bytes count as small.
 const SMALL: usize = 4096;
-/// The memory of a [`Piece`] besides its bytes.
+/// Memory overhead per [`Piece`], in bytes.
 const OVERHEAD: usize = 256;
 
-/// Bytes of a stream, and what the commands that end in them are.
+/// A chunk of a replication stream, with metadata about the commands that end in it.
 #[derive(Default)]
 pub(super) struct Piece {
     pub(super) id: String,
-    /// The number of bytes before them.
+    /// The stream offset at which `bytes` starts.
     pub(super) from: u64,
     pub(super) bytes: Vec<u8>,
-    /// The end of the last whole command.
+    /// The end offset of the last complete command.
     pub(super) read: u64,
-    /// The end of the last write; 0 if none ends here.
+    /// The end offset of the last write, or 0 if no write ends in this piece.
     pub(super) last_write: u64,
     pub(super) flushes: Vec<(u64, &'static str)>,
     pub(super) asks_for_ack: bool,
@@ -49,14 +52,14 @@ impl Piece {
     }
 }
 
-/// What all readers share.
+/// The channels and memory budget that all readers share.
 pub(super) struct Intake {
     pub(super) surroundings: Arc<dyn Surroundings>,
     pub(super) pieces: Sender<Piece>,
     pub(super) events: Sender<Event>,
-    /// The memory of the pieces that are not stored yet, in bytes.
+    /// Memory used by pieces that are not stored yet, in bytes.
     pub(super) waiting: AtomicUsize,
-    /// The most of that.
+    /// The upper limit for `waiting`.
     pub(super) limit: usize,
 }
 
@@ -75,18 +78,19 @@ impl Intake {
     }
 }
 
-/// The reader of one stream. Dropping it ends the connection.
+/// A handle to one stream's reader. Dropping it closes the connection.
 pub(super) struct Link(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// The reader waits for bytes on the socket, and locks the connection only to take them.
+    /// The reader blocks on the raw socket, and only locks the connection once data is available.
     open: OnceLock<(Mutex<Connection>, TcpStream)>,
     is_dropped: AtomicBool,
 }
 
 impl Link {
-    /// Reads the writes after a position. The first piece has no bytes, and [`Event::Unlinked`] comes last.
+    /// Starts reading the stream after a position. An empty first piece signals that the reader has
+    /// connected, and [`Event::Unlinked`] that it has stopped.
     pub(super) fn start(address: String, after: StreamPosition, intake: Arc<Intake>) -> Self {
         let shared = Arc::new(Shared::default());
         let own = Arc::clone(&shared);
@@ -101,8 +105,8 @@ impl Link {
         Self(shared)
     }
 
-    /// Shows that the reader is alive, and that the writes up to this offset are stored. The other offset
-    /// stays 0, so that no `WAIT` counts the reader as a replica.
+    /// Reports that writes up to this offset are stored (`FACK`), which also acts as a keepalive. The
+    /// `ACK` offset stays 0, so that `WAIT` never counts the reader as a replica.
     pub(super) fn confirm(&self, offset: u64) {
         let Some((connection, _)) = self.0.open.get() else { return };
         if locked(connection).send(&["REPLCONF", "ACK", "0", "FACK", &offset.to_string()]).is_err() {
@@ -110,7 +114,7 @@ impl Link {
         }
     }
 
-    /// Ends the connection, and with it the thread.
+    /// Closes the connection, which stops the thread.
     pub(super) fn close(&self) {
         self.0.is_dropped.store(true, SeqCst);
         self.0.close();
@@ -168,12 +172,12 @@ impl Shared {
     }
 }
 
-/// Waits for bytes, and returns those that have arrived; `None` if they are only a part of a TLS record.
+/// Waits for data and returns it. Returns `None` if only part of a TLS record has arrived.
 fn next_bytes(connection: &Mutex<Connection>, socket: &TcpStream) -> Result<Option<Vec<u8>>> {
     if !locked(connection).has_buffered_input() {
         socket.set_read_timeout(Some(PATIENCE))?;
         match socket.peek(&mut [0]) {
-            // A process that was stopped has continued.
+            // This happens when a suspended process resumes.
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(None),
             peeked => peeked?,
         };
@@ -191,15 +195,16 @@ fn next_bytes(connection: &Mutex<Connection>, socket: &TcpStream) -> Result<Opti
     }
 }
 
-/// Connects as a replica that names no version. `CLUSTER SETSLOT` waits for the others.
+/// Connects as a replica without announcing a version, because `CLUSTER SETSLOT` waits for every
+/// replica that announces one.
 fn introduce(address: &str, surroundings: &dyn Surroundings) -> Result<Connection> {
     let mut server = Connection::open(address, &surroundings.access()?)?;
     server.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
     Ok(server)
 }
 
-/// Makes a primary that has never had a replica keep a backlog. Only the request for a full sync does that.
-/// The reader is gone at once, so a fork ends before it has copied anything.
+/// Makes a primary that has never had a replica create its backlog, which only a full sync request
+/// does. Disconnects immediately, so that any fork exits before copying data.
 pub(super) fn create_backlog(address: String, surroundings: Arc<dyn Surroundings>) {
     std::thread::spawn(move || {
         if let Err(error) =

@@ -1,7 +1,8 @@
-//! Records the journal: reads the replication stream of every primary, and stores all of them in segments.
+//! Records the journal: reads every primary's replication stream, and stores the streams in segments.
 //!
-//! One loop owns the [`Recorder`]. In each *round* it asks all primaries for their offsets and slots, and
-//! then confirms what is stored. Everything that can block for long has a thread of its own.
+//! The main loop owns the [`Recorder`]. In each *round* it queries all primaries for their offsets and
+//! slots, and then acknowledges the stored writes. Anything that can block for long runs on a separate
+//! thread.
 
 mod clock;
 mod followers;
@@ -37,42 +38,46 @@ use crate::archive::Journal;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
-/// Time between two rounds while clients write. It is the precision of a restore to a point in time.
+/// Interval between rounds while clients are writing. This is the precision of point-in-time recovery.
 const ROUND: Duration = Duration::from_millis(100);
-/// Time between two rounds of an idle cluster.
+/// Interval between rounds while the cluster is idle.
 const IDLE_ROUND: Duration = Duration::from_millis(500);
-/// Time between two rounds after a primary was lost. The backlog of its successor may be small.
+/// Interval between rounds after a primary is lost. The new primary must be found quickly, because its
+/// backlog may be small.
 const SEARCH_ROUND: Duration = Duration::from_millis(40);
-/// For how long the rounds are that frequent.
+/// How long to keep using [`SEARCH_ROUND`].
 const SEARCH: Duration = Duration::from_secs(30);
-/// The longest time between two rounds while a client has just begun to wait for the acknowledgement of a replica.
+/// Maximum interval between rounds just after a client has started waiting for a replica's
+/// acknowledgement.
 const HURRIED_ROUND: Duration = Duration::from_millis(2);
-/// A segment that is stored this soon after its round is confirmed without another round. The replies within one
-/// round can be older than this.
+/// A segment that is stored this soon after its round is acknowledged without another round. That adds
+/// no staleness, since the replies within a round can be older than this.
 const FRESH_ROUND: Duration = Duration::from_millis(20);
-/// How long a segment waits for the bytes up to the offsets of its round.
+/// How long to wait for the streams to reach the round's offsets before closing a segment.
 const IN_FLIGHT: Duration = Duration::from_millis(20);
-/// Time between two segments of an idle cluster, which prove that there were no writes. It grows with the
-/// time since the last one.
+/// Minimum and maximum interval between an idle cluster's heartbeat segments, which prove that there
+/// were no writes. The interval grows with the time since the last write.
 const HEARTBEAT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));
-/// How long the first segment waits for all primaries. It makes the former Pod end.
+/// How long to wait for all primaries before storing the first segment, which makes the previous Pod
+/// exit.
 const START: Duration = Duration::from_secs(5);
-/// After so long without a reply of any node, the Pod ends, and the next one gets new addresses.
+/// The Pod exits if no node replies for this long, so that its replacement starts with fresh addresses.
 const DESERTED: Duration = Duration::from_secs(8);
-/// The same for a Pod that is asked to end.
+/// Replaces [`DESERTED`] while the Pod is terminating.
 const DESERTED_WHILE_STOPPING: Duration = Duration::from_secs(1);
-/// The time before its deadline at which the Pod closes its last segment.
+/// How long before its termination deadline the Pod closes its last segment.
 const LAST_SEGMENT: Duration = Duration::from_secs(3);
-/// How long a Pod that is ending tries to store its last writes.
+/// Timeout for storing the remaining writes during shutdown.
 const LAST_WRITES: Duration = Duration::from_secs(15);
-/// The bytes that may wait for the storage: a quarter of the memory limit, within these bounds.
+/// Bounds for the buffer of unstored data, in bytes. Within them, the buffer is a quarter of the memory
+/// limit.
 const BUFFER: (u64, u64) = (8 << 20, 4 << 30);
 
-/// Records the journal of the cluster, with a segment every `interval` while clients write. Returns when
-/// another Pod has taken over, or at the deadline.
+/// Records the cluster's journal, storing a segment every `interval` while clients write. Returns when
+/// another Pod takes over, or at the termination deadline.
 ///
 /// # Errors
-/// If the storage cannot be read at the start, or if no node replies any more.
+/// Fails if the storage is unreadable at startup, or if all nodes become unresponsive.
 pub fn record_journal(
     task: &Task,
     surroundings: &Arc<dyn Surroundings>,
@@ -106,29 +111,29 @@ struct Pod {
     outbox: Outbox,
     standing: Standing,
     times: Times,
-    /// Whether something has happened that the next round should not wait for.
+    /// Whether to run the next round immediately.
     wants_round: bool,
-    /// Whether something has happened that the next segment should tell at once.
+    /// Whether to close the next segment immediately, to record a state change.
     wants_segment: bool,
     ending: Option<Ending>,
 }
 
-/// When things have last happened.
+/// Timestamps used to schedule rounds and segments.
 struct Times {
     start: Instant,
     round: Instant,
     segment: Instant,
-    /// The last write, or else the start of the Pod.
+    /// When the last write arrived. Initially the Pod's start time.
     write: Instant,
-    /// The start of the Pod, or the end of a reader.
+    /// When a reader last stopped. Initially the Pod's start time.
     search: Instant,
 }
 
-/// The Pod stores what it has, and ends.
+/// A shutdown in progress: the Pod stores its buffered writes and then exits.
 struct Ending {
     result: Result<()>,
     since: Instant,
-    /// Whether a segment has all streams up to a round after that time.
+    /// Whether a closed segment covers all streams up to a round after `since`.
     has_closed: bool,
 }
 
@@ -187,14 +192,15 @@ impl Pod {
         })
     }
 
-    /// Sleeps until a round may be due, and takes what has happened.
+    /// Sleeps until an event arrives or a round may be due, and then processes pending pieces and
+    /// events.
     fn wait(&mut self) {
         let due = self.times.round + self.round_interval();
         let pause =
             if self.wants_round { Duration::ZERO } else { due.saturating_duration_since(Instant::now()) };
         let first = self.events.recv_timeout(pause.min(ROUND)).ok();
         let events: Vec<Event> = first.into_iter().chain(self.events.try_iter()).collect();
-        // The last pieces of a reader come before its end.
+        // Process pieces first, because a reader's last pieces must precede its `Unlinked` event.
         self.take_pieces();
         for event in events {
             self.handle(event);
@@ -226,7 +232,7 @@ impl Pod {
             Event::Unlinked(id) => {
                 self.followers.note_unlinked(&id);
                 self.recorder.note_unlinked(&id, self.clock.now());
-                // The shard may be lost, and its refill should find the last writes.
+                // The shard may be lost, so store its last writes now for the refill.
                 self.wants_segment |= self.outbox.first_queued_write().is_some();
                 (self.times.search, self.wants_round) = (Instant::now(), true);
             }
@@ -267,14 +273,15 @@ impl Pod {
         self.ending.get_or_insert(Ending { result, since: Instant::now(), has_closed: false });
     }
 
-    /// Does what is due. Returns the result once the Pod has ended.
+    /// Runs a round and closes a segment if they are due. Returns the final result once the shutdown is
+    /// complete.
     fn step(&mut self) -> Option<Result<()>> {
         let deadline = self.surroundings.deadline();
         self.check_for_end(deadline);
         let is_idle = self.outbox.upload.is_none();
         let is_drained = is_idle && self.outbox.first_queued_write().is_none();
         if let Some(ending) = &self.ending {
-            // Under load there are always new writes. They are the next Pod's.
+            // Under load the queue never drains, so leave newer writes to the next Pod.
             let has_stored_all = ending.has_closed && is_idle;
             let has_nothing = is_drained && self.standing.stored.is_none();
             let is_late =
@@ -287,7 +294,7 @@ impl Pod {
         if self.wants_round || may_close || self.times.round.elapsed() >= self.round_interval() {
             let mut primaries = self.run_round();
             if is_idle && self.is_segment_due() {
-                // The writes of a target are confirmed one round late.
+                // A migration target's writes are confirmed one round late, so run an extra round.
                 if primaries.iter().any(|primary| !primary.incoming.is_empty()) {
                     primaries = self.run_round();
                 }
@@ -298,7 +305,8 @@ impl Pod {
     }
 
     fn check_for_end(&mut self, deadline: Option<Instant>) {
-        // The time for which this process was frozen does not count.
+        // Measure up to the last round, so that time during which this process was suspended does not
+        // count.
         let silence = self.times.round.saturating_duration_since(self.nodes.heard_at);
         match deadline {
             Some(deadline)
@@ -370,7 +378,8 @@ impl Pod {
         self.recorder.observe(&primaries, &followed(&importers), at);
         let has_rival =
             sightings.iter().any(|sighting| sighting.readers > u64::from(followers.is_up(sighting)));
-        // A primary that has not replied may have one.
+        // Only clear the flag if all primaries replied, because an unresponsive primary may still have
+        // another reader.
         if has_rival || sightings.len() >= self.recorder.followed().count() {
             self.expectations.has_rival.store(has_rival, SeqCst);
         }
@@ -391,7 +400,8 @@ impl Pod {
         primaries
     }
 
-    /// Tells the recorder which keys the Secret has now. If it is unusable, storing the segment reports that.
+    /// Tells the recorder which encryption keys the Secret currently holds. An unusable Secret is
+    /// reported when the segment is stored.
     fn check_keys(&mut self, at: Moment) {
         let Ok(archive) = self.surroundings.archive() else { return };
         if let Some(current) = archive.keys.as_ref().and_then(|keys| keys.encryption().ok()) {

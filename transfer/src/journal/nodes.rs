@@ -1,5 +1,5 @@
-//! Keeps a connection to every node, so that a promoted replica is noticed at once. A node that does not
-//! reply holds up the others only once.
+//! Keeps a connection to every node, so that a promoted replica is detected immediately. An
+//! unresponsive node delays only one round, and is then reconnected in the background.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,29 +16,29 @@ use crate::node::Connection;
 
 /// How long a round waits for the replies.
 const REPLY: Duration = Duration::from_millis(250);
-/// The pause between two attempts to connect to an address.
+/// Delay between attempts to connect to an address.
 const REDIAL: Duration = Duration::from_millis(200);
-/// For how long an address is tried after a node has last listed it.
+/// How long to keep retrying an address after it last appeared in `CLUSTER NODES`.
 const LISTED: Duration = Duration::from_secs(30);
-/// Time between two questions to a replica while all slots have their primaries.
+/// Interval for polling replicas while every slot has a primary.
 const OF_REPLICAS: Duration = Duration::from_millis(500);
 
-/// The nodes of the cluster, by their addresses.
+/// The cluster's nodes, keyed by address.
 pub(super) struct Nodes {
     surroundings: Arc<dyn Surroundings>,
     events: Sender<Event>,
     all: BTreeMap<String, Node>,
-    /// Identifies where this Pod writes.
+    /// The fingerprint of this Pod's storage location.
     storage: Fingerprint,
-    /// When any node has last replied.
+    /// When any node last replied.
     pub(super) heard_at: Instant,
-    /// Why the last attempt to reach one has failed.
+    /// The last connection or query error.
     pub(super) last_error: Option<Error>,
 }
 
 struct Node {
     state: State,
-    /// The id of its last reply, or else the one that it is listed with.
+    /// The node ID from its last reply, or as listed by its peers.
     id: Option<NodeId>,
     listed_at: Instant,
 }
@@ -57,7 +57,7 @@ impl Nodes {
         Self { surroundings, events, all, storage, heard_at: now, last_error: None }
     }
 
-    /// Takes the end of an attempt to connect.
+    /// Records the result of a connection attempt.
     pub(super) fn dialed(&mut self, address: &str, connection: Result<Connection>) {
         let (Some(node), now) = (self.all.get_mut(address), Instant::now()) else { return };
         node.state = match connection {
@@ -69,7 +69,8 @@ impl Nodes {
         };
     }
 
-    /// Returns the primaries that reply. With `is_searching`, every replica is asked whether it is one now.
+    /// Polls the nodes and returns the responsive primaries. With `is_searching`, polls every replica
+    /// too, in case it was promoted.
     pub(super) fn survey(&mut self, is_searching: bool) -> Vec<Sighting> {
         let now = Instant::now();
         let sightings = self.ask_where(|_, ask_at| is_searching || ask_at <= now);
@@ -77,7 +78,7 @@ impl Nodes {
         sightings
     }
 
-    /// Asks these primaries once more.
+    /// Polls these primaries again.
     pub(super) fn ask_again(&mut self, ids: &BTreeSet<&NodeId>) -> Vec<Sighting> {
         self.ask_where(|id, _| id.is_some_and(|id| ids.contains(id)))
     }
@@ -102,7 +103,8 @@ impl Nodes {
                 .and_then(|()| read_reply(connection, &self.storage));
             let now = Instant::now();
             match reply {
-                // With stable addresses, two of them lead to each node.
+                // Drop the duplicate connection. With stable addresses, each node is reachable at two
+                // addresses.
                 Ok(reply) if !replied.insert(reply.id.clone()) => {
                     (node.id, node.state) = (Some(reply.id), State::Closed { retry_at: now });
                 }

@@ -1,4 +1,5 @@
-//! Collects the pieces of all streams into segments, and stores one segment at a time on a thread of its own.
+//! Assembles the pieces from all streams into segments, and uploads one segment at a time on a
+//! dedicated thread.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,28 +15,29 @@ use super::surroundings::Event;
 use crate::archive::LARGEST_SEGMENT;
 use crate::error::Result;
 
-/// The pause before a segment is sent again.
+/// Delay before retrying a failed upload.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The bytes on their way to the storage.
+/// The stream data that is waiting to be stored.
 pub(super) struct Outbox {
     intake: Arc<Intake>,
     uploads: Sender<(Header, Vec<Vec<u8>>)>,
-    /// The pieces that are in no segment yet, each with the time of its arrival.
+    /// Pieces that are not in a segment yet, with their arrival times.
     queue: VecDeque<(Instant, Piece)>,
     queued_bytes: usize,
-    /// The next segment, with the totals before it.
+    /// The next segment's ID, and the cumulative totals so far.
     next: Bookmark,
     /// The segment that is being stored.
     pub(super) upload: Option<Upload>,
 }
 
-/// A segment that is closed.
+/// A closed segment.
 pub(super) struct Upload {
     pub(super) header: Header,
     pub(super) confirmations: Confirmations,
     pub(super) closed_at: Instant,
-    /// Whether a primary needed a snapshot then. The segment has its gap.
+    /// Whether a primary needed a new snapshot when the segment was closed. If so, the segment records
+    /// the gap.
     pub(super) needs_snapshot: bool,
     /// When its first write arrived.
     first_write: Option<Instant>,
@@ -48,7 +50,7 @@ impl Outbox {
         let shared = Arc::clone(&intake);
         std::thread::spawn(move || {
             for (header, chunks) in segments {
-                // Later segments are useless without this one.
+                // Retry forever, because later segments are useless without this one.
                 while let Err(error) = store(&shared, &cluster, &header, &chunks) {
                     tracing::warn!(%error, "failed to store a segment");
                     if shared.events.send(Event::NotStored(error.to_string())).is_err() {
@@ -68,12 +70,12 @@ impl Outbox {
         self.queue.push_back((Instant::now(), piece));
     }
 
-    /// Whether enough bytes wait for a whole segment, or for a good part of the memory.
+    /// Whether the queue holds a full segment or a quarter of the memory budget.
     pub(super) fn is_full(&self) -> bool {
         self.queued_bytes >= LARGEST_SEGMENT.min(self.intake.limit / 4)
     }
 
-    /// Returns when the oldest write arrived that is not stored.
+    /// Returns the arrival time of the oldest unstored write.
     pub(super) fn oldest_write(&self) -> Option<Instant> {
         self.upload.as_ref().and_then(|upload| upload.first_write).or_else(|| self.first_queued_write())
     }
@@ -82,7 +84,7 @@ impl Outbox {
         self.queue.iter().find(|(_, piece)| piece.last_write > 0).map(|(arrived, _)| *arrived)
     }
 
-    /// Closes a segment with the oldest pieces, and begins to store it.
+    /// Builds a segment from the oldest pieces and starts uploading it.
     pub(super) fn close_segment(&mut self, recorder: &mut Recorder, at: Moment) -> &Header {
         let (first_write, mut memory) = (self.first_queued_write(), 0);
         let mut chunks: Vec<(Chunk, Vec<Vec<u8>>)> = Vec::new();
@@ -116,7 +118,7 @@ impl Outbox {
             .header
     }
 
-    /// Takes the news that the segment is stored, and returns it.
+    /// Completes the current upload, releases its memory budget, and returns it.
     pub(super) fn take_stored(&mut self) -> Option<Upload> {
         let upload = self.upload.take()?;
         self.intake.waiting.fetch_sub(upload.memory, SeqCst);

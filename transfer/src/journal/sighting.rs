@@ -1,4 +1,4 @@
-//! Reads what the journal has to know of a node, with commands that the node executes together.
+//! Reads the node state that the journal needs, in a single pipeline.
 
 use std::collections::BTreeMap;
 
@@ -11,30 +11,30 @@ use valkey_cluster_core::protocol::{Direction, Flag, Info, NodeLine, Replication
 use crate::error::{Error, Result};
 use crate::node::{Connection, Value, address_of};
 
-/// A primary, as it has just described itself.
+/// A primary's self-reported state.
 pub(super) struct Sighting {
     pub(super) address: String,
     pub(super) primary: Primary,
     pub(super) replicas: Replicas,
-    /// The number of its readers that are no replicas, such as the journal.
+    /// The number of replication clients that are not replicas, such as journal readers.
     pub(super) readers: u64,
-    /// Whether it waits for its replicas before it ends.
+    /// Whether it is shutting down and waiting for its replicas.
     pub(super) is_shutting_down: bool,
     pub(super) clients: Clients,
 }
 
-/// What shows whether a client waits in `WAITAOF`.
+/// Statistics that indicate whether a client is blocked in `WAITAOF`.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Clients {
-    /// The clients in any blocking command.
+    /// The number of clients in any blocking command.
     pub(super) blocked: u64,
-    /// The calls of `WAITAOF` that have ended.
+    /// The number of completed `WAITAOF` calls.
     pub(super) waitaof_calls: u64,
-    /// The calls of `CLIENT KILL`, with which the operator renews the fence.
+    /// The number of `CLIENT KILL` calls, which the operator uses to renew the fence.
     pub(super) kill_calls: u64,
 }
 
-/// The reply of any node.
+/// The parsed reply from a primary or replica.
 pub(super) struct Reply {
     pub(super) id: NodeId,
     /// The addresses of the nodes that it knows.
@@ -43,7 +43,7 @@ pub(super) struct Reply {
     pub(super) sighting: Option<Sighting>,
 }
 
-/// Sends the commands in one packet, so that the offset and the slots are of one instant.
+/// Sends the queries in one packet, so that the offset and the slots are read at the same instant.
 pub(super) fn ask(node: &mut Connection) -> Result<()> {
     let commands: [&[&str]; 3] = [
         &["INFO", "server", "clients", "memory", "replication", "keyspace", "commandstats"],
@@ -53,7 +53,7 @@ pub(super) fn ask(node: &mut Connection) -> Result<()> {
     node.send_all(commands)
 }
 
-/// `storage` identifies where this Pod writes.
+/// Reads the replies to [`ask`]. `storage` is the fingerprint of this Pod's storage location.
 pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result<Reply> {
     let info = Info::parse(&node.expect_reply()?.text())?;
     let lines = parse_cluster_nodes(&node.expect_reply()?.text())?;
@@ -99,7 +99,7 @@ fn primary_of(own: &NodeLine, info: &Info, replicas: &Replicas, storage: &Finger
             Direction::Importing => incoming.push(open.slot),
         }
     }
-    // The keys of a running atomic migration are not counted (measured on Valkey 9.1.2).
+    // The key count excludes an atomic migration in progress (measured on Valkey 9.1.2).
     let has_keys = info.keys()? > 0 || info.count("mem_cluster_slot_import") > 0;
     let history = info.write_history();
     Ok(Primary {

@@ -1,4 +1,4 @@
-//! What is in the storage and what is wrong, as the report for the operator has it.
+//! Tracks the journal's progress and problems, and builds the report for the operator.
 
 use std::time::{Duration, Instant};
 
@@ -8,33 +8,35 @@ use valkey_cluster_core::model::{ClusterKey, Moment};
 use super::outbox::{Outbox, Upload};
 use super::surroundings::Findings;
 
-/// The time for one segment from which the storage counts as a problem.
+/// The storage is reported as slow if a segment upload takes longer than this.
 const SLOW: Duration = Duration::from_secs(5);
-/// A replay of so many times the size of the snapshot takes much longer than loading a new one.
+/// A new backup is requested once the journal is this many times larger than the snapshot, because
+/// replaying it would take much longer than loading a new snapshot.
 const REPLAY_FACTOR: u64 = 4;
-/// A replay of fewer bytes takes seconds, however small the snapshot is.
+/// A journal below this size in bytes replays in seconds, so its size never triggers a backup.
 const SHORT_REPLAY: u64 = 1 << 30;
-/// The number of segments whose requests take about a minute.
+/// A new backup is also requested after this many segments, which take about a minute to fetch.
 const MANY_SEGMENTS: u64 = 10_000;
 
-/// What the journal has achieved.
+/// The journal's progress and current problems.
 pub(super) struct Standing {
     pub(super) cluster: ClusterKey,
     pub(super) started_at: Moment,
-    /// The last segment of this Pod that is stored.
+    /// The last segment that this Pod stored.
     pub(super) stored: Option<Upload>,
-    /// What the last stored segment of any Pod confirms.
+    /// The writes confirmed by the last stored segment, which may be from a previous Pod.
     pub(super) confirmed: ConfirmedWrites,
-    /// `None` until the backups were read.
+    /// `None` until the backup catalog has been read.
     pub(super) findings: Option<Findings>,
-    /// Why the storage refuses the present segment.
+    /// Why uploading the current segment failed.
     pub(super) refusal: Option<String>,
-    /// Why a primary is not followed, if it is known.
+    /// Why a primary is not being followed, if known.
     pub(super) obstacle: Option<String>,
 }
 
 impl Standing {
-    /// Returns why a snapshot is needed. The storage has the gap by then, so that the snapshot comes after it.
+    /// Returns why a new backup is needed, if it is. A gap is only reported once a stored segment
+    /// records it, so that the backup starts after the gap.
     pub(super) fn wanted_backup(&self, recorder: &Recorder) -> Option<&'static str> {
         let (stored, findings) = self.stored.as_ref().zip(self.findings.as_ref())?;
         if stored.needs_snapshot && recorder.needs_snapshot() {

@@ -1,4 +1,4 @@
-//! What the Pod of the journal is given, and what its threads tell its main loop.
+//! The journal Pod's environment, and the events that its threads send to the main loop.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -10,43 +10,44 @@ use crate::archive::Archive;
 use crate::error::Result;
 use crate::node::{Access, Connection};
 
-/// The Pod runs for months, so it asks for its passwords, keys and certificates whenever it needs them.
+/// Provides credentials, keys and certificates on demand, because they may be rotated during the months
+/// that the Pod runs.
 pub trait Surroundings: Send + Sync {
-    /// Returns how to connect to the members now.
+    /// Returns the current connection settings for the members.
     fn access(&self) -> Result<Access>;
-    /// Returns the storage, with its present credentials and keys.
+    /// Returns the storage, with its current credentials and keys.
     fn archive(&self) -> Result<Arc<Archive>>;
-    /// Returns the time by which the Pod has to end, once it is asked to.
+    /// Returns the deadline for exiting, if the Pod is terminating.
     fn deadline(&self) -> Option<Instant>;
 }
 
-/// What wakes the main loop.
+/// An event that wakes the main loop.
 pub(super) enum Event {
-    /// A stream has a `REPLCONF GETACK`, or a lot of bytes wait.
+    /// A reader has connected or received `REPLCONF GETACK`, or a full segment is buffered.
     Wake,
-    /// The attempt to connect to an address has ended.
+    /// A connection attempt has finished.
     Dialed(String, Result<Connection>),
-    /// The reader of the stream with this replication id has ended.
+    /// The reader for this replication ID has stopped.
     Unlinked(String),
-    /// The segment is in the storage.
+    /// The current segment has been stored.
     Stored,
-    /// The storage has refused the segment, which is sent again.
+    /// The upload failed and will be retried.
     NotStored(String),
-    /// The backups of the cluster were read.
+    /// The backup catalog has been read.
     Found(Box<Findings>),
-    /// The former Pod has ended with this segment.
+    /// The previous Pod has stopped. Contains its last segment's header.
     TookOver(Option<Box<Header>>),
-    /// A later Pod has begun.
+    /// A newer Pod has started recording.
     Superseded,
 }
 
-/// What the directory has for the cluster.
+/// A summary of the cluster's backups in the storage.
 pub(super) struct Findings {
     pub(super) catalog: Catalog,
     pub(super) needed: NeededSegments,
-    /// The windows of earlier clusters with its name.
+    /// The recovery windows of earlier clusters with the same name.
     pub(super) earlier_windows: Vec<Span>,
-    /// Its newest backup, if that refers to the journal.
+    /// The newest backup, if it has a journal position.
     pub(super) base: Option<Base>,
     /// The size of the keys in that backup, in bytes.
     pub(super) base_bytes: u64,
