@@ -11,13 +11,13 @@ use valkey_cluster_core::model::transfer::journal::{Confirmations, Header, REPLA
 use valkey_cluster_core::model::{Moment, NodeId};
 
 use super::link::{Intake, Link, Piece, create_backlog};
-use super::sighting::{Clients, Sighting};
+use super::sighting::{Clients, ObservedPrimary};
 
 /// How long to ignore a new primary without slots, because every new member briefly starts as an empty
 /// primary.
-const NEWCOMER: Duration = Duration::from_secs(1);
+const NEW_PRIMARY_DELAY: Duration = Duration::from_secs(1);
 /// Delay between attempts to connect a reader.
-const RETRY: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Delay between attempts to make a primary create a replication backlog.
 const BACKLOG_RETRY: Duration = Duration::from_secs(2);
 /// Interval between keepalive acknowledgements.
@@ -25,9 +25,9 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// How long after a `WAITAOF` call every `REPLCONF GETACK` is assumed to come from `WAITAOF` too.
 const WAITAOF_IN_USE: Duration = Duration::from_mins(1);
 /// How long after a renewal the fence's own connection counts as a blocked client.
-const FENCE: Duration = Duration::from_secs(3);
+const FENCE_BLOCK_TIME: Duration = Duration::from_secs(3);
 /// How long to keep the reader for an unresponsive primary, which may just be busy.
-const REMEMBERED: Duration = Duration::from_secs(20);
+const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The followed primaries, keyed by replication ID.
 pub(super) struct Followers {
@@ -57,7 +57,7 @@ struct Follower {
     stored: u64,
     /// The last offset acknowledged to the primary, and when it was sent.
     confirmed: (u64, Option<Instant>),
-    demand: Demand,
+    detector: WaitaofDetector,
 }
 
 /// The end offsets of the oldest and the newest write that clients are waiting for.
@@ -71,14 +71,14 @@ struct Awaited {
 /// Distinguishes `WAITAOF` from `WAIT`, which the fence runs constantly. Both appear in the stream as
 /// `REPLCONF GETACK`, but only `WAITAOF` justifies the cost of storing an extra segment.
 #[derive(Default)]
-struct Demand {
+struct WaitaofDetector {
     last: Clients,
     waitaof_at: Option<Instant>,
     renewal_at: Option<Instant>,
     guessed_at: Option<Instant>,
 }
 
-impl Demand {
+impl WaitaofDetector {
     fn note(&mut self, clients: Clients, now: Instant) {
         if clients.waitaof_calls != self.last.waitaof_calls {
             self.waitaof_at = Some(now);
@@ -92,12 +92,12 @@ impl Demand {
     /// Whether a `REPLCONF GETACK` probably comes from `WAITAOF`. Valkey only counts a call once it
     /// completes, so to catch the first call, any blocked client other than the fence qualifies, at
     /// most once per second.
-    fn is_of_waitaof(&mut self, now: Instant) -> bool {
+    fn is_waitaof_request(&mut self, now: Instant) -> bool {
         let is_within = |at: Option<Instant>, span| at.is_some_and(|at| now < at + span);
         if is_within(self.waitaof_at, WAITAOF_IN_USE) {
             return true;
         }
-        let fences = u64::from(is_within(self.renewal_at, FENCE));
+        let fences = u64::from(is_within(self.renewal_at, FENCE_BLOCK_TIME));
         let may_guess = self.last.blocked > fences && !is_within(self.guessed_at, Duration::from_secs(1));
         if may_guess {
             self.guessed_at = Some(now);
@@ -129,24 +129,24 @@ impl Followers {
     }
 
     /// Whether this primary's stream is being read.
-    pub(super) fn is_up(&self, sighting: &Sighting) -> bool {
+    pub(super) fn is_up(&self, sighting: &ObservedPrimary) -> bool {
         self.all.get(&sighting.primary.end.id).is_some_and(|follower| follower.is_up)
     }
 
     /// Starts, updates or stops a primary's reader, based on a fresh observation.
-    pub(super) fn attend(&mut self, sighting: &Sighting, recorder: &mut Recorder, at: Moment) {
+    pub(super) fn update(&mut self, sighting: &ObservedPrimary, recorder: &mut Recorder, at: Moment) {
         let (now, primary) = (Instant::now(), &sighting.primary);
         let is_newcomer = primary.slots.is_empty() && !recorder.knows(primary);
-        let first_try = if is_newcomer { now + NEWCOMER } else { now };
+        let first_try = if is_newcomer { now + NEW_PRIMARY_DELAY } else { now };
         let follower = self.all.entry(primary.end.id.clone()).or_insert_with(|| Follower::new(first_try));
         (follower.seen_at, follower.may_acknowledge) = (now, sighting.replicas.allow_acknowledgement());
-        follower.demand.note(sighting.clients, now);
+        follower.detector.note(sighting.clients, now);
         // A server that is shutting down would keep waiting for the reader, which never acknowledges a
         // replication offset.
-        let has_to_leave =
+        let must_disconnect =
             sighting.replicas.are_too_few() || (sighting.is_shutting_down && recorder.has_read(primary));
         match &follower.link {
-            Some(link) if has_to_leave => link.close(),
+            Some(link) if must_disconnect => link.close(),
             Some(_) if follower.is_up => follower.serve(sighting, now),
             Some(_) => {}
             None => {
@@ -167,11 +167,11 @@ impl Followers {
 
     /// Stops and then removes the readers of long-unresponsive primaries. A primary that missed the
     /// round started at `round` gets no acknowledgements and triggers no early segment.
-    pub(super) fn tidy(&mut self, round: Instant) {
+    pub(super) fn prune(&mut self, round: Instant) {
         for silent in self.all.values_mut().filter(|follower| follower.seen_at < round) {
             (silent.confirmable, silent.may_acknowledge) = (0, false);
         }
-        let is_gone = |follower: &Follower| follower.seen_at.elapsed() > REMEMBERED;
+        let is_gone = |follower: &Follower| follower.seen_at.elapsed() > UNRESPONSIVE_TIMEOUT;
         self.all
             .values()
             .filter(|follower| is_gone(follower))
@@ -182,7 +182,7 @@ impl Followers {
 
     /// Whether a primary has requested an acknowledgement for writes that are not in a closed segment
     /// yet.
-    pub(super) fn is_asked(&self) -> bool {
+    pub(super) fn is_ack_requested(&self) -> bool {
         self.all
             .values()
             .any(|follower| follower.is_up && follower.asked_for.is_some_and(|write| write > follower.closed))
@@ -231,8 +231,8 @@ impl Followers {
 }
 
 /// Returns the targets of these primaries' key-by-key slot migrations.
-pub(super) fn importers_of(sightings: &[Sighting]) -> BTreeSet<&NodeId> {
-    sightings.iter().flat_map(|sighting| sighting.primary.outgoing.keys()).collect()
+pub(super) fn importers_of(observations: &[ObservedPrimary]) -> BTreeSet<&NodeId> {
+    observations.iter().flat_map(|sighting| sighting.primary.outgoing.keys()).collect()
 }
 
 impl Follower {
@@ -249,18 +249,18 @@ impl Follower {
             closed: 0,
             stored: 0,
             confirmed: (0, None),
-            demand: Demand::default(),
+            detector: WaitaofDetector::default(),
         }
     }
 
     /// Starts the reader at `offset`. `None` means that the primary has no backlog, so this creates the
     /// backlog instead.
-    fn link(&mut self, sighting: &Sighting, offset: Option<u64>, intake: &Arc<Intake>) {
+    fn link(&mut self, sighting: &ObservedPrimary, offset: Option<u64>, intake: &Arc<Intake>) {
         let address = sighting.address.clone();
         if let Some(offset) = offset {
             let after = StreamPosition { id: sighting.primary.end.id.clone(), offset };
             self.link = Some(Link::start(address, after, Arc::clone(intake)));
-            self.retry_at = Instant::now() + RETRY;
+            self.retry_at = Instant::now() + RETRY_DELAY;
         } else {
             create_backlog(address, Arc::clone(&intake.surroundings));
             self.retry_at = Instant::now() + BACKLOG_RETRY;
@@ -275,10 +275,10 @@ impl Follower {
         }
     }
 
-    fn serve(&mut self, sighting: &Sighting, now: Instant) {
+    fn serve(&mut self, sighting: &ObservedPrimary, now: Instant) {
         self.confirmable = sighting.primary.confirmable;
         if let Some(write) = self.asked_for.take().filter(|write| *write > self.closed)
-            && self.demand.is_of_waitaof(now)
+            && self.detector.is_waitaof_request(now)
         {
             self.awaited.get_or_insert(Awaited { first: write, last: write, since: now }).last = write;
         }
@@ -301,11 +301,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_client_in_waitaof_gets_a_segment_for_each_request() {
-        let (mut demand, now) = (Demand::default(), Instant::now());
+    fn distinguishes_waitaof_from_wait() {
+        let (mut detector, now) = (WaitaofDetector::default(), Instant::now());
         let mut request = |blocked, waitaof_calls| {
-            demand.note(Clients { blocked, waitaof_calls, kill_calls: 1 }, now);
-            demand.is_of_waitaof(now)
+            detector.note(Clients { blocked, waitaof_calls, kill_calls: 1 }, now);
+            detector.is_waitaof_request(now)
         };
         assert!(!request(1, 0), "the fence");
         assert_eq!([request(2, 0), request(2, 0)], [true, false], "WAIT, or the first WAITAOF");

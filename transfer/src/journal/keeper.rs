@@ -10,18 +10,18 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::ClusterKey;
 use valkey_cluster_core::model::transfer::journal::Base;
 
-use super::surroundings::{Event, Findings, Surroundings};
+use super::surroundings::{BackupSummary, Event, Surroundings};
 use crate::archive::{Archive, BackupName};
 use crate::error::Result;
 
 /// Interval for checking whether a poll is due.
 const TICK: Duration = Duration::from_millis(50);
 /// Initial poll interval when a change is expected. It grows the longer the wait lasts.
-const SOON: Duration = Duration::from_millis(250);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Poll interval when no change is expected.
-const SELDOM: Duration = Duration::from_mins(1);
+const MAX_POLL_INTERVAL: Duration = Duration::from_mins(1);
 /// Timeout for the previous Pod to store its last segment.
-const TAKEOVER: Duration = Duration::from_secs(20);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Flags with which the main loop signals the changes that it expects.
 #[derive(Default)]
@@ -31,10 +31,10 @@ pub(super) struct Expectations {
     /// The journal is waiting for a new backup.
     pub(super) backup: AtomicBool,
     /// Another reader is connected to a primary. It may be the previous or the next journal Pod.
-    pub(super) has_rival: AtomicBool,
+    pub(super) has_other_reader: AtomicBool,
 }
 
-pub(super) struct Keeper {
+pub(super) struct StorageWatcher {
     pub(super) cluster: ClusterKey,
     /// The name of this Pod's run.
     pub(super) run: String,
@@ -45,16 +45,18 @@ pub(super) struct Keeper {
 
 /// The schedule for one kind of poll.
 #[derive(Default)]
-struct Pace {
+struct PollSchedule {
     last: Option<Instant>,
     expected_since: Option<Instant>,
 }
 
-impl Pace {
+impl PollSchedule {
     fn is_due(&mut self, is_expected: bool) -> bool {
         let now = Instant::now();
         self.expected_since = is_expected.then(|| self.expected_since.unwrap_or(now));
-        let pause = self.expected_since.map_or(SELDOM, |since| ((now - since) / 20).clamp(SOON, SELDOM));
+        let pause = self.expected_since.map_or(MAX_POLL_INTERVAL, |since| {
+            ((now - since) / 20).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)
+        });
         let is_due = self.last.is_none_or(|last| last + pause <= now);
         if is_due {
             self.last = Some(now);
@@ -63,28 +65,29 @@ impl Pace {
     }
 }
 
-impl Keeper {
+impl StorageWatcher {
     /// Runs until the main loop has ended.
     pub(super) fn run(self) {
-        let (mut backups, mut runs, mut takeover) = (Pace::default(), Pace::default(), Pace::default());
+        let (mut backups, mut runs, mut takeover) =
+            (PollSchedule::default(), PollSchedule::default(), PollSchedule::default());
         // The backup names seen in the last poll, excluding a backup in progress.
         let mut known: Option<Vec<BackupName>> = None;
         let (mut begun_at, mut has_taken_over, mut has_read) = (None, false, false);
         while Arc::strong_count(&self.expectations) > 1 {
             let expects = |flag: &AtomicBool| flag.load(SeqCst);
-            // Read `has_begun` first: once it is set, a round has already updated `has_rival`.
+            // Read `has_begun` first: once it is set, a round has already updated `has_other_reader`.
             let has_begun = expects(&self.expectations.has_begun);
-            let has_rival = expects(&self.expectations.has_rival);
+            let has_other_reader = expects(&self.expectations.has_other_reader);
             if backups.is_due(expects(&self.expectations.backup) || !has_read) {
                 has_read |= self.attempt(|archive| self.look_for_backups(archive, &mut known));
             }
             if has_begun && !has_taken_over {
-                let has_waited = begun_at.get_or_insert_with(Instant::now).elapsed() > TAKEOVER;
-                if (!has_rival || has_waited) && takeover.is_due(true) {
+                let has_waited = begun_at.get_or_insert_with(Instant::now).elapsed() > TAKEOVER_TIMEOUT;
+                if (!has_other_reader || has_waited) && takeover.is_due(true) {
                     has_taken_over = self.attempt(|archive| self.take_over(archive));
                 }
             }
-            if runs.is_due(has_rival) {
+            if runs.is_due(has_other_reader) {
                 self.attempt(|archive| self.look_for_successor(archive));
             }
             std::thread::sleep(TICK);
@@ -92,8 +95,8 @@ impl Keeper {
     }
 
     /// Runs one poll and forwards its event. Returns whether it succeeded.
-    fn attempt(&self, look: impl FnOnce(&Archive) -> Result<Option<Event>>) -> bool {
-        match self.surroundings.archive().and_then(|archive| look(&archive)) {
+    fn attempt(&self, poll: impl FnOnce(&Archive) -> Result<Option<Event>>) -> bool {
+        match self.surroundings.archive().and_then(|archive| poll(&archive)) {
             Ok(event) => event.is_none_or(|event| self.events.send(event).is_ok()),
             Err(error) => {
                 tracing::warn!(%error, "failed to inspect the storage");
@@ -134,7 +137,7 @@ impl Keeper {
             .inspect_err(|error| tracing::warn!(%error, "failed to read the journal of an earlier cluster"))
             .unwrap_or_default();
         *known = Some(others);
-        Ok(Some(Event::Found(Box::new(Findings { catalog, needed, earlier_windows, base, base_bytes }))))
+        Ok(Some(Event::Found(Box::new(BackupSummary { catalog, needed, earlier_windows, base, base_bytes }))))
     }
 
     fn take_over(&self, archive: &Archive) -> Result<Option<Event>> {

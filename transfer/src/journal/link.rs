@@ -19,15 +19,15 @@ use crate::parallel::locked;
 
 /// Read timeout for the stream. A primary sends a `PING` every 2 s, and drops an inactive reader after
 /// 20 s.
-const PATIENCE: Duration = Duration::from_secs(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to wait for the rest of a TLS record before unlocking the connection, so that
 /// acknowledgements can be sent.
-const RECORD: Duration = Duration::from_millis(5);
+const TLS_RECORD_TIMEOUT: Duration = Duration::from_millis(5);
 /// Delay after a small read, to batch commands. Reading each command separately would use more CPU than
 /// a replica does.
-const NAP: Duration = Duration::from_millis(1);
+const BATCH_DELAY: Duration = Duration::from_millis(1);
 /// Reads below this many bytes count as small.
-const SMALL: usize = 4096;
+const SMALL_READ: usize = 4096;
 /// Memory overhead per [`Piece`], in bytes.
 const OVERHEAD: usize = 256;
 
@@ -64,7 +64,7 @@ pub(super) struct Intake {
 }
 
 impl Intake {
-    fn pass_on(&self, piece: Piece) -> Result<()> {
+    fn forward(&self, piece: Piece) -> Result<()> {
         let (memory, is_urgent) = (piece.memory(), piece.asks_for_ack || piece.bytes.is_empty());
         let before = self.waiting.fetch_add(memory, SeqCst);
         self.pieces.send(piece).map_err(|_| Error::Refused("stopped".to_owned()))?;
@@ -135,7 +135,7 @@ impl Shared {
     }
 
     fn read(&self, address: &str, after: &StreamPosition, intake: &Intake) -> Result<()> {
-        let (mut server, mut position) = (introduce(address, &*intake.surroundings)?, after.clone());
+        let (mut server, mut position) = (connect_as_replica(address, &*intake.surroundings)?, after.clone());
         if !continue_stream(&mut server, PSYNC, &mut position)? || position != *after {
             return Err(Error::Interrupted(
                 "the primary no longer has the writes needed to resume".to_owned(),
@@ -145,7 +145,7 @@ impl Shared {
         let socket = server.handle()?;
         let (connection, socket) = self.open.get_or_init(|| (Mutex::new(server), socket));
         let (mut scanner, mut from, mut read) = (Scanner::at(after.offset), after.offset, after.offset);
-        intake.pass_on(Piece { id: after.id.clone(), from, read, ..Piece::default() })?;
+        intake.forward(Piece { id: after.id.clone(), from, read, ..Piece::default() })?;
         while !self.is_dropped.load(SeqCst) {
             let Some(bytes) = next_bytes(connection, socket)? else { continue };
             let mut piece = Piece { id: after.id.clone(), from, read, ..Piece::default() };
@@ -161,11 +161,11 @@ impl Shared {
                     }
                 }
             })?;
-            let may_nap = bytes.len() < SMALL && !piece.asks_for_ack;
+            let should_batch = bytes.len() < SMALL_READ && !piece.asks_for_ack;
             (from, read) = (from + bytes.len() as u64, piece.read);
-            intake.pass_on(Piece { bytes, ..piece })?;
-            if may_nap {
-                std::thread::sleep(NAP);
+            intake.forward(Piece { bytes, ..piece })?;
+            if should_batch {
+                std::thread::sleep(BATCH_DELAY);
             }
         }
         Ok(())
@@ -175,7 +175,7 @@ impl Shared {
 /// Waits for data and returns it. Returns `None` if only part of a TLS record has arrived.
 fn next_bytes(connection: &Mutex<Connection>, socket: &TcpStream) -> Result<Option<Vec<u8>>> {
     if !locked(connection).has_buffered_input() {
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(READ_TIMEOUT))?;
         match socket.peek(&mut [0]) {
             // This happens when a suspended process resumes.
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(None),
@@ -183,7 +183,7 @@ fn next_bytes(connection: &Mutex<Connection>, socket: &TcpStream) -> Result<Opti
         };
     }
     let mut server = locked(connection);
-    if !server.has_buffered_input() && !server.wait_for_input(RECORD)? {
+    if !server.has_buffered_input() && !server.wait_for_input(TLS_RECORD_TIMEOUT)? {
         return Ok(None);
     }
     let bytes = server.stream().buffer().to_vec();
@@ -197,7 +197,7 @@ fn next_bytes(connection: &Mutex<Connection>, socket: &TcpStream) -> Result<Opti
 
 /// Connects as a replica without announcing a version, because `CLUSTER SETSLOT` waits for every
 /// replica that announces one.
-fn introduce(address: &str, surroundings: &dyn Surroundings) -> Result<Connection> {
+fn connect_as_replica(address: &str, surroundings: &dyn Surroundings) -> Result<Connection> {
     let mut server = Connection::open(address, &surroundings.access()?)?;
     server.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
     Ok(server)
@@ -207,8 +207,8 @@ fn introduce(address: &str, surroundings: &dyn Surroundings) -> Result<Connectio
 /// does. Disconnects immediately, so that any fork exits before copying data.
 pub(super) fn create_backlog(address: String, surroundings: Arc<dyn Surroundings>) {
     std::thread::spawn(move || {
-        if let Err(error) =
-            introduce(&address, &*surroundings).and_then(|mut server| request_snapshot(&mut server, PSYNC))
+        if let Err(error) = connect_as_replica(&address, &*surroundings)
+            .and_then(|mut server| request_snapshot(&mut server, PSYNC))
         {
             tracing::warn!(address, %error, "failed to make the primary keep a backlog");
         }

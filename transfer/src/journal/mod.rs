@@ -26,12 +26,12 @@ use valkey_cluster_core::model::transfer::journal::{Bookmark, Primary, Recorder,
 
 use self::clock::Clock;
 use self::followers::{Followers, importers_of};
-use self::keeper::{Expectations, Keeper};
+use self::keeper::{Expectations, StorageWatcher};
 use self::link::{Intake, Piece};
 use self::nodes::Nodes;
 use self::outbox::Outbox;
-use self::sighting::Sighting;
-use self::standing::Standing;
+use self::sighting::ObservedPrimary;
+use self::standing::StatusTracker;
 use self::surroundings::Event;
 pub use self::surroundings::Surroundings;
 use crate::archive::Journal;
@@ -46,29 +46,29 @@ const IDLE_ROUND: Duration = Duration::from_millis(500);
 /// backlog may be small.
 const SEARCH_ROUND: Duration = Duration::from_millis(40);
 /// How long to keep using [`SEARCH_ROUND`].
-const SEARCH: Duration = Duration::from_secs(30);
+const SEARCH_DURATION: Duration = Duration::from_secs(30);
 /// Maximum interval between rounds just after a client has started waiting for a replica's
 /// acknowledgement.
-const HURRIED_ROUND: Duration = Duration::from_millis(2);
+const URGENT_ROUND: Duration = Duration::from_millis(2);
 /// A segment that is stored this soon after its round is acknowledged without another round. That adds
 /// no staleness, since the replies within a round can be older than this.
 const FRESH_ROUND: Duration = Duration::from_millis(20);
 /// How long to wait for the streams to reach the round's offsets before closing a segment.
-const IN_FLIGHT: Duration = Duration::from_millis(20);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(20);
 /// Minimum and maximum interval between an idle cluster's heartbeat segments, which prove that there
 /// were no writes. The interval grows with the time since the last write.
 const HEARTBEAT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));
 /// How long to wait for all primaries before storing the first segment, which makes the previous Pod
 /// exit.
-const START: Duration = Duration::from_secs(5);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The Pod exits if no node replies for this long, so that its replacement starts with fresh addresses.
-const DESERTED: Duration = Duration::from_secs(8);
-/// Replaces [`DESERTED`] while the Pod is terminating.
-const DESERTED_WHILE_STOPPING: Duration = Duration::from_secs(1);
+const NO_REPLY_TIMEOUT: Duration = Duration::from_secs(8);
+/// Replaces [`NO_REPLY_TIMEOUT`] while the Pod is terminating.
+const NO_REPLY_TIMEOUT_WHILE_STOPPING: Duration = Duration::from_secs(1);
 /// How long before its termination deadline the Pod closes its last segment.
-const LAST_SEGMENT: Duration = Duration::from_secs(3);
+const LAST_SEGMENT_MARGIN: Duration = Duration::from_secs(3);
 /// Timeout for storing the remaining writes during shutdown.
-const LAST_WRITES: Duration = Duration::from_secs(15);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Bounds for the buffer of unstored data, in bytes. Within them, the buffer is a quarter of the memory
 /// limit.
 const BUFFER: (u64, u64) = (8 << 20, 4 << 30);
@@ -109,13 +109,13 @@ struct Pod {
     nodes: Nodes,
     followers: Followers,
     outbox: Outbox,
-    standing: Standing,
+    standing: StatusTracker,
     times: Times,
     /// Whether to run the next round immediately.
     wants_round: bool,
     /// Whether to close the next segment immediately, to record a state change.
     wants_segment: bool,
-    ending: Option<Ending>,
+    shutdown: Option<Shutdown>,
 }
 
 /// Timestamps used to schedule rounds and segments.
@@ -130,7 +130,7 @@ struct Times {
 }
 
 /// A shutdown in progress: the Pod stores its buffered writes and then exits.
-struct Ending {
+struct Shutdown {
     result: Result<()>,
     since: Instant,
     /// Whether a closed segment covers all streams up to a round after `since`.
@@ -153,14 +153,14 @@ impl Pod {
             limit: (archive.memory_limit / 4).clamp(BUFFER.0, BUFFER.1).try_into().unwrap_or(usize::MAX),
         });
         let expectations = Arc::new(Expectations::default());
-        let keeper = Keeper {
+        let watcher = StorageWatcher {
             cluster: cluster.clone(),
             run: run.clone(),
             surroundings: Arc::clone(surroundings),
             expectations: Arc::clone(&expectations),
             events: event_sender.clone(),
         };
-        std::thread::spawn(move || keeper.run());
+        std::thread::spawn(move || watcher.run());
         let totals = last.as_ref().map(|last| last.bookmark.clone()).unwrap_or_default();
         let mut clock = Clock::after(totals.at);
         let started_at = clock.now();
@@ -176,19 +176,19 @@ impl Pod {
             nodes: Nodes::new(task, Arc::clone(surroundings), event_sender),
             followers: Followers::new(Arc::clone(&intake)),
             outbox: Outbox::new(cluster.clone(), first, intake),
-            standing: Standing {
+            standing: StatusTracker {
                 cluster,
                 started_at,
                 confirmed: last.map(|last| last.confirmed).unwrap_or_default(),
                 stored: None,
-                findings: None,
+                backup_summary: None,
                 refusal: None,
                 obstacle: None,
             },
             times: Times { start, round: start, segment: start, write: start, search: start },
             wants_round: true,
             wants_segment: false,
-            ending: None,
+            shutdown: None,
         })
     }
 
@@ -249,14 +249,14 @@ impl Pod {
                 }
             }
             Event::NotStored(why) => self.standing.refusal = Some(why),
-            Event::Found(findings) => {
-                self.wants_segment |= self.recorder.set_base(findings.base.clone());
-                for backup in findings.catalog.made_by(&self.standing.cluster) {
+            Event::Found(backup_summary) => {
+                self.wants_segment |= self.recorder.set_base(backup_summary.base.clone());
+                for backup in backup_summary.catalog.made_by(&self.standing.cluster) {
                     if let (Some(key), Some(start)) = (&backup.key_id, &backup.journal) {
                         self.recorder.note_key_use(key, start.bookmark.at);
                     }
                 }
-                self.standing.findings = Some(*findings);
+                self.standing.backup_summary = Some(*backup_summary);
             }
             Event::TookOver(last) => {
                 self.recorder.end_takeover(last.as_deref());
@@ -270,7 +270,7 @@ impl Pod {
     }
 
     fn end_with(&mut self, result: Result<()>) {
-        self.ending.get_or_insert(Ending { result, since: Instant::now(), has_closed: false });
+        self.shutdown.get_or_insert(Shutdown { result, since: Instant::now(), has_closed: false });
     }
 
     /// Runs a round and closes a segment if they are due. Returns the final result once the shutdown is
@@ -280,17 +280,17 @@ impl Pod {
         self.check_for_end(deadline);
         let is_idle = self.outbox.upload.is_none();
         let is_drained = is_idle && self.outbox.first_queued_write().is_none();
-        if let Some(ending) = &self.ending {
+        if let Some(shutdown) = &self.shutdown {
             // Under load the queue never drains, so leave newer writes to the next Pod.
-            let has_stored_all = ending.has_closed && is_idle;
+            let has_stored_all = shutdown.has_closed && is_idle;
             let has_nothing = is_drained && self.standing.stored.is_none();
-            let is_late =
-                deadline.is_some_and(|at| at <= Instant::now()) || ending.since.elapsed() > LAST_WRITES;
+            let is_late = deadline.is_some_and(|at| at <= Instant::now())
+                || shutdown.since.elapsed() > SHUTDOWN_TIMEOUT;
             if has_stored_all || has_nothing || is_late {
-                return Some(ending.result.clone());
+                return Some(shutdown.result.clone());
             }
         }
-        let may_close = is_idle && (self.is_segment_due() || self.followers.is_asked());
+        let may_close = is_idle && (self.is_segment_due() || self.followers.is_ack_requested());
         if self.wants_round || may_close || self.times.round.elapsed() >= self.round_interval() {
             let mut primaries = self.run_round();
             if is_idle && self.is_segment_due() {
@@ -307,14 +307,15 @@ impl Pod {
     fn check_for_end(&mut self, deadline: Option<Instant>) {
         // Measure up to the last round, so that time during which this process was suspended does not
         // count.
-        let silence = self.times.round.saturating_duration_since(self.nodes.heard_at);
+        let silence = self.times.round.saturating_duration_since(self.nodes.last_reply_at);
         match deadline {
             Some(deadline)
-                if deadline <= Instant::now() + LAST_SEGMENT || silence > DESERTED_WHILE_STOPPING =>
+                if deadline <= Instant::now() + LAST_SEGMENT_MARGIN
+                    || silence > NO_REPLY_TIMEOUT_WHILE_STOPPING =>
             {
                 self.end_with(Ok(()));
             }
-            None if silence > DESERTED => {
+            None if silence > NO_REPLY_TIMEOUT => {
                 let why = self.nodes.last_error.as_ref().map(Error::to_string).unwrap_or_default();
                 self.end_with(Err(Error::Refused(format!(
                     "cannot read from any node in the cluster ({why})"
@@ -331,8 +332,8 @@ impl Pod {
     fn round_interval(&self) -> Duration {
         let for_replicas = self.followers.wait_for_replicas();
         if let Some(waited) = for_replicas.filter(|waited| *waited < ROUND) {
-            waited.min(HURRIED_ROUND)
-        } else if self.is_searching() && self.times.search.elapsed() < SEARCH {
+            waited.min(URGENT_ROUND)
+        } else if self.is_searching() && self.times.search.elapsed() < SEARCH_DURATION {
             SEARCH_ROUND
         } else if self.recorder.has_unobserved_writes() || for_replicas.is_some() {
             ROUND
@@ -342,14 +343,16 @@ impl Pod {
     }
 
     fn is_segment_due(&self) -> bool {
-        if self.standing.stored.is_none() && self.ending.is_none() {
-            let has_waited = self.times.start.elapsed() > START && self.recorder.followed().next().is_some();
+        if self.standing.stored.is_none() && self.shutdown.is_none() {
+            let has_waited =
+                self.times.start.elapsed() > STARTUP_TIMEOUT && self.recorder.followed().next().is_some();
             return !self.is_searching() || has_waited || self.outbox.is_full();
         }
         let (waited, has_writes) = (self.times.segment.elapsed(), self.recorder.has_open_writes());
-        let has_news = self.wants_segment || (self.recorder.has_unsettled_stream() && waited >= ROUND);
-        has_news
-            || (self.ending.is_some() && waited >= SEARCH_ROUND)
+        let has_state_change =
+            self.wants_segment || (self.recorder.has_unsettled_stream() && waited >= ROUND);
+        has_state_change
+            || (self.shutdown.is_some() && waited >= SEARCH_ROUND)
             || self.outbox.is_full()
             || self.followers.is_awaited()
             || ((has_writes || self.outbox.first_queued_write().is_some()) && waited >= self.interval)
@@ -365,37 +368,38 @@ impl Pod {
     /// Observes all primaries, and returns those whose streams are being read.
     fn run_round(&mut self) -> Vec<Primary> {
         (self.times.round, self.wants_round) = (Instant::now(), false);
-        let sightings = self.nodes.survey(self.is_searching());
-        let importers = self.nodes.ask_again(&importers_of(&sightings));
+        let observations = self.nodes.survey(self.is_searching());
+        let importers = self.nodes.poll_again(&importers_of(&observations));
         let (at, followers) = (self.clock.now(), &self.followers);
-        let followed = |all: &[Sighting]| -> Vec<Primary> {
+        let followed = |all: &[ObservedPrimary]| -> Vec<Primary> {
             all.iter()
                 .filter(|sighting| followers.is_up(sighting))
                 .map(|sighting| sighting.primary.clone())
                 .collect()
         };
-        let primaries = followed(&sightings);
+        let primaries = followed(&observations);
         self.recorder.observe(&primaries, &followed(&importers), at);
-        let has_rival =
-            sightings.iter().any(|sighting| sighting.readers > u64::from(followers.is_up(sighting)));
+        let has_other_reader =
+            observations.iter().any(|sighting| sighting.readers > u64::from(followers.is_up(sighting)));
         // Only clear the flag if all primaries replied, because an unresponsive primary may still have
         // another reader.
-        if has_rival || sightings.len() >= self.recorder.followed().count() {
-            self.expectations.has_rival.store(has_rival, SeqCst);
+        if has_other_reader || observations.len() >= self.recorder.followed().count() {
+            self.expectations.has_other_reader.store(has_other_reader, SeqCst);
         }
-        self.expectations.backup.store(self.standing.wanted_backup(&self.recorder).is_some(), SeqCst);
-        let lacks_replicas =
-            |sighting: &&Sighting| sighting.replicas.are_too_few() && !sighting.primary.slots.is_empty();
-        self.standing.obstacle = sightings.iter().find(lacks_replicas).map(|sighting| {
+        self.expectations.backup.store(self.standing.backup_reason(&self.recorder).is_some(), SeqCst);
+        let lacks_replicas = |sighting: &&ObservedPrimary| {
+            sighting.replicas.are_too_few() && !sighting.primary.slots.is_empty()
+        };
+        self.standing.obstacle = observations.iter().find(lacks_replicas).map(|sighting| {
             format!(
                 "the primary for slots {} has too few replicas and is rejecting writes",
                 sighting.primary.slots
             )
         });
-        for sighting in &sightings {
-            self.followers.attend(sighting, &mut self.recorder, at);
+        for sighting in &observations {
+            self.followers.update(sighting, &mut self.recorder, at);
         }
-        self.followers.tidy(self.times.round);
+        self.followers.prune(self.times.round);
         self.followers.acknowledge();
         primaries
     }
@@ -411,7 +415,7 @@ impl Pod {
     }
 
     fn close_segment(&mut self, primaries: &[Primary]) {
-        let deadline = Instant::now() + IN_FLIGHT;
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         while !primaries.iter().all(|primary| self.recorder.has_read(primary)) {
             let left = deadline.checked_duration_since(Instant::now());
             let Some(piece) = left.and_then(|left| self.pieces.recv_timeout(left).ok()) else { break };
@@ -423,11 +427,11 @@ impl Pod {
         let header = self.outbox.close_segment(&mut self.recorder, at);
         self.followers.note_closed(header);
         (self.times.segment, self.wants_segment) = (Instant::now(), false);
-        if let Some(ending) = &mut self.ending {
+        if let Some(shutdown) = &mut self.shutdown {
             let has_end = |end: &StreamPosition| {
                 header.tracks.iter().any(|track| track.id == end.id && track.end >= end.offset)
             };
-            ending.has_closed = is_complete && primaries.iter().all(|primary| has_end(&primary.end));
+            shutdown.has_closed = is_complete && primaries.iter().all(|primary| has_end(&primary.end));
         }
     }
 }

@@ -9,19 +9,19 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::transfer::Task;
 use valkey_cluster_core::model::{Fingerprint, NodeId};
 
-use super::sighting::{Sighting, ask, read_reply};
+use super::sighting::{ObservedPrimary, read_reply, send_queries};
 use super::surroundings::{Event, Surroundings};
 use crate::error::{Error, Result};
 use crate::node::Connection;
 
 /// How long a round waits for the replies.
-const REPLY: Duration = Duration::from_millis(250);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(250);
 /// Delay between attempts to connect to an address.
-const REDIAL: Duration = Duration::from_millis(200);
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// How long to keep retrying an address after it last appeared in `CLUSTER NODES`.
-const LISTED: Duration = Duration::from_secs(30);
+const ADDRESS_TTL: Duration = Duration::from_secs(30);
 /// Interval for polling replicas while every slot has a primary.
-const OF_REPLICAS: Duration = Duration::from_millis(500);
+const REPLICA_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The cluster's nodes, keyed by address.
 pub(super) struct Nodes {
@@ -31,7 +31,7 @@ pub(super) struct Nodes {
     /// The fingerprint of this Pod's storage location.
     storage: Fingerprint,
     /// When any node last replied.
-    pub(super) heard_at: Instant,
+    pub(super) last_reply_at: Instant,
     /// The last connection or query error.
     pub(super) last_error: Option<Error>,
 }
@@ -46,7 +46,7 @@ struct Node {
 enum State {
     Closed { retry_at: Instant },
     Dialing,
-    Open { connection: Connection, ask_at: Instant },
+    Open { connection: Connection, poll_at: Instant },
 }
 
 impl Nodes {
@@ -54,49 +54,49 @@ impl Nodes {
         let now = Instant::now();
         let all = task.seeds.iter().map(|address| (address.to_string(), Node::listed(now))).collect();
         let storage = task.journal.as_ref().map(|link| link.storage.clone()).unwrap_or_default();
-        Self { surroundings, events, all, storage, heard_at: now, last_error: None }
+        Self { surroundings, events, all, storage, last_reply_at: now, last_error: None }
     }
 
     /// Records the result of a connection attempt.
     pub(super) fn dialed(&mut self, address: &str, connection: Result<Connection>) {
         let (Some(node), now) = (self.all.get_mut(address), Instant::now()) else { return };
         node.state = match connection {
-            Ok(connection) => State::Open { connection, ask_at: now },
+            Ok(connection) => State::Open { connection, poll_at: now },
             Err(error) => {
                 self.last_error = Some(error);
-                State::Closed { retry_at: now + REDIAL }
+                State::Closed { retry_at: now + RECONNECT_DELAY }
             }
         };
     }
 
     /// Polls the nodes and returns the responsive primaries. With `is_searching`, polls every replica
     /// too, in case it was promoted.
-    pub(super) fn survey(&mut self, is_searching: bool) -> Vec<Sighting> {
+    pub(super) fn survey(&mut self, is_searching: bool) -> Vec<ObservedPrimary> {
         let now = Instant::now();
-        let sightings = self.ask_where(|_, ask_at| is_searching || ask_at <= now);
+        let observations = self.poll_where(|_, poll_at| is_searching || poll_at <= now);
         self.dial();
-        sightings
+        observations
     }
 
     /// Polls these primaries again.
-    pub(super) fn ask_again(&mut self, ids: &BTreeSet<&NodeId>) -> Vec<Sighting> {
-        self.ask_where(|id, _| id.is_some_and(|id| ids.contains(id)))
+    pub(super) fn poll_again(&mut self, ids: &BTreeSet<&NodeId>) -> Vec<ObservedPrimary> {
+        self.poll_where(|id, _| id.is_some_and(|id| ids.contains(id)))
     }
 
-    fn ask_where(&mut self, is_due: impl Fn(Option<&NodeId>, Instant) -> bool) -> Vec<Sighting> {
+    fn poll_where(&mut self, is_due: impl Fn(Option<&NodeId>, Instant) -> bool) -> Vec<ObservedPrimary> {
         let mut asked = Vec::new();
         for node in self.all.values_mut() {
-            if let State::Open { connection, ask_at } = &mut node.state
-                && is_due(node.id.as_ref(), *ask_at)
+            if let State::Open { connection, poll_at } = &mut node.state
+                && is_due(node.id.as_ref(), *poll_at)
             {
-                let sent = ask(connection);
+                let sent = send_queries(connection);
                 asked.push((node, sent));
             }
         }
-        let deadline = Instant::now() + REPLY;
-        let (mut sightings, mut listed, mut replied) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+        let deadline = Instant::now() + REPLY_TIMEOUT;
+        let (mut observations, mut listed, mut replied) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
         for (node, sent) in asked {
-            let State::Open { connection, ask_at } = &mut node.state else { continue };
+            let State::Open { connection, poll_at } = &mut node.state else { continue };
             let left = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
             let reply = sent
                 .and_then(|()| connection.set_read_limit(left))
@@ -109,13 +109,13 @@ impl Nodes {
                     (node.id, node.state) = (Some(reply.id), State::Closed { retry_at: now });
                 }
                 Ok(reply) => {
-                    *ask_at = if reply.sighting.is_some() { now } else { now + OF_REPLICAS };
-                    (node.id, node.listed_at, self.heard_at) = (Some(reply.id), now, now);
-                    sightings.extend(reply.sighting);
+                    *poll_at = if reply.sighting.is_some() { now } else { now + REPLICA_POLL_INTERVAL };
+                    (node.id, node.listed_at, self.last_reply_at) = (Some(reply.id), now, now);
+                    observations.extend(reply.sighting);
                     listed.extend(reply.listed.into_iter().map(|(id, address)| (address, id)));
                 }
                 Err(error) => {
-                    node.state = State::Closed { retry_at: now + REDIAL };
+                    node.state = State::Closed { retry_at: now + RECONNECT_DELAY };
                     self.last_error = Some(error);
                 }
             }
@@ -127,13 +127,14 @@ impl Nodes {
                 (node.id, node.listed_at) = (Some(id), now);
             }
         }
-        sightings
+        observations
     }
 
     fn dial(&mut self) {
         let now = Instant::now();
-        self.all
-            .retain(|_, node| !matches!(node.state, State::Closed { .. }) || now < node.listed_at + LISTED);
+        self.all.retain(|_, node| {
+            !matches!(node.state, State::Closed { .. }) || now < node.listed_at + ADDRESS_TTL
+        });
         let open = self.all.values().filter(|node| matches!(node.state, State::Open { .. }));
         let reached: BTreeSet<NodeId> = open.filter_map(|node| node.id.clone()).collect();
         for (address, node) in &mut self.all {

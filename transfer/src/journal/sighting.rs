@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::node::{Connection, Value, address_of};
 
 /// A primary's self-reported state.
-pub(super) struct Sighting {
+pub(super) struct ObservedPrimary {
     pub(super) address: String,
     pub(super) primary: Primary,
     pub(super) replicas: Replicas,
@@ -40,11 +40,11 @@ pub(super) struct Reply {
     /// The addresses of the nodes that it knows.
     pub(super) listed: Vec<(NodeId, String)>,
     /// `None` for a replica.
-    pub(super) sighting: Option<Sighting>,
+    pub(super) sighting: Option<ObservedPrimary>,
 }
 
 /// Sends the queries in one packet, so that the offset and the slots are read at the same instant.
-pub(super) fn ask(node: &mut Connection) -> Result<()> {
+pub(super) fn send_queries(node: &mut Connection) -> Result<()> {
     let commands: [&[&str]; 3] = [
         &["INFO", "server", "clients", "memory", "replication", "keyspace", "commandstats"],
         &["CLUSTER", "NODES"],
@@ -53,7 +53,7 @@ pub(super) fn ask(node: &mut Connection) -> Result<()> {
     node.send_all(commands)
 }
 
-/// Reads the replies to [`ask`]. `storage` is the fingerprint of this Pod's storage location.
+/// Reads the replies to [`send_queries`]. `storage` is the fingerprint of this Pod's storage location.
 pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result<Reply> {
     let info = Info::parse(&node.expect_reply()?.text())?;
     let lines = parse_cluster_nodes(&node.expect_reply()?.text())?;
@@ -76,7 +76,7 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
         terms: Terms::in_settings(&settings),
         condition: WriteCondition::in_settings(&settings).ok_or_else(incomplete)?,
     };
-    let sighting = Sighting {
+    let sighting = ObservedPrimary {
         address: node.address().to_owned(),
         primary: primary_of(own, &info, &replicas, storage)?,
         replicas,

@@ -6,7 +6,7 @@ use valkey_cluster_core::model::transfer::journal::{ConfirmedWrites, JournalRepo
 use valkey_cluster_core::model::{ClusterKey, Moment};
 
 use super::outbox::{Outbox, Upload};
-use super::surroundings::Findings;
+use super::surroundings::BackupSummary;
 
 /// The storage is reported as slow if a segment upload takes longer than this.
 const SLOW: Duration = Duration::from_secs(5);
@@ -19,7 +19,7 @@ const SHORT_REPLAY: u64 = 1 << 30;
 const MANY_SEGMENTS: u64 = 10_000;
 
 /// The journal's progress and current problems.
-pub(super) struct Standing {
+pub(super) struct StatusTracker {
     pub(super) cluster: ClusterKey,
     pub(super) started_at: Moment,
     /// The last segment that this Pod stored.
@@ -27,39 +27,39 @@ pub(super) struct Standing {
     /// The writes confirmed by the last stored segment, which may be from a previous Pod.
     pub(super) confirmed: ConfirmedWrites,
     /// `None` until the backup catalog has been read.
-    pub(super) findings: Option<Findings>,
+    pub(super) backup_summary: Option<BackupSummary>,
     /// Why uploading the current segment failed.
     pub(super) refusal: Option<String>,
     /// Why a primary is not being followed, if known.
     pub(super) obstacle: Option<String>,
 }
 
-impl Standing {
+impl StatusTracker {
     /// Returns why a new backup is needed, if it is. A gap is only reported once a stored segment
     /// records it, so that the backup starts after the gap.
-    pub(super) fn wanted_backup(&self, recorder: &Recorder) -> Option<&'static str> {
-        let (stored, findings) = self.stored.as_ref().zip(self.findings.as_ref())?;
+    pub(super) fn backup_reason(&self, recorder: &Recorder) -> Option<&'static str> {
+        let (stored, backup_summary) = self.stored.as_ref().zip(self.backup_summary.as_ref())?;
         if stored.needs_snapshot && recorder.needs_snapshot() {
-            let why = if findings.base.is_some() {
+            let why = if backup_summary.base.is_some() {
                 recorder.flaw_of_base().unwrap_or("the journal has a gap")
             } else {
                 "the journal has no base backup"
             };
             return Some(why);
         }
-        let (first, last) = (&findings.base.as_ref()?.start.bookmark, &stored.header.bookmark);
+        let (first, last) = (&backup_summary.base.as_ref()?.start.bookmark, &stored.header.bookmark);
         if recorder.has_shrunk() {
             return Some("the newest backup has more shards than the cluster");
         }
-        let most_bytes = findings.base_bytes.saturating_mul(REPLAY_FACTOR).max(SHORT_REPLAY);
-        let is_long = last.bytes.saturating_sub(first.bytes) > most_bytes
+        let max_bytes = backup_summary.base_bytes.saturating_mul(REPLAY_FACTOR).max(SHORT_REPLAY);
+        let is_long = last.bytes.saturating_sub(first.bytes) > max_bytes
             || last.segments.saturating_sub(first.segments) > MANY_SEGMENTS;
         is_long.then_some("replaying the journal would take too long")
     }
 
     pub(super) fn report(&self, recorder: &Recorder, outbox: &Outbox, now: Moment) -> JournalReport {
         let timeline = self.stored.as_ref().map(|stored| &stored.header.timeline);
-        let windows = match (timeline, &self.findings) {
+        let windows = match (timeline, &self.backup_summary) {
             (Some(timeline), Some(found)) => {
                 let backups = found.catalog.made_by(&self.cluster);
                 let readable = backups.filter(|backup| {
@@ -83,20 +83,21 @@ impl Standing {
         };
         let is_listed = |before: Moment| windows.iter().any(|window: &Span| window.contains(before));
         let flushes = timeline.iter().flat_map(|all| &all.flushes).filter(|flush| is_listed(flush.before));
-        let newest = self.findings.as_ref().and_then(|found| found.catalog.made_by(&self.cluster).next());
+        let newest =
+            self.backup_summary.as_ref().and_then(|found| found.catalog.made_by(&self.cluster).next());
         JournalReport {
             has_begun: self.stored.is_some(),
             is_whole,
             followed: recorder.followed().cloned().collect(),
             lag_ms,
             problem: self.problem(outbox.upload.as_ref().map(|upload| upload.closed_at)),
-            wants_backup: self.wanted_backup(recorder).map(str::to_owned),
+            wants_backup: self.backup_reason(recorder).map(str::to_owned),
             newest_backup: newest.map(|backup| backup.name.clone()),
             backup_took_ms: newest.map_or(0, |backup| backup.finished_at.since(backup.started_at)),
             flushes: flushes.cloned().collect(),
             windows,
             earlier_windows: self
-                .findings
+                .backup_summary
                 .as_ref()
                 .map(|found| found.earlier_windows.clone())
                 .unwrap_or_default(),

@@ -34,7 +34,7 @@ pub(super) enum Event {
     /// The upload failed and will be retried.
     NotStored(String),
     /// The backup catalog has been read.
-    Found(Box<Findings>),
+    Found(Box<BackupSummary>),
     /// The previous Pod has stopped. Contains its last segment's header.
     TookOver(Option<Box<Header>>),
     /// A newer Pod has started recording.
@@ -42,7 +42,7 @@ pub(super) enum Event {
 }
 
 /// A summary of the cluster's backups in the storage.
-pub(super) struct Findings {
+pub(super) struct BackupSummary {
     pub(super) catalog: Catalog,
     pub(super) needed: NeededSegments,
     /// The recovery windows of earlier clusters with the same name.
