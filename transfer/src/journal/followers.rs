@@ -129,37 +129,37 @@ impl Followers {
     }
 
     /// Whether this primary's stream is being read.
-    pub(super) fn is_up(&self, sighting: &ObservedPrimary) -> bool {
-        self.all.get(&sighting.primary.end.id).is_some_and(|follower| follower.is_up)
+    pub(super) fn is_up(&self, observed: &ObservedPrimary) -> bool {
+        self.all.get(&observed.primary.end.id).is_some_and(|follower| follower.is_up)
     }
 
     /// Starts, updates or stops a primary's reader, based on a fresh observation.
-    pub(super) fn update(&mut self, sighting: &ObservedPrimary, recorder: &mut Recorder, at: Moment) {
-        let (now, primary) = (Instant::now(), &sighting.primary);
+    pub(super) fn update(&mut self, observed: &ObservedPrimary, recorder: &mut Recorder, at: Moment) {
+        let (now, primary) = (Instant::now(), &observed.primary);
         let is_newcomer = primary.slots.is_empty() && !recorder.knows(primary);
         let first_try = if is_newcomer { now + NEW_PRIMARY_DELAY } else { now };
         let follower = self.all.entry(primary.end.id.clone()).or_insert_with(|| Follower::new(first_try));
-        (follower.seen_at, follower.may_acknowledge) = (now, sighting.replicas.allow_acknowledgement());
-        follower.detector.note(sighting.clients, now);
+        (follower.seen_at, follower.may_acknowledge) = (now, observed.replicas.allow_acknowledgement());
+        follower.detector.note(observed.clients, now);
         // A server that is shutting down would keep waiting for the reader, which never acknowledges a
         // replication offset.
         let must_disconnect =
-            sighting.replicas.are_too_few() || (sighting.is_shutting_down && recorder.has_read(primary));
+            observed.replicas.are_too_few() || (observed.is_shutting_down && recorder.has_read(primary));
         match &follower.link {
             Some(link) if must_disconnect => link.close(),
-            Some(_) if follower.is_up => follower.serve(sighting, now),
+            Some(_) if follower.is_up => follower.serve(observed, now),
             Some(_) => {}
             None => {
                 let has_room = self.intake.waiting.load(SeqCst) < self.intake.limit / 2;
-                let may_join = !sighting.replicas.are_too_few()
-                    && !sighting.is_shutting_down
+                let may_join = !observed.replicas.are_too_few()
+                    && !observed.is_shutting_down
                     && primary.version >= REPLAY_SINCE;
                 if has_room
                     && may_join
                     && !recorder.has_claims_before_gap(primary)
                     && follower.retry_at <= now
                 {
-                    follower.link(sighting, recorder.resume(primary, at), &self.intake);
+                    follower.link(observed, recorder.resume(primary, at), &self.intake);
                 }
             }
         }
@@ -232,7 +232,7 @@ impl Followers {
 
 /// Returns the targets of these primaries' key-by-key slot migrations.
 pub(super) fn importers_of(observations: &[ObservedPrimary]) -> BTreeSet<&NodeId> {
-    observations.iter().flat_map(|sighting| sighting.primary.outgoing.keys()).collect()
+    observations.iter().flat_map(|observed| observed.primary.outgoing.keys()).collect()
 }
 
 impl Follower {
@@ -255,10 +255,10 @@ impl Follower {
 
     /// Starts the reader at `offset`. `None` means that the primary has no backlog, so this creates the
     /// backlog instead.
-    fn link(&mut self, sighting: &ObservedPrimary, offset: Option<u64>, intake: &Arc<Intake>) {
-        let address = sighting.address.clone();
+    fn link(&mut self, observed: &ObservedPrimary, offset: Option<u64>, intake: &Arc<Intake>) {
+        let address = observed.address.clone();
         if let Some(offset) = offset {
-            let after = StreamPosition { id: sighting.primary.end.id.clone(), offset };
+            let after = StreamPosition { id: observed.primary.end.id.clone(), offset };
             self.link = Some(Link::start(address, after, Arc::clone(intake)));
             self.retry_at = Instant::now() + RETRY_DELAY;
         } else {
@@ -275,8 +275,8 @@ impl Follower {
         }
     }
 
-    fn serve(&mut self, sighting: &ObservedPrimary, now: Instant) {
-        self.confirmable = sighting.primary.confirmable;
+    fn serve(&mut self, observed: &ObservedPrimary, now: Instant) {
+        self.confirmable = observed.primary.confirmable;
         if let Some(write) = self.asked_for.take().filter(|write| *write > self.closed)
             && self.detector.is_waitaof_request(now)
         {

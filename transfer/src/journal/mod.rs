@@ -92,7 +92,7 @@ pub fn record_journal(
             return end;
         }
         if reported_at.is_none_or(|at: Instant| at.elapsed() >= ROUND) {
-            progress.show_journal(pod.standing.report(&pod.recorder, &pod.outbox, pod.clock.now()));
+            progress.show_journal(pod.status.report(&pod.recorder, &pod.outbox, pod.clock.now()));
             reported_at = Some(Instant::now());
         }
     }
@@ -109,7 +109,7 @@ struct Pod {
     nodes: Nodes,
     followers: Followers,
     outbox: Outbox,
-    standing: StatusTracker,
+    status: StatusTracker,
     times: Times,
     /// Whether to run the next round immediately.
     wants_round: bool,
@@ -176,7 +176,7 @@ impl Pod {
             nodes: Nodes::new(task, Arc::clone(surroundings), event_sender),
             followers: Followers::new(Arc::clone(&intake)),
             outbox: Outbox::new(cluster.clone(), first, intake),
-            standing: StatusTracker {
+            status: StatusTracker {
                 cluster,
                 started_at,
                 confirmed: last.map(|last| last.confirmed).unwrap_or_default(),
@@ -239,8 +239,8 @@ impl Pod {
             Event::Stored => {
                 let Some(upload) = self.outbox.take_stored() else { return };
                 self.followers.note_stored(&upload.confirmations);
-                self.standing.confirmed = upload.header.confirmed.clone();
-                (self.standing.stored, self.standing.refusal) = (Some(upload), None);
+                self.status.confirmed = upload.header.confirmed.clone();
+                (self.status.stored, self.status.refusal) = (Some(upload), None);
                 self.expectations.has_begun.store(true, SeqCst);
                 if self.times.round.elapsed() < FRESH_ROUND {
                     self.followers.acknowledge();
@@ -248,15 +248,15 @@ impl Pod {
                     self.wants_round = true;
                 }
             }
-            Event::NotStored(why) => self.standing.refusal = Some(why),
+            Event::NotStored(why) => self.status.refusal = Some(why),
             Event::Found(backup_summary) => {
                 self.wants_segment |= self.recorder.set_base(backup_summary.base.clone());
-                for backup in backup_summary.catalog.made_by(&self.standing.cluster) {
+                for backup in backup_summary.catalog.made_by(&self.status.cluster) {
                     if let (Some(key), Some(start)) = (&backup.key_id, &backup.journal) {
                         self.recorder.note_key_use(key, start.bookmark.at);
                     }
                 }
-                self.standing.backup_summary = Some(*backup_summary);
+                self.status.backup_summary = Some(*backup_summary);
             }
             Event::TookOver(last) => {
                 self.recorder.end_takeover(last.as_deref());
@@ -283,7 +283,7 @@ impl Pod {
         if let Some(shutdown) = &self.shutdown {
             // Under load the queue never drains, so leave newer writes to the next Pod.
             let has_stored_all = shutdown.has_closed && is_idle;
-            let has_nothing = is_drained && self.standing.stored.is_none();
+            let has_nothing = is_drained && self.status.stored.is_none();
             let is_late = deadline.is_some_and(|at| at <= Instant::now())
                 || shutdown.since.elapsed() > SHUTDOWN_TIMEOUT;
             if has_stored_all || has_nothing || is_late {
@@ -343,7 +343,7 @@ impl Pod {
     }
 
     fn is_segment_due(&self) -> bool {
-        if self.standing.stored.is_none() && self.shutdown.is_none() {
+        if self.status.stored.is_none() && self.shutdown.is_none() {
             let has_waited =
                 self.times.start.elapsed() > STARTUP_TIMEOUT && self.recorder.followed().next().is_some();
             return !self.is_searching() || has_waited || self.outbox.is_full();
@@ -373,31 +373,31 @@ impl Pod {
         let (at, followers) = (self.clock.now(), &self.followers);
         let followed = |all: &[ObservedPrimary]| -> Vec<Primary> {
             all.iter()
-                .filter(|sighting| followers.is_up(sighting))
-                .map(|sighting| sighting.primary.clone())
+                .filter(|observed| followers.is_up(observed))
+                .map(|observed| observed.primary.clone())
                 .collect()
         };
         let primaries = followed(&observations);
         self.recorder.observe(&primaries, &followed(&importers), at);
         let has_other_reader =
-            observations.iter().any(|sighting| sighting.readers > u64::from(followers.is_up(sighting)));
+            observations.iter().any(|observed| observed.readers > u64::from(followers.is_up(observed)));
         // Only clear the flag if all primaries replied, because an unresponsive primary may still have
         // another reader.
         if has_other_reader || observations.len() >= self.recorder.followed().count() {
             self.expectations.has_other_reader.store(has_other_reader, SeqCst);
         }
-        self.expectations.backup.store(self.standing.backup_reason(&self.recorder).is_some(), SeqCst);
-        let lacks_replicas = |sighting: &&ObservedPrimary| {
-            sighting.replicas.are_too_few() && !sighting.primary.slots.is_empty()
+        self.expectations.backup.store(self.status.backup_reason(&self.recorder).is_some(), SeqCst);
+        let lacks_replicas = |observed: &&ObservedPrimary| {
+            observed.replicas.are_too_few() && !observed.primary.slots.is_empty()
         };
-        self.standing.obstacle = observations.iter().find(lacks_replicas).map(|sighting| {
+        self.status.obstacle = observations.iter().find(lacks_replicas).map(|observed| {
             format!(
                 "the primary for slots {} has too few replicas and is rejecting writes",
-                sighting.primary.slots
+                observed.primary.slots
             )
         });
-        for sighting in &observations {
-            self.followers.update(sighting, &mut self.recorder, at);
+        for observed in &observations {
+            self.followers.update(observed, &mut self.recorder, at);
         }
         self.followers.prune(self.times.round);
         self.followers.acknowledge();

@@ -109,9 +109,9 @@ impl Nodes {
                     (node.id, node.state) = (Some(reply.id), State::Closed { retry_at: now });
                 }
                 Ok(reply) => {
-                    *poll_at = if reply.sighting.is_some() { now } else { now + REPLICA_POLL_INTERVAL };
+                    *poll_at = if reply.observed.is_some() { now } else { now + REPLICA_POLL_INTERVAL };
                     (node.id, node.listed_at, self.last_reply_at) = (Some(reply.id), now, now);
-                    observations.extend(reply.sighting);
+                    observations.extend(reply.observed);
                     listed.extend(reply.listed.into_iter().map(|(id, address)| (address, id)));
                 }
                 Err(error) => {

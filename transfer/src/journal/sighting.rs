@@ -40,7 +40,7 @@ pub(super) struct Reply {
     /// The addresses of the nodes that it knows.
     pub(super) listed: Vec<(NodeId, String)>,
     /// `None` for a replica.
-    pub(super) sighting: Option<ObservedPrimary>,
+    pub(super) observed: Option<ObservedPrimary>,
 }
 
 /// Sends the queries in one packet, so that the offset and the slots are read at the same instant.
@@ -64,7 +64,7 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
     let others = lines.iter().filter(|line| !line.has_flag(Flag::Handshake));
     let listed = others.filter_map(|line| Some((line.id.clone(), address_of(line, node)?))).collect();
     let Replication::Primary { replicas, .. } = info.replication()? else {
-        return Ok(Reply { id: own.id.clone(), listed, sighting: None });
+        return Ok(Reply { id: own.id.clone(), listed, observed: None });
     };
     let readers = info.count("connected_slaves").saturating_sub(replicas.len() as u64);
     let online = replicas.iter().filter(|replica| replica.online);
@@ -76,7 +76,7 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
         terms: Terms::in_settings(&settings),
         condition: WriteCondition::in_settings(&settings).ok_or_else(incomplete)?,
     };
-    let sighting = ObservedPrimary {
+    let observed = ObservedPrimary {
         address: node.address().to_owned(),
         primary: primary_of(own, &info, &replicas, storage)?,
         replicas,
@@ -88,7 +88,7 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
             kill_calls: info.calls("client|kill"),
         },
     };
-    Ok(Reply { id: own.id.clone(), listed, sighting: Some(sighting) })
+    Ok(Reply { id: own.id.clone(), listed, observed: Some(observed) })
 }
 
 fn primary_of(own: &NodeLine, info: &Info, replicas: &Replicas, storage: &Fingerprint) -> Result<Primary> {
