@@ -1,5 +1,6 @@
-//! Moves the data of a Valkey cluster: makes, verifies or restores a backup, records a journal, loads
-//! RDB files, or imports a running server. It knows nothing of Kubernetes but the files that its Pod has mounted.
+//! Moves a Valkey cluster's data: takes, verifies and restores backups, records a journal, loads RDB
+//! files, and imports a running server. It does not use the Kubernetes API, only the files mounted in
+//! its Pod.
 //!
 //! ```text
 //! backup:   node ─► snapshot ─► parts ─► storage
@@ -9,8 +10,8 @@
 //! import:   server ─► snapshot, then its writes ─► closed shards
 //! ```
 //!
-//! Each stream of data is a thread with blocking I/O, so that a slow receiver slows its sender and
-//! memory does not grow with the data. What cannot be continued safely begins again.
+//! Each data stream runs on a thread with blocking I/O, which provides backpressure and keeps memory
+//! usage independent of the data size. Work that cannot be resumed safely is restarted.
 
 pub mod archive;
 mod backup;

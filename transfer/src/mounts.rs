@@ -1,4 +1,4 @@
-//! Reads what a Pod has mounted: Secrets, the volume, and its own annotations.
+//! Reads the Pod's mounts: Secrets, the backup volume and its own annotations.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,10 +18,10 @@ use crate::node::{Access, Login, Tls};
 use crate::secret::Secret;
 use crate::storage::{Logins, ObjectStorage, open_bucket};
 
-/// What a Pod was given.
+/// The Pod's mounted files and environment.
 #[derive(Clone, Debug)]
 pub struct Mounts {
-    /// The directory with one directory for each volume.
+    /// The root directory, with one subdirectory per volume.
     pub directory: PathBuf,
     /// The environment variables.
     pub variables: BTreeMap<String, String>,
@@ -41,7 +41,7 @@ impl Mounts {
         )
     }
 
-    /// Returns the files of a directory by name; none if it is missing.
+    /// Returns a directory's files by name, or an empty map if the directory is missing.
     pub fn files(&self, folder: &str) -> BTreeMap<String, Vec<u8>> {
         let entries = fs::read_dir(self.directory.join(folder)).into_iter().flatten().flatten();
         entries
@@ -49,7 +49,7 @@ impl Mounts {
             .collect()
     }
 
-    /// Whether an import is to follow its source.
+    /// Whether an import should keep following its source.
     pub(crate) fn follow(&self) -> Follow {
         let text = fs::read_to_string(self.directory.join(folders::TASK).join(folders::FOLLOW_FILE));
         Follow::from_annotation(&text.unwrap_or_default())
@@ -59,10 +59,10 @@ impl Mounts {
         Secret { name, entries: self.files(folder) }
     }
 
-    /// Opens the backups in a storage. It makes no request yet.
+    /// Opens the backup archive, without sending any requests.
     ///
     /// # Errors
-    /// If a Secret is missing, or it or a setting cannot be used.
+    /// Fails if a Secret is missing, or if a Secret or setting is invalid.
     pub fn archive(&self, storage: &Storage) -> Result<Archive> {
         let keys = self.secret_for(storage, SecretUse::Encryption)?.map(|secret| {
             Keys::new(
@@ -78,7 +78,7 @@ impl Mounts {
         })
     }
 
-    /// Opens the directory of a storage. It makes no request yet.
+    /// Opens the storage directory, without sending any requests.
     pub(crate) fn folder(&self, storage: &Storage) -> Result<ObjectStorage> {
         if let Place::Volume(_) = storage.place {
             return ObjectStorage::on_volume(&self.directory.join(folders::BACKUPS), &storage.path);
@@ -109,7 +109,7 @@ impl Mounts {
         text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
     }
 
-    /// Returns a server with the logins and certificates that it needs.
+    /// Returns the server to import, with its credentials and certificates.
     pub(crate) fn imported_server(&self, server: &Server) -> Result<ImportedServer> {
         let secret = server.secret.as_ref().map(|name| self.secret(folders::LOGIN, name));
         let login = |prefix: &str| {

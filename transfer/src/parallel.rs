@@ -1,4 +1,4 @@
-//! Runs the streams of a transfer side by side.
+//! Runs a transfer's streams in parallel.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -6,7 +6,7 @@ use std::thread::ScopedJoinHandle;
 
 use crate::error::{Error, Result};
 
-/// Tells streams that their work is in vain.
+/// A cancellation flag shared between threads.
 #[derive(Debug, Default)]
 pub(crate) struct Stop(AtomicBool);
 
@@ -25,8 +25,8 @@ impl Stop {
     }
 }
 
-/// Applies `work` to all items on at most so many threads, and returns the results in order. The
-/// first error stops the others and is returned.
+/// Applies `work` to all items on up to `threads` threads, and returns the results in order. The first
+/// error cancels the remaining work and is returned.
 pub(crate) fn map_parallel<I: Send, T: Send>(
     items: impl IntoIterator<Item = I, IntoIter: ExactSizeIterator + Send>,
     threads: usize,
@@ -35,7 +35,8 @@ pub(crate) fn map_parallel<I: Send, T: Send>(
     map_until(items, threads, &Stop::default(), work)
 }
 
-/// Like [`map_parallel`], and others can stop it, too. The results may then be incomplete.
+/// Like [`map_parallel`], but the caller can cancel it through `stop`. The results may then be
+/// incomplete.
 pub(crate) fn map_until<I: Send, T: Send>(
     items: impl IntoIterator<Item = I, IntoIter: ExactSizeIterator + Send>,
     threads: usize,
@@ -62,12 +63,12 @@ pub(crate) fn map_until<I: Send, T: Send>(
     failure.into_inner().map_or_else(|| Ok(results.into_iter().map(|(_, result)| result).collect()), Err)
 }
 
-/// Waits for a thread, and passes its panic on.
+/// Joins a thread and propagates its panic.
 pub(crate) fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Locks what threads share. A panic in one of them ends the transfer anyway.
+/// Locks a mutex and ignores poisoning, because a panic in any thread ends the transfer anyway.
 pub(crate) fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

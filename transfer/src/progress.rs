@@ -1,4 +1,4 @@
-//! The progress of a transfer, as its streams count it.
+//! Tracks a transfer's progress.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -9,23 +9,23 @@ use valkey_cluster_core::model::transfer::{ImportReport, TransferPhase, Transfer
 
 use crate::parallel::locked;
 
-/// How long a measured lag is shown. It is measured several times a second.
+/// How long a lag measurement stays valid. The lag is measured several times per second.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// Counts what is done. Any thread may read it.
+/// Thread-safe progress counters.
 #[derive(Debug, Default)]
 pub struct Progress {
-    /// The phase, and the number of its keys.
+    /// The current phase and its total key count.
     phase: Mutex<(TransferPhase, u64)>,
     done: AtomicU64,
-    /// The bytes that an import is behind its source, and when that was measured.
+    /// An import's replication lag in bytes, and when it was measured.
     lag: Mutex<Option<(u64, Instant)>>,
     import: Mutex<Option<ImportReport>>,
     journal: Mutex<JournalReport>,
 }
 
 impl Progress {
-    /// Returns the present state.
+    /// Returns the current progress.
     pub fn current(&self) -> TransferProgress {
         let (phase, total) = *locked(&self.phase);
         let lag_bytes = locked(&self.lag).filter(|(_, at)| at.elapsed() < FRESH).map(|(bytes, _)| bytes);
@@ -38,7 +38,7 @@ impl Progress {
         }
     }
 
-    /// Returns the state of the journal, if this is its Pod.
+    /// Returns the journal report, which is only filled in by a journal Pod.
     pub fn journal(&self) -> JournalReport {
         locked(&self.journal).clone()
     }
@@ -47,7 +47,7 @@ impl Progress {
         *locked(&self.journal) = report;
     }
 
-    /// Begins a phase with about so many keys.
+    /// Starts a phase with an estimated `total` number of keys.
     pub(crate) fn begin(&self, phase: TransferPhase, total: u64) {
         tracing::info!(?phase, keys = total, "next phase");
         *locked(&self.phase) = (phase, total);
@@ -59,12 +59,13 @@ impl Progress {
         self.done.fetch_add(keys, Relaxed);
     }
 
-    /// Takes back the keys of a stream that begins again.
+    /// Subtracts the keys counted by a stream that has to restart.
     pub(crate) fn remove_keys(&self, keys: u64) {
         self.done.fetch_sub(keys, Relaxed);
     }
 
-    /// Notes that an import follows, so many bytes behind its source if that replies.
+    /// Records that an import is following its source. `lag_bytes` is `None` if the source is
+    /// unresponsive.
     pub(crate) fn follow(&self, lag_bytes: Option<u64>) {
         *locked(&self.phase) = (TransferPhase::Following, self.done.load(Relaxed));
         *locked(&self.lag) = lag_bytes.map(|bytes| (bytes, Instant::now()));

@@ -8,7 +8,7 @@ use valkey_cluster_core::model::transfer::secret_keys::CA;
 
 use crate::error::{Error, Result};
 
-/// The entries of a Secret. One that does not exist has none.
+/// A Secret's entries. A missing Secret has no entries.
 pub(crate) struct Secret<'a> {
     pub(crate) name: &'a str,
     pub(crate) entries: BTreeMap<String, Vec<u8>>,
@@ -24,7 +24,7 @@ impl Secret<'_> {
         entry.map(Vec::as_slice).ok_or_else(|| Error::Refused(self.describe_missing(key)))
     }
 
-    /// Returns the sentence for a Secret without entries, which needs these keys.
+    /// Returns the error message for a missing or empty Secret, listing the required keys.
     pub(crate) fn describe_absence(&self, keys: &str) -> String {
         format!("the Secret {} does not exist or is empty; create it with {keys}", self.name)
     }
@@ -46,7 +46,7 @@ impl Secret<'_> {
         Ok(String::from_utf8_lossy(self.bytes(key)?).trim_end_matches(['\r', '\n']).to_owned())
     }
 
-    /// Returns an entry that has to fit into an HTTP header.
+    /// Returns an entry after checking that it is valid in an HTTP header.
     pub(crate) fn word(&self, key: &str) -> Result<String> {
         let text = self.text(key)?;
         if text.bytes().all(|byte| byte.is_ascii_graphic()) {

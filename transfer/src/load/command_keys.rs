@@ -1,4 +1,4 @@
-//! Asks a server which words of a command are keys.
+//! Queries a server to find out which of a command's arguments are keys.
 
 use std::collections::BTreeMap;
 
@@ -7,20 +7,20 @@ use valkey_cluster_core::protocol::writes::Words;
 use crate::error::{Error, Result};
 use crate::node::{Access, KeptConnection, SILENCE, Value, error_replies};
 
-/// Where a command has its keys, as `COMMAND INFO` says.
+/// A command's key positions, according to `COMMAND INFO`.
 #[derive(Clone, Copy)]
 enum Layout {
     /// The server does not have the command.
     Unknown,
-    /// That depends on its subcommand.
+    /// The positions depend on the subcommand.
     BySubcommand,
-    /// That depends on its arguments, so the server is asked each time.
+    /// The positions depend on the arguments, so each call needs `COMMAND GETKEYS`.
     ByArguments,
-    /// From the word `first` to the word `last`, which counts from the end if it is negative.
+    /// Keys are `step` arguments apart, from `first` to `last`. A negative `last` counts from the end.
     Fixed { first: usize, last: isize, step: usize },
 }
 
-/// What one server knows about commands.
+/// Looks up and caches one server's key positions for each command.
 pub(crate) struct CommandKeys<'a> {
     server: KeptConnection<'a>,
     layouts: BTreeMap<Vec<u8>, Layout>,
@@ -31,7 +31,7 @@ impl<'a> CommandKeys<'a> {
         Self { server: KeptConnection::new(address, access, SILENCE), layouts: BTreeMap::new() }
     }
 
-    /// Returns the keys of a command; `None` if the server does not have it.
+    /// Returns a command's keys, or `None` if the server does not know the command.
     pub(crate) fn keys_of<'w>(&mut self, words: &[&'w [u8]]) -> Result<Option<Words<'w>>> {
         let name = words.first().copied().unwrap_or_default();
         let layout = match (self.layout_of(name)?, words.get(1)) {
@@ -52,8 +52,8 @@ impl<'a> CommandKeys<'a> {
         }
     }
 
-    /// Returns the places of these keys among the words. A value may have the same text as a key, so the
-    /// server is asked whether another word in that place would be a key.
+    /// Returns the indexes of `keys` in `words`. A value may equal a key name, so each candidate is
+    /// replaced with a marker to see whether the server treats that position as a key.
     pub(crate) fn places_of(&mut self, words: &[&[u8]], keys: &[&[u8]]) -> Result<Vec<usize>> {
         const MARK: &[u8] = b"\0valkey-operator: is this a key?";
         let mut places = Vec::new();
@@ -62,7 +62,7 @@ impl<'a> CommandKeys<'a> {
                 words.iter().enumerate().map(|(place, word)| if place == at { MARK } else { word }).collect();
             match self.keys_of(&marked) {
                 Ok(Some(found)) if found.contains(&MARK) => places.push(at),
-                // The word was an option or a number.
+                // The argument was an option or a number.
                 Ok(_) | Err(Error::Refused(_)) => {}
                 Err(error) => return Err(error),
             }

@@ -27,12 +27,13 @@ use crate::error::Result;
 use crate::parallel::Stop;
 use crate::progress::Progress;
 
-/// The size in bytes above which a value is large: its memory is given back, and no other is read beside it.
+/// Size in bytes above which a value counts as large. Its buffer is freed after use, and snapshots are
+/// read one at a time.
 const LARGE_VALUE: usize = 16 << 20;
-/// Snapshots that are read at the same time.
+/// Maximum number of snapshots to read concurrently.
 const STREAMS: usize = 4;
 
-/// Returns how many of so many snapshots are read at the same time. Each reader holds a whole value.
+/// Returns how many snapshots to read concurrently. Each reader buffers a whole value.
 pub(crate) fn count_streams(snapshots: usize, largest_value: u64) -> usize {
     if largest_value > LARGE_VALUE as u64 { 1 } else { STREAMS.min(snapshots) }
 }
@@ -68,10 +69,11 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
             key.database
         };
         let [expiry, usage] = &mut numbers;
-        // 0 means no expiry, and a key that has expired is not created.
+        // Clamp to 1, because 0 means no expiry. `RESTORE` skips keys that have already expired.
         let expiry = expiry.format(key.expires_ms.map_or(0, |ms| ms.max(1))).as_bytes();
         let mut words = vec![&b"RESTORE"[..], &key.name, expiry, &payload, b"ABSTTL"];
-        // In a backup, both ends of a migration may have a key. Anywhere else, the node has to refuse the second.
+        // In a backup, the source and target of a migration may both have a key. For other data, the
+        // node must reject duplicates.
         if selection.screen.is_none() {
             words.push(b"REPLACE");
         }

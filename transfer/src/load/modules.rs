@@ -1,8 +1,8 @@
-//! What a load needs of modules, and what it leaves out.
+//! Checks that the cluster has the modules that the data needs, and tracks skipped module data.
 //!
-//! A snapshot names the type of a value, such as `ReJSON-RL`, and not its module. The type decides,
-//! since Redis and Valkey have modules of different names for one type. The names of the source's
-//! modules only complete the sentences.
+//! A snapshot records a value's type, such as `ReJSON-RL`, rather than its module. Compatibility is
+//! checked by type, because Redis and Valkey use different module names for the same type. The source's
+//! module names are only used in messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -12,18 +12,18 @@ use crate::error::Result;
 use crate::node::{Connection, Value};
 use crate::parallel::locked;
 
-/// The types of the modules for probabilistic data, time series, graphs and vector sets in Redis Stack and
-/// Redis 8. The Bloom filters of valkey-bloom have another type, `bloomfltr`.
+/// Module types for probabilistic data, time series, graphs and vector sets in Redis Stack and Redis 8.
+/// valkey-bloom uses a different type, `bloomfltr`.
 const ONLY_IN_REDIS: [&str; 8] =
     ["MBbloom--", "MBbloomCF", "CMSk-TYPE", "TopK-TYPE", "TDIS-TYPE", "TSDB-TYPE", "graphdata", "vectorset"];
 
-/// The modules of a backup or of a server that is imported.
+/// The modules used by a backup or an imported server.
 #[derive(Default)]
 pub(crate) struct SourceModules {
     names: BTreeSet<String>,
-    /// The answer of the targets for each type.
+    /// Cached results of `obstacle_to`, keyed by type.
     obstacles: Mutex<BTreeMap<String, Option<String>>>,
-    /// The types with data that belongs to no key. No command loads such data.
+    /// Types whose auxiliary data (data not tied to a key) was skipped, because no command can load it.
     left_out: Mutex<BTreeSet<String>>,
 }
 
@@ -60,24 +60,24 @@ impl SourceModules {
         )))
     }
 
-    /// Returns the module of the source that may have this command and that the node lacks, as the end of a
-    /// sentence. The commands of modules have a dot in their names.
+    /// Returns an error message suffix that lists the source's modules that the node lacks. It is empty
+    /// unless the command name contains a dot, as module commands do.
     pub(crate) fn lacking_for(&self, command: &[u8], node: &mut Connection) -> Result<String> {
         if !command.contains(&b'.') {
             return Ok(String::new());
         }
         let loaded = node.modules()?;
-        // Redis 8 has this one built in, and its commands have no dot.
+        // `vectorset` is built into Redis 8, and its commands have no dot.
         let lacking = self.names.difference(&loaded).filter(|name| *name != "vectorset");
         Ok(remark(lacking, "spec.modules is missing"))
     }
 
-    /// Notes that a snapshot has data of this type that belongs to no key.
+    /// Records that a module type's auxiliary data was skipped.
     pub(super) fn leave_out(&self, name: String) {
         locked(&self.left_out).insert(name);
     }
 
-    /// Says what was left out.
+    /// Returns a warning that lists the skipped module data, if any.
     pub(crate) fn warning(&self) -> Option<String> {
         let types: Vec<String> = locked(&self.left_out).iter().cloned().collect();
         (!types.is_empty()).then(|| {
@@ -91,7 +91,7 @@ impl SourceModules {
     }
 }
 
-/// Returns a remark in parentheses that ends with these modules; nothing if there are none.
+/// Formats a parenthetical remark that lists these modules, or an empty string if there are none.
 fn remark<'a>(modules: impl Iterator<Item = &'a String>, start: &str) -> String {
     match &modules.map(String::as_str).collect::<Vec<_>>()[..] {
         [] => String::new(),

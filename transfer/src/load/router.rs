@@ -1,6 +1,7 @@
-//! Repeats the commands of a replication stream on a cluster.
+//! Replays a replication stream's commands on a cluster.
 //!
-//! Transactions are taken apart, which no user can see on a closed shard.
+//! Transactions are split into individual commands, which is safe because the shards are closed to
+//! clients.
 
 use valkey_cluster_core::model::Version;
 use valkey_cluster_core::model::slots::slot_of;
@@ -15,24 +16,25 @@ use super::writer::Writer;
 use crate::error::{Error, Result};
 use crate::node::Connection;
 
-/// What has become of a command.
+/// The result of routing a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Routed {
-    /// It was sent, or changes none of the selected keys.
+    /// The command was sent, or does not affect the selected keys.
     Done,
-    /// It has keys in several slots, and nothing was sent. Valkey does not check that for every command.
+    /// The command was not sent because its keys span several slots. Valkey does not check that for
+    /// every command.
     AcrossSlots,
-    /// It has no key, and nothing was sent.
+    /// The command was not sent because it has no keys.
     Keyless,
 }
 
-/// Sends each command of one stream to the shard of its keys.
+/// Routes each command in a stream to the shard that owns its keys.
 pub(crate) struct Router<'a> {
     targets: &'a Targets<'a>,
     pub(crate) selection: Selection<'a>,
     /// The database that the stream has selected.
     pub(crate) database: u64,
-    /// What the targets know about commands.
+    /// The targets' command metadata.
     pub(crate) commands: CommandKeys<'a>,
     version: Version,
 }
@@ -43,12 +45,12 @@ impl<'a> Router<'a> {
         Self { targets, selection, database, commands, version: targets.oldest_version() }
     }
 
-    /// Reads a command. `name` is its first word in upper case.
+    /// Parses a command. `name` is the uppercase command name.
     pub(crate) fn parse<'w>(&self, name: &[u8], words: &'w [&'w [u8]]) -> Write<'w> {
         Write::parse(name, words, self.version)
     }
 
-    /// Whether the fields of a hash can expire on the targets.
+    /// Whether the targets support hash field expiry.
     pub(crate) fn has_expiring_fields(&self) -> bool {
         self.version >= Version::EXPIRING_FIELDS
     }
@@ -76,7 +78,7 @@ impl<'a> Router<'a> {
         }
     }
 
-    /// Repeats a write with these keys.
+    /// Replays a write, given its keys.
     pub(crate) fn apply(
         &mut self,
         write: &Write<'_>,
@@ -131,7 +133,7 @@ impl<'a> Router<'a> {
         Ok(Routed::Done)
     }
 
-    /// Deletes the selected keys in one database, or else in all.
+    /// Deletes the selected keys in `database`, or in all databases if it is `None`.
     fn flush(&self, database: Option<u64>, writer: &mut Writer<'_>) -> Result<()> {
         writer.flush()?;
         self.targets.delete_keys(self.selection.slots, database)

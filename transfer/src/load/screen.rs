@@ -1,5 +1,5 @@
-//! Checks the keys of data that is no backup: leaves out those that the spec excludes, and collects all that
-//! the cluster cannot load, so that one error names them.
+//! Screens keys from RDB files and imports. Skips the keys that the spec excludes, and collects the
+//! keys that the cluster cannot load, so that a single error can list them all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, Write};
@@ -16,17 +16,18 @@ use crate::error::{Error, Result};
 use crate::node::error_replies;
 use crate::parallel::locked;
 
-/// The bytes that the lists of keys take together, so that the error fits into the result of a Pod.
+/// Maximum total length of the key lists in bytes, so that the error fits into the Pod's termination
+/// message.
 const LISTED: usize = 1000;
 /// How many names and patterns are kept for each reason.
 const KEPT: usize = 200;
 
-/// The checks of one load.
+/// Screens the keys for one load.
 pub(crate) struct Screen<'a> {
     pub(crate) filter: &'a KeyFilter,
     modules: &'a SourceModules,
     excluded: AtomicU64,
-    /// The keys that cannot be loaded, by the reason.
+    /// The unloadable keys, grouped by reason.
     refused: Mutex<BTreeMap<String, RefusedKeys>>,
 }
 
@@ -35,8 +36,8 @@ impl<'a> Screen<'a> {
         Self { filter, modules, excluded: AtomicU64::new(0), refused: Mutex::default() }
     }
 
-    /// Reads the value of a key into `payload`, and returns the database into which it is loaded. `None` means
-    /// that it is not; see [`Screen::check`].
+    /// Reads a key's value into `payload` and returns its target database. Returns `None` if the key is
+    /// skipped or rejected; [`Screen::check`] reports the rejections.
     pub(crate) fn admit<R: BufRead, W: Write>(
         &self,
         key: &Key,
@@ -76,7 +77,7 @@ impl<'a> Screen<'a> {
         locked(&self.refused).entry(why).or_default().add(&key.name);
     }
 
-    /// Returns the number of keys that the spec has left out.
+    /// Returns the number of keys that the spec excluded.
     pub(crate) fn excluded_keys(&self) -> u64 {
         self.excluded.load(Relaxed)
     }
@@ -97,7 +98,7 @@ impl<'a> Screen<'a> {
         )))
     }
 
-    /// Adds the way around a value or a command that a node has refused.
+    /// Appends a workaround to an error about a rejected value or command.
     pub(crate) fn with_remedy(error: Error) -> Error {
         match error {
             Error::Refused(why) if error_replies::is_bad_payload(&why) => Error::Refused(format!(
@@ -119,7 +120,7 @@ impl<'a> Screen<'a> {
 struct RefusedKeys {
     count: u64,
     names: Vec<String>,
-    /// Patterns that match them: each name up to its first colon or digit.
+    /// Patterns that match the keys, made by truncating each name after its first colon or digit.
     patterns: BTreeSet<String>,
 }
 
@@ -134,7 +135,7 @@ impl RefusedKeys {
         }
     }
 
-    /// Lists all names if they fit into so many bytes, and else their patterns.
+    /// Lists the key names if they fit into `room` bytes, and their patterns otherwise.
     fn describe(&self, room: usize) -> String {
         let names = self.names.join(", ");
         if names.len() <= room && self.names.len() < KEPT {

@@ -1,5 +1,4 @@
-//! Lists and deletes the keys of some slots. The slots of one shard of the source may share their new
-//! primaries with others.
+//! Lists and deletes keys by slot, because a target primary may hold slots from several source shards.
 
 use valkey_cluster_core::model::Slots;
 
@@ -8,13 +7,13 @@ use super::targets::{Targets, wait_for_free_memory, wait_for_replicas};
 use crate::error::Result;
 use crate::node::{Connection, Value};
 
-/// The slots whose keys are asked for at a time.
+/// Number of slots to query per pipeline.
 const SLOTS_AT_A_TIME: usize = 64;
-/// The keys that are asked for in each of them.
+/// Number of keys to request per slot and query.
 const KEYS_AT_A_TIME: usize = 200;
 
 impl Targets<'_> {
-    /// Returns all keys of a few slots.
+    /// Returns all keys in these slots. Only suitable for a few slots.
     pub(crate) fn list_keys(&self, slots: &Slots) -> Result<KeySet> {
         let lists = self.on_each(|target, node| {
             let mut found = Vec::new();
@@ -35,7 +34,7 @@ impl Targets<'_> {
         Ok(all)
     }
 
-    /// Deletes the keys of these slots in one database, or else in all.
+    /// Deletes the keys in these slots from `database`, or from all databases if it is `None`.
     pub(crate) fn delete_keys(&self, slots: &Slots, database: Option<u64>) -> Result<()> {
         let deleted = self.on_each(|target, node| {
             let concerned = target.shard.slots.and(slots);
@@ -47,7 +46,8 @@ impl Targets<'_> {
             for number in used.filter(|number| database.is_none_or(|only| only == *number)) {
                 node.call(&["SELECT", &number.to_string()])?;
                 if concerned == target.shard.slots {
-                    // Freeing many keys at once would keep the node from its pings.
+                    // Flush asynchronously, because freeing many keys would stop the node from
+                    // answering pings.
                     node.call(&["FLUSHDB", "ASYNC"])?;
                     wait_for_free_memory(node)?;
                 } else {

@@ -1,4 +1,4 @@
-//! Work on the entries of a stream that takes several commands.
+//! Stream entry operations that need several commands.
 
 use valkey_cluster_core::protocol::writes::{EntryDeletion, References};
 
@@ -6,7 +6,7 @@ use super::writer::Writer;
 use crate::error::Result;
 use crate::node::Value;
 
-/// Counts the entries of a stream whose ids are higher than this one.
+/// Counts a stream's entries after `id`.
 pub(crate) fn count_entries_after(
     (slot, database): (u16, u64),
     key: &[u8],
@@ -26,7 +26,7 @@ pub(crate) fn count_entries_after(
     }
 }
 
-/// Repeats an `XACKDEL` or `XDELEX` with the commands that Valkey has.
+/// Emulates `XACKDEL` or `XDELEX` with commands that Valkey supports.
 pub(super) fn delete_entries(
     (slot, database): (u16, u64),
     deletion: &EntryDeletion<'_>,
@@ -61,7 +61,7 @@ pub(super) fn delete_entries(
     Ok(())
 }
 
-/// Returns the two numbers of an id, of which the second may be missing.
+/// Parses a stream ID into its time and sequence number. The sequence number defaults to 0.
 fn parse_id(id: &str) -> (u64, u64) {
     let (time, sequence) = id.split_once('-').unwrap_or((id, "0"));
     (time.parse().unwrap_or(0), sequence.parse().unwrap_or(0))

@@ -1,4 +1,5 @@
-//! The primaries of the closed shards: whether the data fits, and whether they have kept it.
+//! The primaries of the closed shards. Checks that the data fits before a load, and that they still
+//! have it afterwards.
 
 use std::sync::OnceLock;
 use std::thread::sleep;
@@ -17,45 +18,46 @@ use crate::error::{Error, Result};
 use crate::node::{Access, Connection, ShardNodes, Value, find_shards, own_line};
 use crate::parallel::map_parallel;
 
-/// Primaries that are asked at the same time.
+/// Maximum number of primaries to query concurrently.
 const PARALLEL: usize = 16;
-/// How long replicas may take to confirm the writes. A node drops a silent one after 20 s.
+/// Timeout for replicas to acknowledge the writes. A primary drops an unresponsive replica after 20 s.
 const CONFIRMATION: Duration = Duration::from_mins(2);
 
-/// The percentage of `maxmemory` that a replay may need. A closed node also has the memory of its client buffers.
+/// The percentage of `maxmemory` that a replay may use. It exceeds 100 because a closed node can also
+/// use the memory reserved for client buffers.
 const PEAK_PERCENT: u64 = 102;
 
-/// The primaries that get the keys.
+/// The primaries that receive the keys.
 pub(crate) struct Targets<'a> {
     pub(super) access: &'a Access,
     pub(super) memory: Option<NodeMemory>,
     pub(super) all: Vec<Target>,
-    /// The place in `all` of the owner of each slot.
+    /// Maps each slot to its owner's index in `all`.
     owners: Vec<usize>,
 }
 
 pub(super) struct Target {
     pub(super) shard: ShardNodes,
-    /// Its config epoch, which each election changes.
+    /// The config epoch, which changes with every failover.
     epoch: u64,
     version: Version,
-    /// The keys that it had evicted before.
+    /// The `evicted_keys` counter before the load.
     evicted: u64,
-    /// Why it gets no more keys.
+    /// Why writing to this primary was stopped, if it was.
     pub(super) interruption: OnceLock<String>,
 }
 
-/// What data needs of the nodes.
+/// The requirements that the nodes must meet to load the data.
 pub(crate) struct Needs {
-    /// The newest Valkey that has written a part of it; `None` for Redis.
+    /// The newest Valkey version that wrote any of the data, or `None` for Redis.
     pub(crate) version: Option<Version>,
-    /// The highest number of a database with keys, plus 1.
+    /// The highest non-empty database index, plus 1.
     pub(crate) databases: u64,
-    /// Its sizes.
+    /// The size and distribution of the data.
     pub(crate) data: SourceData,
 }
 
-/// A shard whose copies have all keys.
+/// A shard whose primary and replicas are fully loaded.
 pub(crate) struct LoadedShard {
     id: NodeId,
     pub(crate) slots: Slots,
@@ -64,7 +66,7 @@ pub(crate) struct LoadedShard {
 }
 
 impl<'a> Targets<'a> {
-    /// Finds the primaries of these slots. They must have no others, since they are emptied.
+    /// Finds the primaries for these slots. They must own no other slots, because they will be flushed.
     pub(crate) fn find(task: &Task, access: &'a Access, slots: &Slots) -> Result<Self> {
         let all = map_parallel(find_shards(&task.seeds, access, slots)?, PARALLEL, |shard, _| {
             if !shard.slots.is_subset(slots) {
@@ -83,22 +85,22 @@ impl<'a> Targets<'a> {
         Ok(Self { access, memory: task.memory, owners: (0..SLOTS).map(owner).collect(), all })
     }
 
-    /// Returns the place in `all` of the primary of a slot.
+    /// Returns the index in `all` of a slot's primary.
     pub(super) fn owner_of(&self, slot: u16) -> Option<usize> {
         self.owners.get(usize::from(slot)).copied()
     }
 
-    /// Returns the oldest version among them.
+    /// Returns the oldest Valkey version among the targets.
     pub(crate) fn oldest_version(&self) -> Version {
         self.all.iter().map(|target| target.version).min().unwrap_or(KNOWN_RELEASE)
     }
 
-    /// Returns the number of their keys in all databases.
+    /// Returns the total number of keys across all targets and databases.
     pub(crate) fn count_keys(&self) -> Result<u64> {
         Ok(self.on_each(|_, node| Ok(node.info(&["keyspace"])?.keys()?))?.into_iter().sum())
     }
 
-    /// Returns the address of one of them, for questions that each can answer.
+    /// Returns the address of an arbitrary target.
     pub(super) fn any_address(&self) -> &str {
         self.all.first().map_or("", |target| &target.shard.primary)
     }
@@ -112,8 +114,8 @@ impl<'a> Targets<'a> {
         })
     }
 
-    /// Refuses data that the nodes cannot take. If they can in another slot layout, this empties
-    /// them, so that the slots move without keys, and asks for that layout.
+    /// Rejects data that the nodes cannot hold. If a different slot layout would fit, flushes the nodes
+    /// so that the slots move without keys, and requests that layout.
     pub(crate) fn check(&self, task: &Task, needs: &Needs) -> Result<()> {
         match self.layout_for(task, needs)? {
             None => Ok(()),
@@ -121,7 +123,8 @@ impl<'a> Targets<'a> {
         }
     }
 
-    /// Refuses a replay that needs more memory than the primaries have, in their current slot layout or a new one.
+    /// Rejects a replay that needs more memory than the primaries have, using `new_layout` if given and
+    /// the current slot layout otherwise.
     pub(crate) fn check_peak(&self, peak: &PeakMemory, new_layout: Option<Vec<Slots>>) -> Result<()> {
         let layout = new_layout.unwrap_or_else(|| self.layout());
         let needed = layout.iter().map(|slots| peak.of(slots)).max().unwrap_or(0);
@@ -141,7 +144,7 @@ impl<'a> Targets<'a> {
         self.all.iter().map(|target| target.shard.slots.clone()).collect()
     }
 
-    /// Returns the limit in bytes; 0 if no primary has one.
+    /// Returns the lowest `maxmemory` in bytes, or 0 if no primary has a limit.
     fn lowest_maxmemory(&self) -> Result<u64> {
         let limits = self.on_each(|_, node| Ok(node.info(&["memory"])?.count("maxmemory")))?;
         Ok(limits.into_iter().filter(|limit| *limit > 0).min().unwrap_or(0))
@@ -161,10 +164,10 @@ impl<'a> Targets<'a> {
         }
     }
 
-    /// Deletes what an earlier attempt has loaded, and waits until its memory is free.
+    /// Deletes the data from an earlier attempt, and waits until its memory is freed.
     pub(crate) fn empty(&self, libraries: bool) -> Result<()> {
         let emptied = self.on_each(|_, node| {
-            // An earlier Pod may still write, from a worker that Kubernetes has given up.
+            // A previous Pod may still be writing from a worker that Kubernetes considers lost.
             node.call(&["CLIENT", "KILL", "USER", RESTORE_USER, "SKIPME", "yes"])?;
             node.call(&["FLUSHALL", "ASYNC"])?;
             if libraries {
@@ -176,15 +179,16 @@ impl<'a> Targets<'a> {
         emptied.map(drop)
     }
 
-    /// Keeps keys from expiring until the operator opens the shards. A replay may still extend their times.
+    /// Suspends key expiry until the operator opens the shards, because the replay may still extend
+    /// TTLs.
     pub(crate) fn suspend_expiry(&self) -> Result<()> {
         self.on_each(|_, node| node.call(&["CONFIG", "SET", IMPORT_MODE, "yes"])).map(drop)
     }
 
-    /// Returns whether all of them reply. One that loads a large value does not.
+    /// Returns whether all targets are responsive. A node is unresponsive while it loads a large value.
     ///
     /// # Errors
-    /// If one of them was interrupted, or is not the same primary any more.
+    /// Fails if a target was interrupted or has failed over.
     pub(crate) fn reply_unchanged(&self) -> Result<bool> {
         let replies = map_parallel(&self.all, PARALLEL, |target, _| {
             match Connection::open(&target.shard.primary, self.access) {
@@ -195,7 +199,7 @@ impl<'a> Targets<'a> {
         Ok(!replies.contains(&false))
     }
 
-    /// Returns the shards that have all keys that were sent, and why the others have not.
+    /// Returns the fully loaded shards, and the first error among the other shards.
     pub(crate) fn loaded_shards(&self) -> Result<(Vec<LoadedShard>, Option<Error>)> {
         let confirm = |target: &Target| {
             let mut node = Connection::open(&target.shard.primary, self.access)?;
@@ -228,7 +232,7 @@ impl Target {
     }
 }
 
-/// Returns the result of a load from this source. `left_out` says what else is missing.
+/// Summarizes a load from `source`. `left_out` is an optional warning about skipped data.
 pub(crate) fn summary_of(source: String, shards: &[LoadedShard], left_out: Option<String>) -> Loaded {
     let evicted: u64 = shards.iter().map(|shard| shard.evicted).sum();
     let eviction =
@@ -244,7 +248,7 @@ pub(crate) fn summary_of(source: String, shards: &[LoadedShard], left_out: Optio
     }
 }
 
-/// Waits until the node has freed the memory of the keys that it has deleted.
+/// Waits until the node has finished lazily freeing deleted keys.
 pub(super) fn wait_for_free_memory(node: &mut Connection) -> Result<()> {
     while node.info(&["memory"])?.count("lazyfree_pending_objects") > 0 {
         sleep(Duration::from_millis(10));
@@ -252,12 +256,12 @@ pub(super) fn wait_for_free_memory(node: &mut Connection) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the replicas that are online have all writes of this connection.
+/// Waits until all online replicas have acknowledged this connection's writes.
 pub(super) fn wait_for_replicas(node: &mut Connection) -> Result<()> {
     let began = Instant::now();
     while began.elapsed() < CONFIRMATION {
         let online = node.info(&["replication"])?.replication()?.online_replicas().len();
-        // The node refuses `WAIT` once it is a replica.
+        // The node rejects `WAIT` if it has been demoted to a replica.
         let confirmed = node
             .call(&["WAIT", &online.to_string(), "1000"])
             .map_err(|error| Error::Interrupted(error.to_string()))?;
@@ -269,7 +273,8 @@ pub(super) fn wait_for_replicas(node: &mut Connection) -> Result<()> {
     Err(node.failure(Error::Interrupted("its replicas have not acknowledged the writes".to_owned())))
 }
 
-/// Valkey 8.1 accepts some streams of 9.1, and crashes when they are read.
+/// Rejects data from a newer minor version. For example, Valkey 8.1 accepts some streams from 9.1 and
+/// then crashes when they are read.
 fn check_version(own: Version, of_data: Option<Version>) -> Result<()> {
     match of_data.filter(|newer| newer.line() > own.line()) {
         Some(newer @ Version { major, minor, .. }) => Err(Error::Refused(format!(
@@ -300,7 +305,7 @@ pub(super) fn missing_database(number: u64) -> Error {
 }
 
 fn check_value_size(node: &mut Connection, largest: u64) -> Result<()> {
-    /// What a command has besides the value, apart from the name of the key.
+    /// Allowance in bytes for the parts of a command other than its key and value.
     const AROUND: u64 = 1024;
     for setting in ["proto-max-bulk-len", "client-query-buffer-limit"] {
         let most = node

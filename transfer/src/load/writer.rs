@@ -8,21 +8,22 @@ use super::targets::{Target, Targets, missing_database, wait_for_replicas};
 use crate::error::{Error, Result};
 use crate::node::{Connection, Value, error_replies, read_command, write_command};
 
-/// The bytes of the batches for all primaries together.
+/// Total batch size across all primaries, in bytes.
 const ALL_BATCHES: usize = 4 << 20;
-/// The bytes of the batch for one primary. It works on one while the next is written.
+/// Bounds for one primary's batch size, in bytes. The node processes a batch while the next is being
+/// sent.
 const BATCH: std::ops::RangeInclusive<usize> = (8 << 10)..=(128 << 10);
-/// The bytes that the replicas of a primary may be behind without a memory limit.
+/// Maximum replica lag in bytes. Nodes with a memory limit may get a lower bound.
 const UNCONFIRMED: u64 = 64 << 20;
-/// The size of a command from which it may keep a node from its pings, in bytes.
+/// Size in bytes at which a command may block a node long enough to miss pings.
 const LARGE: usize = 16 << 20;
-/// The longest time for which a connection is idle while its stream goes on.
+/// Interval between keepalive commands.
 const IDLE: Duration = Duration::from_millis(500);
 
-/// The connections of one stream to the primaries.
+/// One stream's connections to the primaries.
 ///
-/// A primary that fails over gets no more commands, while the others go on; see
-/// [`Targets::loaded_shards`]. Any other refusal is an error.
+/// If a primary fails over, it receives no more commands while the others continue (see
+/// [`Targets::loaded_shards`]). Any other rejection is an error.
 pub(crate) struct Writer<'a> {
     pub(super) targets: &'a Targets<'a>,
     pipes: Vec<Option<Pipe>>,
@@ -35,13 +36,13 @@ pub(crate) struct Writer<'a> {
 #[derive(Clone, Copy)]
 struct Sizes {
     batch: usize,
-    /// What is sent before the replicas have to confirm it, so that their buffer never overflows.
+    /// How much to send before waiting for the replicas, so that their output buffers never overflow.
     unconfirmed: u64,
 }
 
 impl<'a> Writer<'a> {
-    /// Creates one of so many writers that work at the same time. The keys that an import source
-    /// writes to are there even if their time has passed.
+    /// Creates one of `streams` concurrent writers. With `is_import_source`, its connections use
+    /// `CLIENT IMPORT-SOURCE`, which lets them access expired keys.
     pub(crate) fn new(targets: &'a Targets<'a>, streams: usize, is_import_source: bool) -> Self {
         let behind =
             targets.memory.map_or(UNCONFIRMED, |memory| (memory.replica_buffer / 2).min(UNCONFIRMED));
@@ -60,7 +61,7 @@ impl<'a> Writer<'a> {
         self.with_pipe(at, |pipe| pipe.select(database).and_then(|()| pipe.send(words)))
     }
 
-    /// Sends a command to the primary of a slot after all that are queued for it, and returns its reply.
+    /// Flushes the queue for a slot's primary, sends a command, and returns its reply.
     pub(crate) fn call(&mut self, slot: u16, database: u64, words: &[impl AsRef<[u8]>]) -> Result<Value> {
         let (at, mut reply) = (self.targets.owner_of(slot).unwrap_or(usize::MAX), None);
         self.with_pipe(at, |pipe| {
@@ -76,8 +77,9 @@ impl<'a> Writer<'a> {
         (0..self.pipes.len()).try_for_each(|at| self.with_pipe(at, |pipe| pipe.send(words)))
     }
 
-    /// Uses every connection from time to time, because a node with the setting `timeout` closes an
-    /// idle one. A snapshot is in the order of the slots, and a source may have no writes for hours.
+    /// Periodically sends a command on every connection, because a node with `timeout` set closes idle
+    /// connections. Long idle periods are normal: snapshots are ordered by slot, and a source may have
+    /// no writes for hours.
     pub(crate) fn keep_alive(&mut self) -> Result<()> {
         if self.kept_alive.elapsed() < IDLE {
             return Ok(());
@@ -89,13 +91,13 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Sends what is queued, and reads all replies.
+    /// Sends the queued commands and reads all replies.
     pub(crate) fn flush(&mut self) -> Result<()> {
         self.with_open_pipes(Pipe::send_batch)?;
         self.with_open_pipes(Pipe::read_replies)
     }
 
-    /// Returns when the replicas have all commands.
+    /// Flushes, and waits until the replicas have all commands.
     pub(crate) fn finish(mut self) -> Result<()> {
         self.flush()?;
         self.with_open_pipes(Pipe::confirm)
@@ -133,7 +135,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Commands in their encoding.
+/// RESP-encoded commands.
 #[derive(Default)]
 struct Batch {
     bytes: Vec<u8>,
@@ -146,10 +148,10 @@ struct Pipe {
     sizes: Sizes,
     database: u64,
     queued: Batch,
-    /// The batch whose replies are not read yet. It is kept to name the key of an error.
+    /// The batch that is awaiting replies. It is kept so that an error can name its key.
     sent: Batch,
     unconfirmed: u64,
-    /// The last large command, which may be why the primary was replaced.
+    /// The last large command, reported as a possible cause if the primary fails over.
     large: Option<String>,
 }
 
@@ -176,7 +178,7 @@ impl Pipe {
         if std::mem::replace(&mut self.database, database) == database {
             return Ok(());
         }
-        // Alone, so that no key is written into the former database if the node refuses.
+        // Send `SELECT` on its own, so that no key lands in the previous database if it is rejected.
         self.send_batch()?;
         self.read_replies()?;
         self.node.send(&["SELECT", &database.to_string()])?;
@@ -218,7 +220,7 @@ impl Pipe {
         Ok(reply)
     }
 
-    /// Sends the queued commands, and then reads the replies to those before.
+    /// Sends the queued batch, and then reads the previous batch's replies.
     fn send_batch(&mut self) -> Result<()> {
         if self.queued.commands > 0 {
             self.node.send_bytes(&self.queued.bytes)?;
@@ -253,7 +255,8 @@ impl Pipe {
     fn explain(&self, error: Error, words: &[impl AsRef<[u8]>]) -> Error {
         match (error.within(describe_command(words)), &self.large) {
             (Error::Refused(why), _) if error_replies::is_out_of_memory(&why) => {
-                // More shards may not help: the slots that are larger than estimated may stay together.
+                // Do not suggest more shards, because the underestimated slots might still end up on
+                // the same shard.
                 Error::Refused(format!(
                     "{why}; raise spec.resources.limits.memory, and maxmemory if spec.config sets it"
                 ))

@@ -1,15 +1,15 @@
-//! A connection for questions that may be asked twice. It is opened when it is needed.
+//! A lazily opened, reusable connection for idempotent queries.
 
 use std::time::Duration;
 
 use super::{Access, Connection};
 use crate::error::{Error, Result};
 
-/// The way to one server, and the connection of the last question if it was answered.
+/// A server's connection settings, and the cached connection if it is still usable.
 pub(crate) struct KeptConnection<'a> {
     address: &'a str,
     access: &'a Access,
-    /// Time limit for each read.
+    /// Read timeout.
     limit: Duration,
     open: Option<Connection>,
 }
@@ -19,10 +19,11 @@ impl<'a> KeptConnection<'a> {
         Self { address, access, limit, open: None }
     }
 
-    /// Asks on the open connection, and after a failure on a new one: a server may close an idle connection.
+    /// Runs a query on the cached connection. Retries on a new connection if that fails, because the
+    /// server may have closed an idle connection.
     ///
     /// # Errors
-    /// If the question fails on a new connection.
+    /// Fails if the query fails on a new connection.
     pub(crate) fn ask<T>(&mut self, question: impl Fn(&mut Connection) -> Result<T>) -> Result<T> {
         if let Some(Ok(answer)) = self.open.as_mut().map(&question) {
             return Ok(answer);
@@ -30,7 +31,7 @@ impl<'a> KeptConnection<'a> {
         self.open = None;
         let mut connection = Connection::open_with_limit(self.address, self.access, self.limit)?;
         let answer = question(&mut connection);
-        // After any other error, a late reply could be taken for that of the next question.
+        // After any other error, a late reply could be mistaken for the next query's reply.
         if matches!(answer, Ok(_) | Err(Error::Refused(_))) {
             self.open = Some(connection);
         }

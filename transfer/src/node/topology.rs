@@ -1,4 +1,4 @@
-//! Finds the shards of a cluster, and the slot of a key.
+//! Discovers a cluster's shards and their node addresses.
 
 use std::net::SocketAddr;
 
@@ -15,12 +15,12 @@ pub(crate) struct ShardNodes {
     pub(crate) id: NodeId,
     /// The address of its primary.
     pub(crate) primary: String,
-    /// The addresses of its replicas that could be elected. Stale ones cannot.
+    /// The addresses of its replicas that are eligible for failover, which excludes stale replicas.
     pub(crate) replicas: Vec<String>,
     pub(crate) slots: Slots,
 }
 
-/// Returns the shards that have these slots, as the first of the seeds that replies lists them.
+/// Returns the shards that own these slots, according to the first seed that responds.
 pub(crate) fn find_shards(seeds: &[SocketAddr], access: &Access, slots: &Slots) -> Result<Vec<ShardNodes>> {
     let mut found = Err(Error::Refused("the task does not specify any nodes".to_owned()));
     for seed in seeds {
@@ -29,7 +29,7 @@ pub(crate) fn find_shards(seeds: &[SocketAddr], access: &Access, slots: &Slots) 
     found
 }
 
-/// Returns the shards that have these slots, in the order of their slots.
+/// Returns the shards that own these slots, in slot order.
 pub(crate) fn shards_listed_by(node: &mut Connection, slots: &Slots) -> Result<Vec<ShardNodes>> {
     let lines = read_lines(node)?;
     let address = |line: &NodeLine| address_of(line, node);
@@ -57,7 +57,7 @@ pub(crate) fn shards_listed_by(node: &mut Connection, slots: &Slots) -> Result<V
     }
 }
 
-/// Returns a primary that owns no slots, as `lister` lists it, without its replicas.
+/// Looks up a primary without slots in the `CLUSTER NODES` output of `lister`. Omits its replicas.
 pub(crate) fn find_shard_without_slots(lister: &mut Connection, id: &NodeId) -> Result<ShardNodes> {
     let line = read_lines(lister)?.into_iter().find(|line| line.id == *id && line.primary.is_none());
     match line.and_then(|line| address_of(&line, lister)) {
@@ -68,8 +68,8 @@ pub(crate) fn find_shard_without_slots(lister: &mut Connection, id: &NodeId) -> 
     }
 }
 
-/// Returns the address of a node in the list of `lister`. A node that has never met another one does
-/// not know its own.
+/// Returns the address of a node listed by `lister`. A node that has never met a peer does not know its
+/// own IP, so this falls back to the connection's address.
 pub(crate) fn address_of(line: &NodeLine, lister: &Connection) -> Option<String> {
     let asked_at = lister.address().rsplit(':').next().and_then(|port| port.parse().ok());
     match line.ip {
@@ -78,7 +78,8 @@ pub(crate) fn address_of(line: &NodeLine, lister: &Connection) -> Option<String>
     }
 }
 
-/// Returns what the primary of a shard says about itself, if it still owns exactly the listed slots.
+/// Returns the primary's own `CLUSTER NODES` line, provided that it still owns exactly the shard's
+/// slots.
 pub(crate) fn own_line(primary: &mut Connection, shard: &ShardNodes) -> Result<NodeLine> {
     let own = read_lines(primary)?.into_iter().find(|line| line.has_flag(Flag::Myself));
     own.filter(|own| own.id == shard.id && own.slots == shard.slots).ok_or_else(|| {
@@ -89,7 +90,7 @@ pub(crate) fn own_line(primary: &mut Connection, shard: &ShardNodes) -> Result<N
     })
 }
 
-/// Returns the id of the node. A stable address can lead to another one at any time.
+/// Returns the connected node's ID. A stable address can be rerouted to a different node at any time.
 pub(crate) fn own_id(node: &mut Connection) -> Result<Option<NodeId>> {
     Ok(read_lines(node)?.into_iter().find(|line| line.has_flag(Flag::Myself)).map(|own| own.id))
 }

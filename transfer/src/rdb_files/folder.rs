@@ -1,4 +1,4 @@
-//! Finds RDB files in a storage, and reads each as a stream.
+//! Finds RDB files in storage and streams them.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Cursor, Read, Sink};
@@ -10,19 +10,19 @@ use valkey_cluster_core::protocol::rdb::Reader;
 use crate::error::{Error, Result};
 use crate::storage::{LargeFile, ObjectStorage};
 
-/// The bytes of one request.
+/// Size of each range request, in bytes.
 const RANGE: u64 = 8 << 20;
-/// The bytes that are decompressed at a time.
+/// Size of the decompression buffer, in bytes.
 const BUFFER: usize = 64 << 10;
-/// The first bytes of a file that is compressed with gzip (RFC 1952).
+/// The gzip magic number (RFC 1952).
 const GZIP: [u8; 2] = [0x1f, 0x8b];
-/// How many names the error about a missing file has.
+/// Maximum number of file names to suggest when a pattern has no match.
 const SUGGESTED: usize = 5;
 
-/// Returns the files that the patterns match, each once.
+/// Returns the files that match the patterns, without duplicates.
 ///
 /// # Errors
-/// If a pattern matches none. A typing mistake must not pass for an export without keys.
+/// Fails if a pattern has no match, so that a typo is not mistaken for an empty export.
 pub(super) fn find_files(storage: &ObjectStorage, wanted: &RdbFiles) -> Result<Vec<LargeFile>> {
     let (mut listings, mut found) = (BTreeMap::new(), BTreeMap::new());
     for entry in &wanted.patterns {
@@ -49,7 +49,7 @@ pub(super) fn find_files(storage: &ObjectStorage, wanted: &RdbFiles) -> Result<V
     Ok(found.into_values().collect())
 }
 
-/// Lets `read` read the RDB in a file to its end, and checks what follows it.
+/// Passes a file's RDB reader to `read`, which must consume it, and then checks for trailing data.
 pub(super) fn read_file<T>(
     storage: &ObjectStorage,
     file: &LargeFile,
@@ -97,8 +97,9 @@ fn archive_kind(start: &[u8]) -> Option<&'static str> {
     FORMATS.into_iter().find(|(offset, magic, _)| has_magic(*offset, magic)).map(|(.., kind)| kind)
 }
 
-/// Refuses commands or a second snapshot after the first, which must not be dropped. Like a server, it ignores
-/// anything else, such as the zeros that fill a page blob of Azure, or the end mark of a diskless sync.
+/// Rejects trailing commands or a second snapshot, which must not be dropped silently. Like a server,
+/// ignores other trailing data, such as an Azure page blob's zero padding or a diskless sync's EOF
+/// marker.
 fn check_rest(rest: &mut impl BufRead) -> Result<()> {
     let mut start = Vec::new();
     rest.take(6).read_to_end(&mut start)?;
@@ -110,7 +111,7 @@ fn check_rest(rest: &mut impl BufRead) -> Result<()> {
             "it contains multiple snapshots; store each in a separate file".to_owned(),
         ));
     }
-    // The checksum of gzip comes last.
+    // Read to the end to verify the gzip checksum.
     io::copy(rest, &mut io::sink())?;
     Ok(())
 }
@@ -121,7 +122,8 @@ fn part_of_aof() -> Error {
     Error::Refused(why.to_owned())
 }
 
-/// What a reader finds beyond the end of a file. Unlike the snapshot of a server, the file would end there again.
+/// Turns a read past the end of the file into a permanent error. Unlike an interrupted snapshot from a
+/// server, a truncated file is not worth retrying.
 struct EarlyEnd;
 
 impl Read for EarlyEnd {
@@ -130,11 +132,11 @@ impl Read for EarlyEnd {
     }
 }
 
-/// The bytes of a file, with one request for each range.
+/// Reads a file through consecutive range requests.
 struct Ranges<'a> {
     storage: &'a ObjectStorage,
     file: &'a LargeFile,
-    /// The place of the next range.
+    /// The offset of the next range.
     next: u64,
     range: Cursor<Vec<u8>>,
 }
@@ -162,7 +164,7 @@ impl Read for Ranges<'_> {
     }
 }
 
-/// Tells the errors of the compression from those of the storage.
+/// A gzip reader that distinguishes decompression errors from storage errors.
 struct Gzip<'a>(MultiGzDecoder<Ranges<'a>>);
 
 impl Read for Gzip<'_> {

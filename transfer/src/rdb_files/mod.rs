@@ -1,4 +1,4 @@
-//! Loads RDB files that another server has written into closed shards.
+//! Loads another server's RDB files into closed shards.
 
 mod folder;
 mod survey;
@@ -17,12 +17,12 @@ use crate::parallel::map_parallel;
 use crate::progress::Progress;
 use crate::storage::LargeFile;
 
-/// Replaces all keys with those of the files. No key is loaded before all files were read once, and were
-/// found to fit.
+/// Replaces the cluster's keys with the files' contents. Nothing is loaded until all files have been
+/// validated and found to fit.
 ///
 /// # Errors
-/// If a file is missing or damaged, if a key is in two files, or if the nodes cannot take the data or need
-/// another slot layout for it.
+/// Fails if a file is missing or damaged, if a key is in two files, or if the data does not fit the
+/// nodes or their slot layout.
 pub fn load_rdb_files(
     task: &Task,
     access: &Access,
@@ -35,7 +35,8 @@ pub fn load_rdb_files(
 
     progress.begin(TransferPhase::Verifying, 0);
     let screen = Screen::new(&wanted.filter, &modules);
-    // One at a time, because each reader holds a whole value, and the largest is not known yet.
+    // Scan one file at a time, because each reader buffers a whole value and the largest size is not
+    // known yet.
     let surveys = map_parallel(&files, 1, |file, stop| {
         read_file(&storage, file, |reader| Survey::read(reader, &screen, &targets, (progress, stop)))
     })?;
@@ -71,7 +72,7 @@ pub fn load_rdb_files(
     })
 }
 
-/// Returns the name of the only file, or the number of the files with the first and the last.
+/// Returns the name of a single file, or the file count with the first and last name.
 fn describe(files: &[LargeFile]) -> String {
     match files {
         [first, .., last] => format!("{} RDB files ({} to {})", files.len(), first.path, last.path),

@@ -1,4 +1,4 @@
-//! Reads an RDB file once before any key is loaded. That checks it, and shows what it needs of the nodes.
+//! Scans an RDB file before loading it, to validate it and determine its requirements.
 
 use std::io::{BufRead, Write};
 
@@ -14,19 +14,19 @@ use crate::load::{Needs, Screen, Targets};
 use crate::parallel::Stop;
 use crate::progress::Progress;
 
-/// The least memory that a key takes besides its name and value, in bytes.
+/// Minimum memory overhead per key, in bytes.
 const PER_KEY: u64 = 32;
-/// How many times their size in the file the keys are believed to take in memory. The figure of a server also
-/// has its buffers and its backlog, which may be far more than its keys.
+/// Upper bound on the ratio of memory usage to file size. The usage recorded in the file includes the
+/// server's buffers and backlog, which can far exceed its dataset.
 const MOST_EXPANSION: u64 = 10;
 
-/// The keys of one file that are to be loaded.
+/// Statistics about the keys to load from one file.
 pub(super) struct Survey {
     pub(super) keys: u64,
     largest_value: u64,
     databases: u64,
     version: Option<Version>,
-    /// An estimate of their memory in each slot that has keys, in bytes.
+    /// Estimated memory usage per non-empty slot, in bytes.
     memory: Vec<(u16, u64)>,
 }
 
@@ -62,7 +62,7 @@ impl Survey {
     }
 }
 
-/// Returns what these files need together.
+/// Returns the combined requirements of these files.
 pub(super) fn needs_of(surveys: &[Survey]) -> Needs {
     Needs {
         version: surveys.iter().filter_map(|survey| survey.version).max(),

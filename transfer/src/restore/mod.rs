@@ -1,4 +1,4 @@
-//! Chooses the backup of a restore or a refill, and says what is special about the choice.
+//! Chooses the backup for a restore or refill, and reports any caveats about the choice.
 
 mod point_in_time;
 mod replay;
@@ -19,15 +19,15 @@ use crate::error::{Error, Result};
 use crate::node::Access;
 use crate::progress::Progress;
 
-/// How many names the error about a missing backup has.
+/// Maximum number of names to suggest when a backup is not found.
 const SUGGESTED: usize = 5;
 
-/// Replaces the keys in the slots of the task with those of a backup and of its journal. No key is loaded
-/// before both were read once, and the backup was found to fit.
+/// Replaces the keys in the task's slots from a backup and its journal. Nothing is loaded until both
+/// have been verified and the backup is known to fit.
 ///
 /// # Errors
-/// If the backup is missing, damaged or in doubt, if the nodes cannot take it or need another slot
-/// layout for it, or if one fails over four times.
+/// Fails if the backup is missing, damaged or ambiguous, if it does not fit the nodes or their slot
+/// layout, or if failovers interrupt four attempts.
 pub fn restore(
     task: &Task,
     access: &Access,
@@ -63,7 +63,8 @@ pub fn restore(
     }
 }
 
-/// Returns `None` if the directory has no backup at all. A wrong name must not pass for a first start.
+/// Loads a backup by name. Only returns `None` if the directory has no backups at all, so that a wrong
+/// name is not mistaken for a first deployment.
 fn load_named(shards: ClosedShards<'_>, sources: Sources<'_>, name: &str) -> Result<Option<Loaded>> {
     let catalog = sources.catalog;
     if let Some(why) = catalog.unreadable().get(name) {
@@ -117,7 +118,7 @@ fn load_time(
     Ok(lacking(loaded, warning))
 }
 
-/// Marks a load as incomplete if there is a reason.
+/// Marks a load as incomplete if `why` is set.
 fn lacking(mut loaded: Loaded, why: Option<String>) -> Loaded {
     if let Some(why) = why {
         loaded.mark_incomplete(&why);
@@ -125,10 +126,12 @@ fn lacking(mut loaded: Loaded, why: Option<String>) -> Loaded {
     loaded
 }
 
-/// A lost shard has nothing better to wait for, so it takes a damaged journal as far as it goes.
+/// Refills lost shards from a backup. Replays the intact part of a damaged journal, because there is no
+/// better source to wait for.
 fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a Backup) -> Result<Loaded> {
     let (task, is_own) = (shards.task, backup.is_made_by(&shards.task.cluster));
-    // The cluster that this one was restored from may have gone on writing.
+    // If the backup is from the cluster that this cluster was restored from, skip that cluster's later
+    // writes.
     let extent = match task.origin.replayed_until {
         _ if is_own => Extent::LastWrite,
         Some(time) => Extent::Until(time),
@@ -144,8 +147,8 @@ fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a B
     Ok(lacking(shards.load(&source)?, unjournaled.or(damage).or_else(|| source.gap())))
 }
 
-/// Loads the newest backup of the cluster that is intact. Only a damage makes it take an older one: a
-/// missing key or an outage can be mended, and the newer data is then still there.
+/// Loads the cluster's newest intact backup. Only falls back to an older backup on damage, because a
+/// missing key or an outage can be fixed without losing the newer data.
 fn refill(shards: ClosedShards<'_>, sources: Sources<'_>) -> Result<Option<Loaded>> {
     let catalog = sources.catalog;
     let (cluster, candidates) =
@@ -167,7 +170,7 @@ fn refill(shards: ClosedShards<'_>, sources: Sources<'_>) -> Result<Option<Loade
     for backup in &candidates {
         match refill_from(shards, sources, backup) {
             Ok(mut loaded) => {
-                // With a whole journal, an older backup leads to the same data.
+                // With a complete journal, an older backup yields the same data.
                 if let Some(why) = damage.filter(|_| loaded.replayed_until.is_none() || !loaded.is_complete) {
                     loaded.mark_incomplete(&format!(
                         "the older backup {} was loaded, because a newer one is damaged ({why})",

@@ -1,5 +1,5 @@
-//! Finds an intact backup and journal for a point in time, or else the last time that has one. A replicated bucket
-//! can lack any of its newest objects.
+//! Finds an intact backup and journal for a point in time, or else the latest restorable time. A
+//! replicated bucket may be missing any of its newest objects.
 
 use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::BackupChoice;
@@ -8,12 +8,12 @@ use valkey_cluster_core::model::transfer::catalog::Backup;
 use super::source::{Extent, Source, Sources, how_to_choose_time};
 use crate::error::{Error, Result};
 
-/// How many backups are read in search of an intact one.
+/// Maximum number of backups to try.
 const TRIED: usize = 3;
 
 impl<'a> Sources<'a> {
-    /// Passes the data of this time to `read`, and returns its result with a warning if an earlier time had to be used.
-    /// If `read` finds the backup damaged, an older one is tried.
+    /// Calls `read` with the source for this time, and returns its result, plus a warning if an earlier
+    /// time had to be used. Tries an older backup if `read` reports damage.
     pub(super) fn read_at<T>(
         self,
         time: Moment,
@@ -64,8 +64,8 @@ impl<'a> Sources<'a> {
         ))
     }
 
-    /// Refuses a damaged backup or journal, and names the newest data that can still be loaded. The user can wait for
-    /// a repair, so a cluster never opens with less than it was asked for.
+    /// Builds the error for a damaged backup or journal, suggesting the newest data that can still be
+    /// loaded. There is no automatic fallback, because the user may prefer to wait for a repair.
     pub(super) fn refusal(self, backup: &Backup, among: &BackupChoice, why: &str) -> Error {
         let mut choices = vec!["repair it, or wait until the storage is fully copied".to_owned()];
         let (name, time) = self.newest_intact(backup);
@@ -79,7 +79,7 @@ impl<'a> Sources<'a> {
         Error::Refused(format!("{why}; {}", choices.join(", or ")))
     }
 
-    /// Returns the newest intact backup up to this one, and the last time that an intact backup and journal reach.
+    /// Returns the newest intact backup no later than `newest`, and the latest restorable time.
     fn newest_intact(self, newest: &Backup) -> (Option<&'a str>, Option<Moment>) {
         let candidates = self.catalog.made_by(&newest.cluster).skip_while(|other| other.name != newest.name);
         let mut name = None;

@@ -1,4 +1,4 @@
-//! Repeats the writes of a journal on closed shards that have its snapshots.
+//! Replays a journal on closed shards after their snapshots have been loaded.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -12,19 +12,19 @@ use crate::error::{Error, Result};
 use crate::load::{Routed, Router, Targets, Writer};
 use crate::progress::Progress;
 
-/// One leg that is being replayed.
+/// Replays one [`Leg`]: the writes to a set of slots, along one route through the replication streams.
 pub(super) struct Player<'a> {
     leg: &'a Leg,
     router: Router<'a>,
     /// The offset of the next byte that it needs.
     next: u64,
-    /// The beginning of a command that goes on in the next chunk.
+    /// A partial command that continues in the next chunk.
     unfinished: Vec<u8>,
-    /// The names of the commands without a key, which were left out.
+    /// The names of the keyless commands that were skipped.
     keyless: BTreeSet<String>,
 }
 
-/// Replays these legs side by side. Returns the names of the commands that were left out.
+/// Replays all legs in a single pass over the journal. Returns the names of the skipped commands.
 pub(super) fn replay(
     (journal, scan): (&Journal<'_>, &Scan),
     mut players: Vec<Player<'_>>,
@@ -64,7 +64,7 @@ impl<'a> Player<'a> {
         self.next == self.leg.route.end() && self.unfinished.is_empty()
     }
 
-    /// Repeats the commands of a chunk, as far as they are next on its route.
+    /// Replays the part of a chunk that comes next on this leg's route.
     fn take(
         &mut self,
         chunk: &Chunk,
@@ -80,7 +80,8 @@ impl<'a> Player<'a> {
         let until = piece.until.min(chunk.end());
         let place = |offset: u64| usize::try_from(offset - chunk.from).unwrap_or(usize::MAX);
         let mut rest = bytes.get(place(self.next)..place(until)).unwrap_or_default();
-        // Only the command that has begun in an earlier chunk is copied, in pieces that double.
+        // Complete the partial command from the previous chunk. Append in doubling steps to avoid
+        // copying the whole chunk.
         while !self.unfinished.is_empty() && !rest.is_empty() {
             let mut input = std::mem::take(&mut self.unfinished);
             let (more, later) = rest.split_at(rest.len().min(input.len().max(4096)));
@@ -98,7 +99,8 @@ impl<'a> Player<'a> {
         Ok(())
     }
 
-    /// Repeats the whole commands in bytes that end at this offset. Returns how many bytes are left.
+    /// Replays the complete commands in `rest`, which ends at stream offset `end`. Returns the number
+    /// of leftover bytes.
     fn repeat_all(
         &mut self,
         mut rest: &[u8],
@@ -128,7 +130,8 @@ impl<'a> Player<'a> {
         writer: &mut Writer<'_>,
     ) -> Result<()> {
         if name == b"CLUSTER" {
-            // The other subcommands only accompany a migration, whose keys come and go as plain commands.
+            // Only `FLUSHSLOT` matters. The other subcommands coordinate migrations, whose keys are
+            // added and removed by ordinary commands.
             let flushed = flushed_slot(words).filter(|slot| self.router.selection.slots.contains(*slot));
             let Some(slot) = flushed else { return Ok(()) };
             writer.flush()?;

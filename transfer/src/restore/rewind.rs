@@ -1,4 +1,4 @@
-//! Checks a rewind while the cluster still serves clients.
+//! Validates a rewind (an in-place point-in-time restore) while the cluster is still serving clients.
 
 use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::{BackupChoice, Task};
@@ -11,7 +11,7 @@ use crate::load::Targets;
 use crate::node::Access;
 use crate::progress::Progress;
 
-/// Reads everything that a rewind to this time would load, and everything that would undo it.
+/// Verifies the data needed to rewind to this time, and the data needed to undo the rewind.
 ///
 /// # Errors
 /// If either is missing, damaged or too large for the nodes.
@@ -34,12 +34,14 @@ pub fn check_rewind(
     })
 }
 
-/// `verified` names a backup whose files have already been read.
+/// Checks that the cluster's current state could be restored. `verified` names a backup that has
+/// already been verified.
 fn check_undo(sources: Sources<'_>, access: &Access, verified: &str) -> Result<()> {
     let newest =
         sources.catalog.made_by(&sources.task.cluster).next().filter(|backup| backup.journal.is_some());
     let newest = newest.ok_or_else(|| Error::Refused("the journal has no base backup".to_owned()))?;
-    // Only the newest backup is held against retention afterwards, so an older one is no substitute.
+    // Only the newest backup is protected from retention afterwards, so do not fall back to an older
+    // one.
     let source = sources.open(newest, Extent::LastWrite)?;
     let stored_until = sources.task.journal.as_ref().and_then(|journal| journal.stored_until);
     if let Some(why) = source.damage(stored_until).or_else(|| source.gap()) {

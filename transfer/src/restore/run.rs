@@ -1,4 +1,4 @@
-//! Loads one backup into closed shards, whose number need not be that of the backup.
+//! Loads one backup into closed shards. The shard count may differ from the backup's.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -31,7 +31,7 @@ pub(super) struct ClosedShards<'a> {
 }
 
 impl ClosedShards<'_> {
-    /// Replaces the keys in the slots of the task with those of this source.
+    /// Replaces the keys in the task's slots with the source's keys.
     pub(super) fn load(self, source: &Source<'_>) -> Result<Loaded> {
         let (Self { task, access, archive, progress }, name) = (self, source.backup.name.as_str());
         tracing::info!(name, "restoring");
@@ -62,7 +62,7 @@ impl ClosedShards<'_> {
         Ok(summary)
     }
 
-    /// Empties the shards, for a directory without a backup.
+    /// Flushes the shards when there is no backup to load.
     pub(super) fn start_empty(self) -> Result<Loaded> {
         let shards = with_attempts(|| {
             let targets = Targets::find(self.task, self.access, &self.task.slots)?;
@@ -86,7 +86,7 @@ struct Run<'a> {
     archive: &'a Archive,
     name: &'a str,
     manifest: &'a Manifest,
-    /// The journal after it, if that is replayed.
+    /// The scanned journal, if it is to be replayed.
     scan: Option<&'a Scan>,
     modules: SourceModules,
     progress: &'a Progress,
@@ -116,8 +116,8 @@ impl Run<'_> {
         check_modules(&files, &targets)
     }
 
-    /// Loads these slots. Returns the shards that are complete, and why the others are not. `keyless` gets
-    /// the names of the commands that a replay has left out.
+    /// Loads these slots. Returns the fully loaded shards, and the first error among the others. Adds
+    /// the names of skipped commands to `keyless`.
     fn load(
         &self,
         slots: &Slots,
@@ -130,21 +130,21 @@ impl Run<'_> {
             targets.suspend_expiry()?;
             let owners = self.selection(slots, self.takes_libraries());
             keyless.extend(self.load_legs(&targets, (scan, &scan.replay.owners), owners)?);
-            // A key that the owner of a partly migrated slot still has counts, as it does for clients.
+            // In a partially migrated slot, the owner's copy of a key wins, as it does for clients.
             let open =
                 scan.replay.importers.iter().fold(Slots::none(), |all, leg| all.or(&leg.slots)).and(slots);
             let kept = targets.list_keys(&open)?;
             let importers = Selection { except: Some(&kept), ..self.selection(slots, false) };
             keyless.extend(self.load_legs(&targets, (scan, &scan.replay.importers), importers)?);
         } else {
-            // The keys of the owner of a slot come last, and replace those of its target.
+            // Load the slot owner's keys last, so that they overwrite the migration target's copies.
             self.load_parts(&targets, &files, |file| file.imported_slots.and(slots))?;
             self.load_parts(&targets, &files, |file| file.slots.and(slots))?;
         }
         targets.loaded_shards()
     }
 
-    /// Loads the slots of each file that `part_of` returns.
+    /// From each file, loads the slots that `part_of` selects.
     fn load_parts(
         &self,
         targets: &Targets<'_>,
@@ -157,14 +157,15 @@ impl Run<'_> {
         self.load_files(targets, &all.collect::<Vec<_>>()).map(drop)
     }
 
-    /// Loads the snapshots of some legs, and replays them.
+    /// Loads the snapshots for these legs, and then replays their writes.
     fn load_legs(
         &self,
         targets: &Targets<'_>,
         (scan, legs): (&Scan, &[Leg]),
         all: Selection<'_>,
     ) -> Result<BTreeSet<String>> {
-        // All shards have the same libraries, and the one with the most slots has stayed to the end.
+        // All shards have the same libraries. Use the shard with the most slots, because it still
+        // exists at the end of the replay.
         let rank = |leg: &&Leg| (leg.route.shard.is_some(), leg.slots.len());
         let with_libraries = legs.iter().max_by_key(rank).filter(|_| all.libraries);
         let parts: Vec<Slots> = legs.iter().map(|leg| leg.slots.and(all.slots)).collect();
@@ -176,7 +177,8 @@ impl Run<'_> {
         }
         let nothing = Slots::none();
         let files = chosen.iter().filter_map(|(leg, file, selection)| {
-            // A leg that begins later needs the snapshot only for its database.
+            // A leg that starts after the snapshot only needs it to find the stream's selected
+            // database.
             let slots = if leg.since <= leg.route.start() { selection.slots } else { &nothing };
             Some(((*file)?, Selection { slots, ..*selection }))
         });
@@ -193,7 +195,8 @@ impl Run<'_> {
         Selection { slots, libraries, modules: &self.modules, except: None, screen: None }
     }
 
-    /// Loads a part of each file. Returns the database that the stream of each had selected.
+    /// Loads the selected part of each file. Returns the database that each file's replication stream
+    /// had selected.
     fn load_files(&self, targets: &Targets<'_>, files: &[(&ShardFile, Selection<'_>)]) -> Result<Vec<u64>> {
         let largest_value = files.iter().map(|(file, _)| file.largest_value).max().unwrap_or(0);
         let streams = count_streams(files.len(), largest_value);
@@ -210,8 +213,8 @@ impl Run<'_> {
         })
     }
 
-    /// Adds the settings of modules that only the source had to a refusal. A module does not say which of
-    /// its limits a value exceeds.
+    /// Appends the backup's module settings to a rejection if they differ from the cluster's, because
+    /// modules do not report which limit a value exceeds.
     fn with_module_settings(&self, error: Error) -> Error {
         let differs = |(name, value): &(&String, &String)| self.task.module_limits.get(*name) != Some(value);
         let settings = self.manifest.module_settings.iter().filter(differs);
@@ -226,7 +229,8 @@ impl Run<'_> {
         error.reworded(|why| format!("{why}; {advice}"))
     }
 
-    /// In a refill, the operator copies the present function libraries from the other shards.
+    /// Whether to load function libraries. In a refill, the operator copies the current libraries from
+    /// other shards instead.
     fn takes_libraries(&self) -> bool {
         self.task.slots.is_all()
     }
@@ -248,7 +252,7 @@ pub(super) fn needs_of(files: &[&ShardFile], scan: Option<&Scan>, slots: &Slots)
     })
 }
 
-/// Refuses files with keys of a type that the nodes have no module for.
+/// Rejects files that contain a module type that the nodes do not support.
 pub(super) fn check_modules(files: &[&ShardFile], targets: &Targets<'_>) -> Result<()> {
     let modules = SourceModules::named(files.iter().flat_map(|file| file.modules.clone()));
     for name in files.iter().flat_map(|file| &file.module_types) {

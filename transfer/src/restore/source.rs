@@ -9,21 +9,21 @@ use crate::archive::{Archive, Manifest, Scan};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
-/// How many windows the refusal of a time names.
+/// Maximum number of recovery windows to list when a time is rejected.
 const NAMED: usize = 8;
 
-/// How far a restore goes.
+/// How much of the journal a restore replays.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Extent {
-    /// It loads only the backup.
+    /// Load only the backup.
     Snapshot,
-    /// It replays the journal up to this time.
+    /// Replay the journal up to this time.
     Until(Moment),
-    /// It replays the journal up to the last stored write, if the backup has one.
+    /// Replay up to the last stored write, if the backup has a journal.
     LastWrite,
 }
 
-/// What is loaded.
+/// A backup to load, with the journal to replay after it.
 pub(super) struct Source<'a> {
     pub(super) backup: &'a Backup,
     pub(super) manifest: Manifest,
@@ -31,7 +31,7 @@ pub(super) struct Source<'a> {
     pub(super) extent: Extent,
 }
 
-/// The backups of a directory, for one task.
+/// The backups that a task can restore from.
 #[derive(Clone, Copy)]
 pub(super) struct Sources<'a> {
     pub(super) task: &'a Task,
@@ -41,8 +41,9 @@ pub(super) struct Sources<'a> {
 }
 
 impl<'a> Sources<'a> {
-    /// Prepares to load this backup, or the one before it if only that leads to all writes. A snapshot of a
-    /// replica that was ahead of the next primary is a dead end.
+    /// Opens this backup, or the previous one if only that can be replayed completely. This happens if
+    /// a snapshot came from a replica that was ahead of the next primary, so that the journal does not
+    /// continue from it.
     pub(super) fn best_from(self, backup: &'a Backup, extent: Extent) -> Result<Source<'a>> {
         let source = self.open(backup, extent)?;
         if !source.scan.as_ref().is_some_and(|scan| scan.damage.is_none() && !scan.replay.behind.is_empty()) {
@@ -76,10 +77,11 @@ impl<'a> Sources<'a> {
         Ok(Source { backup, scan: scan.transpose()?, manifest, extent })
     }
 
-    /// Returns the backups whose windows contain this time, newest first. They all lead to the same data.
+    /// Returns the backups whose recovery windows contain this time, newest first. They all yield the
+    /// same data.
     ///
     /// # Errors
-    /// If there is none, or if several clusters have one.
+    /// Fails if no backup matches, or if backups from several clusters do.
     pub(super) fn backups_at(self, time: Moment, among: &BackupChoice) -> Result<Vec<&'a Backup>> {
         let is_allowed = |backup: &&Backup| match among {
             BackupChoice::Named(name) => backup.name == *name,
@@ -154,7 +156,7 @@ impl<'a> Sources<'a> {
     }
 }
 
-/// Returns the words that precede a suggested time. Only a rewind restores the cluster's own history.
+/// Returns the phrase that introduces a suggested time in an error. `LatestOwn` implies a rewind.
 pub(super) fn how_to_choose_time(among: &BackupChoice) -> &'static str {
     match among {
         BackupChoice::LatestOwn => "rewind to",
@@ -163,8 +165,8 @@ pub(super) fn how_to_choose_time(among: &BackupChoice) -> &'static str {
 }
 
 impl Source<'_> {
-    /// Returns why the replay would lack writes that the journal has had. `stored_until` is a time that it is
-    /// known to have reached.
+    /// Returns why the replay would miss writes that were journaled, if it would. `stored_until` is a
+    /// time that the journal is known to have reached.
     pub(super) fn damage(&self, stored_until: Option<Moment>) -> Option<String> {
         let scan = self.scan.as_ref()?;
         let wanted = if let Extent::Until(time) = self.extent { Some(time) } else { stored_until };
@@ -175,7 +177,7 @@ impl Source<'_> {
             .or(is_short.map(|time| format!("the last segments before {} are missing", time.rfc_3339())))
     }
 
-    /// Returns a sentence if the replay needs this segment, which is known to have been stored, and it is gone.
+    /// Returns an error message if this previously stored segment is needed but missing.
     pub(super) fn missing(&self, stored: &SegmentId) -> Option<String> {
         let (scan, start) = (self.scan.as_ref()?, self.manifest.journal.as_ref()?);
         let is_needed = self.extent == Extent::LastWrite && *stored > start.bookmark.segment;
@@ -184,13 +186,13 @@ impl Source<'_> {
         (is_needed && !is_there).then(|| format!("{stored} is missing"))
     }
 
-    /// Returns the period around this time in which not every primary was observed. The segment just after it is
-    /// asked, because later ones merge old periods.
+    /// Returns the period around this time in which some primary was not observed. Uses the first
+    /// segment after that time, because later segments merge old periods.
     pub(super) fn untimed_around(&self, time: Moment) -> Option<Span> {
         self.scan.as_ref()?.last.as_ref()?.timeline.untimed_around(time)
     }
 
-    /// Returns a sentence if the journal has a gap after the backup.
+    /// Returns a warning if the journal has a gap after the backup.
     pub(super) fn gap(&self) -> Option<String> {
         let scan = self.scan.as_ref().filter(|scan| !scan.replay.behind.is_empty())?;
         Some(format!(
@@ -199,7 +201,7 @@ impl Source<'_> {
         ))
     }
 
-    /// Returns the time whose data the replay gives.
+    /// Returns the point in time that the replay restores.
     pub(super) fn replayed_until(&self) -> Option<Moment> {
         let scan = self.scan.as_ref()?;
         match self.extent {
@@ -212,7 +214,7 @@ impl Source<'_> {
     pub(super) fn last_whole_time(&self) -> Option<Moment> {
         let (start, timeline) =
             (self.manifest.journal.as_ref()?, &self.scan.as_ref()?.last.as_ref()?.timeline);
-        // A replay reads on until the segments have passed its time.
+        // Subtract 1 ms, because a replay needs a segment that is strictly later than its target time.
         let until = timeline.window_of(start, self.backup.finished_at, None)?.until.plus_ms(-1);
         (until >= self.backup.finished_at).then_some(until)
     }

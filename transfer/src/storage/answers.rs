@@ -1,5 +1,5 @@
-//! Reads the refusals of a storage before the library turns them into text, and notices that it has
-//! answered.
+//! HTTP middleware that parses storage error responses before `object_store` reduces them to text, and
+//! records whether the storage has ever responded.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use serde::Deserialize;
 use super::failure::{NoAnswer, Refusal};
 use super::retry::Contact;
 
-/// The body of an error: XML of S3, Google, Azure and AWS STS, or the JSON of OAuth.
+/// An error response body: XML from S3, Google, Azure or AWS STS, or JSON from OAuth.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ErrorBody {
@@ -37,10 +37,10 @@ impl ErrorBody {
     }
 }
 
-/// Makes the HTTP clients for one storage.
+/// Creates the HTTP clients for a storage backend.
 #[derive(Clone, Debug)]
 pub(super) struct Connector {
-    /// The URL with which all requests to the storage itself begin.
+    /// The URL prefix that distinguishes storage requests from token requests.
     pub(super) base_url: String,
     pub(super) contact: Arc<Contact>,
 }
@@ -72,7 +72,8 @@ impl HttpService for Client {
             if is_of_storage {
                 self.storage.contact.establish();
             }
-            // `rclone serve s3` sends a range with the status 200 (1.73), which the library would refuse.
+            // `rclone serve s3` 1.73 answers range requests with status 200, which `object_store` would
+            // reject.
             if response.headers().contains_key(CONTENT_RANGE) {
                 *response.status_mut() = StatusCode::PARTIAL_CONTENT;
             }
@@ -82,7 +83,8 @@ impl HttpService for Client {
         let region = region.map(str::to_owned);
         let body = response.into_body().bytes().await.unwrap_or_default();
         let ErrorBody { code, message, .. } = ErrorBody::parse(&String::from_utf8_lossy(&body));
-        // Any web server can send a 503, but only a storage calls it SlowDown or ServerBusy.
+        // Any web server can return 503, but an error code such as SlowDown or ServerBusy identifies an
+        // object store.
         if is_of_storage && !code.is_empty() {
             self.storage.contact.establish();
         }

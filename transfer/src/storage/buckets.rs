@@ -1,7 +1,8 @@
-//! Opens a bucket of S3, Google Cloud Storage or Azure with the identity that the spec names.
+//! Opens an S3, Google Cloud Storage or Azure bucket with the identity configured in the spec.
 //!
-//! Without credentials, the library would ask the metadata address of the cloud for those of the worker.
-//! That happens only for Workload Identity on GKE, which works in this way and has its own field.
+//! Without credentials, `object_store` would fetch the worker's credentials from the cloud metadata
+//! service. That is only allowed for GKE Workload Identity, which relies on it and has its own spec
+//! field.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,21 +25,21 @@ use super::retry::Contact;
 use crate::error::{Error, Result};
 use crate::secret::Secret;
 
-/// Time limit for one request. It is above the 20 s after which a node drops a reader that stalls,
-/// so that a storage that hangs for a while costs only the snapshot.
+/// Request timeout. It exceeds the 20 s after which a node drops a stalled reader, so a temporary
+/// storage hang only restarts the snapshot.
 const REQUEST: Duration = Duration::from_mins(2);
-/// The token services on the worker itself, which no proxy can reach.
+/// Token services that are local to the worker, and must bypass the proxy.
 const LOCAL_HOSTS: &str = "169.254.0.0/16,fd00:ec2::23,metadata.google.internal";
 
-/// What a Pod has been given to log in with.
+/// The credentials available to the Pod.
 pub(crate) struct Logins<'a> {
     /// The Secret with the credentials.
     pub(crate) storage: Option<Secret<'a>>,
     /// The Secret with the CA.
     pub(crate) authority: Option<Secret<'a>>,
-    /// The Secret with the login at the proxy.
+    /// The Secret with the proxy credentials.
     pub(crate) proxy: Option<Secret<'a>>,
-    /// The environment, in which webhooks describe the identity of the `ServiceAccount`.
+    /// The environment variables, which webhooks use to inject the `ServiceAccount`'s cloud identity.
     pub(crate) variables: &'a BTreeMap<String, String>,
 }
 
@@ -48,12 +49,12 @@ impl Logins<'_> {
     }
 }
 
-/// Opens the directory of a storage that is no volume. It makes no request yet.
+/// Opens a directory in a bucket, without sending any requests.
 ///
 /// # Errors
 /// If a name, a URL or a Secret cannot be used.
 pub(crate) fn open_bucket(storage: &Storage, logins: &Logins<'_>) -> Result<ObjectStorage> {
-    // It fails only if a provider is installed already.
+    // This only fails if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut client = Client {
         options: client_options(storage.proxy.as_ref(), logins)?,
@@ -80,7 +81,7 @@ pub(crate) fn open_bucket(storage: &Storage, logins: &Logins<'_>) -> Result<Obje
     })
 }
 
-/// What the clients of all kinds of buckets have in common.
+/// Client settings shared by all cloud providers.
 struct Client<'a> {
     options: ClientOptions,
     contact: Arc<Contact>,
@@ -89,7 +90,7 @@ struct Client<'a> {
 }
 
 impl Client<'_> {
-    /// Returns the options and the connector for a storage at this URL.
+    /// Returns the client options and connector for this endpoint.
     fn for_endpoint(&self, url: &Url) -> (ClientOptions, Connector) {
         let connector = Connector { base_url: text_of(url), contact: Arc::clone(&self.contact) };
         (self.options.clone().with_allow_http(url.scheme() == "http"), connector)
@@ -102,12 +103,14 @@ impl Client<'_> {
     }
 }
 
-/// [`Contact`] repeats requests instead, because only it knows whether the storage has answered.
+/// Disables `object_store`'s retries. [`Contact`] retries instead, because it knows whether the storage
+/// has ever responded.
 fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }
 
-/// Returns the options of the HTTP client. The image has no file with CAs.
+/// Returns the HTTP client options, using built-in root certificates because the image has no CA
+/// bundle.
 fn client_options(proxy: Option<&Proxy>, logins: &Logins<'_>) -> Result<ClientOptions> {
     let own = logins.authority.as_ref().map(Secret::authorities).transpose()?.unwrap_or_default();
     let mut options = ClientOptions::new().with_no_system_certificates(true).with_timeout(REQUEST);
@@ -119,7 +122,7 @@ fn client_options(proxy: Option<&Proxy>, logins: &Logins<'_>) -> Result<ClientOp
     let Some(proxy) = proxy else { return Ok(options) };
     let mut url = parse_url("storage.proxy.url", &proxy.url)?;
     if let Some(login) = &logins.proxy {
-        // A URL keeps a percent sign as it is, and the client decodes it.
+        // `Url` does not escape percent signs, but the client decodes them.
         let escaped = |key| login.text(key).map(|text| text.replace('%', "%25"));
         let (user, password) = (escaped(secret_keys::PROXY_USER)?, escaped(secret_keys::PROXY_PASSWORD)?);
         url.set_username(&user).and_then(|()| url.set_password(Some(&password))).map_err(|()| {
@@ -138,8 +141,8 @@ fn text_of(url: &Url) -> String {
     url.as_str().trim_end_matches('/').to_owned()
 }
 
-/// Returns a name that becomes part of a URL or a header. An object may be older than the rules of the
-/// API that refuse other characters.
+/// Validates a name for use in a URL or header. The `ValkeyCluster` may predate the CRD rules that
+/// reject other characters.
 fn plain_name<'a>(field: &str, name: &'a str) -> Result<&'a str> {
     if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte)) {
         return Ok(name);
@@ -152,7 +155,7 @@ fn plain_name<'a>(field: &str, name: &'a str) -> Result<&'a str> {
 fn s3_builder(bucket: &Bucket, logins: &Logins<'_>, client: &mut Client<'_>) -> Result<AmazonS3Builder> {
     let name = plain_name("storage.s3.bucket", &bucket.name)?;
     let own_region = logins.variable("AWS_REGION");
-    // No identity in China or GovCloud can reach the default region.
+    // Identities in China and GovCloud cannot access the default region.
     let partition =
         own_region.as_deref().filter(|region| region.starts_with("cn-") || region.starts_with("us-gov-"));
     let region =
@@ -174,7 +177,7 @@ fn s3_builder(bucket: &Bucket, logins: &Logins<'_>, client: &mut Client<'_>) -> 
         .with_client_options(options)
         .with_http_connector(connector)
         .with_retry(no_retries())
-        // Not every storage can delete many objects with one request.
+        // Some S3-compatible stores do not support bulk deletes.
         .with_disable_bulk_delete(true);
     for (key, value) in s3_identity(logins, own_region.as_deref().unwrap_or(region), &mut client.secrets)? {
         builder = builder.with_config(key, value);
@@ -187,7 +190,7 @@ fn s3_builder(bucket: &Bucket, logins: &Logins<'_>, client: &mut Client<'_>) -> 
     })
 }
 
-/// The library does not export the type of this key.
+/// Parses the encryption config key, because `object_store` does not export its type.
 fn encryption_setting() -> Result<AmazonS3ConfigKey> {
     "aws_server_side_encryption"
         .parse()
@@ -300,7 +303,7 @@ fn with_workload_identity(
         .with_client_id(logins.variable("AZURE_CLIENT_ID")?)
         .with_tenant_id(logins.variable("AZURE_TENANT_ID")?)
         .with_federated_token_file(logins.variable("AZURE_FEDERATED_TOKEN_FILE")?);
-    // The webhook ends it with a slash, and the library adds one.
+    // The webhook's value has a trailing slash, and `object_store` adds another.
     Some(match logins.variable("AZURE_AUTHORITY_HOST") {
         Some(authority) => builder.with_authority_host(authority.trim_end_matches('/')),
         None => builder,
