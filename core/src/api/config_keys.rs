@@ -163,7 +163,7 @@ mod tests {
     const MEASURED: &str = include_str!("../../tests/golden/config-set.txt");
 
     #[test]
-    fn every_setting_that_a_server_calls_immutable_is_managed_or_read_at_start() {
+    fn immutable_settings_are_never_live() {
         let mut immutable = 0;
         for line in MEASURED.lines().filter(|l| !l.starts_with('#')) {
             let mut words = line.split_whitespace();
@@ -180,14 +180,14 @@ mod tests {
     }
 
     #[test]
-    fn every_known_name_read_at_start_exists_in_some_version() {
+    fn startup_settings_exist_in_valkey() {
         for key in valkey_config::IMMUTABLE {
             assert!(MEASURED.lines().any(|l| l.split_whitespace().next() == Some(key)), "{key}");
         }
     }
 
     #[test]
-    fn every_setting_belongs_to_one_group_only() {
+    fn setting_groups_are_disjoint() {
         for key in valkey_config::IMMUTABLE {
             let class = MANAGED.iter().find(|c| c.holds(key));
             assert!(class.is_none(), "{key} is in {class:?}");

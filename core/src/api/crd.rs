@@ -59,10 +59,10 @@ pub fn crd() -> CustomResourceDefinition {
         version.additional_printer_columns = Some(printer_columns());
         version.subresources.get_or_insert_default().scale = Some(scale_subresource());
         if let Some(schema) = version.schema.as_mut().and_then(|s| s.open_api_v3_schema.as_mut()) {
-            refuse_fields(schema);
-            mark_as_unseen(schema);
+            declare_unsupported_fields(schema);
+            set_default_status(schema);
             default_for_null(schema);
-            place_rules(schema);
+            attach_rules(schema);
             unwrap_lines(schema);
         }
     }
@@ -96,7 +96,7 @@ fn printer_columns() -> Vec<CustomResourceColumnDefinition> {
 }
 
 /// Declares the unsupported fields, so that validation rules can reject them.
-fn refuse_fields(schema: &mut JSONSchemaProps) {
+fn declare_unsupported_fields(schema: &mut JSONSchemaProps) {
     for field in unsupported_fields::FIELDS {
         if let Some(holder) = schema_at(schema, field.within) {
             holder.properties.get_or_insert_default().insert(field.field.to_owned(), field.schema());
@@ -117,14 +117,14 @@ fn default_for_null(schema: &mut JSONSchemaProps) {
 
 /// Defaults `status.observedGeneration` to -1. Otherwise, tools that wait for a cluster (kstatus, Flux)
 /// would consider it ready before the operator has written any status.
-fn mark_as_unseen(schema: &mut JSONSchemaProps) {
+fn set_default_status(schema: &mut JSONSchemaProps) {
     if let Some(status) = schema_at(schema, &["status"]) {
         status.default = Some(JSON(json!({ "observedGeneration": -1 })));
     }
 }
 
-fn place_rules(schema: &mut JSONSchemaProps) {
-    for placed in validation::rules_of_crd() {
+fn attach_rules(schema: &mut JSONSchemaProps) {
+    for placed in validation::crd_rules() {
         if let Some(place) = schema_at(schema, placed.path) {
             place.x_kubernetes_validations.get_or_insert_default().push(placed.rule);
         }
@@ -152,14 +152,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_rule_found_its_place() {
+    fn all_rules_are_attached() {
         let crd = crd();
         let placed = serde_json::to_string(&crd).unwrap().matches("\"rule\":").count();
-        assert_eq!(placed, validation::rules_of_crd().len());
+        assert_eq!(placed, validation::crd_rules().len());
     }
 
     #[test]
-    fn the_scale_is_that_of_shards() {
+    fn scale_subresource_targets_shards() {
         let version = &crd().spec.versions[0];
         let subresources = version.subresources.clone().unwrap();
         assert!(subresources.status.is_some());
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_definition_has_the_label_of_this_operator() {
+    fn crd_has_operator_label() {
         let mut found = crd();
         assert!(is_ours(&found));
         found.metadata.labels.get_or_insert_default().insert(OPERATOR_LABEL.0.to_owned(), "other".to_owned());

@@ -12,7 +12,7 @@ use crate::model::tls_mode::CLIENT_PORT;
 
 /// Maximum domain length. A DNS name is limited to 253 characters, including a Pod name of up to 63 and
 /// a dot.
-const LONGEST_DOMAIN: usize = 189;
+const MAX_DOMAIN_LENGTH: usize = 189;
 
 /// How clients outside Kubernetes reach the nodes.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct ExternalSpec {
     /// Lower-case DNS domain, without a trailing dot. Nodes announce
     /// `valkey-NAME-SHARD-INDEX.DOMAIN`; you provide the DNS records. A TLS certificate must also
     /// cover `*.DOMAIN`.
-    #[schemars(length(max = LONGEST_DOMAIN))]
+    #[schemars(length(max = MAX_DOMAIN_LENGTH))]
     pub domain: String,
 
     /// Gateway port, for `SNI` only. Defaults to 6379; other ports require Valkey 9.0.
@@ -81,7 +81,7 @@ fn source_ranges_schema(_: &mut SchemaGenerator) -> Schema {
 }
 
 /// CEL rule and message for `spec.networking`: external access requires hostname discovery.
-pub(super) const BY_NAME: (&str, &str) = (
+pub(super) const REQUIRES_HOSTNAMES: (&str, &str) = (
     "!has(self.external) || (has(self.discovery) && has(self.discovery.preferredEndpointType) && self.discovery.preferredEndpointType == 'Hostname')",
     "networking.external requires discovery.preferredEndpointType: Hostname, because external clients cannot \
      reach Pod IPs",
@@ -93,7 +93,7 @@ pub(super) const SNI_NEEDS_TLS: (&str, &str) = (
      enable TLS or choose another mode",
 );
 /// CEL rule and message for `spec.networking`: TLS cannot be toggled while external access is enabled.
-pub(super) const TLS_STAYS: (&str, &str) = (
+pub(super) const TLS_IMMUTABLE: (&str, &str) = (
     "!has(self.external) || !has(oldSelf.external) || has(self.tls) == has(oldSelf.tls)",
     "networking.tls cannot be added or removed while networking.external is set; remove external in the same \
      update, and add it back afterwards",
@@ -122,7 +122,7 @@ pub(super) const CLASS: (&str, &str) = (
     "networking.external: loadBalancerClass applies only to mode LoadBalancer; remove it",
 );
 /// CEL rule and message for `spec.networking.external`: a Service's `loadBalancerClass` is immutable.
-pub(super) const CLASS_STAYS: (&str, &str) = (
+pub(super) const CLASS_IMMUTABLE: (&str, &str) = (
     "self.mode != 'LoadBalancer' || oldSelf.mode != 'LoadBalancer' || (has(self.loadBalancerClass) ? has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass : !has(oldSelf.loadBalancerClass))",
     "networking.external: Kubernetes cannot change the loadBalancerClass of a load balancer; remove external, wait until the cluster is Ready, and add it again",
 );
@@ -133,7 +133,7 @@ pub(super) const DOMAIN: &str = "networking.external.domain must be a lowercase 
 /// CEL rule and message for `spec`: an exposed cluster without TLS must require passwords. With TLS,
 /// the operator does the check, because `clientAuth` is either a string or an object, which CEL cannot
 /// read.
-pub(super) const CLOSED: (&str, &str) = (
+pub(super) const REQUIRES_AUTH: (&str, &str) = (
     "!has(self.networking) || !has(self.networking.external) || has(self.networking.tls) || (\
      (has(self.acl) || (has(self.users) && self.users.exists(u, u.name == 'default'))) \
      && (!has(self.users) || self.users.all(u, !has(u.nopass) || !u.nopass || (has(u.enabled) && !u.enabled) || (has(u.resetpass) && u.resetpass))) \
@@ -146,7 +146,7 @@ pub const OPEN: &str = "networking.external: the cluster would be exposed withou
     spec.users, give the default user a password or enabled: false and remove nopass from all users, or set \
     networking.tls.clientAuth to Required";
 
-/// Converts `spec.networking.external`. `has_tls` and `is_by_name` say whether the spec enables TLS and
+/// Converts `spec.networking.external`. `has_tls` and `uses_hostnames` say whether the spec enables TLS and
 /// hostname discovery.
 ///
 /// # Errors
@@ -154,7 +154,7 @@ pub const OPEN: &str = "networking.external: the cluster would be exposed withou
 pub(super) fn desired_external(
     given: &ExternalSpec,
     has_tls: bool,
-    is_by_name: bool,
+    uses_hostnames: bool,
 ) -> Result<External, String> {
     let port = given.port.map_or(Some(CLIENT_PORT), |port| u16::try_from(port).ok().filter(|port| *port > 0));
     let mode = match given.mode {
@@ -167,7 +167,7 @@ pub(super) fn desired_external(
     };
     let is_sni = given.mode == ExternalModeSpec::Sni;
     let mistakes = [
-        (!is_by_name, BY_NAME.1),
+        (!uses_hostnames, REQUIRES_HOSTNAMES.1),
         (is_sni && !has_tls, SNI_NEEDS_TLS.1),
         (!is_domain(&given.domain), DOMAIN),
         (!is_sni && given.port.is_some(), PORT.1),
@@ -178,8 +178,8 @@ pub(super) fn desired_external(
         ),
         (mode != ExternalMode::LoadBalancer && given.load_balancer_class.is_some(), CLASS.1),
     ];
-    if let Some((_, sentence)) = mistakes.into_iter().find(|(is_made, _)| *is_made) {
-        return Err(format!("spec.{sentence}"));
+    if let Some((_, message)) = mistakes.into_iter().find(|(is_violated, _)| *is_violated) {
+        return Err(format!("spec.{message}"));
     }
     Ok(External {
         mode,
@@ -196,7 +196,7 @@ fn is_domain(text: &str) -> bool {
             && label.trim_matches('-') == label
             && label.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
     };
-    text.len() <= LONGEST_DOMAIN && text.split('.').all(is_label)
+    text.len() <= MAX_DOMAIN_LENGTH && text.split('.').all(is_label)
 }
 
 #[cfg(test)]
@@ -206,17 +206,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_operator_refuses_what_admission_does() {
-        let convert = |more: Value, has_tls, is_by_name| {
+    fn conversion_mirrors_admission_rules() {
+        let convert = |more: Value, has_tls, uses_hostnames| {
             let mut given = json!({"mode": "SNI", "domain": "valkey.example.com"});
             given.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-            desired_external(&serde_json::from_value(given).unwrap(), has_tls, is_by_name)
+            desired_external(&serde_json::from_value(given).unwrap(), has_tls, uses_hostnames)
         };
         assert_eq!(convert(json!({}), true, true).unwrap().mode, ExternalMode::Sni(6379));
         assert_eq!(convert(json!({"port": 443}), true, true).unwrap().mode, ExternalMode::Sni(443));
         assert!(convert(json!({}), false, true).unwrap_err().contains("mode SNI requires networking.tls"));
         assert!(convert(json!({}), true, false).unwrap_err().contains("preferredEndpointType: Hostname"));
-        for (more, sentence) in [
+        for (more, message) in [
             (json!({"domain": "*.example.com"}), "without *"),
             (json!({"domain": "example.com."}), "or a trailing dot"),
             (json!({"port": 70000}), "from 1 to 65535"),
@@ -226,7 +226,7 @@ mod tests {
             (json!({"loadBalancerClass": "example.com/a"}), "loadBalancerClass applies only"),
         ] {
             let error = convert(more, true, true).unwrap_err();
-            assert!(error.contains(sentence), "{error}");
+            assert!(error.contains(message), "{error}");
         }
     }
 }

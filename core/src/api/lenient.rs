@@ -222,13 +222,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_null_is_no_field_and_a_whole_number_is_a_text() {
+    fn coerces_nulls_and_integers() {
         let peer: NetworkPolicyPeer =
             read(&json!({"podSelector": {"matchLabels": {"tier": 1, "empty": null}}, "ipBlock": null}))
                 .unwrap();
         let labels = peer.pod_selector.unwrap().match_labels.unwrap();
-        let wanted = [("tier", "1"), ("empty", "")].map(|(k, v)| (k.to_owned(), v.to_owned()));
-        assert_eq!(labels, BTreeMap::from(wanted), "without its label the selector would match everything");
+        let expected = [("tier", "1"), ("empty", "")].map(|(k, v)| (k.to_owned(), v.to_owned()));
+        assert_eq!(labels, BTreeMap::from(expected), "without its label the selector would match everything");
         let amounts: ResourceRequirements =
             read(&json!({"limits": {"cpu": 2, "memory": "1Gi", "x": 1.5}})).unwrap();
         let limits = amounts.limits.unwrap();
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_field() {
+    fn errors_include_field_path() {
         let message = |value: Value| read::<Affinity>(&value).unwrap_err().within("affinity").to_string();
         let term = json!({"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": "much"}]}});
         let path =

@@ -7,7 +7,7 @@ use super::schema;
 use crate::model::modules::{Module, uses_coordinator};
 
 /// Maximum number of modules per cluster.
-const MOST_MODULES: u32 = 16;
+const MAX_MODULES: u32 = 16;
 
 /// A module of Valkey.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct ModuleSpec {
 /// Returns the schema of `spec.modules`. Order matters, because a module may depend on an earlier
 /// module.
 pub(super) fn modules_schema(generator: &mut SchemaGenerator) -> Schema {
-    schema::atomic_list(MOST_MODULES, &ModuleSpec::json_schema(generator))
+    schema::atomic_list(MAX_MODULES, &ModuleSpec::json_schema(generator))
 }
 
 fn arguments_schema(_: &mut SchemaGenerator) -> Schema {
@@ -41,7 +41,7 @@ fn arguments_schema(_: &mut SchemaGenerator) -> Schema {
 
 /// CEL rule and message for `spec`: the search coordinator is incompatible with external access. In
 /// valkey-search 1.2, it connects to the hostnames and ports that are announced to clients.
-pub(super) const NO_COORDINATOR_OUTSIDE: (&str, &str) = (
+pub(super) const COORDINATOR_EXCLUDES_EXTERNAL: (&str, &str) = (
     "!has(self.modules) || !has(self.networking) || !has(self.networking.external) || \
      !self.modules.exists(m, has(m.args) && '--use-coordinator' in m.args)",
     "modules: --use-coordinator does not work with networking.external, because the nodes would query each \
@@ -62,7 +62,7 @@ pub(super) fn desired_modules(given: &[ModuleSpec], is_external: bool) -> Result
     };
     let modules: Vec<Module> = given.iter().map(desired).collect::<Result<_, _>>()?;
     if is_external && uses_coordinator(&modules) {
-        return Err(format!("spec.{}", NO_COORDINATOR_OUTSIDE.1));
+        return Err(format!("spec.{}", COORDINATOR_EXCLUDES_EXTERNAL.1));
     }
     Ok(modules)
 }
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_operator_refuses_what_admission_does() {
+    fn conversion_mirrors_admission_rules() {
         let with = |arg: &str| [ModuleSpec { path: "/a.so".to_owned(), args: vec![arg.to_owned()] }];
         assert!(desired_modules(&with("a\nport 1"), false).unwrap_err().contains("one line of text"));
         assert!(

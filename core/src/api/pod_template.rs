@@ -79,7 +79,7 @@ pub(super) fn desired_exporter(given: Option<&ExporterSpec>) -> Result<Option<Ex
         is_default_image: e.image.is_empty(),
         args: e.args.clone(),
         resources: e.resources.clone().unwrap_or_default(),
-        security_context: read_pod_part("spec.exporter.securityContext", e.security_context.as_ref())?,
+        security_context: parse_pod_fragment("spec.exporter.securityContext", e.security_context.as_ref())?,
     }))
 }
 
@@ -90,14 +90,14 @@ pub(super) fn desired_exporter(given: Option<&ExporterSpec>) -> Result<Option<Ex
 pub(super) fn read_containers(given: &[serde_json::Value]) -> Result<Vec<Container>, String> {
     let one = |value: &serde_json::Value| {
         let name = value.get("name").and_then(serde_json::Value::as_str).unwrap_or_default();
-        read_pod_part::<Container>(&format!("spec.containers[name={name}]"), Some(value))
+        parse_pod_fragment::<Container>(&format!("spec.containers[name={name}]"), Some(value))
             .map(Option::unwrap_or_default)
     };
     given.iter().map(one).collect()
 }
 
 /// Parses a Pod spec fragment that the CRD schema does not validate.
-pub(super) fn read_pod_part<T: serde::de::DeserializeOwned>(
+pub(super) fn parse_pod_fragment<T: serde::de::DeserializeOwned>(
     what: &str,
     given: Option<&serde_json::Value>,
 ) -> Result<Option<T>, String> {

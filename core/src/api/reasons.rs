@@ -364,7 +364,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_remedy_stands_by_itself_and_does_not_begin_by_giving_up_data() {
+    fn remedies_are_self_contained_and_prefer_keeping_data() {
         for reason in StatusReason::ALL.iter().chain([&StatusReason::from("FailedMount")]) {
             let remedy = reason.remedy().unwrap_or_default();
             assert!(!remedy.contains("message"), "{reason}: {remedy}");
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_leads_back_to_its_reason_and_a_command_can_be_pasted() {
+    fn names_round_trip_and_placeholders_expand() {
         for reason in StatusReason::ALL {
             assert_eq!(StatusReason::from(reason.as_str()), *reason);
             let remedy = reason.remedy_for("demo", "shop").unwrap_or_default();

@@ -174,7 +174,7 @@ pub(super) fn desired_restore(
         databases: spec.source_databases.iter().map(|number| number.unsigned_abs().into()).collect(),
     };
     let work = match (&spec.backup, &spec.rdb, &spec.server) {
-        (Some(wanted), None, None) => restore_of_backup(wanted, backup, key)?,
+        (Some(source), None, None) => backup_restore_work(source, backup, key)?,
         (None, Some(rdb), None) => {
             let storage =
                 desired_storage(&rdb.storage, key).map_err(|why| format!("spec.restore.rdb.{why}"))?;
@@ -192,10 +192,10 @@ pub(super) fn desired_restore(
         }),
         _ => return Err(format!("spec.{ONE_SOURCE}")),
     };
-    let usual = backup.map(|backup| backup.pod.clone()).unwrap_or_default();
+    let inherited = backup.map(|backup| backup.pod.clone()).unwrap_or_default();
     let pod = PodSettings {
-        service_account: spec.service_account_name.clone().or(usual.service_account),
-        resources: spec.resources.clone().or(usual.resources),
+        service_account: spec.service_account_name.clone().or(inherited.service_account),
+        resources: spec.resources.clone().or(inherited.resources),
     };
     let follow = match &spec.server {
         Some(server) if server.follow => Follow::On,
@@ -205,7 +205,7 @@ pub(super) fn desired_restore(
     Ok(RestoreSettings { work, follow, pod })
 }
 
-fn restore_of_backup(
+fn backup_restore_work(
     spec: &RestoreBackupSpec,
     backup: Option<&BackupSettings>,
     key: &ClusterKey,
@@ -217,9 +217,9 @@ fn restore_of_backup(
     // An explicit path that this cluster does not back up to is assumed to hold another cluster's
     // backups.
     let has_path = spec.storage.as_ref().is_some_and(|own| own.path.is_some());
-    let is_own_folder = backup.is_some_and(|backup| backup.storage.to_string() == storage.to_string());
+    let is_own_backup_path = backup.is_some_and(|backup| backup.storage.to_string() == storage.to_string());
     let choice = match spec.name.as_str() {
-        LATEST if has_path && !is_own_folder => BackupChoice::LatestOfAny,
+        LATEST if has_path && !is_own_backup_path => BackupChoice::LatestOfAny,
         LATEST => BackupChoice::Latest,
         name => BackupChoice::Named(name.to_owned()),
     };

@@ -19,10 +19,10 @@ impl<K: Resource + Default + DeserializeOwned> Salvage for K {
     fn salvage(metadata: ObjectMeta, object: &Value) -> (Self, Option<String>) {
         match lenient::read(object) {
             Ok(object) => (object, None),
-            Err(fault) => {
+            Err(error) => {
                 let mut bare = Self::default();
                 *bare.meta_mut() = metadata;
-                (bare, Some(fault.to_string()))
+                (bare, Some(error.to_string()))
             }
         }
     }
@@ -32,13 +32,13 @@ impl<K: Resource + Default + DeserializeOwned> Salvage for K {
 /// block reconciliation.
 impl Salvage for ValkeyCluster {
     fn salvage(metadata: ObjectMeta, object: &Value) -> (Self, Option<String>) {
-        let (status, unread) = match object.get("status").map(lenient::read).transpose() {
+        let (status, status_error) = match object.get("status").map(lenient::read).transpose() {
             Ok(status) => (status, None),
-            Err(fault) => (None, Some(fault.within("status").to_string())),
+            Err(error) => (None, Some(error.within("status").to_string())),
         };
         match lenient::read::<ValkeyClusterSpec>(object.get("spec").unwrap_or(&Value::Null)) {
-            Ok(spec) => (Self { metadata, spec, status }, unread),
-            Err(fault) => (Self::unreadable(metadata, status, fault.why.clone()), Some(fault.why)),
+            Ok(spec) => (Self { metadata, spec, status }, status_error),
+            Err(error) => (Self::unreadable(metadata, status, error.why.clone()), Some(error.why)),
         }
     }
 }

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{Toleration, TopologySpreadConstraint};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-use super::pod_template::read_pod_part;
+use super::pod_template::parse_pod_fragment;
 use super::schema;
 use crate::model::{self, Scheduling, Zone};
 
@@ -140,12 +140,12 @@ pub(super) fn desired_scheduling(given: SchedulingSpec) -> Result<Scheduling, St
     let zone = given.zone.unwrap_or_default();
     let constraint = |value: &serde_json::Value| {
         let what = "spec.scheduling.topologySpreadConstraints";
-        read_pod_part::<TopologySpreadConstraint>(what, Some(value)).map(Option::unwrap_or_default)
+        parse_pod_fragment::<TopologySpreadConstraint>(what, Some(value)).map(Option::unwrap_or_default)
     };
     Ok(Scheduling {
         node_selector: given.node_selector,
         tolerations: given.tolerations,
-        affinity: read_pod_part("spec.scheduling.affinity", given.affinity.as_ref())?,
+        affinity: parse_pod_fragment("spec.scheduling.affinity", given.affinity.as_ref())?,
         topology_spread_constraints: given
             .topology_spread_constraints
             .iter()

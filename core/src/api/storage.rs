@@ -211,7 +211,8 @@ pub struct EncryptionSpec {
 }
 
 /// Error for a storage that does not have exactly one backend.
-pub(super) const ONE_PLACE: &str = "storage requires exactly one of s3, gcs, azure and persistentVolumeClaim";
+pub(super) const ONE_BACKEND: &str =
+    "storage requires exactly one of s3, gcs, azure and persistentVolumeClaim";
 /// Error for a GCS bucket that does not have exactly one authentication method.
 pub(super) const ONE_GCS_IDENTITY: &str = "storage.gcs requires either secretName or workloadIdentity: true";
 
@@ -235,7 +236,7 @@ pub(super) fn desired_storage(spec: &StorageSpec, key: &ClusterKey) -> Result<St
             ca_secret: azure.ca_secret_name,
         }),
         (None, None, None, Some(claim)) => Place::Volume(claim.claim_name.clone()),
-        _ => return Err(ONE_PLACE),
+        _ => return Err(ONE_BACKEND),
     };
     Ok(Storage {
         place,

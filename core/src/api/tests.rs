@@ -26,11 +26,11 @@ fn state(generation: i64, status: &Value) -> &'static str {
 }
 
 /// Expected states for the golden statuses that are not `InProgress`.
-const OTHERS: [(&str, &str); 3] =
+const EXPECTED_STATES: [(&str, &str); 3] =
     [("13-setting", "Current"), ("16-refused", "Failed"), ("22-slow", "Current")];
 
 #[test]
-fn tools_wait_until_a_cluster_is_as_the_spec_says() {
+fn kstatus_waits_for_reconciliation() {
     let folders = ["tests", "../tests"].map(|f| Path::new(env!("CARGO_MANIFEST_DIR")).join(f));
     let mut reports = folders.into_iter().map(|f| f.join("golden/report")).filter(|f| f.is_dir());
     let mut count = 0;
@@ -38,10 +38,12 @@ fn tools_wait_until_a_cluster_is_as_the_spec_says() {
         let path = entry.unwrap().path();
         let status: Value = serde_saphyr::from_str(&fs::read_to_string(&path).unwrap()).unwrap();
         let name = path.file_stem().unwrap().to_str().unwrap();
-        let wanted =
-            OTHERS.iter().find(|(other, _)| *other == name).map_or("InProgress", |(_, state)| *state);
+        let expected = EXPECTED_STATES
+            .iter()
+            .find(|(other, _)| *other == name)
+            .map_or("InProgress", |(_, state)| *state);
         let generation = status["observedGeneration"].as_i64().unwrap();
-        assert_eq!(state(generation, &status), wanted, "{name}");
+        assert_eq!(state(generation, &status), expected, "{name}");
         assert_eq!(state(generation + 1, &status), "InProgress", "{name}: the spec has just changed");
         count += 1;
     }
@@ -49,7 +51,7 @@ fn tools_wait_until_a_cluster_is_as_the_spec_says() {
 }
 
 #[test]
-fn a_cluster_that_the_operator_has_not_seen_is_in_progress() {
+fn unobserved_cluster_is_in_progress() {
     let crd = serde_json::to_value(crate::api::crd()).unwrap();
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
     assert_eq!(state(1, &schema["default"]), "InProgress");

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_of_the_spec_have_precedence() {
+    fn spec_overrides_defaults() {
         let map = |all: &[(&str, &str)]| all.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
         let of = |labels: &[(&str, &str)], annotations: &[(&str, &str)]| {
             with_defaults(Metadata { labels: map(labels), annotations: map(annotations) }, 1)
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn an_only_copy_is_not_safe_to_evict_unless_the_spec_says_so() {
+    fn safe_to_evict_default_requires_replicas() {
         let given = |annotations| Metadata { annotations, ..Metadata::default() };
         assert!(!with_defaults(given([].into()), 0).annotations.contains_key(SAFE_TO_EVICT));
         let allowed = given([(SAFE_TO_EVICT.to_owned(), "true".to_owned())].into());

@@ -17,17 +17,17 @@ pub(super) const DEFAULT: &str = "default";
 
 /// Maximum number of users. Together with the limits below, it keeps the validation rules within the
 /// API server's CEL cost budget.
-const MOST_USERS: u32 = 64;
+const MAX_USERS: u32 = 64;
 /// Maximum number of entries in a list of commands, patterns or Secret keys.
-const MOST_WORDS: usize = 64;
+const MAX_LIST_ENTRIES: usize = 64;
 /// Maximum number of databases listed per user.
-const MOST_DATABASES: usize = 256;
+const MAX_DATABASES: usize = 256;
 /// Maximum username length, in characters. Names from certificates, such as SPIFFE IDs, can be long.
-const LONGEST_NAME: usize = 128;
+const MAX_USERNAME_LENGTH: usize = 128;
 /// Maximum length of a command, pattern or Secret key, in characters.
-const LONGEST_WORD: usize = 256;
+const MAX_ENTRY_LENGTH: usize = 256;
 /// Maximum length of `permissions`, in characters.
-const LONGEST_TEXT: usize = 2048;
+const MAX_PERMISSIONS_LENGTH: usize = 2048;
 
 /// A user of the cluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -160,10 +160,10 @@ fn enabled_by_default() -> bool {
 fn word_list_schema(description: &str, pattern: &str) -> Schema {
     json_schema!({
         "type": "array",
-        "maxItems": MOST_WORDS,
+        "maxItems": MAX_LIST_ENTRIES,
         "x-kubernetes-list-type": "atomic",
         "description": description,
-        "items": {"type": "string", "minLength": 1, "maxLength": LONGEST_WORD, "pattern": pattern}
+        "items": {"type": "string", "minLength": 1, "maxLength": MAX_ENTRY_LENGTH, "pattern": pattern}
     })
 }
 
@@ -194,20 +194,20 @@ pub(super) fn users_schema(_: &mut SchemaGenerator) -> Schema {
     }))
 }
 
-/// Returns a user list schema with the common properties plus those in `own`.
+/// Returns a user list schema with the common properties plus those in `extra`.
 ///
 /// The items have no defaults. The API server would write them into the list, causing a permanent diff
 /// for `kubectl apply` and `GitOps` tools, which replace the list as a whole.
-pub(super) fn users_schema_with(own: &Value) -> Schema {
+pub(super) fn users_schema_with(extra: &Value) -> Schema {
     let mut item = json_schema!({
         "type": "object",
         "description": "An ACL user.",
         "required": ["name"],
         "properties": {
-            "name": {"type": "string", "minLength": 1, "maxLength": LONGEST_NAME, "description": "Username, \
+            "name": {"type": "string", "minLength": 1, "maxLength": MAX_USERNAME_LENGTH, "description": "Username, \
                 consisting of letters, digits and `._@+:/-`. Names starting with `_` are reserved for the \
                 operator. Clients that send no username authenticate as `default`."},
-            "permissions": {"type": "string", "maxLength": LONGEST_TEXT, "description": "Additional \
+            "permissions": {"type": "string", "maxLength": MAX_PERMISSIONS_LENGTH, "description": "Additional \
                 space-separated rules in `ACL SETUSER` syntax, such as `+@read ~app:*`. They are applied \
                 last and must not contain passwords."},
             "commands": {
@@ -237,10 +237,10 @@ pub(super) fn users_schema_with(own: &Value) -> Schema {
             "databases": databases_schema()
         }
     });
-    if let (Some(Value::Object(all)), Value::Object(own)) = (item.get_mut("properties"), own) {
-        all.extend(own.clone());
+    if let (Some(Value::Object(all)), Value::Object(extra)) = (item.get_mut("properties"), extra) {
+        all.extend(extra.clone());
     }
-    schema::named_list(MOST_USERS, &item)
+    schema::named_list(MAX_USERS, &item)
 }
 
 fn databases_schema() -> Value {
@@ -250,7 +250,7 @@ fn databases_schema() -> Value {
             the allowed set, the user is denied all commands and the cluster reports `UserRefused`.",
         "properties": {
             "ids": {
-                "type": "array", "minItems": 1, "maxItems": MOST_DATABASES, "x-kubernetes-list-type": "atomic",
+                "type": "array", "minItems": 1, "maxItems": MAX_DATABASES, "x-kubernetes-list-type": "atomic",
                 "description": "Database numbers. A cluster has only database 0 unless `spec.config` sets \
                     `cluster-databases`.",
                 "items": {"type": "integer", "format": "int32", "minimum": 0, "maximum": i32::MAX}
@@ -297,7 +297,7 @@ pub(super) const DATABASES: (&str, &str) = (
 );
 /// CEL rule and message: `spec.users` must not use fields specific to `acl.users`. Silently dropping
 /// them could leave a user enabled that was meant to be disabled.
-pub(super) const FOREIGN: (&str, &str) = (
+pub(super) const NO_ACL_USER_FIELDS: (&str, &str) = (
     "self.all(u, !has(u.password) && !has(u.state))",
     "users: password and state are not supported: use passwordSecret with name and keys (or nopass or \
      resetpass), and enabled: false to disable a user",
@@ -313,7 +313,7 @@ pub(super) const GENERATED: (&str, &str) = (
 );
 
 /// CEL rule and message: `acl.users` must not use fields specific to `spec.users`.
-pub(super) const FOREIGN_TO_ACL: (&str, &str) = (
+pub(super) const NO_SPEC_USER_FIELDS: (&str, &str) = (
     "self.all(u, !has(u.enabled) && !has(u.nopass) && !has(u.resetpass) && !has(u.passwordSecret))",
     "acl.users: enabled, nopass, resetpass and passwordSecret are valid only in spec.users; use state: \
      Disabled, password.type: Any or Disabled, and password.secret",
@@ -357,9 +357,9 @@ fn desired_user(cluster: &str, u: &UserSpec) -> Result<User, String> {
     add("&", &u.channels.patterns);
     add("+", &u.commands.allow);
     add("-", &u.commands.deny);
-    if let Some(odd) = rules.iter().find(|w| w.chars().any(|c| c.is_whitespace() || c.is_control())) {
+    if let Some(invalid) = rules.iter().find(|w| w.chars().any(|c| c.is_whitespace() || c.is_control())) {
         return Err(format!(
-            "spec.users: user {}: {odd:?} must not contain whitespace or control characters",
+            "spec.users: user {}: {invalid:?} must not contain whitespace or control characters",
             u.name
         ));
     }
@@ -405,34 +405,34 @@ mod tests {
     }
 
     #[test]
-    fn fields_become_rules_in_a_fixed_order() {
+    fn acl_rules_have_fixed_order() {
         let u = spec(serde_json::json!({
             "name": "app", "permissions": "+ping -@dangerous",
             "commands": {"allow": ["@read", "config|get"], "deny": ["keys"]},
             "keys": {"readWrite": ["a:*"], "readOnly": ["b:*"], "writeOnly": ["c:*"]},
             "channels": {"patterns": ["n:*"]}, "passwordSecret": {"keys": ["old", "new"]}
         }));
-        let wanted = desired_users("c", &[u]).unwrap();
+        let desired = desired_users("c", &[u]).unwrap();
         assert_eq!(
-            wanted["app"].rules.join(" "),
+            desired["app"].rules.join(" "),
             "resetchannels ~a:* %R~b:* %W~c:* &n:* +@read +config|get -keys +ping -@dangerous"
         );
         let keys = vec!["old".to_owned(), "new".to_owned()];
-        assert_eq!(wanted["app"].passwords, Passwords::In { secret: "c-users".into(), keys });
+        assert_eq!(desired["app"].passwords, Passwords::In { secret: "c-users".into(), keys });
     }
 
     #[test]
-    fn a_user_without_a_password_needs_no_secret() {
+    fn passwordless_user_needs_no_secret() {
         let of = |v: serde_json::Value| desired_user("c", &spec(v)).unwrap().passwords;
         assert_eq!(of(serde_json::json!({"name": "a", "enabled": false})), Passwords::None);
         assert_eq!(of(serde_json::json!({"name": "a", "resetpass": true, "nopass": true})), Passwords::None);
         assert_eq!(of(serde_json::json!({"name": "a", "nopass": true})), Passwords::Any);
-        let own = Passwords::In { secret: "c-users".into(), keys: vec!["a".into()] };
-        assert_eq!(of(serde_json::json!({"name": "a"})), own);
+        let extra = Passwords::In { secret: "c-users".into(), keys: vec!["a".into()] };
+        assert_eq!(of(serde_json::json!({"name": "a"})), extra);
     }
 
     #[test]
-    fn injected_rules_are_refused() {
+    fn rejects_rule_injection() {
         for (value, expected) in [
             (serde_json::json!({"name": "_operator"}), "not a valid user name"),
             (serde_json::json!({"name": "a b"}), "not a valid user name"),

@@ -335,7 +335,7 @@ fn acl_users(_: &mut SchemaGenerator) -> Schema {
 /// Returns the schema of `clientAuth`.
 pub(super) fn client_auth_schema(_: &mut SchemaGenerator) -> Schema {
     let name = |what: &str| json!({"type": "string", "minLength": 1, "maxLength": 253, "description": what});
-    word_or_object(
+    string_or_object(
         "^(Optional|Required|Disabled)$",
         &json!({
             "mode": {"type": "string", "enum": ["Optional", "Required", "Disabled"], "default": "Optional", "description": "Whether clients must present a certificate. Takes the same values as `spec.networking.tls.clientAuth`. Defaults to `Optional`."},
@@ -361,7 +361,7 @@ pub(super) fn client_auth_schema(_: &mut SchemaGenerator) -> Schema {
 
 /// Returns the schema of `podDisruptionBudget`: an object or the legacy string form.
 pub(super) fn budget_schema(_: &mut SchemaGenerator) -> Schema {
-    word_or_object(
+    string_or_object(
         "^(Managed|Cluster|Disabled)$",
         &json!({
             "mode": {
@@ -378,7 +378,7 @@ pub(super) fn budget_schema(_: &mut SchemaGenerator) -> Schema {
 /// Such a schema is untyped and must preserve unknown fields, or the API server would prune the string.
 /// To reject unknown fields anyway, every property must have a default, so that any extra field exceeds
 /// `maxProperties`. The `not` clause rejects all other types.
-fn word_or_object(words: &str, properties: &Value) -> Schema {
+fn string_or_object(words: &str, properties: &Value) -> Schema {
     json_schema!({
         "x-kubernetes-preserve-unknown-fields": true,
         "pattern": words,

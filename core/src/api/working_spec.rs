@@ -12,7 +12,7 @@ use crate::model::spec_source::Proven;
 use crate::model::{Desired, SpecSource};
 
 /// Maximum size of the stored spec, in bytes. `kubectl apply` has the same limit.
-const LARGEST: usize = 256 << 10;
+const MAX_STORED_BYTES: usize = 256 << 10;
 
 /// Returns the spec to reconcile. `stored` is `status.lastWorkingSpec`, and `needs_previous_template` says that a
 /// repair is waiting for Pods that do not start.
@@ -27,7 +27,7 @@ pub fn choose(
     let stored = parse(stored);
     let current = match desired(cluster) {
         Ok(current) => current,
-        Err(why) => return instead_of_invalid(cluster, stored, &why).ok_or(why),
+        Err(why) => return fallback_for_invalid_spec(cluster, stored, &why).ok_or(why),
     };
     Ok(match with_stored_template(cluster, stored) {
         Some((_, previous)) if needs_previous_template => {
@@ -55,7 +55,7 @@ pub fn to_store(
             with_stored_template(cluster, parse(stored))?.0
         }
     };
-    serde_json::to_string(&spec).ok().filter(|text| text.len() <= LARGEST)
+    serde_json::to_string(&spec).ok().filter(|text| text.len() <= MAX_STORED_BYTES)
 }
 
 /// Returns the effective cluster, substituting the last working spec if the current spec is invalid.
@@ -82,7 +82,7 @@ fn parse(stored: Option<&str>) -> Option<ValkeyClusterSpec> {
     serde_json::from_str(stored?).ok()
 }
 
-fn instead_of_invalid(
+fn fallback_for_invalid_spec(
     cluster: &ValkeyCluster,
     stored: Option<ValkeyClusterSpec>,
     why: &str,

@@ -13,39 +13,39 @@ const SHARED: [&str; 2] = ["ports", "ownerReferences"];
 
 /// Whether any desired field differs in the live object. Ignores API server defaults and harmless
 /// additions by other tools: labels, annotations, owners, ports and extra fields.
-pub fn has_drifted<K: Serialize>(wanted: &K, live: &K) -> bool {
-    match (serde_json::to_value(wanted), serde_json::to_value(live)) {
-        (Ok(wanted), Ok(live)) => !is_subset(&wanted, &live),
+pub fn has_drifted<K: Serialize>(desired: &K, live: &K) -> bool {
+    match (serde_json::to_value(desired), serde_json::to_value(live)) {
+        (Ok(desired), Ok(live)) => !is_subset(&desired, &live),
         // An object that cannot be written as JSON did not come from the API server.
         (Err(_), _) | (_, Err(_)) => true,
     }
 }
 
-fn is_subset(wanted: &Value, live: &Value) -> bool {
-    match (wanted, live) {
-        (Value::Object(wanted), Value::Object(live)) => wanted
+fn is_subset(desired: &Value, live: &Value) -> bool {
+    match (desired, live) {
+        (Value::Object(desired), Value::Object(live)) => desired
             .iter()
             .all(|(key, value)| is_field_unchanged(key, value, live.get(key).unwrap_or(&Value::Null))),
-        (Value::Array(wanted), Value::Array(live)) => {
-            wanted.len() == live.len() && wanted.iter().zip(live).all(|(w, l)| is_subset(w, l))
+        (Value::Array(desired), Value::Array(live)) => {
+            desired.len() == live.len() && desired.iter().zip(live).all(|(w, l)| is_subset(w, l))
         }
         // The API server omits values that are empty or false.
         (Value::Null, _) | (Value::Bool(false), Value::Null) => true,
         (Value::Object(map), Value::Null) => map.is_empty(),
         (Value::Array(items), Value::Null) => items.is_empty(),
-        _ => wanted == live,
+        _ => desired == live,
     }
 }
 
-fn is_field_unchanged(key: &str, wanted: &Value, live: &Value) -> bool {
-    match (wanted, live) {
+fn is_field_unchanged(key: &str, desired: &Value, live: &Value) -> bool {
+    match (desired, live) {
         (Value::Object(_) | Value::Array(_), _) if EXACT.contains(&key) => {
-            as_stored(wanted) == as_stored(live)
+            as_stored(desired) == as_stored(live)
         }
-        (Value::Array(wanted), Value::Array(live)) if SHARED.contains(&key) => {
-            wanted.iter().all(|entry| live.iter().any(|other| is_subset(entry, other)))
+        (Value::Array(desired), Value::Array(live)) if SHARED.contains(&key) => {
+            desired.iter().all(|entry| live.iter().any(|other| is_subset(entry, other)))
         }
-        _ => is_subset(wanted, live),
+        _ => is_subset(desired, live),
     }
 }
 
@@ -74,9 +74,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_wanted_counts() {
-        let wanted = json!({"a": 1, "labels": {"x": "1"}, "list": [{"name": "p"}], "none": {}});
-        let live = |v: Value| has_drifted(&wanted, &v);
+    fn compares_only_desired_fields() {
+        let desired = json!({"a": 1, "labels": {"x": "1"}, "list": [{"name": "p"}], "none": {}});
+        let live = |v: Value| has_drifted(&desired, &v);
         let same = json!({"a": 1, "labels": {"x": "1", "other": "2"}, "list": [{"name": "p", "protocol": "TCP"}], "more": 3});
         assert!(!live(same));
         assert!(live(json!({"a": 2, "labels": {"x": "1"}, "list": [{"name": "p"}]})), "a value");
@@ -107,11 +107,11 @@ mod tests {
     }
 
     #[test]
-    fn others_may_add_ports_and_owners() {
+    fn ignores_extra_ports_and_owners() {
         for list in SHARED {
-            let wanted = json!({ list: [{"name": "a", "port": 1}] });
-            assert!(!has_drifted(&wanted, &json!({ list: [{"name": "b"}, {"name": "a", "port": 1}] })));
-            assert!(has_drifted(&wanted, &json!({ list: [{"name": "b"}, {"name": "a", "port": 2}] })));
+            let desired = json!({ list: [{"name": "a", "port": 1}] });
+            assert!(!has_drifted(&desired, &json!({ list: [{"name": "b"}, {"name": "a", "port": 1}] })));
+            assert!(has_drifted(&desired, &json!({ list: [{"name": "b"}, {"name": "a", "port": 2}] })));
         }
     }
 }

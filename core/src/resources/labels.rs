@@ -83,15 +83,15 @@ pub const READINESS_GATE: &str = "valkey.io/member-ready";
 /// kubelet reports Pods as terminated but drops their IPs (Kubernetes 1.34), so only this message
 /// identifies the dead node.
 pub fn gate_message(address: std::net::IpAddr) -> String {
-    format!("{AT}{address}")
+    format!("{GATE_MESSAGE_PREFIX}{address}")
 }
 
 /// Parses the IP address from a [`gate_message`].
 pub fn address_in_gate_message(message: &str) -> Option<std::net::IpAddr> {
-    message.strip_prefix(AT)?.parse().ok()
+    message.strip_prefix(GATE_MESSAGE_PREFIX)?.parse().ok()
 }
 
-const AT: &str = "at ";
+const GATE_MESSAGE_PREFIX: &str = "at ";
 
 /// Recommended label: the manager of the object.
 pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
@@ -327,8 +327,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_of_an_image_is_its_tag_or_the_start_of_its_digest() {
-        for (image, wanted) in [
+    fn version_label_uses_tag_or_digest() {
+        for (image, expected) in [
             ("docker.io/valkey/valkey:9.1.2", "9.1.2"),
             ("registry.example:5000/valkey", "latest"),
             ("registry.example:5000/valkey:8.1.1-alpine", "8.1.1-alpine"),
@@ -336,12 +336,12 @@ mod tests {
             ("valkey:9.0@sha256:0123456789abcdef", "9.0"),
             ("valkey:_odd_", "odd"),
         ] {
-            assert_eq!(image_version_label(image), wanted, "{image}");
+            assert_eq!(image_version_label(image), expected, "{image}");
         }
     }
 
     #[test]
-    fn a_name_tells_the_place_of_its_pod() {
+    fn pod_name_encodes_shard_and_index() {
         for cluster in ["a", "a-1", "a-1-2"] {
             let name = pod_name(cluster, Shard(12), 3);
             assert_eq!(shard_and_index(name.as_str()), Some((Shard(12), 3)), "{name}");
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_names_are_host_names_and_labels() {
+    fn longest_names_fit_kubernetes_limits() {
         let cluster = "a".repeat(crate::api::MAX_NAME);
         assert!(pod_name(&cluster, Shard(999), u16::MAX).as_str().len() <= 63);
         assert!(common_name(&cluster).len() <= 63);

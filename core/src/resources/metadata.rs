@@ -20,8 +20,8 @@ pub fn encode_added(added: &Metadata) -> String {
 }
 
 /// Parses the tracking annotation. Returns empty metadata if it is malformed.
-pub fn decode_added(note: &str) -> Metadata {
-    let all: Value = serde_json::from_str(note).unwrap_or_default();
+pub fn decode_added(encoded: &str) -> Metadata {
+    let all: Value = serde_json::from_str(encoded).unwrap_or_default();
     let map =
         |key: &str| serde_json::from_value(all.get(key).cloned().unwrap_or_default()).unwrap_or_default();
     Metadata { labels: map("labels"), annotations: map("annotations") }
@@ -40,25 +40,27 @@ pub(super) fn add_metadata(to: &mut ObjectMeta, added: &Metadata) {
     }
     into(&mut to.labels, &added.labels);
     into(&mut to.annotations, &added.annotations);
-    let note = encode_added(added);
-    if !note.is_empty() {
-        to.annotations.get_or_insert_default().insert(ADDED_METADATA.to_owned(), note);
+    let encoded = encode_added(added);
+    if !encoded.is_empty() {
+        to.annotations.get_or_insert_default().insert(ADDED_METADATA.to_owned(), encoded);
     }
 }
 
-/// Returns a merge patch that changes the custom metadata from `before` to `wanted` and sets the
+/// Returns a merge patch that changes the custom metadata from `before` to `desired` and sets the
 /// operator's labels `own`.
-pub fn metadata_patch(before: &Metadata, wanted: &Metadata, own: &BTreeMap<String, String>) -> Value {
-    let change = |before: &BTreeMap<String, String>, wanted: &BTreeMap<String, String>| {
+pub fn metadata_patch(before: &Metadata, desired: &Metadata, own: &BTreeMap<String, String>) -> Value {
+    let change = |before: &BTreeMap<String, String>, desired: &BTreeMap<String, String>| {
         let removed = before.keys().map(|k| (k.clone(), Value::Null));
-        let set = wanted.iter().map(|(k, v)| (k.clone(), Value::from(v.as_str())));
+        let set = desired.iter().map(|(k, v)| (k.clone(), Value::from(v.as_str())));
         removed.chain(set).collect::<Map<String, Value>>()
     };
-    let mut annotations = change(&before.annotations, &wanted.annotations);
-    let note = encode_added(wanted);
-    annotations
-        .insert(ADDED_METADATA.to_owned(), if note.is_empty() { Value::Null } else { Value::from(note) });
-    let mut labels = change(&before.labels, &wanted.labels);
+    let mut annotations = change(&before.annotations, &desired.annotations);
+    let encoded = encode_added(desired);
+    annotations.insert(
+        ADDED_METADATA.to_owned(),
+        if encoded.is_empty() { Value::Null } else { Value::from(encoded) },
+    );
+    let mut labels = change(&before.labels, &desired.labels);
     labels.extend(own.iter().map(|(key, value)| (key.clone(), Value::from(value.as_str()))));
     json!({ "labels": labels, "annotations": annotations })
 }
@@ -73,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_is_read_back() {
+    fn tracking_annotation_round_trips() {
         let added = of(&[("team", "a")], &[("b", "\"quoted\"")]);
         assert_eq!(decode_added(&encode_added(&added)), added);
         assert_eq!(encode_added(&Metadata::default()), "");
@@ -81,18 +83,18 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_are_no_longer_wanted_are_removed() {
-        let (before, wanted) =
+    fn patch_removes_stale_entries() {
+        let (before, desired) =
             (of(&[("old", "1"), ("kept", "1")], &[]), of(&[("kept", "2")], &[("new", "3")]));
         let own = [("valkey.io/cluster".to_owned(), "c".to_owned())].into();
-        let patch = metadata_patch(&before, &wanted, &own);
+        let patch = metadata_patch(&before, &desired, &own);
         assert_eq!(patch["labels"], json!({ "old": null, "kept": "2", "valkey.io/cluster": "c" }));
         assert_eq!(patch["annotations"]["new"], "3");
-        assert_eq!(decode_added(patch["annotations"][ADDED_METADATA].as_str().unwrap()), wanted);
+        assert_eq!(decode_added(patch["annotations"][ADDED_METADATA].as_str().unwrap()), desired);
     }
 
     #[test]
-    fn entries_of_the_operator_are_not_overwritten() {
+    fn preserves_operator_entries() {
         let mut meta =
             ObjectMeta { labels: Some([("a".to_owned(), "ours".to_owned())].into()), ..Default::default() };
         add_metadata(&mut meta, &of(&[("a", "theirs"), ("b", "1")], &[]));

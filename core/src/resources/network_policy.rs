@@ -54,7 +54,7 @@ pub fn build_network_policy(desired: &Desired) -> NetworkPolicy {
         ingress.push(ingress_rule(COORDINATOR_PORT, members()));
         ports.push(COORDINATOR_PORT);
     }
-    let egress = desired.egress.as_ref().map(|more| egress_rules(desired, &ports, &more.members));
+    let egress = desired.egress.as_ref().map(|extra| egress_rules(desired, &ports, &extra.members));
     policy(desired, common_name(&desired.key.name), CLUSTER_UID, ingress, egress)
 }
 
@@ -62,7 +62,7 @@ pub fn build_network_policy(desired: &Desired) -> NetworkPolicy {
 /// ingress by default. It allows the operator to read their progress.
 pub fn build_transfer_policy(desired: &Desired) -> Option<NetworkPolicy> {
     let ports = [CLIENT_PORT, i32::from(SEPARATE_TLS_PORT)];
-    let egress = desired.egress.as_ref().map(|more| egress_rules(desired, &ports, &more.transfers));
+    let egress = desired.egress.as_ref().map(|extra| egress_rules(desired, &ports, &extra.transfers));
     if egress.is_none() && !(desired.network_defaults.is_some() && has_transfers(desired)) {
         return None;
     }
@@ -129,7 +129,7 @@ pub fn is_dns_port(port: i32) -> bool {
 fn egress_rules(
     desired: &Desired,
     ports: &[i32],
-    more: &[NetworkPolicyEgressRule],
+    extra: &[NetworkPolicyEgressRule],
 ) -> Vec<NetworkPolicyEgressRule> {
     let rule = |peer, ports| NetworkPolicyEgressRule { to: Some(vec![peer]), ports: Some(ports) };
     let members =
@@ -138,7 +138,7 @@ fn egress_rules(
         let peer = policy_peer(Some(namespace_selector(namespace)), None);
         rule(peer, vec![policy_port("UDP", port), policy_port("TCP", port)])
     });
-    [&[members], dns.as_slice(), more].concat()
+    [&[members], dns.as_slice(), extra].concat()
 }
 
 /// Returns a peer that selects the Pods whose `label` is set to the cluster's UID.
@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_operator_is_admitted_by_either_label() {
+    fn allows_current_and_legacy_operator_labels() {
         let manifest = include_str!("../../../manifests/install.yaml");
         let objects: Vec<serde_json::Value> = serde_saphyr::from_multiple(manifest).unwrap();
         let deployment = objects.iter().find(|object| object["kind"] == "Deployment").unwrap();

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_operator_has_made_is_its_own() {
+    fn detects_foreign_objects() {
         let of =
             |metadata: Value| ownership_conflict("Service", &serde_json::from_value(metadata).unwrap(), "u");
         let owner =
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_of_a_cluster_with_another_name_is_left_alone() {
+    fn detects_name_collision_between_clusters() {
         let object =
             serde_json::from_value(json!({ "name": "valkey-a-0-1", "labels": { CLUSTER: "a" } })).unwrap();
         assert_eq!(other_cluster_conflict("Service", &object, "a"), None);

@@ -82,8 +82,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_read_as_kubernetes_reads_them() {
-        for (text, wanted) in [
+    fn parses_quantities_like_kubernetes() {
+        for (text, expected) in [
             ("0", Some(0)),
             ("1", Some(1000)),
             ("500m", Some(500)),
@@ -106,7 +106,7 @@ mod tests {
             ("1.2.3", None),
             ("999999999999999999999999999999999999999999", None),
         ] {
-            assert_eq!(parse_thousandths(text), wanted, "{text}");
+            assert_eq!(parse_thousandths(text), expected, "{text}");
         }
         assert_eq!(parse_whole_units("32Mi"), Some(33_554_432));
         assert_eq!(parse_whole_units("1500m"), Some(1));

@@ -89,20 +89,20 @@ impl<'a> Running<'a> {
             return None;
         }
         // During a canary, Pods of every running image start from this file.
-        let alike =
+        let relevant_pods =
             || self.pods().filter(|p| p.image == desired.template.image || desired.canary_shards.is_some());
-        let answers: Vec<&NodeReport> = alike().filter_map(|p| self.node(p)).collect();
-        let is_known = if answers.is_empty() {
-            kept.is_some() || alike().next().is_none()
+        let reports: Vec<&NodeReport> = relevant_pods().filter_map(|p| self.node(p)).collect();
+        let is_known = if reports.is_empty() {
+            kept.is_some() || relevant_pods().next().is_none()
         } else {
             // Valkey 8.1 and later accept this setting in the file but do not report it.
-            let is_unshown = key == THREADS_DO_READS && kept.is_some();
-            let knowing = answers.iter().filter(|n| n.config.contains_key(key)).count();
-            let needed = if desired.canary_shards.is_some() { answers.len() } else { 1 };
-            is_unshown || knowing >= needed
+            let is_unreported = key == THREADS_DO_READS && kept.is_some();
+            let supporting = reports.iter().filter(|n| n.config.contains_key(key)).count();
+            let needed = if desired.canary_shards.is_some() { reports.len() } else { 1 };
+            is_unreported || supporting >= needed
         };
         let is_live_now =
-            !is_live(key) && alike().next().is_some() && nodes().all(|n| is_live_on(key, n.version));
+            !is_live(key) && relevant_pods().next().is_some() && nodes().all(|n| is_live_on(key, n.version));
         let value = if is_live_now || check_start_value(key, value).is_err() { kept? } else { value };
         is_known.then(|| (key.to_owned(), value.to_owned()))
     }
@@ -113,8 +113,8 @@ impl<'a> Running<'a> {
         let nodes = || self.pods().filter_map(|p| self.node(p));
         let in_use = nodes().filter_map(|n| Some(n.memory?.databases)).max()?;
         let now = nodes().filter_map(|n| n.config.get(CLUSTER_DATABASES)?.parse::<u32>().ok()).max()?;
-        let wanted = wanted_databases(desired);
-        (in_use > wanted && now > wanted).then(|| now.to_string())
+        let target = wanted_databases(desired);
+        (in_use > target && now > target).then(|| now.to_string())
     }
 }
 

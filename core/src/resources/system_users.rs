@@ -30,7 +30,7 @@ pub const JOURNAL_USER: &str = "_journal";
 
 /// Secret key for the operator's previous password, which nodes may still require. Outside a rotation,
 /// it holds the current password.
-const FORMER: &str = "_operator.previous";
+const PREVIOUS_PASSWORD_KEY: &str = "_operator.previous";
 
 /// Permissions to observe, form and configure the cluster, and to enable replication. Verified on
 /// Valkey 8.0.1 and 9.1.2 with formation, failover and setting changes. Excludes `acl|load`, because
@@ -45,7 +45,7 @@ const KEY_MIGRATION_PERMISSIONS: &str = "+migrate +select +restore-asking +memor
 const PACING_PERMISSIONS: &str = "+client|pause +client|unpause +client|list +wait";
 /// Permission to unblock a connection, so that the node runs its queued commands in one batch. Used to
 /// resume paused writers and to roll back a slot migration.
-const HELD_BURST_PERMISSIONS: &str = "+client|unblock";
+const UNBLOCK_PERMISSIONS: &str = "+client|unblock";
 /// Permissions for a replica's fence, which blocks on a nonexistent key.
 const FENCE_PERMISSIONS: &str = "+readonly +xread";
 /// Fencing permissions that the operator's user may lack on nodes created by an earlier release.
@@ -87,7 +87,7 @@ const BACKUP_PERMISSIONS: &str = "resetchannels -@all +psync +replconf +info +cl
 const REWIND_CHECK_PERMISSIONS: &str = "+select +scan +config|get";
 /// Permissions for a backup's dead man's switch, which disconnects the snapshot reader. On a replica,
 /// the switch blocks on a nonexistent key.
-const SWITCH_PERMISSIONS: &str = "+client|kill +readonly +xread ~valkey-operator:switch:*";
+const DEAD_MANS_SWITCH_PERMISSIONS: &str = "+client|kill +readonly +xread ~valkey-operator:switch:*";
 /// Permissions to flush a shard, load keys and function libraries, and replay any write from the
 /// source.
 const RESTORE_PERMISSIONS: &str = "~* resetchannels -@all +@write +pfcount +select +wait +info +cluster|nodes +config|get \
@@ -108,12 +108,12 @@ pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<
             KEY_MIGRATION_PERMISSIONS,
             LIBRARY_PERMISSIONS,
             PACING_PERMISSIONS,
-            HELD_BURST_PERMISSIONS,
+            UNBLOCK_PERMISSIONS,
             FENCE_PERMISSIONS,
         ],
         REPLICATION_USER => &[REPLICATION_PERMISSIONS, ROLE_PERMISSION, HAND_OVER_PERMISSION],
         BACKUP_USER => {
-            &[BACKUP_PERMISSIONS, PACING_PERMISSIONS, SWITCH_PERMISSIONS, REWIND_CHECK_PERMISSIONS]
+            &[BACKUP_PERMISSIONS, PACING_PERMISSIONS, DEAD_MANS_SWITCH_PERMISSIONS, REWIND_CHECK_PERMISSIONS]
         }
         RESTORE_USER => &[RESTORE_PERMISSIONS, REPLAY_PERMISSIONS, READ_PERMISSIONS],
         JOURNAL_USER => &[JOURNAL_PERMISSIONS],
@@ -186,7 +186,7 @@ impl Credentials {
         let operator = take(OPERATOR_USER);
         found.replication = take(REPLICATION_USER).unwrap_or_default();
         found.exporter = take(EXPORTER_USER).unwrap_or_default();
-        let former = usable_password(secret, FORMER);
+        let former = usable_password(secret, PREVIOUS_PASSWORD_KEY);
         found.former = former.clone().filter(|f| operator.as_ref().is_some_and(|now| now != f));
         found.operator = operator.or(former).ok_or_else(|| missing_password(secret))?;
         Ok(found)
@@ -217,7 +217,7 @@ impl Credentials {
         let bytes = |(key, text): (&str, String)| (key.to_owned(), ByteString(text.into_bytes()));
         [
             (OPERATOR_USER, self.operator.clone()),
-            (FORMER, self.former.clone().unwrap_or_else(|| self.operator.clone())),
+            (PREVIOUS_PASSWORD_KEY, self.former.clone().unwrap_or_else(|| self.operator.clone())),
             (REPLICATION_USER, self.replication.clone()),
             (EXPORTER_USER, self.exporter.clone()),
             (USERS_FILE, self.users_acl(open)),
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_key_asks_for_a_new_password_and_loses_nothing() {
+    fn regenerates_deleted_password() {
         for user in SYSTEM_USERS {
             let mut data = known().secret_data(true);
             data.remove(user);
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn all_users_get_new_passwords_and_the_former_one_is_kept_until_settled() {
+    fn rotation_keeps_previous_operator_password() {
         let mut count = 0;
         let next = known().renewed(true, || {
             count += 1;
@@ -327,10 +327,10 @@ mod tests {
     }
 
     #[test]
-    fn without_any_password_of_the_operator_nothing_can_be_done() {
+    fn fails_without_operator_password() {
         let mut data = known().secret_data(true);
         data.insert(OPERATOR_USER.into(), ByteString(b"two\nlines".to_vec()));
-        data.remove(FORMER);
+        data.remove(PREVIOUS_PASSWORD_KEY);
         let error = Credentials::from_secret(&secret(data)).unwrap_err();
         assert!(error.contains("restore the Secret from your copy"), "{error}");
     }

@@ -12,7 +12,7 @@ mod transfers;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 
 pub use self::rule::{MIN_MEMORY, Placed};
-use self::rule::{ROOT, SPEC, amount_expressions, request_within_limit, rule_at};
+use self::rule::{ROOT, SPEC, quantity_expressions, request_within_limit, rule_at};
 pub use self::stored_values::STRICTER_THAN_RELEASED;
 use super::config_keys::{MANAGED, ManagedClass};
 use super::{MAX_NAME, external, failover, modules, networking, pod_template, unsupported_fields, users};
@@ -23,7 +23,7 @@ pub const NODE_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 500..=60_000;
 
 /// Returns every rule, with the path of the field that it validates.
 pub fn all() -> Vec<Placed> {
-    let mut rules = vec![name_is_a_label(), name_is_short()];
+    let mut rules = vec![name_is_dns_label(), name_is_short()];
     rules.extend(unsupported_fields::FIELDS.iter().map(|f| Placed {
         id: f.path(),
         path: f.within,
@@ -31,16 +31,16 @@ pub fn all() -> Vec<Placed> {
     }));
     rules.extend([image_reference("image", IMAGE), image_reference("exporter-image", EXPORTER_IMAGE)]);
     rules.extend([max_disrupted(), cluster_domain(), standalone_clients(), canary_without_purge()]);
-    rules.extend([pinning_excludes_spread(), pinned_zones_once(), pinning_excludes_zone_selector()]);
+    rules.extend([pinning_excludes_spread(), unique_pinned_zones(), pinning_excludes_zone_selector()]);
     rules.extend(metadata_rules());
     rules.extend([
-        own_containers_fixed_fields(),
+        built_in_container_overrides(),
         server_environment(),
-        added_image(),
-        added_volumes(),
-        exporter_changed(),
+        sidecar_requires_image(),
+        unsupported_container_fields(),
+        exporter_override_requires_enabled(),
     ]);
-    rules.extend([modules_once(), modules_outside(), config_names(), config_name_length()]);
+    rules.extend([unique_modules(), coordinator_excludes_external(), config_names(), config_name_length()]);
     rules.extend(MANAGED.iter().map(managed_settings_rule));
     rules.extend([node_timeout(), safe_node_timeout(), safe_fencing(), diskless_load()]);
     rules.extend([
@@ -51,9 +51,9 @@ pub fn all() -> Vec<Placed> {
         user_databases(),
     ]);
     rules.extend([acl_user_names(), acl_user_permissions(), acl_user_fields(), acl_user_databases()]);
-    rules.extend([replicas_once(), users_once()]);
-    rules.extend(AMOUNTS.iter().map(|(id, path)| quantities_rule(id, path)));
-    rules.extend([least_memory(), requests_within_limits(), cpu_within_limit(), exporter_resources()]);
+    rules.extend([no_replicas_alias_conflict(), single_user_list()]);
+    rules.extend(QUANTITY_MAPS.iter().map(|(id, path)| quantities_rule(id, path)));
+    rules.extend([min_memory(), requests_within_limits(), cpu_within_limit(), exporter_resources()]);
     rules.extend(names::all());
     rules.extend(networks::all());
     rules.extend(transfers::all());
@@ -63,8 +63,8 @@ pub fn all() -> Vec<Placed> {
 
 /// Returns the rules as they appear in the CRD, where newer rules exempt values that are already
 /// stored.
-pub(super) fn rules_of_crd() -> Vec<Placed> {
-    all().into_iter().flat_map(stored_values::sparing_stored_values).collect()
+pub(super) fn crd_rules() -> Vec<Placed> {
+    all().into_iter().flat_map(stored_values::with_ratcheting).collect()
 }
 
 const IMAGE: &[&str] = &["spec", "image"];
@@ -81,7 +81,7 @@ const USERS: &[&str] = &["spec", "users"];
 const ACL_USERS: &[&str] = &["spec", "acl", "users"];
 const RESOURCES: &[&str] = &["spec", "resources"];
 
-fn name_is_a_label() -> Placed {
+fn name_is_dns_label() -> Placed {
     rule_at(
         "name-is-a-label",
         ROOT,
@@ -132,7 +132,7 @@ fn domain_rule() -> String {
 fn external_rules() -> [Placed; 10] {
     const NETWORKING: &[&str] = &["spec", "networking"];
     const EXTERNAL: &[&str] = &["spec", "networking", "external"];
-    let placed = |id, path, (rule, sentence)| rule_at(id, path, rule, sentence);
+    let placed = |id, path, (rule, error_message)| rule_at(id, path, rule, error_message);
     [
         rule_at(
             "external-domain",
@@ -140,15 +140,15 @@ fn external_rules() -> [Placed; 10] {
             &domain_rule(),
             external::DOMAIN,
         ),
-        placed("external-by-name", NETWORKING, external::BY_NAME),
+        placed("external-by-name", NETWORKING, external::REQUIRES_HOSTNAMES),
         placed("external-sni-needs-tls", NETWORKING, external::SNI_NEEDS_TLS),
-        placed("external-tls-stays", NETWORKING, external::TLS_STAYS),
+        placed("external-tls-stays", NETWORKING, external::TLS_IMMUTABLE),
         placed("external-port", EXTERNAL, external::PORT),
         placed("external-annotations", EXTERNAL, external::ANNOTATIONS),
         placed("external-source-ranges", EXTERNAL, external::SOURCE_RANGES),
         placed("external-class", EXTERNAL, external::CLASS),
-        placed("external-class-stays", EXTERNAL, external::CLASS_STAYS),
-        placed("external-closed", SPEC, external::CLOSED),
+        placed("external-class-stays", EXTERNAL, external::CLASS_IMMUTABLE),
+        placed("external-closed", SPEC, external::REQUIRES_AUTH),
     ]
 }
 
@@ -177,7 +177,7 @@ fn pinning_excludes_spread() -> Placed {
     )
 }
 
-fn pinned_zones_once() -> Placed {
+fn unique_pinned_zones() -> Placed {
     rule_at(
         "pinned-zones-once",
         PINNING,
@@ -209,18 +209,18 @@ fn metadata_rules() -> impl Iterator<Item = Placed> {
         let recommended = " || k.startsWith('app.kubernetes.io/') && k != 'app.kubernetes.io/version'";
         let recommended = if *labels { recommended } else { "" };
         let ours = format!("k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/'){recommended}");
-        let says_why = "is reserved for the operator to identify members; use a different prefix";
+        let explanation = "is reserved for the operator to identify members; use a different prefix";
         let reserved = ValidationRule {
             rule: format!("!self.exists(k, {ours})"),
-            message: Some(format!("a key in {id} {says_why}")),
-            message_expression: Some(format!("self.filter(k, {ours})[0] + \" {says_why}\"")),
+            message: Some(format!("a key in {id} {explanation}")),
+            message_expression: Some(format!("self.filter(k, {ours})[0] + \" {explanation}\"")),
             ..Default::default()
         };
         [Placed { id: format!("{id}-reserved"), path, rule: reserved }, names::metadata_keys(id, path)]
     })
 }
 
-fn own_containers_fixed_fields() -> Placed {
+fn built_in_container_overrides() -> Placed {
     let given = pod_template::FIXED_CONTAINER_FIELDS.map(|f| format!("has(c.{f})")).join(" || ");
     rule_at(
         "ours-changed",
@@ -242,7 +242,7 @@ fn server_environment() -> Placed {
     )
 }
 
-fn added_image() -> Placed {
+fn sidecar_requires_image() -> Placed {
     rule_at(
         "added-image",
         CONTAINERS,
@@ -252,7 +252,7 @@ fn added_image() -> Placed {
     )
 }
 
-fn added_volumes() -> Placed {
+fn unsupported_container_fields() -> Placed {
     let refused = ["volumeMounts", "volumeDevices", "restartPolicyRules"];
     let none = refused.map(|f| format!("!has(c.{f})")).join(" && ");
     rule_at(
@@ -265,7 +265,7 @@ fn added_volumes() -> Placed {
     )
 }
 
-fn exporter_changed() -> Placed {
+fn exporter_override_requires_enabled() -> Placed {
     rule_at(
         "exporter-changed",
         SPEC,
@@ -275,7 +275,7 @@ fn exporter_changed() -> Placed {
     )
 }
 
-fn modules_once() -> Placed {
+fn unique_modules() -> Placed {
     rule_at(
         "modules-once",
         MODULES,
@@ -284,8 +284,13 @@ fn modules_once() -> Placed {
     )
 }
 
-fn modules_outside() -> Placed {
-    rule_at("modules-outside", SPEC, modules::NO_COORDINATOR_OUTSIDE.0, modules::NO_COORDINATOR_OUTSIDE.1)
+fn coordinator_excludes_external() -> Placed {
+    rule_at(
+        "modules-outside",
+        SPEC,
+        modules::COORDINATOR_EXCLUDES_EXTERNAL.0,
+        modules::COORDINATOR_EXCLUDES_EXTERNAL.1,
+    )
 }
 
 fn config_names() -> Placed {
@@ -362,7 +367,7 @@ fn user_permissions() -> Placed {
 }
 
 fn user_passwords() -> Placed {
-    rule_at("user-passwords", USERS, users::FOREIGN.0, users::FOREIGN.1)
+    rule_at("user-passwords", USERS, users::NO_ACL_USER_FIELDS.0, users::NO_ACL_USER_FIELDS.1)
 }
 
 fn user_generated_secrets() -> Placed {
@@ -386,12 +391,12 @@ fn acl_user_permissions() -> Placed {
 }
 
 fn acl_user_fields() -> Placed {
-    rule_at("acl-user-fields", ACL_USERS, users::FOREIGN_TO_ACL.0, users::FOREIGN_TO_ACL.1)
+    rule_at("acl-user-fields", ACL_USERS, users::NO_SPEC_USER_FIELDS.0, users::NO_SPEC_USER_FIELDS.1)
 }
 
 /// Rejects conflicting `replicas` and `replicasPerShard`. `replicas: 0` is allowed because it is the
 /// schema default.
-fn replicas_once() -> Placed {
+fn no_replicas_alias_conflict() -> Placed {
     rule_at(
         "replicas-once",
         SPEC,
@@ -400,7 +405,7 @@ fn replicas_once() -> Placed {
     )
 }
 
-fn users_once() -> Placed {
+fn single_user_list() -> Placed {
     rule_at(
         "users-once",
         SPEC,
@@ -431,7 +436,7 @@ fn managed_settings_rule(class: &ManagedClass) -> Placed {
 }
 
 /// Resource quantity maps, as (rule ID, path).
-const AMOUNTS: &[(&str, &[&str])] = &[
+const QUANTITY_MAPS: &[(&str, &[&str])] = &[
     ("quantities-limits", &["spec", "resources", "limits"]),
     ("quantities-requests", &["spec", "resources", "requests"]),
     ("quantities-exporter-limits", &["spec", "exporter", "resources", "limits"]),
@@ -454,8 +459,8 @@ fn quantities_rule(id: &str, path: &'static [&'static str]) -> Placed {
     )
 }
 
-fn least_memory() -> Placed {
-    let (given, limit) = amount_expressions("limits", "memory");
+fn min_memory() -> Placed {
+    let (given, limit) = quantity_expressions("limits", "memory");
     rule_at(
         "least-memory",
         RESOURCES,
@@ -479,7 +484,7 @@ fn cpu_within_limit() -> Placed {
 /// Validates the exporter's resources. The 1Mi minimum only catches a wrong suffix, because the real
 /// minimum depends on the image.
 fn exporter_resources() -> Placed {
-    let (is_limited, limit) = amount_expressions("limits", "memory");
+    let (is_limited, limit) = quantity_expressions("limits", "memory");
     let within = ["memory", "cpu"].map(request_within_limit).join(" && ");
     rule_at(
         "exporter-resources",

@@ -24,8 +24,8 @@ const NAME_ADVICE: &str =
 pub(super) fn all() -> Vec<Placed> {
     let mut rules = Vec::new();
     for (id, path) in NAMES {
-        let sentence = format!("{} {NAME_ADVICE}", path.last().unwrap_or(&id));
-        rules.push(rule_at(id, path, &format!("self.matches('^({OBJECT_NAME})?$')"), &sentence));
+        let message = format!("{} {NAME_ADVICE}", path.last().unwrap_or(&id));
+        rules.push(rule_at(id, path, &format!("self.matches('^({OBJECT_NAME})?$')"), &message));
     }
     rules.extend(names_in_lists());
     rules.extend(qualified_names());

@@ -11,19 +11,19 @@ pub(super) fn all() -> [Placed; 4] {
         rule_at(
             "external-source-range-values",
             &["spec", "networking", "external", "loadBalancerSourceRanges"],
-            &format!("self.all(r, {})", is_network("r")),
+            &format!("self.all(r, {})", is_cidr("r")),
             &format!("networking.external.loadBalancerSourceRanges must be CIDR blocks {NETWORK_ADVICE}"),
         ),
         rule_at(
             "client-networks",
             &["spec", "networking", "allowedClients"],
-            &have_networks("self"),
+            &have_valid_cidrs("self"),
             &format!("networking.allowedClients: ipBlock.cidr must be a CIDR block {NETWORK_ADVICE}"),
         ),
         rule_at(
             "egress-networks",
             EGRESS,
-            &in_each_egress_rule(&have_networks("r.to")),
+            &in_each_egress_rule(&have_valid_cidrs("r.to")),
             &format!("networking.egress: ipBlock.cidr must be a CIDR block {NETWORK_ADVICE}"),
         ),
         rule_at(
@@ -37,15 +37,15 @@ pub(super) fn all() -> [Placed; 4] {
 
 /// Returns a CEL check for a CIDR block. It uses a regular expression because Kubernetes 1.29 lacks
 /// `isCIDR`.
-fn is_network(text: &str) -> String {
+fn is_cidr(text: &str) -> String {
     let byte = "(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])";
     let ipv4 = format!("({byte}[.]){{3}}{byte}/(3[0-2]|[12]?[0-9])");
     let ipv6 = "[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9])";
     format!("{text}.matches('^({ipv4}|{ipv6})$')")
 }
 
-fn have_networks(peers: &str) -> String {
-    format!("{peers}.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && {}))", is_network("p.ipBlock.cidr"))
+fn have_valid_cidrs(peers: &str) -> String {
+    format!("{peers}.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && {}))", is_cidr("p.ipBlock.cidr"))
 }
 
 /// Returns a CEL check that `condition` holds for every egress rule, which is bound to `r`.

@@ -26,12 +26,12 @@ pub struct Placed {
     pub rule: ValidationRule,
 }
 
-fn rule_with_message(rule: &str, sentence: &str) -> ValidationRule {
-    ValidationRule { rule: rule.to_owned(), message: Some(sentence.to_owned()), ..Default::default() }
+fn rule_with_message(rule: &str, error_message: &str) -> ValidationRule {
+    ValidationRule { rule: rule.to_owned(), message: Some(error_message.to_owned()), ..Default::default() }
 }
 
-pub(super) fn rule_at(id: &str, path: &'static [&'static str], rule: &str, sentence: &str) -> Placed {
-    Placed { id: id.to_owned(), path, rule: rule_with_message(rule, sentence) }
+pub(super) fn rule_at(id: &str, path: &'static [&'static str], rule: &str, error_message: &str) -> Placed {
+    Placed { id: id.to_owned(), path, rule: rule_with_message(rule, error_message) }
 }
 
 /// Returns two CEL expressions for a resource in `field`: a guard that it is set to a valid quantity,
@@ -39,7 +39,7 @@ pub(super) fn rule_at(id: &str, path: &'static [&'static str], rule: &str, sente
 ///
 /// The guard avoids `string()`, because on Kubernetes 1.30 to 1.33 each call uses 0.3% of the CRD's
 /// cost budget.
-pub(super) fn amount_expressions(field: &str, resource: &str) -> (String, String) {
+pub(super) fn quantity_expressions(field: &str, resource: &str) -> (String, String) {
     let value = format!("self.{field}['{resource}']");
     (
         format!(
@@ -64,7 +64,7 @@ pub(super) fn absent_or_matches(path: &str, pattern: &str) -> String {
 
 /// Returns a CEL check that a resource's request does not exceed its limit.
 pub(super) fn request_within_limit(resource: &str) -> String {
-    let (is_requested, request) = amount_expressions("requests", resource);
-    let (is_limited, limit) = amount_expressions("limits", resource);
+    let (is_requested, request) = quantity_expressions("requests", resource);
+    let (is_limited, limit) = quantity_expressions("limits", resource);
     format!("(!({is_requested} && {is_limited}) || {request}.compareTo({limit}) <= 0)")
 }

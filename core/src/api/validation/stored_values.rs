@@ -56,7 +56,7 @@ pub const STRICTER_THAN_RELEASED: [&str; 37] = [
 /// A stricter rule becomes two root-level rules, one for creates and one for updates. Only the root can
 /// tell these apart: the API server drops a new object's status, whereas a stored object has at least
 /// the default status.
-pub(super) fn sparing_stored_values(placed: Placed) -> Vec<Placed> {
+pub(super) fn with_ratcheting(placed: Placed) -> Vec<Placed> {
     if !STRICTER_THAN_RELEASED.contains(&placed.id.as_str()) {
         return vec![placed];
     }

@@ -1,8 +1,8 @@
 //! The validation rules of `spec.backup` and `spec.restore`.
 
 use super::rule::{
-    MIN_MEMORY, OBJECT_NAME, PORT, Placed, SPEC, absent_or_matches, amount_expressions, request_within_limit,
-    rule_at,
+    MIN_MEMORY, OBJECT_NAME, PORT, Placed, SPEC, absent_or_matches, quantity_expressions,
+    request_within_limit, rule_at,
 };
 use super::schedule::schedule_values;
 use crate::api::{restore, storage};
@@ -45,14 +45,14 @@ fn matches(object: &str, field: &str, pattern: &str) -> String {
 }
 
 fn storage_rules(id: &str, path: Path) -> [Placed; 11] {
-    let rule = |name: &str, rule: &str, sentence| rule_at(&format!("{id}-{name}"), path, rule, sentence);
+    let rule = |name: &str, rule: &str, message| rule_at(&format!("{id}-{name}"), path, rule, message);
     let folder = "[A-Za-z0-9_][-A-Za-z0-9_.]*";
     let url = &format!(r"https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:{PORT})?(/[^@?#\\s]*)?");
     let names = NAMES.map(|(object, field)| matches(object, field, OBJECT_NAME));
     let places =
         ["s3", "gcs", "azure", "persistentVolumeClaim"].map(|place| format!("(has(self.{place}) ? 1 : 0)"));
     [
-        rule("place", &format!("{} == 1", places.join(" + ")), storage::ONE_PLACE),
+        rule("place", &format!("{} == 1", places.join(" + ")), storage::ONE_BACKEND),
         rule(
             "object-names",
             &names.join(" && "),
@@ -117,7 +117,7 @@ fn storage_rules(id: &str, path: Path) -> [Placed; 11] {
 }
 
 fn resource_rules(id: &str, path: Path) -> [Placed; 2] {
-    let (is_limited, limit) = amount_expressions("limits", "memory");
+    let (is_limited, limit) = quantity_expressions("limits", "memory");
     [
         rule_at(
             &format!("{id}-least-memory"),

@@ -13,13 +13,13 @@ use crate::model::certificates::{AuthoritySource, CertificateLogin};
 use crate::model::{ClientAuth, Desired, SpreadMode};
 
 /// The expected outcome for a manifest.
-enum Wanted {
+enum Expected {
     /// It is accepted, and the desired state satisfies the predicate.
-    Cluster(fn(&Desired) -> bool),
+    Accepted(fn(&Desired) -> bool),
     /// It is rejected with a message that contains this string.
-    Sentence(&'static str),
+    Rejected(&'static str),
 }
-use Wanted::{Cluster, Sentence};
+use Expected::{Accepted, Rejected};
 
 fn secret(name: &str, keys: &[&str]) -> Passwords {
     Passwords::In { secret: name.to_owned(), keys: keys.iter().map(|k| (*k).to_owned()).collect() }
@@ -30,33 +30,33 @@ fn user<'d>(d: &'d Desired, name: &str) -> &'d User {
 }
 
 /// Each spec as YAML, with its expected outcome.
-const CASES: &[(&str, Wanted)] = &[
-    ("shards: 3\nreplicasPerShard: 1", Cluster(|d| (d.shards, d.replicas) == (3, 1))),
-    ("shards: 3\nreplicas: 2", Cluster(|d| d.replicas == 2)),
-    ("shards: 3\nreplicas: 2\nreplicasPerShard: 2", Cluster(|d| d.replicas == 2)),
-    ("shards: 3\nreplicas: 2\nreplicasPerShard: 1", Sentence("remove one of them")),
+const CASES: &[(&str, Expected)] = &[
+    ("shards: 3\nreplicasPerShard: 1", Accepted(|d| (d.shards, d.replicas) == (3, 1))),
+    ("shards: 3\nreplicas: 2", Accepted(|d| d.replicas == 2)),
+    ("shards: 3\nreplicas: 2\nreplicasPerShard: 2", Accepted(|d| d.replicas == 2)),
+    ("shards: 3\nreplicas: 2\nreplicasPerShard: 1", Rejected("remove one of them")),
     // A minimal manifest with the valkey-io operator's defaults applied.
     (
         "shards: 3\nexporter: {enabled: true}\nworkloadType: StatefulSet\npodDisruptionBudget: {mode: Cluster}",
-        Cluster(|d| d.template.exporter.is_some() && d.budget),
+        Accepted(|d| d.template.exporter.is_some() && d.budget),
     ),
-    ("shards: 3\nworkloadType: Deployment", Sentence("remove spec.workloadType")),
-    ("shards: 3\npodDisruptionBudget: Managed", Cluster(|d| d.budget)),
-    ("shards: 3\npodDisruptionBudget: Disabled", Cluster(|d| !d.budget)),
-    ("shards: 3\npodDisruptionBudget: {mode: Disabled}", Cluster(|d| !d.budget)),
-    ("shards: 3\npodDisruptionBudget: {}", Cluster(|d| d.budget)),
+    ("shards: 3\nworkloadType: Deployment", Rejected("remove spec.workloadType")),
+    ("shards: 3\npodDisruptionBudget: Managed", Accepted(|d| d.budget)),
+    ("shards: 3\npodDisruptionBudget: Disabled", Accepted(|d| !d.budget)),
+    ("shards: 3\npodDisruptionBudget: {mode: Disabled}", Accepted(|d| !d.budget)),
+    ("shards: 3\npodDisruptionBudget: {}", Accepted(|d| d.budget)),
     (
         "shards: 3\npodDisruptionBudget: {mod: Disabled}",
-        Sentence("podDisruptionBudget has more than 1 fields"),
+        Rejected("podDisruptionBudget has more than 1 fields"),
     ),
     (
         "shards: 3\npodDisruptionBudget: {maxUnavailable: 1}",
-        Sentence("podDisruptionBudget has more than 1 fields"),
+        Rejected("podDisruptionBudget has more than 1 fields"),
     ),
-    ("shards: 3\npodDisruptionBudget: false", Sentence("podDisruptionBudget cannot be false")),
+    ("shards: 3\npodDisruptionBudget: false", Rejected("podDisruptionBudget cannot be false")),
     (
         "shards: 3\nserviceAccountName: valkey-sa",
-        Cluster(|d| d.template.service_account.as_deref() == Some("valkey-sa")),
+        Accepted(|d| d.template.service_account.as_deref() == Some("valkey-sa")),
     ),
     (
         r#"
@@ -74,7 +74,7 @@ acl:
   - {name: edward, state: Enabled, password: {type: Disabled}}
   - {name: "spiffe://example.org/ns/a/sa/b", password: {type: Disabled}}
 "#,
-        Cluster(|d| {
+        Accepted(|d| {
             let rules = "resetchannels ~app:* %R~shared:* %W~log:* &events:* +@read +@connection -@dangerous +client|setname";
             let closed = |name| !user(d, name).enabled && user(d, name).passwords == Passwords::None;
             user(d, "alice").rules.join(" ") == rules
@@ -89,22 +89,22 @@ acl:
     ),
     (
         "shards: 1\nacl: {users: [{name: default, password: {type: Any}, permissions: '~* &* +@all'}]}",
-        Cluster(|d| user(d, "default").enabled && d.users.len() == 1),
+        Accepted(|d| user(d, "default").enabled && d.users.len() == 1),
     ),
-    ("shards: 1\nacl: {}", Cluster(|d| !user(d, "default").enabled)),
-    ("shards: 1", Cluster(|d| d.users.is_empty())),
+    ("shards: 1\nacl: {}", Accepted(|d| !user(d, "default").enabled)),
+    ("shards: 1", Accepted(|d| d.users.is_empty())),
     (
         "shards: 1\nusers: [{name: alice, passwordSecret: {name: s}}, {name: bob, nopass: true}]",
-        Cluster(|d| user(d, "alice").passwords == secret("s", &["alice"]) && d.users.len() == 2),
+        Accepted(|d| user(d, "alice").passwords == secret("s", &["alice"]) && d.users.len() == 2),
     ),
-    ("shards: 1\nusers: [{name: a}]\nacl: {users: [{name: b}]}", Sentence("move all of them to one list")),
+    ("shards: 1\nusers: [{name: a}]\nacl: {users: [{name: b}]}", Rejected("move all of them to one list")),
     (
         "shards: 1\nacl: {users: [{name: a, password: {type: Any, secret: {name: s}}}]}",
-        Sentence("a sets both password.secret and password.type Any"),
+        Rejected("a sets both password.secret and password.type Any"),
     ),
     (
         "shards: 3\nacl: {systemUsers: {passwordRotation: {intervalDays: 30}}}",
-        Sentence("valkey.io/rotate-passwords"),
+        Rejected("valkey.io/rotate-passwords"),
     ),
     (
         r"
@@ -117,7 +117,7 @@ networking:
       certificateUser: CN
       ca: [{secretName: client-ca}, {configMapName: spire, key: bundle.spiffe}]
 ",
-        Cluster(|d| {
+        Accepted(|d| {
             let given = &d.template.client_certificates;
             let source = |name: &str, is_config_map, key: &str| AuthoritySource {
                 name: name.to_owned(),
@@ -132,30 +132,30 @@ networking:
     ),
     (
         "shards: 1\nnetworking: {tls: {certificates: {server: {secretName: a}}, clientAuth: Required}}",
-        Cluster(|d| d.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)),
+        Accepted(|d| d.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)),
     ),
     (
         "shards: 1\nnetworking: {tls: {certificates: {server: {secretName: a}}}}",
-        Cluster(|d| d.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Optional)),
+        Accepted(|d| d.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Optional)),
     ),
     (
         "shards: 1\nnetworking: {tls: {certificates: {server: {secretName: a}}, clientAuth: {mode: Disabled, certificateUser: URI}}}",
-        Sentence("have no effect with mode Disabled"),
+        Rejected("have no effect with mode Disabled"),
     ),
     (
         "shards: 1\nnetworking: {tls: {certificates: {server: {secretName: a}}, clientAuth: {ca: [{key: a}]}}}",
-        Sentence("must reference either a Secret (secretName) or a ConfigMap"),
+        Rejected("must reference either a Secret (secretName) or a ConfigMap"),
     ),
     (
         "shards: 1\nnetworking: {tls: {certificates: {server: {secretName: a}}, clientAuth: {mod: Required}}}",
-        Sentence("spec.networking.tls.clientAuth has more than 3 fields"),
+        Rejected("spec.networking.tls.clientAuth has more than 3 fields"),
     ),
     (
         "shards: 1\nnetworking: {tls: {certificates: {server: {secretName: a}}, serverName: b}}",
-        Sentence("remove spec.networking.tls.serverName"),
+        Rejected("remove spec.networking.tls.serverName"),
     ),
-    ("shards: 1\nnetworking: {perNodeServices: {}}", Cluster(|d| d.access.has_node_services)),
-    ("shards: 1\ntls: {certificate: {secretName: a}}", Sentence("use spec.networking.tls")),
+    ("shards: 1\nnetworking: {perNodeServices: {}}", Accepted(|d| d.access.has_node_services)),
+    ("shards: 1\ntls: {certificate: {secretName: a}}", Rejected("use spec.networking.tls")),
     (
         r"
 shards: 3
@@ -167,7 +167,7 @@ scheduling:
   - {maxSkew: 1, topologyKey: example.com/rack, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {valkey.io/cluster: c}}}
   priorityClassName: high-priority
 ",
-        Cluster(|d| {
+        Accepted(|d| {
             let scheduling = &d.template.scheduling;
             scheduling.pinned.len() == 3
                 && scheduling.node.shard == SpreadMode::Required
@@ -188,7 +188,7 @@ containers:
 podMetadata: {labels: {team: data}, annotations: {example.com/owner: data-platform}}
 config: {io-threads: 4, maxmemory-policy: noeviction}
 ",
-        Cluster(|d| {
+        Accepted(|d| {
             d.template.containers.len() == 2
                 && d.template.metadata.labels["team"] == "data"
                 && d.config["io-threads"] == "4"
@@ -196,7 +196,7 @@ config: {io-threads: 4, maxmemory-policy: noeviction}
     ),
     (
         "shards: 1\npodMetadata: {labels: {app.kubernetes.io/version: 1.2.3}}",
-        Cluster(|d| d.template.metadata.labels["app.kubernetes.io/version"] == "1.2.3"),
+        Accepted(|d| d.template.metadata.labels["app.kubernetes.io/version"] == "1.2.3"),
     ),
     (
         r"
@@ -206,7 +206,7 @@ users:
 - {name: all, databases: {allDbs: true}}
 - {name: stored, databases: {allDbs: false, resetDbs: false}}
 ",
-        Cluster(|d| {
+        Accepted(|d| {
             user(d, "some").databases == Some([0, 2].into())
                 && user(d, "all").databases.is_none()
                 && user(d, "stored").databases.is_none()
@@ -214,33 +214,33 @@ users:
     ),
     (
         "shards: 1\nacl: {users: [{name: none, databases: {resetDbs: true}}]}",
-        Cluster(|d| user(d, "none").databases == Some([].into())),
+        Accepted(|d| user(d, "none").databases == Some([].into())),
     ),
     (
         "shards: 1\nusers: [{name: a, databases: {allDbs: true, resetDbs: true}}]",
-        Sentence("keep one of them"),
+        Rejected("keep one of them"),
     ),
-    ("shards: 1\nconfig: {appendonly: 'yes'}", Sentence("remove it from spec.config")),
-    ("shards: 1\npersistence: {size: 10Gi}", Sentence("remove spec.persistence")),
-    ("shards: 1\nprobes: {liveness: {mode: Disabled}}", Sentence("remove spec.probes")),
-    ("shards: 1\nfailover: {failback: {mode: Enabled}}", Sentence("remove spec.failover")),
-    ("shards: 1\nexternalAccess: {enabled: true}", Sentence("remove spec.externalAccess")),
-    ("shards: 1\nbackup: {storage: {}}", Sentence("exactly one of s3, gcs, azure and persistentVolumeClaim")),
-    ("shards: 1\nrestoreFrom: {path: a}", Sentence("remove spec.restoreFrom")),
-    ("shards: 1\nvalkeyConf: 1", Sentence("unknown field spec.valkeyConf")),
-    ("shards: 1\nvalkeyConfig: maxmemory 50mb", Sentence("an entry in spec.config")),
+    ("shards: 1\nconfig: {appendonly: 'yes'}", Rejected("remove it from spec.config")),
+    ("shards: 1\npersistence: {size: 10Gi}", Rejected("remove spec.persistence")),
+    ("shards: 1\nprobes: {liveness: {mode: Disabled}}", Rejected("remove spec.probes")),
+    ("shards: 1\nfailover: {failback: {mode: Enabled}}", Rejected("remove spec.failover")),
+    ("shards: 1\nexternalAccess: {enabled: true}", Rejected("remove spec.externalAccess")),
+    ("shards: 1\nbackup: {storage: {}}", Rejected("exactly one of s3, gcs, azure and persistentVolumeClaim")),
+    ("shards: 1\nrestoreFrom: {path: a}", Rejected("remove spec.restoreFrom")),
+    ("shards: 1\nvalkeyConf: 1", Rejected("unknown field spec.valkeyConf")),
+    ("shards: 1\nvalkeyConfig: maxmemory 50mb", Rejected("an entry in spec.config")),
 ];
 
 #[test]
-fn manifests_give_a_cluster_or_a_sentence() {
-    for (spec, wanted) in CASES {
+fn manifests_convert_or_fail_with_message() {
+    for (spec, expected) in CASES {
         let spec: Value = serde_saphyr::from_str(spec).unwrap();
         let result = admitted(&spec).and_then(|object| api::desired(&object));
-        match (wanted, result) {
-            (Cluster(holds), Ok(desired)) => assert!(holds(&desired), "{spec}\n{desired:#?}"),
-            (Sentence(part), Err(sentence)) => assert!(sentence.contains(part), "{spec}\n{sentence}"),
-            (Cluster(_), Err(sentence)) => panic!("{spec}\nrefused: {sentence}"),
-            (Sentence(part), Ok(_)) => panic!("{spec}\naccepted instead of: {part}"),
+        match (expected, result) {
+            (Accepted(holds), Ok(desired)) => assert!(holds(&desired), "{spec}\n{desired:#?}"),
+            (Rejected(part), Err(message)) => assert!(message.contains(part), "{spec}\n{message}"),
+            (Accepted(_), Err(message)) => panic!("{spec}\nrefused: {message}"),
+            (Rejected(part), Ok(_)) => panic!("{spec}\naccepted instead of: {part}"),
         }
     }
 }
@@ -257,7 +257,7 @@ fn only_true_pauses() {
 }
 
 #[test]
-fn a_word_is_written_as_earlier_releases_read_it() {
+fn simple_client_auth_serializes_as_string() {
     let spec = |auth: Value| json!({"shards": 1, "networking": {"tls": {"certificates": {"server": {"secretName": "a"}}, "clientAuth": auth}}});
     let written = |auth: Value| {
         let object = serde_json::to_value(admitted(&spec(auth)).unwrap()).unwrap();
@@ -270,7 +270,7 @@ fn a_word_is_written_as_earlier_releases_read_it() {
 
 /// Downstream crates match on this enum, so it must stay an enum.
 #[test]
-fn the_mode_of_client_certificates_is_an_enum() {
+fn client_auth_mode_stays_enum() {
     let tls = json!({"certificates": {"server": {"secretName": "a"}}, "clientAuth": {"mode": "Required", "certificateUser": "URI"}});
     let tls: TlsSpec = serde_json::from_value(tls).unwrap();
     let word = match tls.client_auth {
@@ -302,7 +302,7 @@ fn admitted(spec: &Value) -> Result<ValkeyCluster, String> {
 
 /// Applies defaults and checks types, enum values, unknown fields and `maxProperties`.
 fn check(value: &mut Value, schema: &Value, path: &str, in_list: bool) -> Result<(), String> {
-    let is = match schema["type"].as_str() {
+    let has_valid_type = match schema["type"].as_str() {
         Some("object") => value.is_object(),
         Some("array") => value.is_array(),
         Some("string") => value.is_string(),
@@ -314,7 +314,7 @@ fn check(value: &mut Value, schema: &Value, path: &str, in_list: bool) -> Result
         }
         _ => schema["x-kubernetes-preserve-unknown-fields"] == true,
     };
-    if !is || schema["enum"].as_array().is_some_and(|all| !all.contains(value)) {
+    if !has_valid_type || schema["enum"].as_array().is_some_and(|all| !all.contains(value)) {
         return Err(format!("{path} cannot be {value}"));
     }
     for item in value.as_array_mut().into_iter().flatten() {

@@ -15,7 +15,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 
 pub(crate) use self::references::missing_storage_secret;
 pub use self::references::{Reference, ReferenceKind};
-use self::references::{read_by_operator, references_of_pod, with_keys_of_transfer};
+use self::references::{pod_references, read_by_operator, with_transfer_keys};
 pub use self::usage::Usage;
 use super::addresses::services::{build_node_service, usual_targets};
 use super::pod::sidecars::{wants_own_exporter, with_own_exporter};
@@ -75,7 +75,7 @@ impl Needs {
         for (purpose, work, settings) in transfers(desired) {
             let task = sample_task(desired, work);
             let pod = build_transfer_pod(desired, &task, settings, operator_image.to_owned(), ids);
-            let references = with_keys_of_transfer(references_of_pod(desired, &pod), &task.work);
+            let references = with_transfer_keys(pod_references(desired, &pod), &task.work);
             pods.push(NeededPod { purpose, pod, work: Some(task.work), references });
         }
         let policies = [build_network_policy(desired)].into_iter().chain(build_transfer_policy(desired));
@@ -120,7 +120,7 @@ fn member_pod(desired: &Desired, operator_image: &str, ids: PodIds) -> NeededPod
         failures: 0,
     };
     let pod = build_pod(&desired, &pod_revision(&desired), &plan);
-    let references = [references_of_pod(&desired, &pod), read_by_operator(&desired)].concat();
+    let references = [pod_references(&desired, &pod), read_by_operator(&desired)].concat();
     NeededPod { purpose: Purpose::Member, pod, work: None, references }
 }
 

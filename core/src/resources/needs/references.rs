@@ -68,11 +68,11 @@ impl Reference {
 }
 
 /// Returns the objects that a Pod references, excluding those that the operator creates.
-pub(super) fn references_of_pod(desired: &Desired, pod: &Pod) -> Vec<Reference> {
+pub(super) fn pod_references(desired: &Desired, pod: &Pod) -> Vec<Reference> {
     let Some(spec) = &pod.spec else { return Vec::new() };
-    let mut all: Vec<Reference> = spec.volumes.iter().flatten().filter_map(reference_of_volume).collect();
+    let mut all: Vec<Reference> = spec.volumes.iter().flatten().filter_map(volume_reference).collect();
     for container in spec.containers.iter().chain(spec.init_containers.iter().flatten()) {
-        all.extend(references_of_variables(container));
+        all.extend(env_references(container));
     }
     for secret in spec.image_pull_secrets.iter().flatten().filter(|secret| !secret.name.is_empty()) {
         all.push(Reference::new(ReferenceKind::Secret, &secret.name).optional_if(Some(true)));
@@ -80,11 +80,11 @@ pub(super) fn references_of_pod(desired: &Desired, pod: &Pod) -> Vec<Reference> 
     if let Some(account) = spec.service_account_name.as_ref().filter(|name| !name.is_empty()) {
         all.push(Reference::new(ReferenceKind::ServiceAccount, account));
     }
-    all.retain(|reference| !is_of_operator(&desired.key.name, reference));
+    all.retain(|reference| !is_operator_managed(&desired.key.name, reference));
     all
 }
 
-fn is_of_operator(cluster: &str, Reference { kind, name, .. }: &Reference) -> bool {
+fn is_operator_managed(cluster: &str, Reference { kind, name, .. }: &Reference) -> bool {
     match kind {
         ReferenceKind::Secret => {
             [labels::secret_name(cluster), labels::certificates_name(cluster)].contains(name)
@@ -96,7 +96,7 @@ fn is_of_operator(cluster: &str, Reference { kind, name, .. }: &Reference) -> bo
 
 /// Returns the object that a volume references, always as required. Transfer Pods only mark volumes
 /// optional so that they can start and report a missing Secret.
-fn reference_of_volume(volume: &Volume) -> Option<Reference> {
+fn volume_reference(volume: &Volume) -> Option<Reference> {
     if let Some(claim) = &volume.persistent_volume_claim {
         return Some(Reference::new(ReferenceKind::Claim, &claim.claim_name));
     }
@@ -106,7 +106,7 @@ fn reference_of_volume(volume: &Volume) -> Option<Reference> {
     Some(Reference::new(ReferenceKind::Secret, volume.secret.as_ref()?.secret_name.as_ref()?))
 }
 
-fn references_of_variables(container: &Container) -> Vec<Reference> {
+fn env_references(container: &Container) -> Vec<Reference> {
     use ReferenceKind::{ConfigMap, Secret};
     let mut all = Vec::new();
     for source in container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref()) {
@@ -130,7 +130,7 @@ fn references_of_variables(container: &Container) -> Vec<Reference> {
 
 /// Adds the Secret keys that a transfer reads. They are not listed in the Pod, which mounts whole
 /// Secrets.
-pub(super) fn with_keys_of_transfer(mut references: Vec<Reference>, work: &Work) -> Vec<Reference> {
+pub(super) fn with_transfer_keys(mut references: Vec<Reference>, work: &Work) -> Vec<Reference> {
     for need in work.secrets() {
         let is_same = |other: &&mut Reference| other.kind == ReferenceKind::Secret && other.name == need.name;
         for reference in references.iter_mut().filter(is_same) {

@@ -30,7 +30,7 @@ impl Usage {
         self.add_objects("pods", copies);
         let Some(spec) = &pod.spec else { return };
         for container in spec.containers.iter().chain(spec.init_containers.iter().flatten()) {
-            for (resource, thousandths) in amounts_of_container(container) {
+            for (resource, thousandths) in container_usage(container) {
                 self.add(&resource, thousandths, copies);
             }
         }
@@ -62,7 +62,7 @@ impl Usage {
 }
 
 /// Returns a container's requests and limits. A missing request defaults to the limit.
-fn amounts_of_container(container: &Container) -> BTreeMap<String, i128> {
+fn container_usage(container: &Container) -> BTreeMap<String, i128> {
     let mut all = BTreeMap::new();
     let Some(resources) = &container.resources else { return all };
     let (limits, requests) = (&resources.limits, &resources.requests);

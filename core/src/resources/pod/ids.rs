@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ids_that_openshift_has_assigned_are_used() {
+    fn uses_openshift_assigned_ids() {
         let ids = |all: &[(&str, &str)]| {
             PodIds::in_namespace(&all.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect())
         };

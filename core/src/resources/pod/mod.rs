@@ -185,13 +185,13 @@ fn pod_volumes(desired: &Desired) -> Vec<Volume> {
                 .collect(),
         )
     };
-    let readable_by_the_group = Some(0o440);
+    let group_readable = Some(0o440);
     // Mount the whole Secret, because rotated certificates are added under new file names.
     let certificates = desired.template.tls.as_ref().map(|_| Volume {
         name: CERTIFICATES.to_owned(),
         secret: Some(SecretVolumeSource {
             secret_name: Some(certificates_name(cluster)),
-            default_mode: readable_by_the_group,
+            default_mode: group_readable,
             ..Default::default()
         }),
         ..Default::default()
@@ -202,7 +202,7 @@ fn pod_volumes(desired: &Desired) -> Vec<Volume> {
             config_map: Some(ConfigMapVolumeSource {
                 name: common_name(cluster),
                 items: items(&[CONFIG_FILE]),
-                default_mode: readable_by_the_group,
+                default_mode: group_readable,
                 optional: None,
             }),
             ..Default::default()
@@ -212,7 +212,7 @@ fn pod_volumes(desired: &Desired) -> Vec<Volume> {
             secret: Some(SecretVolumeSource {
                 secret_name: Some(secret_name(cluster)),
                 items: items(&[USERS_FILE, PRIMARY_FILE]),
-                default_mode: readable_by_the_group,
+                default_mode: group_readable,
                 optional: None,
             }),
             ..Default::default()

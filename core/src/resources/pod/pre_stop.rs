@@ -109,13 +109,13 @@ pub(crate) fn guarded_command(program_and_arguments: &[&str]) -> Vec<String> {
 }
 
 /// Returns a Pod's grace period in seconds, given the value in the spec.
-pub(crate) fn grace_seconds(asked: i64) -> i64 {
-    asked.max(MIN_GRACE_SECONDS)
+pub(crate) fn grace_seconds(requested: i64) -> i64 {
+    requested.max(MIN_GRACE_SECONDS)
 }
 
 /// Returns the maximum seconds that a terminating Pod keeps serving, given the spec's grace period.
-pub(crate) fn serving_seconds(asked: i64) -> i64 {
-    grace_seconds(asked) - RESERVED_SECONDS
+pub(crate) fn serving_seconds(requested: i64) -> i64 {
+    grace_seconds(requested) - RESERVED_SECONDS
 }
 
 /// Builds the preStop hook for the given grace period, in seconds.

@@ -47,12 +47,12 @@ pub(crate) fn sidecar_containers(desired: &Desired) -> Vec<Container> {
         .exporter
         .as_ref()
         .map(|e| with_user_changes(exporter_container(desired, e), given(EXPORTER)));
-    let theirs = template.containers.iter().filter(|c| ![SERVER, EXPORTER].contains(&c.name.as_str()));
+    let custom = template.containers.iter().filter(|c| ![SERVER, EXPORTER].contains(&c.name.as_str()));
     let always = |c: Container| Container { restart_policy: Some("Always".to_owned()), ..c };
-    ours.into_iter().chain(theirs.cloned()).map(always).collect()
+    ours.into_iter().chain(custom.cloned()).map(always).collect()
 }
 
-fn exporter_container(desired: &Desired, wanted: &Exporter) -> Container {
+fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
     let value = |name: &str, value: &str| EnvVar {
         name: name.to_owned(),
         value: Some(value.to_owned()),
@@ -86,9 +86,9 @@ fn exporter_container(desired: &Desired, wanted: &Exporter) -> Container {
     ];
     Container {
         name: EXPORTER.to_owned(),
-        image: Some(wanted.image.clone()),
+        image: Some(config.image.clone()),
         image_pull_policy: Some("IfNotPresent".to_owned()),
-        args: (!wanted.args.is_empty()).then(|| wanted.args.clone()),
+        args: (!config.args.is_empty()).then(|| config.args.clone()),
         env: Some(env.into_iter().chain(trust).collect()),
         ports: Some(vec![ContainerPort {
             name: Some("metrics".to_owned()),
@@ -96,8 +96,8 @@ fn exporter_container(desired: &Desired, wanted: &Exporter) -> Container {
             protocol: Some("TCP".to_owned()),
             ..ContainerPort::default()
         }]),
-        resources: Some(wanted.resources.clone()),
-        security_context: Some(merged_security_context(ours, wanted.security_context.as_ref())),
+        resources: Some(config.resources.clone()),
+        security_context: Some(merged_security_context(ours, config.security_context.as_ref())),
         ..Container::default()
     }
 }

@@ -122,13 +122,13 @@ pub fn build_transfer_pod(
     // Otherwise the kubelet changes the group of every file on the volume at each start.
     let policy = security.fs_group_change_policy.clone().or(Some("OnRootMismatch".to_owned()));
     let mut node_affinity = scheduling.affinity.as_ref().and_then(|affinity| affinity.node_affinity.clone());
-    if let Some(term) = away_from_unresponsive_workers(task) {
+    if let Some(term) = avoid_unresponsive_workers(task) {
         let preferred =
             &mut node_affinity.get_or_insert_default().preferred_during_scheduling_ignored_during_execution;
         preferred.get_or_insert_default().push(term);
     }
     let affinity =
-        Affinity { node_affinity, pod_affinity: beside_other_transfers(task), pod_anti_affinity: None };
+        Affinity { node_affinity, pod_affinity: colocation_affinity(task), pod_anti_affinity: None };
     let is_journal = matches!(task.work, Work::Journal { .. });
     let linux = (OS.to_owned(), LINUX.to_owned());
     let spec = PodSpec {
@@ -156,7 +156,7 @@ pub fn build_transfer_pod(
 /// Returns a node affinity term that avoids unresponsive workers. The scheduler keeps using a dead
 /// worker until it is `NotReady`, and favours it for being empty. This is only a preference, because
 /// the worker may be healthy and the only one that fits.
-fn away_from_unresponsive_workers(task: &Task) -> Option<PreferredSchedulingTerm> {
+fn avoid_unresponsive_workers(task: &Task) -> Option<PreferredSchedulingTerm> {
     // A field selector takes only one value.
     let is_not = |worker: &WorkerName| NodeSelectorRequirement {
         key: "metadata.name".to_owned(),
@@ -175,7 +175,7 @@ fn away_from_unresponsive_workers(task: &Task) -> Option<PreferredSchedulingTerm
 
 /// Returns an affinity that co-locates the cluster's transfer Pods. The journal Pod keeps the backup
 /// volume mounted, and most volumes can only be attached to one worker.
-fn beside_other_transfers(task: &Task) -> Option<PodAffinity> {
+fn colocation_affinity(task: &Task) -> Option<PodAffinity> {
     task.journal
         .as_ref()
         .and(task.work.storage())

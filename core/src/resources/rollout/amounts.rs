@@ -63,22 +63,22 @@ impl Resources {
 
     /// Whether a container with these resources has every CPU and memory value that `spec` asks for.
     pub fn satisfies(&self, spec: &Self) -> bool {
-        let wanted = spec.with_default_requests();
+        let target = spec.with_default_requests();
         RESIZABLE
             .into_iter()
-            .flat_map(|name| self.pairs(&wanted, name))
+            .flat_map(|name| self.pairs(&target, name))
             .all(|(has, wants)| wants.is_none() || has == wants)
     }
 
     /// Whether `spec` lowers the memory request or limit. Adding a limit lowers it too.
-    pub(super) fn loses_memory_with(&self, spec: &Self) -> bool {
+    pub(super) fn is_memory_lowered_by(&self, spec: &Self) -> bool {
         let [limit, request] = self.pairs(&spec.with_default_requests(), MEMORY);
         let is_lower = |(before, after): (Option<i128>, Option<i128>)| after.is_some() && after < before;
         matches!(limit, (None, Some(_))) || is_lower(limit) || is_lower(request)
     }
 
     /// Whether `spec` removes a CPU or memory request or limit.
-    pub(super) fn loses_value_with(&self, spec: &Self) -> bool {
+    pub(super) fn is_value_removed_by(&self, spec: &Self) -> bool {
         let after = spec.with_default_requests();
         RESIZABLE
             .into_iter()
@@ -109,9 +109,9 @@ pub fn resize_obstacle(before: &Resources, desired: &Desired) -> Option<&'static
     let fixed = names.filter(|name| !RESIZABLE.contains(&name.as_str()));
     if fixed.flat_map(|name| before.pairs(&after, name)).any(|(was, is)| was != is) {
         Some("Kubernetes can only resize CPU and memory")
-    } else if before.loses_value_with(&after) {
+    } else if before.is_value_removed_by(&after) {
         Some("Kubernetes cannot remove a request or limit")
-    } else if before.loses_memory_with(&after) {
+    } else if before.is_memory_lowered_by(&after) {
         Some("the memory of a running Pod cannot be reduced safely")
     } else if qos_class(&before, desired) != qos_class(&after, desired) {
         Some("Kubernetes cannot change the QoS class")

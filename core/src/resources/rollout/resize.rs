@@ -12,7 +12,7 @@ use crate::resources::pod_revision;
 pub const DEADLINE_SECONDS: i64 = 30;
 
 pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
-    let wanted = Resources::from(&s.desired.template.resources);
+    let desired = Resources::from(&s.desired.template.resources);
     let mut resizes = BTreeMap::new();
     // Cache the results, because hashing is slow and most Pods have the same inputs.
     let mut origins = BTreeMap::new();
@@ -24,7 +24,7 @@ pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
         }
         let key = (&pod.revision, revision, &pod.resources.recorded, &pod.resources.requested);
         if let Some(from) = origins.entry(key).or_insert_with(|| resizable_from(s, pod)) {
-            resizes.insert(pod.uid.clone(), progress(&pod.resources, from, &wanted, s.now));
+            resizes.insert(pod.uid.clone(), progress(&pod.resources, from, &desired, s.now));
         }
     }
     resizes
@@ -67,22 +67,22 @@ fn without_possible_defaults(requested: &Resources) -> Vec<Resources> {
 
 /// Returns the state of a resize to the desired resources. `from` is the `spec.resources` in the Pod's
 /// revision.
-pub fn progress(pod: &PodResources, from: &Resources, wanted: &Resources, now: Moment) -> Resize {
+pub fn progress(pod: &PodResources, from: &Resources, desired: &Resources, now: Moment) -> Resize {
     let applied = pod.applied.as_ref().unwrap_or(&pod.requested);
     let accepted = pod.attempt.as_ref().filter(|attempt| pod.requested.satisfies(&attempt.to));
-    if accepted.is_some_and(|attempt| attempt.to.loses_value_with(wanted)) {
+    if accepted.is_some_and(|attempt| attempt.to.is_value_removed_by(desired)) {
         return Resize::Failed("Kubernetes cannot remove a request or limit".to_owned());
     }
-    if pod.requested.satisfies(wanted) && applied.satisfies(wanted) && pod.condition.is_none() {
+    if pod.requested.satisfies(desired) && applied.satisfies(desired) && pod.condition.is_none() {
         return Resize::Applied;
     }
-    if applied.loses_memory_with(wanted) {
+    if applied.is_memory_lowered_by(desired) {
         return Resize::Failed("it already has more memory than the spec asks for".to_owned());
     }
     if pod.applied.is_none() {
         return Resize::Failed("resizing requires Kubernetes 1.33 or newer".to_owned());
     }
-    let Some(attempt) = pod.attempt.as_ref().filter(|attempt| attempt.to == *wanted) else {
+    let Some(attempt) = pod.attempt.as_ref().filter(|attempt| attempt.to == *desired) else {
         return Resize::Due(from.clone());
     };
     if let Some(rejection) = &attempt.rejection {

@@ -228,18 +228,18 @@ fn check_certificates(store: &CertificateStore, trust: &CertificateSet, now: Mom
     }
     // Intermediate certificates may be in either `tls.crt` or `ca.crt`.
     let listed = trust.authorities.iter().filter_map(|id| store.authorities.get(id)).map(|a| &a.der);
-    let between = leaf.chain.iter().skip(1).chain(listed.filter(|der| !is_self_signed(der)));
-    let between: Vec<CertificateDer<'static>> = between.cloned().collect();
+    let intermediates = leaf.chain.iter().skip(1).chain(listed.filter(|der| !is_self_signed(der)));
+    let intermediates: Vec<CertificateDer<'static>> = intermediates.cloned().collect();
     let at = UnixTime::since_unix_epoch(Duration::from_millis(u64::try_from(now.0).unwrap_or_default()));
     let parsed = ParsedCertificate::try_from(first).map_err(|_| unsupported_message(CERTIFICATE))?;
     let known = provider.signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &between, at, known)
+    verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &intermediates, at, known)
         .map_err(|e| describe_verification_error(&e, "a server (server auth)"))?;
     let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .map_err(|_| unsupported_message(CA))?;
     clients
-        .verify_client_cert(first, &between, at)
+        .verify_client_cert(first, &intermediates, at)
         .map_err(|e| describe_verification_error(&e, "a client (client auth)"))?;
     Ok(())
 }

@@ -150,7 +150,7 @@ mod tests {
 
     use super::*;
     use crate::api::{self, ValkeyCluster, ValkeyClusterSpec};
-    use crate::resources::tls::certificates::{self, tests as made};
+    use crate::resources::tls::certificates::{self, tests as fixtures};
 
     fn desired() -> Desired {
         let mut cr = ValkeyCluster::new("c", ValkeyClusterSpec::default());
@@ -160,14 +160,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn secret_round_trips_through_rotation() {
         let (old, new) = (Ca::new("old").unwrap(), Ca::new("new").unwrap());
-        let (first, second) = (made::issue(&old, "valkey-c"), made::issue(&new, "valkey-c"));
+        let (first, second) = (fixtures::issue(&old, "valkey-c"), fixtures::issue(&new, "valkey-c"));
         let read = |ca: &str, i: &Issued| {
-            certificates::read_wanted_certificates(&made::secret(ca, &i.pem, &i.key), None, made::NOW)
+            certificates::read_wanted_certificates(&fixtures::secret(ca, &i.pem, &i.key), None, fixtures::NOW)
         };
         let (mut store, before) = read(&old.pem, &first).unwrap();
-        let (more, wanted) = read(&new.pem, &second).unwrap();
+        let (more, target) = read(&new.pem, &second).unwrap();
         store.extend(&more);
         let mut published = PublishedCertificates { current: before, previous: None };
         let mut states = 0;
@@ -177,16 +177,16 @@ mod tests {
             assert_eq!(again, published);
             assert!(held.leaves.contains_key(&published.current.leaf));
             states += 1;
-            match published.next_state(&wanted) {
+            match published.next_state(&target) {
                 Some((next, _)) => published = next,
                 None => break,
             }
         }
-        assert_eq!((states, published.current == wanted), (5, true));
+        assert_eq!((states, published.current == target), (5, true));
     }
 
     #[test]
-    fn a_secret_with_missing_content_is_not_written() {
+    fn rejects_incomplete_secret() {
         let trust = CertificateSet { authorities: ["a".into()].into(), leaf: "l".into() };
         assert_eq!(
             build_certificate_secret(

@@ -14,7 +14,7 @@ use crate::resources::quantity;
 
 /// Prefixes of the taints that Kubernetes and autoscalers use to signal a worker's state. Specs are not
 /// expected to tolerate them.
-const OF_STATE: &[&str] = &[
+const STATE_TAINT_PREFIXES: &[&str] = &[
     "node.kubernetes.io/",
     "node.cloudprovider.kubernetes.io/",
     "ToBeDeletedByClusterAutoscaler",
@@ -27,13 +27,17 @@ pub fn runs_linux(n: &Node) -> bool {
     n.labels().get(OS).is_none_or(|os| os == LINUX)
 }
 
-/// Returns a message naming the spec field that excludes the worker, if any. `repelling` holds the
+/// Returns a message naming the spec field that excludes the worker, if any. `blocking_taints` holds the
 /// untolerated taints.
-pub(super) fn exclusion_reason(n: &Node, scheduling: &Scheduling, repelling: &[&Taint]) -> Option<String> {
-    let lacks = scheduling.node_selector.iter().filter(|(key, value)| n.labels().get(*key) != Some(*value));
-    let lacks: Vec<String> = lacks.map(|(key, value)| format!("{key}={value}")).collect();
-    if !lacks.is_empty() {
-        return Some(format!("spec.scheduling.nodeSelector requires {}", lacks.join(" and ")));
+pub(super) fn exclusion_reason(
+    n: &Node,
+    scheduling: &Scheduling,
+    blocking_taints: &[&Taint],
+) -> Option<String> {
+    let missing = scheduling.node_selector.iter().filter(|(key, value)| n.labels().get(*key) != Some(*value));
+    let missing: Vec<String> = missing.map(|(key, value)| format!("{key}={value}")).collect();
+    if !missing.is_empty() {
+        return Some(format!("spec.scheduling.nodeSelector requires {}", missing.join(" and ")));
     }
     if let Some(required) =
         required_node_affinity(scheduling.affinity.as_ref()).filter(|r| !matches_selector(n, r))
@@ -43,7 +47,9 @@ pub(super) fn exclusion_reason(n: &Node, scheduling: &Scheduling, repelling: &[&
             describe_selector(required)
         ));
     }
-    let taint = repelling.iter().find(|t| !OF_STATE.iter().any(|state| t.key.starts_with(state)))?;
+    let taint = blocking_taints
+        .iter()
+        .find(|t| !STATE_TAINT_PREFIXES.iter().any(|state| t.key.starts_with(state)))?;
     let value = taint.value.as_deref().filter(|v| !v.is_empty()).map(|v| format!("={v}")).unwrap_or_default();
     Some(format!(
         "spec.scheduling.tolerations does not cover the taint {}{value}:{}",
@@ -76,11 +82,11 @@ fn describe_selector(required: &NodeSelector) -> String {
         }
     };
     let text = required.node_selector_terms.iter().map(term).collect::<Vec<_>>().join(", or ");
-    text.chars().take(LONGEST).collect()
+    text.chars().take(MAX_SELECTOR_LENGTH).collect()
 }
 
 /// Maximum length of a selector in a message, in characters.
-const LONGEST: usize = 300;
+const MAX_SELECTOR_LENGTH: usize = 300;
 
 /// Whether all requirements of a term are met. An empty term matches nothing.
 fn matches_term(n: &Node, term: &NodeSelectorTerm) -> bool {
@@ -118,8 +124,8 @@ pub(super) fn member_capacity(n: &Node, each: &ResourceRequirements) -> Option<u
     let allocatable = n.status.as_ref()?.allocatable.as_ref()?;
 
     let fits = |name: &str| {
-        let there = quantity::parse_thousandths(&allocatable.get(name)?.0)?;
-        usize::try_from(there / requested_thousandths(each, name)?).ok()
+        let available = quantity::parse_thousandths(&allocatable.get(name)?.0)?;
+        usize::try_from(available / requested_thousandths(each, name)?).ok()
     };
     let pods = allocatable
         .get("pods")
@@ -150,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn workers_with_another_operating_system_are_none() {
+    fn ignores_non_linux_workers() {
         let with = |labels: serde_json::Value| -> Node {
             serde_json::from_value(json!({ "metadata": { "name": "w1", "labels": labels } })).unwrap()
         };
@@ -159,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn required_affinity_as_the_scheduler_reads_it() {
+    fn evaluates_affinity_like_scheduler() {
         let open = |terms: serde_json::Value| {
             let affinity = json!({ "nodeAffinity": {
                 "requiredDuringSchedulingIgnoredDuringExecution": { "nodeSelectorTerms": terms } } });
@@ -181,8 +187,8 @@ mod tests {
     }
 
     #[test]
-    fn what_keeps_members_away_names_the_field_of_the_spec() {
-        let said = |scheduling: serde_json::Value| {
+    fn exclusion_reason_names_spec_field() {
+        let reason_for = |scheduling: serde_json::Value| {
             let field = |name: &str| scheduling.get(name).cloned();
             let of = Scheduling {
                 node_selector: field("nodeSelector")
@@ -204,7 +210,7 @@ mod tests {
             { "key": "gpu", "operator": "Exists" }] }, {}]);
         let affinity = json!({ "nodeAffinity": {
             "requiredDuringSchedulingIgnoredDuringExecution": { "nodeSelectorTerms": terms } } });
-        for (scheduling, sentence) in [
+        for (scheduling, message) in [
             (json!({ "nodeSelector": { "disk": "ssd", "pool": "cache" } }), "nodeSelector requires disk=ssd"),
             (
                 json!({ "affinity": affinity }),
@@ -212,7 +218,7 @@ mod tests {
             ),
             (json!({}), "tolerations does not cover the taint dedicated=db:NoSchedule"),
         ] {
-            assert_eq!(said(scheduling), Some(format!("spec.scheduling.{sentence}")));
+            assert_eq!(reason_for(scheduling), Some(format!("spec.scheduling.{message}")));
         }
         let state = Taint { key: "node.kubernetes.io/not-ready".to_owned(), ..Taint::default() };
         assert_eq!(
@@ -223,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn how_many_could_fit() {
+    fn computes_member_capacity() {
         let room = |requests: serde_json::Value| {
             member_capacity(&node(), &serde_json::from_value(json!({ "requests": requests })).unwrap())
         };

@@ -52,19 +52,19 @@ pub fn worker_from_node(n: &Node, template: &Template) -> Worker {
     let cordoned = spec.unschedulable.unwrap_or(false);
     let untolerated =
         spec.taints.iter().flatten().filter(|taint| !is_tolerated(taint, &scheduling.tolerations));
-    let repels_softly = untolerated.clone().any(|t| t.effect == "PreferNoSchedule");
-    let repelling: Vec<&Taint> =
+    let has_soft_taint = untolerated.clone().any(|t| t.effect == "PreferNoSchedule");
+    let blocking_taints: Vec<&Taint> =
         untolerated.filter(|t| matches!(t.effect.as_str(), "NoSchedule" | "NoExecute")).collect();
-    let excluded_by = fit::exclusion_reason(n, scheduling, &repelling);
+    let excluded_by = fit::exclusion_reason(n, scheduling, &blocking_taints);
     Worker {
         name: WorkerName::new(n.name_any()),
         hostname: labels.get("kubernetes.io/hostname").cloned().unwrap_or_else(|| n.name_any()),
         zone: labels.get(ZONE).map(Zone::new),
-        schedulable: ready && repelling.is_empty() && !cordoned && excluded_by.is_none(),
+        schedulable: ready && blocking_taints.is_empty() && !cordoned && excluded_by.is_none(),
         draining: cordoned || spec.taints.iter().flatten().any(|t| DRAINING.contains(&t.key.as_str())),
         ready_since: changed_at.filter(|_| ready),
         unreachable_since: lost.map(|_| changed_at.unwrap_or_default()),
-        avoid: spec.taints.iter().flatten().any(|t| AVOIDED.contains(&t.key.as_str())) || repels_softly,
+        avoid: spec.taints.iter().flatten().any(|t| AVOIDED.contains(&t.key.as_str())) || has_soft_taint,
         is_of_karpenter: labels.contains_key(NODE_POOL),
         capacity: fit::member_capacity(n, &template.resources),
         out_of_service: spec.taints.iter().flatten().any(|t| t.key == OUT_OF_SERVICE),

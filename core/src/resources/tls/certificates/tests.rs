@@ -38,41 +38,41 @@ pub(crate) fn secret(ca: &str, certificate: &str, key: &str) -> Secret {
 }
 
 #[test]
-fn what_cert_manager_writes_is_taken() {
+fn accepts_cert_manager_secret() {
     let ca = Ca::new("ca").unwrap();
     let issued = issue(&ca, "valkey-c");
-    let (stock, trust) =
+    let (loaded, trust) =
         read_wanted_certificates(&secret(&ca.pem, &issued.pem, &issued.key), None, NOW).unwrap();
-    let leaf = stock.leaves.get(&trust.leaf).unwrap();
+    let leaf = loaded.leaves.get(&trust.leaf).unwrap();
     assert_eq!(leaf.names, ["valkey-c.ns.svc", "*.valkey-c.ns.svc"]);
     assert_eq!(trust.authorities.len(), 1);
     // 2027-01-01, before the CA expires.
-    assert_eq!(stock.earliest_expiry(&trust), Some(Moment(1_798_761_600_000)));
-    assert!(!format!("{stock:?}").contains("PRIVATE"), "the key is never printed");
+    assert_eq!(loaded.earliest_expiry(&trust), Some(Moment(1_798_761_600_000)));
+    assert!(!format!("{loaded:?}").contains("PRIVATE"), "the key is never printed");
 }
 
 #[test]
-fn a_chain_may_lie_in_either_file() {
+fn accepts_intermediates_in_either_file() {
     let root = Ca::new("root").unwrap();
-    let between = root.below("between").unwrap();
-    let issued = issue(&between, "valkey-c");
-    let whole = format!("{}{}", issued.pem, between.pem);
+    let intermediate = root.below("between").unwrap();
+    let issued = issue(&intermediate, "valkey-c");
+    let whole = format!("{}{}", issued.pem, intermediate.pem);
     read_wanted_certificates(&secret(&root.pem, &whole, &issued.key), None, NOW).unwrap();
     read_wanted_certificates(
-        &secret(&format!("{}{}", between.pem, root.pem), &issued.pem, &issued.key),
+        &secret(&format!("{}{}", intermediate.pem, root.pem), &issued.pem, &issued.key),
         None,
         NOW,
     )
     .unwrap();
-    let why =
-        read_wanted_certificates(&secret(&between.pem, &issued.pem, &issued.key), None, NOW).unwrap_err();
+    let why = read_wanted_certificates(&secret(&intermediate.pem, &issued.pem, &issued.key), None, NOW)
+        .unwrap_err();
     assert!(why.contains("add the root"), "{why}");
     let why = read_wanted_certificates(&secret(&root.pem, &issued.pem, &issued.key), None, NOW).unwrap_err();
     assert!(why.contains("was not signed by a CA in ca.crt"), "{why}");
 }
 
 #[test]
-fn unusable_certificates_are_refused_with_a_remedy() {
+fn rejects_invalid_certificates_with_remedy() {
     let (ca, other) = (Ca::new("ca").unwrap(), Ca::new("other").unwrap());
     let good = issue(&ca, "valkey-c");
     let with = |change: fn(&mut CertificateParams)| {
@@ -85,9 +85,9 @@ fn unusable_certificates_are_refused_with_a_remedy() {
     let server = with(|p| p.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
     let client = with(|p| p.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]);
     let old = Ca::until("old", 2026).unwrap();
-    let of_old = issue(&old, "valkey-c");
-    let cut: String = good.pem.chars().take(200).collect();
-    let sealed = good
+    let from_expired_ca = issue(&old, "valkey-c");
+    let truncated: String = good.pem.chars().take(200).collect();
+    let encrypted = good
         .key
         .replace("BEGIN PRIVATE", "BEGIN ENCRYPTED PRIVATE")
         .replace("END PRIVATE", "END ENCRYPTED PRIVATE");
@@ -95,10 +95,10 @@ fn unusable_certificates_are_refused_with_a_remedy() {
         ("", good.pem.as_str(), good.key.as_str(), "it has no ca.crt; add the CA"),
         (&ca.pem, "", &good.key, "it has no tls.crt"),
         (&ca.pem, &good.pem, "", "it has no tls.key"),
-        (&ca.pem, &cut, &good.key, "tls.crt or tls.key: it is truncated"),
+        (&ca.pem, &truncated, &good.key, "tls.crt or tls.key: it is truncated"),
         (&ca.pem, "garbage", &good.key, "not a PEM certificate"),
         (&ca.pem, &good.pem, "garbage", "not a PEM private key"),
-        (&ca.pem, &good.pem, &sealed, "without a passphrase"),
+        (&ca.pem, &good.pem, &encrypted, "without a passphrase"),
         (&ca.pem, &good.pem, &expired.key, "tls.key does not match tls.crt"),
         (&ca.pem, &expired.pem, &expired.key, "expired on 2026-02-01T00:00:00Z: renew it"),
         (&ca.pem, &early.pem, &early.key, "is not valid until 2026-12-01T00:00:00Z"),
@@ -117,7 +117,7 @@ fn unusable_certificates_are_refused_with_a_remedy() {
             &good.key,
             "version 1 certificate without extensions; to issue a usable one from the CA in ca.crt",
         ),
-        (&old.pem, &of_old.pem, &of_old.key, "no self-signed CA that is still valid"),
+        (&old.pem, &from_expired_ca.pem, &from_expired_ca.key, "no self-signed CA that is still valid"),
     ] {
         let why = read_wanted_certificates(&secret(ca_crt, crt, key), None, NOW).unwrap_err();
         assert!(why.starts_with("the Secret certs cannot be used for TLS: ") && why.contains(part), "{why}");
@@ -125,7 +125,7 @@ fn unusable_certificates_are_refused_with_a_remedy() {
 }
 
 #[test]
-fn names_that_clients_connect_to_have_to_be_covered() {
+fn requires_wildcard_for_hostnames() {
     let ca = Ca::new("ca").unwrap();
     let issued = issue(&ca, "valkey-c");
     let read =
@@ -136,7 +136,7 @@ fn names_that_clients_connect_to_have_to_be_covered() {
 }
 
 #[test]
-fn further_authorities_are_for_clients() {
+fn adds_client_cas() {
     let (own, more) = (Ca::new("own").unwrap(), Ca::new("more").unwrap());
     let issued = issue(&own, "valkey-c");
     let held = || read_wanted_certificates(&secret(&own.pem, &issued.pem, &issued.key), None, NOW).unwrap();
