@@ -16,7 +16,7 @@ use valkey_cluster_operator::kubernetes::watch::Namespaces;
 use valkey_cluster_operator::state::context::Ctx;
 use valkey_cluster_operator::telemetry::Metrics;
 
-fn sweeping(ctx: &Arc<Ctx>) {
+fn spawn_cleanup(ctx: &Arc<Ctx>) {
     tokio::spawn(cleanup::run(Arc::clone(ctx), CancellationToken::new()));
 }
 
@@ -25,7 +25,7 @@ fn secrets(server: &ApiServer) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_secret_outlives_its_cluster_until_the_last_pod_is_gone() {
+async fn deletes_secret_after_last_pod() {
     let server = ApiServer::default();
     let a = server.put(&cluster("ns", "a"));
     server.put(&cluster("ns", "b"));
@@ -33,7 +33,7 @@ async fn the_secret_outlives_its_cluster_until_the_last_pod_is_gone() {
     server.put(&pod(&a, "valkey-a-0-0"));
     server.put(&pod(&a, "valkey-a-1-0"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    sweeping(&ctx);
+    spawn_cleanup(&ctx);
     sleep(Duration::from_secs(1300)).await;
     assert!(server.writes().is_empty(), "{:?}", server.writes());
     assert!(server.calls().iter().all(|c| c.name.is_empty()), "a settled cluster is not even read");
@@ -51,14 +51,14 @@ async fn the_secret_outlives_its_cluster_until_the_last_pod_is_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pods_that_were_orphaned_on_purpose_keep_the_secret() {
+async fn keeps_secret_for_orphaned_pods() {
     let server = ApiServer::default();
     let a = server.put(&cluster("ns", "a"));
     server.put(&secret(&a));
     let mut orphan = pod(&a, "valkey-a-0-0");
     server.put(&orphan);
     let ctx = start_watches(&server, &Namespaces::All).await;
-    sweeping(&ctx);
+    spawn_cleanup(&ctx);
     // The effect of `kubectl delete --cascade=orphan`.
     orphan.metadata.owner_references = None;
     server.put(&orphan);
@@ -71,13 +71,13 @@ async fn pods_that_were_orphaned_on_purpose_keep_the_secret() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_namesake_keeps_its_own() {
+async fn keeps_secret_for_recreated_cluster() {
     let server = ApiServer::default();
     let old = server.put(&cluster("ns", "a"));
     server.put(&secret(&old));
     server.put(&pod(&old, "valkey-a-0-0"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    sweeping(&ctx);
+    spawn_cleanup(&ctx);
     server.remove::<ValkeyCluster>("ns", "a");
     let new = server.put(&cluster("ns", "a"));
     sleep(Duration::from_secs(2)).await;
@@ -91,7 +91,7 @@ async fn a_namesake_keeps_its_own() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_left_while_no_operator_ran_is_found_at_the_start() {
+async fn cleans_up_leftovers_at_startup() {
     let server = ApiServer::default();
     let a = server.put(&cluster("ns", "a"));
     server.put(&secret(&a));
@@ -102,40 +102,40 @@ async fn what_was_left_while_no_operator_ran_is_found_at_the_start() {
     other.metadata.annotations = None;
     server.put(&other);
     let ctx = start_watches(&server, &Namespaces::All).await;
-    sweeping(&ctx);
+    spawn_cleanup(&ctx);
     sleep(Duration::from_secs(1)).await;
     assert_eq!(secrets(&server), ["other"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_changed_secret_is_not_the_one_that_was_judged() {
+async fn precondition_protects_modified_secret() {
     let server = ApiServer::default();
     let a = server.put(&cluster("ns", "a"));
     server.put(&secret(&a));
     let ctx = start_watches(&server, &Namespaces::All).await;
     // A new cluster of the same name takes over the Secret between the check and the deletion.
-    let (door, mut once) = (server.second_door(), true);
+    let (endpoint, mut once) = (server.second_door(), true);
     server.fault(move |call| {
         if call.verb == "delete" && std::mem::take(&mut once) {
-            let new = door.put(&cluster("ns", "a"));
-            door.put(&secret(&new));
+            let new = endpoint.put(&cluster("ns", "a"));
+            endpoint.put(&secret(&new));
         }
         None
     });
     server.remove::<ValkeyCluster>("ns", "a");
-    sweeping(&ctx);
+    spawn_cleanup(&ctx);
     sleep(Duration::from_mins(2)).await;
     assert_eq!(secrets(&server).len(), 1, "the precondition saved it");
     assert_eq!(server.writes().len(), 1, "{:?}", server.writes());
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unreadable_answer_is_no_proof_of_absence() {
+async fn keeps_secret_on_api_errors() {
     let server = ApiServer::default();
     let a = server.put(&cluster("ns", "a"));
     server.put(&secret(&a));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    sweeping(&ctx);
+    spawn_cleanup(&ctx);
     server.fault(|call| {
         (call.verb == "get" || call.verb == "list").then_some(Fault::Refuse(500, "InternalError"))
     });
@@ -148,14 +148,14 @@ async fn an_unreadable_answer_is_no_proof_of_absence() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_the_lease_nothing_is_deleted() {
+async fn cleanup_requires_lease() {
     let server = ApiServer::default();
     let a = server.put(&cluster("ns", "a"));
     server.put(&secret(&a));
     let api = kube::Api::namespaced(server.client("ns"), "ns");
     let (election, leadership) = Election::new(api, LeaseSettings::new("l", "i"), Metrics::new().unwrap());
     let ctx = watching_as(&server, &Namespaces::All, leadership).await;
-    sweeping(&ctx);
+    spawn_cleanup(&ctx);
     server.remove::<ValkeyCluster>("ns", "a");
     sleep(Duration::from_mins(1)).await;
     assert_eq!(secrets(&server).len(), 1);

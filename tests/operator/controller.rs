@@ -34,7 +34,7 @@ async fn settled(_: Arc<ValkeyCluster>, _: Arc<Ctx>) -> Result<Action> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_cluster_gets_a_pass_at_the_start_and_a_new_one_at_once() {
+async fn reconciles_existing_and_new_clusters() {
     let server = ApiServer::default();
     server.put(&cluster("ns", "a"));
     server.put(&cluster("other", "b"));
@@ -51,7 +51,7 @@ async fn every_cluster_gets_a_pass_at_the_start_and_a_new_one_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pass_asks_for_the_next_one_and_failures_wait_longer_each_time() {
+async fn requeues_with_backoff_on_failure() {
     let server = ApiServer::default();
     server.put(&cluster("ns", "good"));
     server.put(&cluster("ns", "bad"));
@@ -67,9 +67,9 @@ async fn a_pass_asks_for_the_next_one_and_failures_wait_longer_each_time() {
     sleep(Duration::from_secs(125)).await;
     assert_eq!(controlled.passes.seconds("good"), [0, 60, 120]);
     // The backoff doubles from 250 ms to 16 s, and is then capped at 30 s.
-    let late = [0, 0, 1, 2, 4, 8, 16, 32, 62, 92, 122];
-    assert_eq!(controlled.passes.seconds("bad"), late);
-    assert_eq!(controlled.passes.seconds("buggy"), late, "a panic delays its own cluster alone");
+    let backoff_times = [0, 0, 1, 2, 4, 8, 16, 32, 62, 92, 122];
+    assert_eq!(controlled.passes.seconds("bad"), backoff_times);
+    assert_eq!(controlled.passes.seconds("buggy"), backoff_times, "a panic delays its own cluster alone");
     let text = ctx.metrics.encode().unwrap();
     assert!(text.contains(r#"valkey_operator_reconcile_errors_total{reason="valkey"} 11"#), "{text}");
     assert!(text.contains(r#"valkey_operator_reconcile_errors_total{reason="panic"} 11"#), "{text}");
@@ -77,7 +77,7 @@ async fn a_pass_asks_for_the_next_one_and_failures_wait_longer_each_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_wakes_a_cluster_and_what_does_not() {
+async fn only_relevant_changes_trigger_reconciliation() {
     let server = ApiServer::default();
     let (a, _b) = (server.put(&cluster("ns", "a")), server.put(&cluster("ns", "b")));
     server.put(&worker("w1"));
@@ -129,7 +129,7 @@ async fn what_wakes_a_cluster_and_what_does_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cached_worker_has_only_what_a_place_is_chosen_by() {
+async fn worker_cache_keeps_only_scheduling_fields() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
     let known = start_watches(&server, &Namespaces::All).await.workers();
@@ -139,7 +139,7 @@ async fn a_cached_worker_has_only_what_a_place_is_chosen_by() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_cluster_gets_no_pass_and_leaves_nothing_in_memory() {
+async fn drops_state_for_deleted_cluster() {
     let server = ApiServer::default();
     let a = server.put(&cluster("ns", "a"));
     let ctx = start_watches(&server, &Namespaces::All).await;
@@ -171,7 +171,7 @@ async fn a_deleted_cluster_gets_no_pass_and_leaves_nothing_in_memory() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn changes_that_no_watch_reported_are_found_by_the_next_list() {
+async fn relist_finds_missed_changes() {
     let server = ApiServer::default();
     let (a, b) = (server.put(&cluster("ns", "a")), server.put(&cluster("ns", "b")));
     server.put(&pod(&a, "valkey-a-0-0"));
@@ -197,7 +197,7 @@ async fn changes_that_no_watch_reported_are_found_by_the_next_list() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_named_namespaces_are_looked_after() {
+async fn watches_only_configured_namespaces() {
     let server = ApiServer::default();
     server.put(&cluster("n1", "a"));
     server.put(&cluster("n2", "b"));
@@ -218,7 +218,7 @@ async fn only_the_named_namespaces_are_looked_after() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stopping_starts_nothing_and_lets_passes_end() {
+async fn shutdown_drains_running_reconciliations() {
     let server = ApiServer::default();
     server.put(&cluster("ns", "a"));
     let ctx = start_watches(&server, &Namespaces::All).await;
@@ -241,14 +241,14 @@ async fn stopping_starts_nothing_and_lets_passes_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_hundred_clusters_are_taken_in_turn_and_none_twice_at_once() {
+async fn limits_concurrency_and_deduplicates_triggers() {
     let server = ApiServer::default();
     for i in 0..200 {
         server.put(&cluster("ns", &format!("c{i:03}")));
     }
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let (now, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (n, m) = (Arc::clone(&now), Arc::clone(&most));
+    let (now, peak) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let (n, m) = (Arc::clone(&now), Arc::clone(&peak));
     let controlled = run_controller(&ctx, move |_, _| {
         let (n, m) = (Arc::clone(&n), Arc::clone(&m));
         async move {
@@ -262,7 +262,7 @@ async fn two_hundred_clusters_are_taken_in_turn_and_none_twice_at_once() {
         ctx.triggers.cluster_named("ns", "c007");
     }
     sleep(Duration::from_secs(6)).await;
-    assert_eq!(most.load(Ordering::SeqCst), 4, "the bound of the rig");
+    assert_eq!(peak.load(Ordering::SeqCst), 4, "the bound of the rig");
     let passes = controlled.passes.take();
     assert!((200..=201).contains(&passes.len()), "{} passes", passes.len());
 }
@@ -270,7 +270,7 @@ async fn two_hundred_clusters_are_taken_in_turn_and_none_twice_at_once() {
 /// Runs full reconciliations with the real observe, plan, execute and report code. The Pods never get
 /// IP addresses.
 #[tokio::test(start_paused = true)]
-async fn secrets_are_watched_without_contents_and_read_by_the_names_that_a_spec_knows() {
+async fn reads_only_referenced_secrets() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
     let mut users = cluster("ns", "users");
@@ -300,10 +300,10 @@ async fn secrets_are_watched_without_contents_and_read_by_the_names_that_a_spec_
     sleep(Duration::from_secs(5)).await;
     assert!(controlled.passes.take().len() > 2);
     let calls = server.calls();
-    let of_secrets = || calls.iter().filter(|c| c.resource == "secrets");
-    let lists: Vec<_> = of_secrets().filter(|c| c.name.is_empty() && c.verb != "create").collect();
+    let secret_calls = || calls.iter().filter(|c| c.resource == "secrets");
+    let lists: Vec<_> = secret_calls().filter(|c| c.name.is_empty() && c.verb != "create").collect();
     assert!(lists.iter().any(|c| c.verb == "watch") && lists.iter().all(|c| c.metadata_only), "{lists:?}");
-    let mut read: Vec<&str> = of_secrets().filter(|c| c.verb == "get").map(|c| c.name.as_str()).collect();
+    let mut read: Vec<&str> = secret_calls().filter(|c| c.verb == "get").map(|c| c.name.as_str()).collect();
     read.sort_unstable();
     read.dedup();
     let named = [
@@ -317,7 +317,7 @@ async fn secrets_are_watched_without_contents_and_read_by_the_names_that_a_spec_
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_shard_has_a_disruption_budget_until_it_is_not_wanted_any_more() {
+async fn disruption_budgets_follow_spec() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
     let mut a = cluster("ns", "a");
@@ -348,7 +348,7 @@ async fn each_shard_has_a_disruption_budget_until_it_is_not_wanted_any_more() {
 }
 
 /// Returns a Pod of `owner` that was created `age` ago and has not started a container.
-fn waiting(owner: &ValkeyCluster, shard: u16, age: SignedDuration) -> Pod {
+fn pending_pod(owner: &ValkeyCluster, shard: u16, age: SignedDuration) -> Pod {
     let mut pod = pod(owner, &format!("valkey-a-{shard}-0"));
     for (key, value) in [("valkey.io/shard-index", shard.to_string()), ("valkey.io/node-index", "0".into())] {
         pod.labels_mut().insert(key.into(), value);
@@ -369,12 +369,12 @@ fn event(uid: &str, type_: &str, reason: &str, age: i64) -> Event {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_does_not_start_is_explained_by_its_newest_warning() {
+async fn reports_latest_warning_for_stuck_pod() {
     let server = ApiServer::default();
     let a = server.put(&cluster("ns", "a"));
     let (old, young) = (SignedDuration::from_secs(11), SignedDuration::from_secs(5));
     for (shard, age) in [(0, old), (1, old), (2, young)] {
-        server.put(&waiting(&a, shard, age));
+        server.put(&pending_pod(&a, shard, age));
     }
     for event in [
         event("pod-0", "Warning", "FailedScheduling", 9),
@@ -388,30 +388,30 @@ async fn a_pod_that_does_not_start_is_explained_by_its_newest_warning() {
     }
     let ctx = start_watches(&server, &Namespaces::All).await;
     let uid = a.metadata.uid.as_deref().unwrap();
-    let troubles = async || {
+    let problems = async || {
         let mut memory = ctx.memory.lock_cluster(uid).await;
-        let look = observe::observe(&ctx, &a, api::desired(&a).unwrap(), &mut memory);
-        let seen = Box::pin(look).await.unwrap();
+        let observation = observe::observe(&ctx, &a, api::desired(&a).unwrap(), &mut memory);
+        let seen = Box::pin(observation).await.unwrap();
         (0..3)
             .map(|shard| seen.kubernetes.pods[&PodName::new(format!("valkey-a-{shard}-0"))].problem.clone())
             .collect::<Vec<_>>()
     };
-    let trouble = |reason: &str, message: &str| {
+    let problem = |reason: &str, message: &str| {
         Some(PodProblem { reason: reason.to_owned(), message: message.to_owned() })
     };
-    let slow = trouble("SlowStart", "it has not started after 10 s");
-    let asked = || server.calls().iter().filter(|c| c.resource == "events").count();
-    assert_eq!(troubles().await, [trouble("FailedMount", "FailedMount it is"), slow.clone(), None]);
-    assert_eq!(asked(), 1, "one request serves all Pods");
-    assert_eq!(troubles().await, [trouble("FailedMount", "FailedMount it is"), slow.clone(), None]);
-    assert_eq!(asked(), 1, "events are not read in every pass");
+    let slow = problem("SlowStart", "it has not started after 10 s");
+    let event_requests = || server.calls().iter().filter(|c| c.resource == "events").count();
+    assert_eq!(problems().await, [problem("FailedMount", "FailedMount it is"), slow.clone(), None]);
+    assert_eq!(event_requests(), 1, "one request serves all Pods");
+    assert_eq!(problems().await, [problem("FailedMount", "FailedMount it is"), slow.clone(), None]);
+    assert_eq!(event_requests(), 1, "events are not read in every pass");
     ctx.memory.lock_cluster(uid).await.slow_starts.0 = ctx.clock.now().plus_ms(-5_000);
     server.fault(|call| (call.resource == "events").then_some(Fault::Refuse(403, "Forbidden")));
-    assert_eq!(troubles().await, [slow.clone(), slow, None], "a failed read keeps no pass from going on");
+    assert_eq!(problems().await, [slow.clone(), slow, None], "a failed read keeps no pass from going on");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crd_of_an_earlier_release_costs_only_the_new_fields_of_the_status() {
+async fn omits_new_status_fields_for_old_crd() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
     let mut a = server.put(&cluster("ns", "a"));
@@ -428,22 +428,22 @@ async fn a_crd_of_an_earlier_release_costs_only_the_new_fields_of_the_status() {
     sleep(Duration::from_secs(3)).await;
     assert!(status().observed_generation.is_some() && status().waiting.is_empty(), "{:?}", status());
 
-    let mut ask_for = async |shards| {
+    let mut scale_to = async |shards| {
         a.spec.shards = shards;
         a.status = server.find::<ValkeyCluster>("ns", "a").unwrap().status;
         a = server.put(&a);
         sleep(Duration::from_secs(3)).await;
         assert_eq!(status().observed_generation, a.metadata.generation);
     };
-    ask_for(4).await;
+    scale_to(4).await;
     assert!(status().waiting.is_empty(), "the fields are not tried again in each pass");
     ctx.crd_outdated.lock().unwrap().as_mut().unwrap().0 = Moment(0);
-    ask_for(5).await;
+    scale_to(5).await;
     assert!(!status().waiting.is_empty(), "the CRD may have been updated after a while");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_progress_of_a_creation_takes_few_requests() {
+async fn throttles_progress_updates() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
     server.keep_time();

@@ -30,29 +30,29 @@ async fn get(address: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let head = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
     stream.write_all(head.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
 }
 
 #[tokio::test]
 async fn health_readiness_and_metrics() {
     let server = server().await;
     assert!(get(server.address, "/livez").await.starts_with("HTTP/1.1 200"));
-    let answer = get(server.address, "/readyz").await;
-    assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("caches are not synced"), "{answer}");
+    let response = get(server.address, "/readyz").await;
+    assert!(response.starts_with("HTTP/1.1 503") && response.contains("caches are not synced"), "{response}");
     server.ready.set_ready();
     assert!(get(server.address, "/readyz").await.starts_with("HTTP/1.1 200"));
 
     server.metrics.link_lost();
-    let answer = get(server.address, "/metrics").await;
-    assert!(answer.contains("content-type: text/plain; version=0.0.4"), "{answer}");
-    assert!(answer.contains("\nvalkey_operator_link_losses_total 1\n"), "{answer}");
+    let response = get(server.address, "/metrics").await;
+    assert!(response.contains("content-type: text/plain; version=0.0.4"), "{response}");
+    assert!(response.contains("\nvalkey_operator_link_losses_total 1\n"), "{response}");
     assert!(get(server.address, "/").await.starts_with("HTTP/1.1 404"));
 }
 
 #[tokio::test]
-async fn a_client_that_says_nothing_is_cut_off() {
+async fn disconnects_stalled_client() {
     let server = server().await;
     let mut stream = TcpStream::connect(server.address).await.unwrap();
     stream.write_all(b"GET /livez HT").await.unwrap();
@@ -68,7 +68,7 @@ async fn a_client_that_says_nothing_is_cut_off() {
 }
 
 #[tokio::test]
-async fn stops_at_once_when_idle_and_frees_the_port() {
+async fn idle_server_stops_immediately() {
     let server = server().await;
     // Graceful shutdown must not wait for an idle keep-alive connection.
     let mut kept = TcpStream::connect(server.address).await.unwrap();
@@ -84,7 +84,7 @@ async fn stops_at_once_when_idle_and_frees_the_port() {
 }
 
 #[tokio::test]
-async fn a_busy_port_is_named_in_the_refusal() {
+async fn bind_error_names_address() {
     let server = server().await;
     let refusal = http::bind_flag_address(server.address).await.unwrap_err().to_string();
     assert!(refusal.contains(&server.address.to_string()) && refusal.contains("--listen"), "{refusal}");

@@ -37,7 +37,7 @@ async fn clusters_prefer_different_workers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_wakes_the_clusters_that_it_concerns() {
+async fn worker_changes_wake_affected_clusters() {
     let server = ApiServer::default();
     let places = [
         ("here", [Some("w1"), Some("w2")]),
@@ -85,7 +85,7 @@ async fn a_worker_wakes_the_clusters_that_it_concerns() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_urgent_pass_starts_while_all_turns_are_taken() {
+async fn urgent_pass_bypasses_concurrency_limit() {
     let server = ApiServer::default();
     let clusters: Vec<_> = (0..20).map(|n| server.put(&cluster("ns", &format!("c{n}")))).collect();
     let ctx = start_watches(&server, &Namespaces::All).await;
@@ -107,7 +107,7 @@ async fn an_urgent_pass_starts_while_all_turns_are_taken() {
 /// A reconciliation may already be blocked on the rate limit when its cluster loses a node. It must be
 /// sped up, because the failover cannot start until it finishes.
 #[tokio::test(start_paused = true)]
-async fn the_requests_of_an_urgent_pass_overtake_the_rate_limit() {
+async fn urgent_pass_bypasses_rate_limit() {
     let server = ApiServer::default();
     let clusters = ["a", "b"].map(|name| server.put(&cluster("ns", name)));
     let ctx = start_watches(&server, &Namespaces::All).await;
@@ -137,7 +137,7 @@ async fn the_requests_of_an_urgent_pass_overtake_the_rate_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pass_has_a_bound_on_its_requests_and_the_next_one_goes_on() {
+async fn limits_api_requests_per_pass() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
     let mut large = cluster("ns", "a");

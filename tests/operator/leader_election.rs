@@ -38,7 +38,7 @@ fn leaders(candidates: &[Candidate]) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_of_twenty_wins_and_keeps_it() {
+async fn elects_single_stable_leader() {
     let server = ApiServer::default();
     let candidates: Vec<_> = (0..20).map(|i| candidate(&server, &format!("p{i}"))).collect();
     for second in 0..60 {
@@ -50,7 +50,7 @@ async fn one_of_twenty_wins_and_keeps_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn takeover_only_after_own_observation_of_the_whole_duration() {
+async fn takeover_waits_full_lease_duration() {
     let server = ApiServer::default();
     let dead = candidate(&server, "dead");
     sleep(Duration::from_secs(5)).await;
@@ -68,7 +68,7 @@ async fn takeover_only_after_own_observation_of_the_whole_duration() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_race_is_no_lease() {
+async fn conflict_does_not_grant_lease() {
     let server = ApiServer::default();
     // Every write conflicts with a change by another process.
     server.fault(|call| (call.verb == "create").then_some(Fault::Refuse(409, "AlreadyExists")));
@@ -82,7 +82,7 @@ async fn a_lost_race_is_no_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_token_that_is_refused_for_good_ends_the_process() {
+async fn exits_on_persistent_unauthorized() {
     let server = ApiServer::default();
     let candidate = candidate(&server, "a");
     let refuse = || server.fault(|_| Some(Fault::Refuse(401, "Unauthorized")));
@@ -99,7 +99,7 @@ async fn a_token_that_is_refused_for_good_ends_the_process() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unreachable_server_ends_the_right_to_act_but_not_the_process() {
+async fn api_outage_suspends_leadership() {
     for fault in [Fault::Silence, Fault::Break, Fault::Refuse(500, "InternalError")] {
         let server = ApiServer::default();
         let candidate = candidate(&server, "a");
@@ -123,13 +123,13 @@ async fn an_unreachable_server_ends_the_right_to_act_but_not_the_process() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_cut_off_holder_stops_acting_before_anyone_else_begins_and_ends_when_it_sees_the_other() {
+async fn partitioned_leader_steps_down_before_takeover() {
     let server = ApiServer::default();
     let old = candidate(&server, "old");
     sleep(Duration::from_secs(5)).await;
     // A second endpoint shares the objects but not the faults, so only the old leader is partitioned.
-    let other_door = server.second_door();
-    let new = candidate(&other_door, "new");
+    let other_endpoint = server.second_door();
+    let new = candidate(&other_endpoint, "new");
     sleep(Duration::from_secs(5)).await;
     server.fault(|_| Some(Fault::Silence));
     let mut gap = Duration::ZERO;
@@ -152,7 +152,7 @@ async fn the_cut_off_holder_stops_acting_before_anyone_else_begins_and_ends_when
 }
 
 #[tokio::test(start_paused = true)]
-async fn stopping_gives_the_lease_back_at_once() {
+async fn shutdown_releases_lease() {
     let server = ApiServer::default();
     let first = candidate(&server, "first");
     sleep(Duration::from_secs(1)).await;
@@ -171,7 +171,7 @@ async fn stopping_gives_the_lease_back_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_standby_that_stops_touches_nothing() {
+async fn standby_shutdown_leaves_lease_alone() {
     let server = ApiServer::default();
     let _leader = candidate(&server, "leader");
     sleep(Duration::from_secs(1)).await;
@@ -183,7 +183,7 @@ async fn a_standby_that_stops_touches_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_that_was_lost_is_found_again() {
+async fn recovers_from_lost_response() {
     let server = ApiServer::default();
     // The write succeeds, but its response is lost.
     let mut first = true;
@@ -197,7 +197,7 @@ async fn an_answer_that_was_lost_is_found_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_lease_is_made_again() {
+async fn recreates_deleted_lease() {
     let server = ApiServer::default();
     let candidate = candidate(&server, "a");
     sleep(Duration::from_secs(1)).await;

@@ -30,18 +30,18 @@ async fn delete_namespace(server: &ApiServer) {
     api.delete("ns", &DeleteParams::default()).await.unwrap();
 }
 
-fn graceful(mut pod: Pod, seconds: i64) -> Pod {
+fn with_grace_period(mut pod: Pod, seconds: i64) -> Pod {
     pod.spec.as_mut().unwrap().termination_grace_period_seconds = Some(seconds);
     pod
 }
 
 #[tokio::test(start_paused = true)]
-async fn pods_are_deleted_with_their_namespace_and_not_before() {
+async fn deletes_pods_in_terminating_namespace() {
     let server = ApiServer::default();
     server.put(&namespace());
     let (a, b) = (server.put(&cluster("ns", "a")), server.put(&cluster("other", "b")));
-    server.put(&graceful(pod(&a, "valkey-a-0-0"), 300));
-    server.put(&graceful(pod(&a, "valkey-a-1-0"), 5));
+    server.put(&with_grace_period(pod(&a, "valkey-a-0-0"), 300));
+    server.put(&with_grace_period(pod(&a, "valkey-a-1-0"), 5));
     server.put(&pod(&b, "valkey-b-0-0"));
     let ctx = start_watches(&server, &Namespaces::All).await;
     // The operator does not wait for the first list of namespaces.
@@ -68,7 +68,7 @@ async fn pods_are_deleted_with_their_namespace_and_not_before() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_leader_tells() {
+async fn pod_deletion_requires_lease() {
     let server = ApiServer::default();
     server.put(&namespace());
     delete_namespace(&server).await;

@@ -12,7 +12,7 @@ use valkey_cluster_operator::controller::reconcile::reconcile;
 use valkey_cluster_operator::kubernetes::watch::Namespaces;
 
 #[tokio::test(start_paused = true)]
-async fn pending_pods_are_left_to_the_watch_and_a_silent_server_is_polled() {
+async fn polls_faster_once_pods_run() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
     server.keep_time();

@@ -31,15 +31,15 @@ fn free_port() -> u16 {
 fn get(address: SocketAddr, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(address).ok()?;
     write!(stream, "GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n").ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    Some(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    Some(response)
 }
 
-fn wait_for<T>(what: &str, within: Duration, mut look: impl FnMut() -> Option<T>) -> T {
+fn wait_for<T>(what: &str, within: Duration, mut poll: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
         assert!(began.elapsed() < within, "no {what} within {within:?}");
@@ -67,14 +67,14 @@ fn ended(operator: &mut Operator, within: Duration) -> ExitStatus {
     wait_for("end of the process", within, || operator.0.try_wait().unwrap())
 }
 
-fn said(operator: &mut Operator) -> String {
+fn read_stderr(operator: &mut Operator) -> String {
     let mut text = String::new();
     operator.0.stderr.take().unwrap().read_to_string(&mut text).unwrap();
     text
 }
 
 #[test]
-fn the_version_and_the_help_say_what_there_is() {
+fn prints_version_and_help() {
     let version = command().arg("--version").output().unwrap();
     assert_eq!(
         String::from_utf8_lossy(&version.stdout),
@@ -99,7 +99,7 @@ fn the_version_and_the_help_say_what_there_is() {
 }
 
 #[test]
-fn a_wrong_command_line_and_a_missing_api_server_are_refused_with_a_sentence() {
+fn reports_bad_flags_and_missing_kubeconfig() {
     let refused = command().args(["--log-level", "loud,x=y"]).output().unwrap();
     assert_eq!(refused.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("use error, warn, info"), "{refused:?}");
@@ -111,7 +111,7 @@ fn a_wrong_command_line_and_a_missing_api_server_are_refused_with_a_sentence() {
 }
 
 #[test]
-fn without_an_api_server_it_lives_is_not_ready_and_stops_in_order() {
+fn stays_live_but_unready_without_api_server() {
     let config = kubeconfig("unreachable");
     let address: SocketAddr = ([127, 0, 0, 1], free_port()).into();
     let child = command()
@@ -119,8 +119,8 @@ fn without_an_api_server_it_lives_is_not_ready_and_stops_in_order() {
         .args(["--listen", &address.to_string(), "--identity", "me"])
         .spawn();
     let mut operator = Operator(child.unwrap());
-    let answer = wait_for("answer of /livez", Duration::from_secs(20), || get(address, "/livez"));
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let response = wait_for("answer of /livez", Duration::from_secs(20), || get(address, "/livez"));
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     // Long enough for several refused connection attempts.
     std::thread::sleep(Duration::from_secs(2));
     assert!(
@@ -138,7 +138,7 @@ fn without_an_api_server_it_lives_is_not_ready_and_stops_in_order() {
     assert!(Command::new("sh").args(["-c", "kill -TERM \"$1\"", "sh", &pid]).status().unwrap().success());
     let status = ended(&mut operator, Duration::from_secs(10));
     std::fs::remove_file(config).unwrap();
-    let text = said(&mut operator);
+    let text = read_stderr(&mut operator);
     assert_eq!(status.code(), Some(0), "{text}");
     for line in text.lines() {
         assert!(line.starts_with('{') && line.ends_with('}'), "one JSON object a line: {line}");
@@ -147,7 +147,7 @@ fn without_an_api_server_it_lives_is_not_ready_and_stops_in_order() {
 }
 
 #[test]
-fn the_limit_of_open_files_is_raised_to_the_hard_one() {
+fn raises_open_file_limit() {
     let limited = "ulimit -S -n 64 && ulimit -H -n 512 && exec \"$0\" --listen 127.0.0.1:0";
     let ended = Command::new("/bin/sh")
         .args(["-c", limited, env!("CARGO_BIN_EXE_valkey-cluster-operator")])
@@ -162,7 +162,7 @@ fn the_limit_of_open_files_is_raised_to_the_hard_one() {
 /// Uses 0.0.0.0, which reaches this machine but, unlike 127.0.0.1, does not automatically bypass the
 /// proxy.
 #[test]
-fn outside_a_cluster_it_uses_the_proxy_unless_no_proxy_names_the_api_server() {
+fn honours_proxy_variables_outside_cluster() {
     for (exceptions, first_word) in [("127.0.0.1", "CONNECT"), ("0.0.0.0", "GET")] {
         // One listener acts as both proxy and API server. The HTTP method shows which the operator
         // meant to reach.

@@ -16,24 +16,25 @@ fn node(s: &mut Snapshot, shard: u16, index: u16) -> &mut NodeReport {
 }
 
 /// Sets the state of all slot migrations on shard 0's primary.
-fn ended(mut s: Snapshot, state: MigrationState) -> Snapshot {
+fn with_migration_state(mut s: Snapshot, state: MigrationState) -> Snapshot {
     node(&mut s, 0, 0).slot_migrations.iter_mut().for_each(|job: &mut SlotMigration| job.state = state);
     s
 }
 
 #[test]
-fn what_has_moved_is_counted_once() {
+fn counts_moved_slots_once() {
     let mut traffic = SlotTraffic::default();
     let before = world(OUT, &["node 0-0 job=3-0:0-1364"], 0);
     assert_eq!(traffic.see(&before), Moved::default(), "the first look has nothing to compare with");
-    let after = ended(world(HALF_OUT, &["node 0-0 job=3-0:0-1364"], 4000), MigrationState::Done);
+    let after =
+        with_migration_state(world(HALF_OUT, &["node 0-0 job=3-0:0-1364"], 4000), MigrationState::Done);
     let moved = Moved { slots: 2048, bytes: 2048 * SLOT_BYTES, jobs_ms: vec![4000], failed: 0 };
     assert_eq!(traffic.see(&after), moved);
     assert_eq!(traffic.see(&after), Moved::default(), "the server tells of its last jobs for long");
 }
 
 #[test]
-fn a_job_is_timed_from_its_begin() {
+fn times_migration_from_start() {
     let s = world(OUT, &[], 0);
     let begin = plan(&s, &FailureBackoff::default())
         .steps
@@ -56,20 +57,28 @@ fn a_job_is_timed_from_its_begin() {
 }
 
 #[test]
-fn a_job_that_fails_or_whose_end_is_not_observed_has_moved_nothing() {
+fn failed_or_unobserved_migration_counts_no_slots() {
     let running = || world(OUT, &["node 0-0 job=3-0:0-1364"], 0);
     let mut traffic = SlotTraffic::default();
     traffic.see(&running());
     let failed = Moved { failed: 1, ..Moved::default() };
-    assert_eq!(traffic.see(&ended(running(), MigrationState::Failed)), failed);
-    assert_eq!(traffic.see(&ended(running(), MigrationState::Failed)), Moved::default(), "once");
+    assert_eq!(traffic.see(&with_migration_state(running(), MigrationState::Failed)), failed);
+    assert_eq!(
+        traffic.see(&with_migration_state(running(), MigrationState::Failed)),
+        Moved::default(),
+        "once"
+    );
     traffic.see(&running());
     traffic.see(&world(OUT, &["node 0-0 silent=Timeout"], 0));
-    assert_eq!(traffic.see(&ended(running(), MigrationState::Done)), Moved::default(), "its source was away");
+    assert_eq!(
+        traffic.see(&with_migration_state(running(), MigrationState::Done)),
+        Moved::default(),
+        "its source was away"
+    );
 }
 
 #[test]
-fn slots_that_stay_in_their_shard_have_not_moved() {
+fn ignores_slots_that_stay_in_shard() {
     let before = world(OUT, &[], 0);
     let mut taken_over = world(OUT, &[], 0);
     let slots = node(&mut taken_over, 0, 0).slots().clone();
@@ -85,7 +94,7 @@ fn slots_that_stay_in_their_shard_have_not_moved() {
 }
 
 #[test]
-fn what_moved_while_the_giver_was_silent_is_counted_when_it_is_seen() {
+fn counts_moves_from_unresponsive_source() {
     let mut traffic = SlotTraffic::default();
     traffic.see(&world(OUT, &[], 0));
     let unseen =

@@ -20,7 +20,7 @@ use valkey_cluster_operator::state::context::Ctx;
 
 const STATUS: &str = "valkeyclusters/status";
 /// Enough virtual time for the controller to go idle.
-const LONG: Duration = Duration::from_secs(10);
+const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 /// Returns an API server with a worker and the cluster `a`, which has three shards.
 async fn installation() -> (ApiServer, Arc<Ctx>) {
@@ -46,16 +46,16 @@ fn has_shard(server: &ApiServer, shard: u16) -> bool {
     server.find::<Pod>("ns", &format!("valkey-a-{shard}-0")).is_some()
 }
 
-fn shows_the_spec(server: &ApiServer) -> bool {
+fn is_status_current(server: &ApiServer) -> bool {
     let stored = stored(server);
     stored.status.unwrap().observed_generation == stored.metadata.generation
 }
 
 #[tokio::test(start_paused = true)]
-async fn steps_go_on_while_no_event_and_no_status_gets_an_answer() {
+async fn stalled_reports_do_not_block_steps() {
     let (server, ctx) = installation().await;
     let _controlled = run_controller(&ctx, reconcile);
-    sleep(LONG).await;
+    sleep(SETTLE_TIME).await;
     let before = server.calls().len();
     server.fault(|call| {
         let is_report = ["events", STATUS].contains(&&*call.resource) && call.verb != "list";
@@ -63,63 +63,63 @@ async fn steps_go_on_while_no_event_and_no_status_gets_an_answer() {
     });
     for shards in 4..=6 {
         scale(&server, shards);
-        sleep(LONG).await;
+        sleep(SETTLE_TIME).await;
         assert!(has_shard(&server, shards - 1));
     }
-    let asked = |resource| server.calls()[before..].iter().filter(|c| c.resource == resource).count();
-    assert!(asked("events") > 0);
-    assert_eq!(asked(STATUS), 1, "one status is written at a time");
+    let requests = |resource| server.calls()[before..].iter().filter(|c| c.resource == resource).count();
+    assert!(requests("events") > 0);
+    assert_eq!(requests(STATUS), 1, "one status is written at a time");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_status_that_was_refused_is_written_later() {
+async fn retries_rejected_status() {
     let (server, ctx) = installation().await;
     let _controlled = run_controller(&ctx, reconcile);
-    sleep(LONG).await;
+    sleep(SETTLE_TIME).await;
     server.fault(|call| (call.resource == STATUS).then_some(Fault::Refuse(500, "InternalError")));
     scale(&server, 4);
-    sleep(LONG).await;
-    assert!(!shows_the_spec(&server));
+    sleep(SETTLE_TIME).await;
+    assert!(!is_status_current(&server));
     assert!(ctx.metrics.encode().unwrap().contains("valkey_operator_reconcile_errors_total{"));
     server.heal();
-    sleep(LONG).await;
-    assert!(shows_the_spec(&server));
+    sleep(SETTLE_TIME).await;
+    assert!(is_status_current(&server));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pass_waits_for_a_status_that_records_the_formation() {
+async fn formation_status_write_is_synchronous() {
     let (server, ctx) = installation().await;
     let controlled = run_controller(&ctx, reconcile);
-    sleep(LONG).await;
+    sleep(SETTLE_TIME).await;
     server.fault(|call| (call.resource == STATUS).then_some(Fault::Silence));
     let mut secret = server.all::<Secret>().remove(0);
     secret.annotations_mut().insert(FORMED.to_owned(), "true".to_owned());
     server.put(&secret);
-    sleep(LONG).await;
+    sleep(SETTLE_TIME).await;
     controlled.passes.take();
     scale(&server, 4);
-    sleep(LONG).await;
+    sleep(SETTLE_TIME).await;
     assert!(controlled.passes.take().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_orderly_exit_writes_what_is_queued() {
+async fn shutdown_flushes_queued_reports() {
     let (server, ctx) = installation().await;
     let controlled = run_controller(&ctx, reconcile);
-    sleep(LONG).await;
+    sleep(SETTLE_TIME).await;
     let events = server.names::<Event>().len();
     let slow = Fault::Delay(Duration::from_secs(1));
     server.fault(move |call| ["events", STATUS].contains(&&*call.resource).then(|| slow.clone()));
     scale(&server, 4);
     wait_until_idle().await;
-    assert!(has_shard(&server, 3) && !shows_the_spec(&server) && server.names::<Event>().len() == events);
+    assert!(has_shard(&server, 3) && !is_status_current(&server) && server.names::<Event>().len() == events);
     controlled.stop.cancel();
-    timeout(LONG, controlled.task).await.unwrap().unwrap();
-    assert!(shows_the_spec(&server) && server.names::<Event>().len() > events);
+    timeout(SETTLE_TIME, controlled.task).await.unwrap().unwrap();
+    assert!(is_status_current(&server) && server.names::<Event>().len() > events);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_queue_drops_events_but_has_room_for_warnings() {
+async fn full_queue_still_accepts_warnings() {
     let server = ApiServer::default();
     let recorder = Recorder::new(server.client("ns"), "test".into());
     let about = server.put(&cluster("ns", "a")).object_ref(&());
@@ -129,7 +129,7 @@ async fn a_full_queue_drops_events_but_has_room_for_warnings() {
         recorder.publish(&note("PodCreated", false), &about, None);
     }
     recorder.publish(&note("ShardLost", true), &about, None);
-    timeout(LONG, recorder.flush()).await.unwrap();
+    timeout(SETTLE_TIME, recorder.flush()).await.unwrap();
     let count = |event: &Event| event.series.as_ref().map_or(1, |series| series.count);
     let counts: Vec<i32> = server.all::<Event>().iter().map(count).collect();
     assert_eq!(counts, [i32::try_from(QUEUED).unwrap(), 1]);

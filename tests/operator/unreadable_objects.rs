@@ -23,10 +23,10 @@ use valkey_cluster_operator::controller::reconcile::reconcile;
 use valkey_cluster_operator::kubernetes::watch::Namespaces;
 
 /// The latest timestamp that Go can serialize. The API server accepts it, but jiff does not.
-const LAST: &str = "9999-12-31T23:59:59Z";
+const MAX_GO_TIMESTAMP: &str = "9999-12-31T23:59:59Z";
 
 /// Returns a spec with a label value that YAML has parsed as a boolean.
-fn odd() -> Value {
+fn unreadable_spec() -> Value {
     json!({"shards": 1, "networking": {"allowedClients": [{"podSelector": {"matchLabels": {"a": true}}}]}})
 }
 
@@ -39,11 +39,11 @@ fn put_cluster(server: &ApiServer, name: &str, spec: &Value) {
 }
 
 /// Creates an unreadable object of kind `K`, with the operator's labels and the fields in `more`.
-fn put_odd<K: Resource<DynamicType = ()>>(server: &ApiServer, namespace: &str, more: &Value) {
+fn put_unreadable<K: Resource<DynamicType = ()>>(server: &ApiServer, namespace: &str, more: &Value) {
     let labels =
         json!({"app.kubernetes.io/managed-by": "valkey-cluster-operator", "valkey.io/cluster": "odd"});
-    let managed = json!([{"manager": "m", "operation": "Update", "time": LAST}]);
-    let metadata = json!({"namespace": namespace, "name": "odd", "labels": labels, "managedFields": managed, "creationTimestamp": LAST});
+    let managed = json!([{"manager": "m", "operation": "Update", "time": MAX_GO_TIMESTAMP}]);
+    let metadata = json!({"namespace": namespace, "name": "odd", "labels": labels, "managedFields": managed, "creationTimestamp": MAX_GO_TIMESTAMP});
     let mut object = json!({"metadata": metadata});
     object.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     server.put_value::<K>(&object);
@@ -58,31 +58,31 @@ fn status(server: &ApiServer, name: &str) -> Value {
 }
 
 /// Returns all writes except status updates and events.
-fn made(server: &ApiServer) -> Vec<String> {
+fn resource_writes(server: &ApiServer) -> Vec<String> {
     let is_report = |call: &String| call.contains(" valkeyclusters/status ") || call.contains(" events ");
     server.writes().into_iter().filter(|call| !is_report(call)).collect()
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_of_each_kind_beside_twenty_healthy_clusters() {
+async fn healthy_clusters_are_unaffected() {
     let server = ApiServer::default();
     for at in 0..20 {
         server.put(&cluster("ns", &format!("c{at:02}")));
         server.put(&worker(&format!("w{at}")));
     }
-    put_cluster(&server, "odd", &odd());
-    put_odd::<Pod>(&server, "ns", &json!({"spec": {"containers": "none"}}));
-    put_odd::<Node>(
+    put_cluster(&server, "odd", &unreadable_spec());
+    put_unreadable::<Pod>(&server, "ns", &json!({"spec": {"containers": "none"}}));
+    put_unreadable::<Node>(
         &server,
         "",
-        &json!({"spec": {"taints": [{"key": "k", "effect": "NoSchedule", "timeAdded": LAST}]}}),
+        &json!({"spec": {"taints": [{"key": "k", "effect": "NoSchedule", "timeAdded": MAX_GO_TIMESTAMP}]}}),
     );
-    put_odd::<Secret>(&server, "ns", &json!({"data": {"a": "not base64"}}));
-    put_odd::<Service>(&server, "ns", &json!({"spec": {"ports": 1}}));
-    put_odd::<ConfigMap>(&server, "ns", &json!({"data": []}));
-    put_odd::<PodDisruptionBudget>(&server, "ns", &json!({"spec": {"minAvailable": []}}));
-    put_odd::<NetworkPolicy>(&server, "ns", &json!({"spec": {"podSelector": []}}));
-    put_odd::<Namespace>(&server, "", &json!({}));
+    put_unreadable::<Secret>(&server, "ns", &json!({"data": {"a": "not base64"}}));
+    put_unreadable::<Service>(&server, "ns", &json!({"spec": {"ports": 1}}));
+    put_unreadable::<ConfigMap>(&server, "ns", &json!({"data": []}));
+    put_unreadable::<PodDisruptionBudget>(&server, "ns", &json!({"spec": {"minAvailable": []}}));
+    put_unreadable::<NetworkPolicy>(&server, "ns", &json!({"spec": {"podSelector": []}}));
+    put_unreadable::<Namespace>(&server, "", &json!({}));
     let ctx = start_watches(&server, &Namespaces::All).await;
     let _controlled = run_controller(&ctx, reconcile);
     sleep(Duration::from_secs(5)).await;
@@ -111,7 +111,7 @@ async fn one_of_each_kind_beside_twenty_healthy_clusters() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_spec_that_cannot_be_read_is_named_harms_nothing_and_is_corrected_at_once() {
+async fn reports_unreadable_spec_until_fixed() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
     put_cluster(&server, "a", &json!({"shards": 3}));
@@ -122,12 +122,12 @@ async fn a_spec_that_cannot_be_read_is_named_harms_nothing_and_is_corrected_at_o
     assert_eq!(before.len(), 3);
     let generation = status(&server, "a")["observedGeneration"].clone();
 
-    put_cluster(&server, "a", &odd());
+    put_cluster(&server, "a", &unreadable_spec());
     sleep(Duration::from_secs(1)).await;
     let refused = status(&server, "a");
-    let sentence = refused["message"].as_str().unwrap();
+    let message = refused["message"].as_str().unwrap();
     let field = "spec.networking.allowedClients[0].podSelector.matchLabels.a: invalid type: boolean `true`";
-    assert!(sentence.starts_with(field) && sentence.contains("; correct it"), "{sentence}");
+    assert!(message.starts_with(field) && message.contains("; correct it"), "{message}");
     assert_eq!(refused["reason"], "InvalidSpec");
     assert_ne!(refused["observedGeneration"], generation);
     sleep(Duration::from_mins(3)).await;
@@ -141,13 +141,13 @@ async fn a_spec_that_cannot_be_read_is_named_harms_nothing_and_is_corrected_at_o
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_cannot_be_read_is_not_missing() {
+async fn unreadable_pod_is_not_replaced() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
     let (a, b) = (server.put(&cluster("ns", "a")), server.put(&cluster("ns", "b")));
-    let mut there = serde_json::to_value(pod(&a, "valkey-a-0-0")).unwrap();
-    there["spec"]["containers"] = json!("none");
-    server.put_value::<Pod>(&there);
+    let mut unreadable_pod = serde_json::to_value(pod(&a, "valkey-a-0-0")).unwrap();
+    unreadable_pod["spec"]["containers"] = json!("none");
+    server.put_value::<Pod>(&unreadable_pod);
     let ctx = start_watches(&server, &Namespaces::All).await;
     let _controlled = run_controller(&ctx, reconcile);
     sleep(Duration::from_mins(2)).await;
@@ -162,7 +162,7 @@ async fn a_pod_that_cannot_be_read_is_not_missing() {
 
 /// The `ValkeyCluster` watch is broken, so the cache never sees the deletion.
 #[tokio::test(start_paused = true)]
-async fn nothing_is_made_for_a_cluster_that_is_gone() {
+async fn creates_nothing_for_deleted_cluster() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
     server.put(&cluster("ns", "a"));
@@ -175,14 +175,15 @@ async fn nothing_is_made_for_a_cluster_that_is_gone() {
     server.remove::<ValkeyCluster>("ns", "a");
     let _controlled = run_controller(&ctx, reconcile);
     sleep(Duration::from_mins(1)).await;
-    assert_eq!(made(&server), Vec::<String>::new());
-    let looked = server.calls().iter().filter(|c| c.resource == "valkeyclusters" && c.verb == "get").count();
-    assert!(looked > 0, "the caches still show it");
+    assert_eq!(resource_writes(&server), Vec::<String>::new());
+    let get_count =
+        server.calls().iter().filter(|c| c.resource == "valkeyclusters" && c.verb == "get").count();
+    assert!(get_count > 0, "the caches still show it");
 
     // A recreated cluster must not be mistaken for the cached cluster of the same name.
     server.put(&cluster("ns", "a"));
     sleep(Duration::from_mins(1)).await;
-    assert_eq!(made(&server), Vec::<String>::new());
+    assert_eq!(resource_writes(&server), Vec::<String>::new());
     server.heal();
     sleep(Duration::from_secs(15)).await;
     assert_eq!(pods(&server).len(), 3);
@@ -191,7 +192,7 @@ async fn nothing_is_made_for_a_cluster_that_is_gone() {
 /// With `--cascade=foreground`, the cluster exists until its Pods are gone, and the Pods wait for the
 /// operator to release them.
 #[tokio::test(start_paused = true)]
-async fn pods_of_a_cluster_that_goes_unread_are_released() {
+async fn deleting_unreadable_cluster_releases_pods() {
     let server = ApiServer::default();
     let a = server.put(&cluster("ns", "a"));
     server.put(&secret(&a));
@@ -205,7 +206,7 @@ async fn pods_of_a_cluster_that_goes_unread_are_released() {
     }))
     .unwrap();
     server.put(&held);
-    put_cluster(&server, "a", &odd());
+    put_cluster(&server, "a", &unreadable_spec());
     let ctx = start_watches(&server, &Namespaces::All).await;
     let _controlled = run_controller(&ctx, reconcile);
     tokio::spawn(cleanup::run(Arc::clone(&ctx), CancellationToken::new()));

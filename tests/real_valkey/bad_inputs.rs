@@ -22,7 +22,7 @@ async fn crash_and_recover(world: &mut World) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn repairs_use_the_last_working_spec_after_a_restart() {
+async fn repairs_use_last_working_spec_after_restart() {
     let _alone = crate::ALONE.lock().await;
     let mut world = World::one_shard(None, json!({})).await;
     world.restart_operator();
@@ -46,7 +46,7 @@ async fn repairs_use_the_last_working_spec_after_a_restart() {
 async fn unreadable_objects_block_only_themselves() {
     let _alone = crate::ALONE.lock().await;
     let mut world = World::one_shard(None, json!({})).await;
-    world.user.certify("l", &["a".to_owned()]).await;
+    world.user.set_certificate("l", &["a".to_owned()]).await;
     world.restart_operator();
     world.until_reason("ClusterHealthy").await;
     lock(&world.faults).forbidden.extend(["certs", "valkey-c"]);

@@ -48,18 +48,18 @@ async fn accepted_settings(node: &dyn Connection) -> Settings {
 
 /// Returns a different value for a setting, guessed from its current value or the node's error message.
 /// Falls back to the current value.
-async fn other_value(node: &dyn Connection, key: &str, present: &str) -> String {
-    match (present, present.parse::<i64>()) {
-        _ if HOST_DEPENDENT.contains(&key) => present.to_owned(),
+async fn other_value(node: &dyn Connection, key: &str, current: &str) -> String {
+    match (current, current.parse::<i64>()) {
+        _ if HOST_DEPENDENT.contains(&key) => current.to_owned(),
         ("yes", _) => "no".to_owned(),
         ("no", _) => "yes".to_owned(),
         (_, Ok(number)) => (number + 1).to_string(),
         _ => {
             let reply =
-                node.call_many(&[vec!["CONFIG", "SET", key, "?"], vec!["CONFIG", "SET", key, present]]).await;
-            let Err(ValkeyError::Server(error)) = &reply[0] else { return present.to_owned() };
-            let choices = error.split_once("one of the following: ").map_or(present, |(_, list)| list);
-            choices.split(", ").find(|choice| *choice != present).unwrap_or(present).to_owned()
+                node.call_many(&[vec!["CONFIG", "SET", key, "?"], vec!["CONFIG", "SET", key, current]]).await;
+            let Err(ValkeyError::Server(error)) = &reply[0] else { return current.to_owned() };
+            let choices = error.split_once("one of the following: ").map_or(current, |(_, list)| list);
+            choices.split(", ").find(|choice| *choice != current).unwrap_or(current).to_owned()
         }
     }
 }
@@ -68,11 +68,11 @@ async fn other_value(node: &dyn Connection, key: &str, present: &str) -> String 
 /// known aliases.
 async fn other_values(node: &dyn Connection) -> Settings {
     let (before, mut others) = (accepted_settings(node).await, Settings::new());
-    for (key, present) in &before {
-        let other = other_value(node, key, present).await;
-        if other != *present && node.call(&["CONFIG", "SET", key, &other]).await.is_ok() {
+    for (key, current) in &before {
+        let other = other_value(node, key, current).await;
+        if other != *current && node.call(&["CONFIG", "SET", key, &other]).await.is_ok() {
             let after = accepted_settings(node).await;
-            node.call(&["CONFIG", "SET", key, present]).await.unwrap();
+            node.call(&["CONFIG", "SET", key, current]).await.unwrap();
             let changed = after.keys().filter(|name| after[*name] != before[*name]);
             let names: BTreeSet<&str> = changed.map(|name| main_name(name).unwrap_or(name)).collect();
             assert!(names.len() <= 1, "unknown aliases: {names:?}");

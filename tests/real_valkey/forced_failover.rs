@@ -26,12 +26,12 @@ const EPOCH: usize = 6;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_replica_takes_over_from_a_killed_primary_at_once() {
+async fn promotes_replica_immediately_after_crash() {
     let _alone = crate::ALONE.lock().await;
     for version in programs_by_version().into_keys() {
         let mut world = World::three_shards(version);
         let [first, second, third] = shards_with_keys(&mut world).await;
-        assert!(planned_failovers(&world).is_empty(), "no node is dead:\n{}", world.plan_log());
+        assert!(forced_failover_steps(&world).is_empty(), "no node is dead:\n{}", world.plan_log());
 
         let killed = Instant::now();
         kill(&mut world, &[&first.primary]);
@@ -41,7 +41,7 @@ async fn a_replica_takes_over_from_a_killed_primary_at_once() {
         assert!(took < Duration::from_secs(2), "ten times what a busy machine needs: {took:?}");
         world.settle(killed).await;
         assert_eq!(world.steps_done(FORCE_FAILOVER), 1, "Valkey's own election was not needed");
-        assert!(has_the_keys(&first.replica).await, "what the replica had is there");
+        assert!(has_all_keys(&first.replica).await, "what the replica had is there");
 
         // With two of three primaries dead there is no quorum, so the operator needs proof that they
         // are dead.
@@ -58,7 +58,7 @@ async fn a_replica_takes_over_from_a_killed_primary_at_once() {
 /// it when it resumes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_replica_that_gets_no_votes_takes_over() {
+async fn promotes_replica_without_votes() {
     let _alone = crate::ALONE.lock().await;
     for version in programs_by_version().into_keys() {
         let mut world = World::three_shards(version);
@@ -86,7 +86,7 @@ async fn a_replica_that_gets_no_votes_takes_over() {
         println!("Valkey {version}: promoted after {:?}", killed.elapsed());
         world.settle(killed).await;
         assert_eq!(world.steps_done(FORCE_FAILOVER), 1, "{}", world.plan_log());
-        let without_votes = planned_failovers(&world).pop().unwrap().contains("WithoutVotes(Refused)");
+        let without_votes = forced_failover_steps(&world).pop().unwrap().contains("WithoutVotes(Refused)");
         assert_eq!(without_votes, version < "8.1.0".parse::<Version>().unwrap(), "{}", world.plan_log());
     }
 }
@@ -132,7 +132,7 @@ async fn shards_with_keys(world: &mut World) -> [Shard; 3] {
     for key in KEYS {
         primary.call(&["SET", key, "x"]).await;
     }
-    wait_until("the replica has the keys", async || has_the_keys(replica).await).await;
+    wait_until("the replica has the keys", async || has_all_keys(replica).await).await;
     shards
 }
 
@@ -143,7 +143,7 @@ async fn find_shard(world: &mut World, shard: u16) -> Shard {
     }
 }
 
-async fn has_the_keys(node: &Node) -> bool {
+async fn has_all_keys(node: &Node) -> bool {
     let count = node.call(&["CLUSTER", "COUNTKEYSINSLOT", "3300"]).await.int().unwrap();
     usize::try_from(count) == Ok(KEYS.len())
 }
@@ -153,7 +153,7 @@ fn kill(world: &mut World, nodes: &[&Node]) {
 }
 
 /// Returns the forced failover steps from all plans so far.
-fn planned_failovers(world: &World) -> Vec<String> {
+fn forced_failover_steps(world: &World) -> Vec<String> {
     let plans = world.plans().join("\n");
     plans.lines().filter(|line| line.starts_with("promote ")).map(str::to_owned).collect()
 }
@@ -167,9 +167,9 @@ async fn wait_until_primary(world: &World, node: &Node, limit: Duration) {
     assert!(!world.nodes().await[&node.uid].slots().is_empty(), "the new primary owns no slot");
 }
 
-async fn wait_until(what: &str, is_so: impl AsyncFn() -> bool) {
+async fn wait_until(what: &str, condition: impl AsyncFn() -> bool) {
     let began = Instant::now();
-    while !is_so().await {
+    while !condition().await {
         assert!(began.elapsed() < Duration::from_secs(20), "{what} is not so after 20 s");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

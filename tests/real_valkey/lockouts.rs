@@ -25,7 +25,7 @@ async fn expire_and_renew(world: &mut World, round: &str, from: &str, to: &str) 
     let (expiring, end) = (format!("{round}-expiring"), SystemTime::now() + Duration::from_secs(8));
     world.user.issued.issue_until(&expiring, from, end);
     let changed = Instant::now();
-    world.user.certify(&expiring, &[from.to_owned()]).await;
+    world.user.set_certificate(&expiring, &[from.to_owned()]).await;
     world.settle(changed).await;
     world.until("the expiry", async |_| SystemTime::now() > end + Duration::from_secs(1)).await;
     world.restart_operator();
@@ -33,15 +33,15 @@ async fn expire_and_renew(world: &mut World, round: &str, from: &str, to: &str) 
         .until("its report", async |world| world.status().message.starts_with("The nodes' certificate"))
         .await;
     assert_suggests_no_deletion(world);
-    world.user.certify(&format!("{round}-renewed"), &[to.to_owned()]).await;
+    world.user.set_certificate(&format!("{round}-renewed"), &[to.to_owned()]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn an_expired_certificate_is_renewed() {
+async fn recovers_from_expired_certificate() {
     let _alone = crate::ALONE.lock().await;
     let mut world = World::one_shard(None, json!({})).await;
-    world.user.certify("0", &["a".to_owned()]).await;
+    world.user.set_certificate("0", &["a".to_owned()]).await;
     world.restart_operator();
     world.until_reason("ClusterHealthy").await;
     let pods = world.machines.running();
@@ -106,7 +106,7 @@ async fn replaced_and_lost_passwords_are_recovered() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_node_at_maxclients_is_still_managed() {
+async fn manages_node_at_maxclients() {
     let _alone = crate::ALONE.lock().await;
     let mut world = World::one_shard(None, json!({})).await;
     world.restart_operator();

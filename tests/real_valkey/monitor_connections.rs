@@ -15,20 +15,20 @@ use valkey_cluster_operator::valkey::{ConnectOptions, HealthMonitors, LinkSettin
 const CLUSTERS: usize = 200;
 const NODES: usize = 6;
 /// How long CPU usage is measured.
-const WATCHED: Duration = Duration::from_secs(10);
+const MEASUREMENT_TIME: Duration = Duration::from_secs(10);
 /// Maximum bytes of memory per connection.
 const MEMORY: u64 = 256 * 1024;
 /// Maximum fraction of a core for all connections, in an unoptimised build.
 const CPU: f64 = 0.5;
 /// Environment variable that selects a subprocess's role: serving the mock nodes, or opening the
 /// connections and measuring itself. Separate processes keep other tests out of the measurement.
-const PART: &str = "MONITOR_CONNECTIONS_PART";
+const ROLE_ENV: &str = "MONITOR_CONNECTIONS_PART";
 
 #[tokio::test]
 #[ignore = "takes half a minute"]
 async fn links_of_two_hundred_clusters() {
-    match std::env::var(PART).as_deref() {
-        Ok("nodes") => return play().await,
+    match std::env::var(ROLE_ENV).as_deref() {
+        Ok("nodes") => return serve_mock_nodes().await,
         Ok(_) => return measure().await,
         Err(_) => {}
     }
@@ -40,11 +40,11 @@ async fn links_of_two_hundred_clusters() {
 }
 
 /// Returns a command that reruns this test in a subprocess with the given role.
-fn process(part: &str) -> Command {
+fn process(role: &str) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
         .args(["--ignored", "--nocapture", "--exact", "monitor_connections::links_of_two_hundred_clusters"])
-        .env(PART, part)
+        .env(ROLE_ENV, role)
         .kill_on_drop(true);
     command
 }
@@ -62,9 +62,9 @@ async fn measure() {
     let (events, mut receiver) = mpsc::unbounded_channel();
     let links = HealthMonitors::new(LinkSettings::default(), events);
     let before = memory();
-    let wanted: Vec<(usize, SocketAddr)> = (0..NODES).map(|n| (n, addr)).collect();
+    let targets: Vec<(usize, SocketAddr)> = (0..NODES).map(|n| (n, addr)).collect();
     for cluster in 0..CLUSTERS {
-        links.keep(&cluster, &wanted, &ConnectOptions::default());
+        links.keep(&cluster, &targets, &ConnectOptions::default());
     }
     for _ in 0..600 {
         if links.counts().up == CLUSTERS * NODES {
@@ -75,8 +75,8 @@ async fn measure() {
     assert_eq!(links.counts().up, CLUSTERS * NODES, "not all links came up");
     while receiver.try_recv().is_ok() {}
     let (used, from) = (memory().saturating_sub(before), cpu_time());
-    sleep(WATCHED).await;
-    let share = (cpu_time() - from) / WATCHED.as_secs_f64();
+    sleep(MEASUREMENT_TIME).await;
+    let share = (cpu_time() - from) / MEASUREMENT_TIME.as_secs_f64();
     let each = used / (CLUSTERS * NODES) as u64;
     println!(
         "{} links: {} MiB of memory ({} KiB each), {:.1} % of a core",
@@ -92,7 +92,7 @@ async fn measure() {
 }
 
 /// Replies to all commands that a monitor connection sends.
-async fn play() {
+async fn serve_mock_nodes() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     println!("listening on {}", listener.local_addr().unwrap());
     loop {

@@ -113,7 +113,7 @@ impl Cluster {
     }
 
     /// Returns `INFO` with these sections.
-    fn sections(&self, own: u16, wanted: &[&str]) -> String {
+    fn sections(&self, own: u16, requested: &[&str]) -> String {
         let primary = own.is_multiple_of(COPIES);
         let text = &self.recorded[if primary { 1 } else { 2 }];
         let text = if primary {
@@ -138,7 +138,7 @@ impl Cluster {
         let mut keep = false;
         for line in text {
             if let Some(name) = line.strip_prefix("# ") {
-                keep = wanted.iter().any(|w| w.eq_ignore_ascii_case(name.trim()));
+                keep = requested.iter().any(|w| w.eq_ignore_ascii_case(name.trim()));
             }
             if keep && line.starts_with("used_memory_dataset:") {
                 write!(out, "used_memory_dataset:{}\r\n", self.data.load(Ordering::Relaxed)).unwrap();
@@ -218,7 +218,7 @@ async fn command(read: &mut BufReader<tokio::net::tcp::OwnedReadHalf>) -> Option
 struct Observer {
     probes: Vec<Probe>,
     shards: ShardMembership,
-    looks: ReportSampler,
+    sampler: ReportSampler,
     kept: ConnectionPool,
     access: ConnectOptions,
     bounds: ProbeLimits,
@@ -235,7 +235,7 @@ impl Observer {
         Self {
             probes: (0..cluster.nodes()).map(probe).collect(),
             shards: ShardMembership::default(),
-            looks: ReportSampler::default(),
+            sampler: ReportSampler::default(),
             kept: ConnectionPool::default(),
             access: ConnectOptions { limits, ..ConnectOptions::default() },
             bounds: ProbeLimits { connect: long, reply: long, ..ProbeLimits::default() },
@@ -243,7 +243,7 @@ impl Observer {
     }
 
     async fn look(&mut self) -> Vec<NodeReport> {
-        let asking = ProbeOptions {
+        let options = ProbeOptions {
             pod_addresses: &PodAddresses::default(),
             settings: &["cluster-node-timeout".to_owned()],
             access: &self.access,
@@ -252,8 +252,8 @@ impl Observer {
             bounds: self.bounds,
             sampling: Sampling::default(),
         };
-        let around = ProbeContext { now: Moment(0), shards: &self.shards, long_silent: &BTreeSet::new() };
-        let seen = observe_sampled(&self.probes, &mut self.looks, &around, &asking).await;
+        let context = ProbeContext { now: Moment(0), shards: &self.shards, long_silent: &BTreeSet::new() };
+        let seen = observe_sampled(&self.probes, &mut self.sampler, &context, &options).await;
         let reports: Vec<NodeReport> = seen.values().filter_map(Observed::reported).cloned().collect();
         assert_eq!(reports.len(), self.probes.len(), "not all nodes were seen");
         assert!(reports.iter().all(|n| n.peers.len() + 1 == self.probes.len()), "a list is not whole");
@@ -280,7 +280,7 @@ async fn measured(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_look_at_many_nodes_reads_less_than_five_megabytes() {
+async fn observation_reads_under_five_megabytes() {
     let _alone = crate::ALONE.lock().await;
     let nodes: u16 = std::env::var("NODES").map_or(300, |n| n.parse().unwrap());
     let cluster = Arc::new(Cluster::new(nodes / COPIES));
@@ -296,19 +296,19 @@ async fn a_look_at_many_nodes_reads_less_than_five_megabytes() {
     let mut observer = Observer::of(&cluster, port);
     let (.., whole) = measured(&cluster, &mut observer, "the first").await;
     assert!(whole.iter().all(|n| !n.peers.is_inferred()));
-    let mut least = Duration::MAX;
+    let mut fastest = Duration::MAX;
     for data in 1..=3 {
         cluster.data.store(data, Ordering::Relaxed);
-        let (read, took, brief) = measured(&cluster, &mut observer, "a later").await;
-        let mut primaries = brief.iter().filter(|n| !n.slots().is_empty());
+        let (read, took, sampled) = measured(&cluster, &mut observer, "a later").await;
+        let mut primaries = sampled.iter().filter(|n| !n.slots().is_empty());
         assert!(primaries.all(|n| n.memory.unwrap().data == data), "their memory is read in every pass");
         assert!(read < 5_000_000, "{read} bytes");
-        assert!(brief.iter().filter(|n| n.peers.is_inferred()).count() + 4 >= brief.len());
+        assert!(sampled.iter().filter(|n| n.peers.is_inferred()).count() + 4 >= sampled.len());
         // Inferred reports must match the full reports.
-        let mut some = brief.iter().zip(&whole).step_by(50);
+        let mut some = sampled.iter().zip(&whole).step_by(50);
         assert!(some.all(|(b, w)| b.role == w.role && b.peers.iter().eq(w.peers.iter())));
-        least = least.min(took);
+        fastest = fastest.min(took);
     }
-    assert!(least < Duration::from_secs(10), "ten times the goal, for busy machines: {least:?}");
+    assert!(fastest < Duration::from_secs(10), "ten times the goal, for busy machines: {fastest:?}");
     assert_eq!(cluster.opened.load(Ordering::Relaxed), u64::from(cluster.nodes()), "connections are kept");
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::imports::{Module, circles, imports};
+use crate::imports::{Module, cycles, imports};
 
 /// The layers of `core/src/` and `src/`. A directory may only import from itself and from
 /// lower-numbered layers.
@@ -89,7 +89,7 @@ const FORBIDDEN: [(&str, &str); 22] = [
 pub(crate) const CRATES: [&str; 2] = ["core/src", "src"];
 
 #[test]
-fn pure_layers_mention_nothing_that_acts() {
+fn pure_layers_have_no_side_effects() {
     let mut seen = 0;
     let mut offences = Vec::new();
     for layer in PURE {
@@ -107,7 +107,7 @@ fn pure_layers_mention_nothing_that_acts() {
 }
 
 #[test]
-fn layers_use_lower_layers_alone() {
+fn layers_import_only_lower_layers() {
     let layer: BTreeMap<&str, u8> = LAYERS.into_iter().collect();
     let mut offences = Vec::new();
     for (module, used) in all_imports(&CRATES) {
@@ -124,7 +124,7 @@ fn layers_use_lower_layers_alone() {
 }
 
 #[test]
-fn no_files_use_each_other_in_a_circle() {
+fn imports_have_no_cycles() {
     let others = [
         "cli/src",
         "e2e/src",
@@ -137,8 +137,8 @@ fn no_files_use_each_other_in_a_circle() {
         "xtask/src",
     ];
     let crates = others.chunks(1).chain([CRATES.as_slice()]);
-    let circles: Vec<String> = crates.flat_map(|roots| circles(&all_imports(roots))).collect();
-    assert!(circles.is_empty(), "{}", circles.join("\n"));
+    let cycles: Vec<String> = crates.flat_map(|roots| cycles(&all_imports(roots))).collect();
+    assert!(cycles.is_empty(), "{}", cycles.join("\n"));
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn no_rule_uses_another_rule() {
 }
 
 #[test]
-fn analysis_only_answers_and_limits_only_reject() {
+fn analysis_and_limits_propose_no_steps() {
     let forbidden = [
         ("core/src/plan/analysis", "Proposal"),
         ("core/src/plan/analysis", "Plan"),
@@ -194,7 +194,7 @@ fn all_imports(roots: &[&str]) -> BTreeMap<Module, BTreeSet<Module>> {
 }
 
 #[test]
-fn the_check_itself_sees_what_it_should() {
+fn scanner_matches_whole_words_in_code() {
     assert!(mentions("use rand::Rng;", "rand") && mentions("let x = rand();", "rand"));
     assert!(!mentions("operand, random_runs, brand", "rand"), "whole words only");
     assert!(mentions("pub async fn f()", "async ") && mentions("x.await?", ".await"));

@@ -42,7 +42,7 @@ fn link_resolves(file: &Path, anchor: &str) -> bool {
 }
 
 #[test]
-fn every_link_leads_to_a_file_and_its_heading() {
+fn all_links_resolve() {
     let (mut broken, mut seen) = (Vec::new(), 0);
     for document in files_with_extension("", "md") {
         for (path, anchor) in links_in(&fs::read_to_string(&document).unwrap()) {
@@ -69,7 +69,7 @@ fn every_applied_manifest_exists() {
 }
 
 #[test]
-fn anchors_are_those_of_github() {
+fn anchors_match_github() {
     assert_eq!(anchor_of("### `spec.users[].name`"), "specusersname");
     assert_eq!(anchor_of("## What can go wrong?"), "what-can-go-wrong");
     assert_eq!(anchor_of("## `--log-level`"), "--log-level");

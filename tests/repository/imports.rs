@@ -17,8 +17,8 @@ pub(crate) fn imports(files: &[PathBuf], roots: &[PathBuf]) -> BTreeMap<Module, 
             Some((module(within), Code::read(&fs::read_to_string(file).ok()?)))
         })
         .collect();
-    let known = Known::new(&parsed);
-    parsed.iter().map(|(module, code)| (module.clone(), known.used_by(module, code))).collect()
+    let resolver = Resolver::new(&parsed);
+    parsed.iter().map(|(module, code)| (module.clone(), resolver.used_by(module, code))).collect()
 }
 
 fn module(file: &Path) -> Module {
@@ -99,7 +99,7 @@ fn is_name(token: &str) -> bool {
 fn tokens(text: &str) -> Vec<String> {
     let mut out: Vec<String> = Vec::new();
     for line in text.lines() {
-        let line = without_texts(line);
+        let line = without_strings(line);
         let mut rest = line.split("//").next().unwrap_or_default();
         while let Some(first) = rest.chars().next() {
             let name = rest.find(|c: char| !(c.is_alphanumeric() || c == '_')).unwrap_or(rest.len());
@@ -119,31 +119,31 @@ fn tokens(text: &str) -> Vec<String> {
 
 /// Empties the string literals on a line. Multi-line strings are treated as code, which is harmless
 /// because they contain no crate paths.
-fn without_texts(line: &str) -> String {
+fn without_strings(line: &str) -> String {
     let line = line.replace("\\\\", "").replace("\\\"", "").replace("'\"'", "");
     line.split('"').step_by(2).collect::<Vec<_>>().join("\"\"")
 }
 
 /// Resolves paths to the modules that define them.
-struct Known<'a> {
+struct Resolver<'a> {
     files: BTreeSet<&'a Module>,
     /// Maps each re-export, as (module, name), to the original path.
-    published: BTreeMap<(&'a Module, &'a str), Segments>,
+    reexports: BTreeMap<(&'a Module, &'a str), Segments>,
 }
 
-impl<'a> Known<'a> {
+impl<'a> Resolver<'a> {
     fn new(parsed: &'a BTreeMap<Module, Code>) -> Self {
-        let mut known = Self { files: parsed.keys().collect(), published: BTreeMap::new() };
+        let mut resolver = Self { files: parsed.keys().collect(), reexports: BTreeMap::new() };
         for (module, code) in parsed {
             for (path, _) in code.imports.iter().filter(|(_, public)| *public) {
                 if let (Some(name), Some(full)) =
-                    (path.last(), known.absolute(path, module, &BTreeMap::new()))
+                    (path.last(), resolver.absolute(path, module, &BTreeMap::new()))
                 {
-                    known.published.insert((module, name), full);
+                    resolver.reexports.insert((module, name), full);
                 }
             }
         }
-        known
+        resolver
     }
 
     fn used_by(&self, module: &Module, code: &Code) -> BTreeSet<Module> {
@@ -193,7 +193,7 @@ impl<'a> Known<'a> {
         let length = (0..=path.len()).rev().find(|length| self.files.contains(&path[..*length].to_vec()))?;
         let (module, rest) = path.split_at(length);
         let name = rest.first()?;
-        match self.published.get(&(&module.to_vec(), name.as_str())) {
+        match self.reexports.get(&(&module.to_vec(), name.as_str())) {
             Some(full) if *full != path => self.owner(full),
             _ => Some(module.to_vec()),
         }
@@ -201,7 +201,7 @@ impl<'a> Known<'a> {
 }
 
 /// Describes each module that is part of an import cycle.
-pub(crate) fn circles(imports: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<String> {
+pub(crate) fn cycles(imports: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<String> {
     let reached = |from: &Module| {
         let (mut seen, mut next) = (BTreeSet::new(), vec![from.clone()]);
         while let Some(module) = next.pop() {
@@ -212,8 +212,8 @@ pub(crate) fn circles(imports: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<Strin
     };
     let all: BTreeMap<&Module, BTreeSet<Module>> =
         imports.keys().map(|module| (module, reached(module))).collect();
-    let in_circle = all.iter().filter(|(module, reached)| reached.contains(**module));
-    in_circle
+    let in_cycle = all.iter().filter(|(module, reached)| reached.contains(**module));
+    in_cycle
         .map(|(module, reached)| {
             let others =
                 reached.iter().filter(|m| *m != *module && all.get(m).is_some_and(|r| r.contains(*module)));
@@ -224,7 +224,7 @@ pub(crate) fn circles(imports: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<Strin
 }
 
 #[test]
-fn what_a_file_uses_is_found() {
+fn parses_imports_and_paths() {
     let code = Code::read(
         "use crate::a::{self, b::{C, D as E}};\npub use d::F;\nfn f() { g::h(\"x::y\"); } // i::j\n",
     );

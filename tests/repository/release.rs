@@ -13,7 +13,7 @@ fn notes_of(tag: &str) -> Output {
 }
 
 #[test]
-fn the_notes_are_the_section_of_this_version_in_the_changelog() {
+fn release_notes_match_changelog() {
     let output = notes_of(concat!("v", env!("CARGO_PKG_VERSION")));
     assert!(output.status.success(), "{output:?}");
     let notes = String::from_utf8(output.stdout).unwrap();
@@ -24,7 +24,7 @@ fn the_notes_are_the_section_of_this_version_in_the_changelog() {
 }
 
 #[test]
-fn a_tag_of_another_version_is_refused() {
+fn rejects_mismatched_tag() {
     let output = notes_of("v0.1.0");
     assert_eq!(output.status.code(), Some(1));
     let advice = concat!("Change the version, or tag v", env!("CARGO_PKG_VERSION"));
@@ -32,7 +32,7 @@ fn a_tag_of_another_version_is_refused() {
 }
 
 #[test]
-fn the_image_is_built_with_the_rust_of_the_tests() {
+fn dockerfile_matches_rust_toolchain() {
     let channel = include_str!("../../rust-toolchain.toml").split('"').nth(1).unwrap();
     assert!(DOCKERFILE.contains(&format!("/rust:{channel}-")), "use Rust {channel} in the Dockerfile");
 }
@@ -47,7 +47,7 @@ fn architectures_share_no_cache() {
 /// Cargo fails if a workspace member is missing from the build context, and no other test builds the
 /// Dockerfile.
 #[test]
-fn the_build_of_the_image_gets_every_member_of_the_workspace() {
+fn docker_context_includes_all_workspace_members() {
     let lines = include_str!("../../Cargo.toml").lines().skip_while(|line| *line != "members = [");
     let members: Vec<&str> = lines.skip(1).map_while(|line| line.split(['"', '/']).nth(1)).collect();
     assert!(members.contains(&"core"), "{members:?}");
@@ -58,7 +58,7 @@ fn the_build_of_the_image_gets_every_member_of_the_workspace() {
 }
 
 #[test]
-fn no_address_has_a_placeholder_for_the_owner_of_the_repository() {
+fn urls_have_no_owner_placeholder() {
     let files = ["md", "yaml", "json"].into_iter().flat_map(|extension| files_with_extension("", extension));
     let unfinished: Vec<_> =
         files.filter(|file| std::fs::read_to_string(file).unwrap().contains("/OWNER/")).collect();

@@ -22,24 +22,24 @@ use crate::number;
 const WORLDS: [(u16, u16); 4] = [(2, 1), (3, 1), (1, 2), (2, 0)];
 
 #[test]
-fn no_single_fault_at_any_point_leads_astray() {
-    let deep = number("FAULTS").unwrap_or(1);
-    let most = number("STATES").unwrap_or(usize::MAX);
+fn recovers_from_any_single_fault() {
+    let depth = number("FAULTS").unwrap_or(1);
+    let max_states = number("STATES").unwrap_or(usize::MAX);
     let only = std::env::var("WORLD").ok();
-    let wanted = |(s, r): &&(u16, u16)| only.as_ref().is_none_or(|w| *w == format!("{s}x{r}"));
+    let selection = |(s, r): &&(u16, u16)| only.as_ref().is_none_or(|w| *w == format!("{s}x{r}"));
     std::thread::scope(|scope| {
-        for (shards, replicas) in WORLDS.iter().filter(wanted).copied() {
-            scope.spawn(move || one(shards, replicas, deep, most));
+        for (shards, replicas) in WORLDS.iter().filter(selection).copied() {
+            scope.spawn(move || search_world(shards, replicas, depth, max_states));
         }
     });
 }
 
 #[test]
-fn no_pair_of_faults_breaks_a_guarantee() {
+fn fault_pairs_preserve_invariants() {
     let mut pairs = shuffled_pairs(number("SEED").unwrap_or(0));
-    if let Ok(wanted) = std::env::var("PAIR") {
-        pairs.retain(|pair| wanted.split(',').any(|text| pair.to_string().contains(text)));
-        assert!(!pairs.is_empty(), "no pair matches {wanted:?}");
+    if let Ok(selection) = std::env::var("PAIR") {
+        pairs.retain(|pair| selection.split(',').any(|text| pair.to_string().contains(text)));
+        assert!(!pairs.is_empty(), "no pair matches {selection:?}");
     }
     let total = pairs.len();
     if std::env::var("PAIRS").as_deref() != Ok("all") {
@@ -59,7 +59,7 @@ fn no_pair_of_faults_breaks_a_guarantee() {
     assert!(failures == 0, "{failures} pairs failed; see one with PAIR=<name> LOG=1");
 }
 
-fn one(shards: u16, replicas: u16, deep: usize, most: usize) {
+fn search_world(shards: u16, replicas: u16, depth: usize, max_states: usize) {
     let began = Instant::now();
     let version = Version::new(9, 1, 2);
     let start = Start {
@@ -76,7 +76,7 @@ fn one(shards: u16, replicas: u16, deep: usize, most: usize) {
         strict_zones: false,
         load: None,
     };
-    let found = search_states(&start, deep, most, every_fault);
+    let found = search_states(&start, depth, max_states, every_fault);
     let seen = if found.complete { "all" } else { "not all" };
     let states: Vec<String> =
         found.states.iter().enumerate().map(|(n, states)| format!("{states} after {n} faults")).collect();

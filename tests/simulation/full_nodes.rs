@@ -17,16 +17,18 @@ use valkey_cluster_operator::model::valkey_config::{BUFFER_LIMITS, CLIENT_MEMORY
 /// Number of runs after which a search gives up.
 const RUNS: usize = 10;
 
-/// Asserts that a short random run matching `is_suited` fails with a message containing `words`.
-fn assert_found(mutant: Mutant, words: &str, is_suited: impl Fn(Load, &Script) -> bool) {
+/// Asserts that a short random run matching `is_suited` fails with a message containing `expected_error`.
+fn assert_found(mutant: Mutant, expected_error: &str, is_suited: impl Fn(Load, &Script) -> bool) {
     let short = (0..1_000_000).map(random_script).filter(|s| s.faults().len() <= 2 && s.start.replicas == 1);
     let suited = short.filter(|s| s.start.load.is_some_and(|load| is_suited(load, s)));
     let found = suited.take(RUNS).find_map(|script| {
-        let why =
-            run_script_with(&script, Trace::default(), mutant).failure.filter(|why| why.contains(words))?;
+        let why = run_script_with(&script, Trace::default(), mutant)
+            .failure
+            .filter(|why| why.contains(expected_error))?;
         Some((script.start.seed, why))
     });
-    let (seed, why) = found.unwrap_or_else(|| panic!("{mutant}: none of {RUNS} runs fails with {words:?}"));
+    let (seed, why) =
+        found.unwrap_or_else(|| panic!("{mutant}: none of {RUNS} runs fails with {expected_error:?}"));
     println!("without {mutant}, run {seed} fails: {why}");
 }
 
@@ -40,21 +42,21 @@ fn restarts(script: &Script) -> bool {
 }
 
 #[test]
-fn a_fork_that_compresses_kills_its_source() {
+fn compressing_fork_causes_oom() {
     assert_found(Protection(COMPRESSION), "OOMKilled: compression", |load, script| {
         load.value_bytes == 10_000 && load.writes == 0 && restarts(script)
     });
 }
 
 #[test]
-fn a_fork_with_free_writers_kills_its_source() {
+fn unthrottled_fork_causes_oom() {
     assert_found(Protection(PACING), "OOMKilled: copy-on-write", |load, script| {
         load.is_cache && load.value_bytes < 1000 && load.writes > 0 && restarts(script)
     });
 }
 
 #[test]
-fn a_frozen_guard_whose_pause_ends_before_the_fork_kills_its_source() {
+fn frozen_guard_without_fail_safe_causes_oom() {
     assert_found(Protection(FAIL_SAFE), "OOMKilled: copy-on-write", |load, script| {
         let is_slow = load.copy_mib < load.limit_mib / 8;
         is_slow
@@ -65,7 +67,7 @@ fn a_frozen_guard_whose_pause_ends_before_the_fork_kills_its_source() {
 }
 
 #[test]
-fn a_stalled_replica_kills_a_primary_that_buffers_too_much() {
+fn unbounded_replica_buffer_causes_oom() {
     assert_found(Protection(BUFFER_LIMITS), "OOMKilled: replica buffers", |load, script| {
         let stalls = has(script, |a| matches!(a, Action::Script(Who::Replica(_), 5..)));
         load.limit_mib == 128 && load.writes > 0 && stalls
@@ -73,14 +75,14 @@ fn a_stalled_replica_kills_a_primary_that_buffers_too_much() {
 }
 
 #[test]
-fn stalled_subscribers_kill_a_node_that_buffers_too_much() {
+fn unbounded_client_buffers_cause_oom() {
     assert_found(Protection(CLIENT_MEMORY), "OOMKilled: client buffers", |_, script| {
         has(script, |a| matches!(a, Action::Subscribers(..)))
     });
 }
 
 #[test]
-fn a_stale_copy_that_is_not_replaced_leads_unreported() {
+fn unreplaced_stale_replica_causes_silent_loss() {
     assert_found(Mutant::Rule("stale copies"), "no loss is reported", |_, script| match script.faults() {
         [(When::At(burst), Action::Burst(_)), (When::At(kill), Action::Kill(Who::Primary(_)))] => {
             !script.gentle && kill - burst > 40
@@ -90,19 +92,19 @@ fn a_stale_copy_that_is_not_replaced_leads_unreported() {
 }
 
 #[test]
-fn without_budgets_evictions_take_a_shard() {
+fn evictions_without_budgets_lose_shard() {
     assert_found(Protection(EVICTIONS), "was acknowledged", |load, script| {
         load.grace_seconds < 30 && load.is_cache && has(script, |a| matches!(a, Action::Evict(_)))
     });
 }
 
 #[test]
-fn without_budgets_a_drain_takes_an_only_copy_that_cannot_be_replaced() {
-    let hindered = |script: &Script| has(script, |a| *a == Action::Quota(Some(0)));
+fn drain_without_budgets_loses_only_copy() {
+    let is_quota_exhausted = |script: &Script| has(script, |a| *a == Action::Quota(Some(0)));
     let is_suited = |script: &Script| {
         script.start.replicas == 0
             && script.start.load.is_some_and(|load| load.grace_seconds < 30)
-            && hindered(script)
+            && is_quota_exhausted(script)
             && has(script, |a| matches!(a, Action::Drain(_)))
     };
     let loses_keys = |script: &Script| {
@@ -114,7 +116,7 @@ fn without_budgets_a_drain_takes_an_only_copy_that_cannot_be_replaced() {
 }
 
 #[test]
-fn a_deposed_primary_that_is_not_replaced_differs_from_its_copies() {
+fn unreplaced_former_primary_diverges() {
     assert_found(Protection(DEPOSED), "the copies differ", |load, script| {
         let blocks = has(script, |a| matches!(a, Action::Script(Who::Primary(_), 9..)));
         load.writes == 0 && script.start.shards > 2 && blocks
@@ -122,7 +124,7 @@ fn a_deposed_primary_that_is_not_replaced_differs_from_its_copies() {
 }
 
 #[test]
-fn a_cache_that_loses_its_balance_evicts_keys_unless_its_slots_are_measured() {
+fn unmeasured_slot_sizes_cause_evictions() {
     let is_suited = |load: Load| load.is_cache && load.skew_percent >= LARGE_SKEW_PERCENT;
     let suited = (FIRST_SEED..).map(script_with_rounds).filter(|s| s.start.load.is_some_and(is_suited));
     let failure = |script: &Script, mutant| run_script_with(script, Trace::default(), mutant).failure;
@@ -134,7 +136,7 @@ fn a_cache_that_loses_its_balance_evicts_keys_unless_its_slots_are_measured() {
 }
 
 #[test]
-fn a_slot_that_cannot_finish_stays_open_unless_it_is_rolled_back() {
+fn stuck_slot_stays_open_without_rollback() {
     let recoveries = (random_recoveries::FIRST_SEED..).map(script_with_recovery);
     let mut suited = recoveries.filter(|script| script.to_string().contains("large key")).take(RUNS);
     let failure = |script: &Script, mutant| run_script_with(script, Trace::default(), mutant).failure;

@@ -114,7 +114,7 @@ fn a_plan_without_one_of_the_rules_is_another_plan() {
 }
 
 #[test]
-fn a_wait_that_a_missing_rule_makes_endless_is_named() {
+fn endless_wait_reports_no_progress() {
     let script: Script = "cluster 3x1\nat 30 replicas 2".parse().unwrap();
     let end = run_script_with(&script, Trace::default(), Mutant::Rule("meet nodes"));
     let status = end.world.resource.status.as_ref().unwrap();

@@ -19,57 +19,57 @@ fn thread_cpu_time() -> Duration {
 }
 
 /// Returns the mean CPU time of one plan over several plans.
-fn row(snapshot: &Snapshot) -> Duration {
-    const ROW: u32 = 5;
+fn mean_plan_time(snapshot: &Snapshot) -> Duration {
+    const PLANS_PER_SAMPLE: u32 = 5;
     let began = thread_cpu_time();
-    for _ in 0..ROW {
+    for _ in 0..PLANS_PER_SAMPLE {
         drop(std::hint::black_box(plan(snapshot, &FailureBackoff::default())));
     }
-    thread_cpu_time().saturating_sub(began) / ROW
+    thread_cpu_time().saturating_sub(began) / PLANS_PER_SAMPLE
 }
 
 /// Maximum slowdown for four times as many nodes. Linear growth gives 4, which CPU cache misses on a
 /// busy machine can double. Quadratic growth gives 16.
-const MOST_TIMES: f64 = 9.0;
+const MAX_SLOWDOWN: f64 = 9.0;
 
 /// Maximum number of samples. The fastest sample is used, because interference from other processes,
 /// including through shared caches, can only add time.
-const ROWS: usize = 40;
+const MAX_SAMPLES: usize = 40;
 
-/// Returns the fastest planning time for each snapshot, stopping early once `fine` accepts them.
+/// Returns the fastest planning time for each snapshot, stopping early once `is_acceptable` accepts them.
 fn costs(
     small: &Snapshot,
     large: &Snapshot,
-    fine: impl Fn(Duration, Duration) -> bool,
+    is_acceptable: impl Fn(Duration, Duration) -> bool,
 ) -> (Duration, Duration) {
-    let mut least = (row(small), row(large));
-    for n in 1..ROWS {
-        if n >= 5 && fine(least.0, least.1) {
+    let mut fastest = (mean_plan_time(small), mean_plan_time(large));
+    for n in 1..MAX_SAMPLES {
+        if n >= 5 && is_acceptable(fastest.0, fastest.1) {
             break;
         }
-        least = (least.0.min(row(small)), least.1.min(row(large)));
+        fastest = (fastest.0.min(mean_plan_time(small)), fastest.1.min(mean_plan_time(large)));
     }
-    least
+    fastest
 }
 
 #[test]
 fn planning_grows_with_the_number_of_nodes_and_not_with_its_square() {
-    for (what, world, most) in worlds() {
+    for (what, world, limit) in worlds() {
         let ratio = |small: Duration, large: Duration| large.as_secs_f64() / small.as_secs_f64();
-        let fine = |small, large| ratio(small, large) < MOST_TIMES && large < most;
-        let (small, large) = costs(&world(125, REPLICAS), &world(500, REPLICAS), fine);
+        let is_acceptable = |small, large| ratio(small, large) < MAX_SLOWDOWN && large < limit;
+        let (small, large) = costs(&world(125, REPLICAS), &world(500, REPLICAS), is_acceptable);
         let ratio = ratio(small, large);
         println!("{what}: {small:?} for 125 shards, {large:?} for 500, {ratio:.2} times");
         assert!(
-            ratio < MOST_TIMES,
+            ratio < MAX_SLOWDOWN,
             "{what}: four times as many nodes take {ratio:.2} times as long ({small:?}, {large:?})"
         );
-        assert!(large < most, "{what}: {large:?} for 500 shards");
+        assert!(large < limit, "{what}: {large:?} for 500 shards");
     }
 }
 
 #[test]
-fn worlds_are_what_they_say() {
+fn fixtures_produce_expected_plans() {
     let settled = plan(&large_cluster::settled(100, REPLICAS), &FailureBackoff::default());
     assert!(settled.quiet() && settled.blocked.is_empty(), "{settled}");
     let upgrading = plan(&large_cluster::upgrading(100, REPLICAS), &FailureBackoff::default()).to_string();

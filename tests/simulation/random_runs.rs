@@ -72,9 +72,9 @@ fn every_run_ends_well() {
     let event = std::env::var("WITH").ok();
     let chosen =
         chosen.filter(|seed| event.as_ref().is_none_or(|text| script_of(*seed).to_string().contains(text)));
-    let lanes: Vec<Lane> = std::thread::scope(|scope| {
+    let lanes: Vec<ThreadResults> = std::thread::scope(|scope| {
         let seeds = |lane| chosen.clone().skip(lane).step_by(threads);
-        let lanes: Vec<_> = (0..threads).map(|lane| scope.spawn(move || several(seeds(lane)))).collect();
+        let lanes: Vec<_> = (0..threads).map(|lane| scope.spawn(move || run_seeds(seeds(lane)))).collect();
         lanes.into_iter().map(|lane| lane.join().unwrap()).collect()
     });
     let mut tally = Tally::default();
@@ -103,17 +103,17 @@ fn every_run_ends_well() {
 
 /// The results of one thread.
 #[derive(Default)]
-struct Lane {
+struct ThreadResults {
     tally: Tally,
     failures: Vec<(u64, String)>,
 }
 
 /// Number of runs between progress messages. Failures are printed immediately.
-const REPORTED: u64 = 1000;
+const PROGRESS_INTERVAL: u64 = 1000;
 
-fn several(seeds: impl Iterator<Item = u64>) -> Lane {
+fn run_seeds(seeds: impl Iterator<Item = u64>) -> ThreadResults {
     static FINISHED: AtomicU64 = AtomicU64::new(0);
-    let (mut lane, mut out) = (Lane::default(), std::io::stdout());
+    let (mut lane, mut out) = (ThreadResults::default(), std::io::stdout());
     let mutant = omitted_limit();
     for seed in seeds {
         let end = run_script_with(&script_of(seed), Trace::default(), mutant);
@@ -126,7 +126,7 @@ fn several(seeds: impl Iterator<Item = u64>) -> Lane {
             lane.failures.push((seed, why));
         }
         let finished = FINISHED.fetch_add(1, Ordering::Relaxed) + 1;
-        if finished.is_multiple_of(REPORTED) {
+        if finished.is_multiple_of(PROGRESS_INTERVAL) {
             writeln!(out, "{finished} runs").unwrap();
         }
     }
@@ -143,8 +143,8 @@ fn omitted_limit() -> Mutant {
 fn replay(seed: u64) {
     let whole = script_of(seed);
     // Minimizing is slow for a run that never converges.
-    let as_it_is = std::env::var_os("WHOLE").is_some();
-    let small = if !as_it_is && run_script(&whole, Trace::default()).failure.is_some() {
+    let skip_minimization = std::env::var_os("WHOLE").is_some();
+    let small = if !skip_minimization && run_script(&whole, Trace::default()).failure.is_some() {
         shrink_script(&whole)
     } else {
         whole

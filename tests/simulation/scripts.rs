@@ -20,7 +20,7 @@ use testkit::cases;
 pub(crate) const FOLDER: &str = "tests/simulation/scripts";
 
 /// Separates the script, its summary and its log.
-const RULER: &str = "----\n";
+const SEPARATOR: &str = "----\n";
 
 /// The scripts whose files also have the full log, as examples.
 const WITH_LOG: &[&str] = &["create_1x0", "create_3x0", "full_first_replica", "only_member_deleted"];
@@ -36,7 +36,7 @@ fn every_script_gives_its_summary() {
         if chosen.as_ref().is_some_and(|names| names.split(',').all(|chosen| chosen != name)) {
             return Ok(text.to_owned());
         }
-        let script = text.split_once(RULER).map_or(text, |(script, _)| script);
+        let script = text.split_once(SEPARATOR).map_or(text, |(script, _)| script);
         let parsed: Script = script.parse()?;
         let end = run_script(&parsed, Trace::on());
         let Trace { summary, text: log, .. } = &end.world.trace;
@@ -46,8 +46,8 @@ fn every_script_gives_its_summary() {
         }
         match end.failure {
             Some(why) => Err(format!("{why}\nSCRIPTS={name} LOG=1 prints the log")),
-            None if WITH_LOG.contains(&name) => Ok([script, summary, log].join(RULER)),
-            None => Ok([script, summary].join(RULER)),
+            None if WITH_LOG.contains(&name) => Ok([script, summary, log].join(SEPARATOR)),
+            None => Ok([script, summary].join(SEPARATOR)),
         }
     });
 }

@@ -146,8 +146,8 @@ fn walk(seed: u64, trace: Trace) -> (World, Result<(), String>) {
     let mut fresh = world(specs.last().unwrap(), seed, Trace::default());
     let result = walked.rest().and_then(|()| fresh.rest().map_err(|why| format!("the fresh one: {why}")));
     let result = result.and_then(|()| {
-        let (here, there) = (shape(&walked), shape(&fresh));
-        if here == there { Ok(()) } else { Err(format!("walked: {here:#?}\nfresh: {there:#?}")) }
+        let (actual, expected) = (shape(&walked), shape(&fresh));
+        if actual == expected { Ok(()) } else { Err(format!("walked: {actual:#?}\nfresh: {expected:#?}")) }
     });
     (walked, result)
 }
@@ -264,8 +264,8 @@ fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
 #[test]
 fn a_larger_budget_and_prestarted_pods_each_make_an_upgrade_faster() {
     let of = |max, operator| (1..=WORLDS).map(|seed| upgrade_ticks(seed, max, operator)).sum::<i64>();
-    let in_turn = Mutant::Rule("prestart replacements");
-    let (one, three, prestarted) = (of(1, in_turn), of(3, in_turn), of(1, Mutant::None));
+    let without_prestart = Mutant::Rule("prestart replacements");
+    let (one, three, prestarted) = (of(1, without_prestart), of(3, without_prestart), of(1, Mutant::None));
     println!(
         "6x1 upgraded {WORLDS} times: {one} ticks, {three} three at a time, {prestarted} with prestarts"
     );

@@ -13,7 +13,7 @@ fn desired(exporter: &Value, containers: &Value) -> Desired {
 }
 
 #[test]
-fn settings_for_redis_exporter_keep_it() {
+fn custom_settings_select_redis_exporter() {
     let (enabled, none) = (json!({ "enabled": true }), json!([]));
     assert!(wants_own_exporter(&desired(&enabled, &none)));
     let variables = json!([{ "name": "metrics-exporter", "env": [{ "name": "A", "value": "b" }] }]);
@@ -30,7 +30,7 @@ fn settings_for_redis_exporter_keep_it() {
 /// The first release's CRD stores its default image in the spec, which also happens after a rollback to
 /// it.
 #[test]
-fn the_stored_default_of_the_first_release_replaces_no_pod() {
+fn legacy_default_image_keeps_revision() {
     let revision = |exporter| resources::pod_revision(&desired(&exporter, &json!([])));
     let stored = json!({ "enabled": true, "image": "docker.io/oliver006/redis_exporter:v1.80.0" });
     assert_eq!(revision(json!({ "enabled": true })), revision(stored));

@@ -32,7 +32,7 @@ fn stable_addresses_without_hostnames_need_no_slice() {
 }
 
 #[test]
-fn host_names_resolve_to_the_services() {
+fn hostnames_resolve_to_service_ips() {
     assert_eq!(
         slices(&["names used", "addresses Service used served"])[0],
         "internal-c-nodes: valkey-c-0-0 10.96.0.0, valkey-c-0-1 10.96.0.1, valkey-c-0-2 10.96.0.2"

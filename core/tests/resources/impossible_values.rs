@@ -11,7 +11,7 @@ fn is_admitted(spec: &Value) -> bool {
     refusals(&object).is_empty()
 }
 
-fn assert_divides(spec: impl Fn(&str) -> Value, working: &[&str], impossible: &[&str]) {
+fn assert_admission(spec: impl Fn(&str) -> Value, working: &[&str], impossible: &[&str]) {
     for value in working {
         assert!(is_admitted(&spec(value)), "{value} is refused");
     }
@@ -21,7 +21,7 @@ fn assert_divides(spec: impl Fn(&str) -> Value, working: &[&str], impossible: &[
 }
 
 #[test]
-fn a_schedule_is_refused_exactly_if_it_has_no_time() {
+fn rejects_schedules_that_never_run() {
     let working = [
         "0 2 * * * ",
         "59 23 31 12 7",
@@ -53,7 +53,7 @@ fn a_schedule_is_refused_exactly_if_it_has_no_time() {
         let storage = json!({ "persistentVolumeClaim": { "claimName": "a" } });
         json!({ "shards": 1, "backup": { "storage": storage, "schedule": schedule } })
     };
-    assert_divides(spec, &working, &impossible);
+    assert_admission(spec, &working, &impossible);
     for schedule in working.iter().chain(&impossible) {
         let has_time = next_scheduled(schedule, Moment(1_800_000_000_000)).is_ok();
         assert_eq!(has_time, working.contains(schedule), "{schedule}");
@@ -61,14 +61,14 @@ fn a_schedule_is_refused_exactly_if_it_has_no_time() {
 }
 
 #[test]
-fn an_address_is_one_host_and_one_port() {
-    assert_divides(
+fn validates_addresses_and_endpoints() {
+    assert_admission(
         |address| json!({ "shards": 1, "restore": { "server": { "address": address } } }),
         &["old_1.shop:65535", "[fd00::1]:6379", "fd00::1:6379", "192.0.2.1:1"],
         &["a:6379,b:6379", "old:99999", "old:65536", "old:0", "old"],
     );
     let s3 = |endpoint: &str| json!({ "s3": { "bucket": "a", "secretName": "a", "endpoint": endpoint } });
-    assert_divides(
+    assert_admission(
         |endpoint| json!({ "shards": 1, "backup": { "storage": s3(endpoint) } }),
         &["https://s3.example", "http://[fd00::1]:9000/", "http://minio.storage:9000/s3"],
         &["https://s3.example:99999", "https://a,https://b", "https://"],
@@ -82,13 +82,13 @@ fn with_external(domain: &str, range: &str) -> Value {
 }
 
 #[test]
-fn a_domain_is_no_address_and_a_source_range_is_a_network() {
-    assert_divides(
+fn validates_domains_and_source_ranges() {
+    assert_admission(
         |domain| with_external(domain, "192.0.2.0/24"),
         &["192.0.2.10.nip.io", "valkey.zone1"],
         &["192.0.2.10", "10"],
     );
-    assert_divides(
+    assert_admission(
         |range| with_external("valkey.example.com", range),
         &["0.0.0.0/0", "192.0.2.255/32", "::/0", "2001:db8::1/128"],
         &["192.0.2.0/33", "192.0.256.0/24", "192.0.2/24", "2001:db8::/129"],

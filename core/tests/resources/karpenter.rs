@@ -14,7 +14,7 @@ use valkey_cluster_core::resources::{self, PodIds, PodPlan};
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 /// Returns the affinity of a Pod planned for the worker `plain`, when a second worker has `labels`.
-fn affinity_beside(desired: &Desired, labels: &Value) -> Value {
+fn affinity_with_other_worker(desired: &Desired, labels: &Value) -> Value {
     let workers = [("plain", &json!({ "pool": "cache" })), ("other", labels)].map(|(name, labels)| {
         let node = json!({ "metadata": { "name": name, "labels": labels } });
         (name.into(), worker_from_node(&serde_json::from_value(node).unwrap(), &desired.template))
@@ -35,7 +35,7 @@ fn affinity_beside(desired: &Desired, labels: &Value) -> Value {
 
 /// Lists the preferences in the order that Karpenter relaxes them: anti-affinity terms by descending
 /// weight, then node affinity terms.
-fn given_up(affinity: &Value) -> Vec<&str> {
+fn relaxation_order(affinity: &Value) -> Vec<&str> {
     let terms = |kind: &str| affinity[kind][PREFERRED].as_array().into_iter().flatten();
     let mut apart: Vec<&Value> = terms("podAntiAffinity").collect();
     apart.sort_by_key(|term| Reverse(term["weight"].as_i64()));
@@ -44,16 +44,19 @@ fn given_up(affinity: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn another_worker_is_the_last_preference_that_karpenter_gives_up() {
-    let affinity = affinity_beside(&defaults::desired(3, 1), &json!({ "karpenter.sh/nodepool": "default" }));
-    assert_eq!(given_up(&affinity), [ZONE, HOSTNAME]);
+fn worker_anti_affinity_is_relaxed_last() {
+    let affinity =
+        affinity_with_other_worker(&defaults::desired(3, 1), &json!({ "karpenter.sh/nodepool": "default" }));
+    assert_eq!(relaxation_order(&affinity), [ZONE, HOSTNAME]);
 }
 
 #[test]
-fn a_pod_prefers_its_worker_where_karpenter_has_none_for_it() {
+fn prefers_chosen_worker_without_eligible_karpenter_workers() {
     let mut desired = defaults::desired(3, 1);
-    assert!(given_up(&affinity_beside(&desired, &json!({}))).contains(&"the chosen worker"));
+    assert!(
+        relaxation_order(&affinity_with_other_worker(&desired, &json!({}))).contains(&"the chosen worker")
+    );
     desired.template.scheduling.node_selector.insert("pool".into(), "cache".into());
-    let affinity = affinity_beside(&desired, &json!({ "karpenter.sh/nodepool": "default" }));
-    assert!(given_up(&affinity).contains(&"the chosen worker"));
+    let affinity = affinity_with_other_worker(&desired, &json!({ "karpenter.sh/nodepool": "default" }));
+    assert!(relaxation_order(&affinity).contains(&"the chosen worker"));
 }

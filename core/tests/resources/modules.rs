@@ -32,7 +32,7 @@ fn pod_of(desired: &Desired) -> Value {
 }
 
 #[test]
-fn each_module_is_one_argument_in_which_texts_stay_texts() {
+fn quotes_and_escapes_module_arguments() {
     let pod = pod_of(&with_modules(&[("/a b.so", &[]), ("/c.so", &["--flag", r#"$(POD_IP) "x\"#, ""])]));
     let command = pod["spec"]["containers"][0]["command"].as_array().unwrap();
     assert_eq!(
@@ -43,7 +43,7 @@ fn each_module_is_one_argument_in_which_texts_stay_texts() {
 }
 
 #[test]
-fn order_and_arguments_are_part_of_the_revision() {
+fn order_and_arguments_affect_revision() {
     let lists: [&[(&str, &[&str])]; 5] = [
         &[],
         &[("/a.so", &[])],
@@ -56,7 +56,7 @@ fn order_and_arguments_are_part_of_the_revision() {
 }
 
 #[test]
-fn the_port_of_the_coordinator_is_open_between_members_and_only_with_modules() {
+fn modules_open_coordinator_port_between_members() {
     let peers = |desired: &Desired, direction: &str, side: &str| -> Vec<Value> {
         let policy = json!(build_network_policy(desired).spec);
         let has_port = |rule: &&Value| rule["ports"].as_array().unwrap().iter().any(|p| p["port"] == 26673);

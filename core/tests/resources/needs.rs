@@ -46,7 +46,7 @@ fn every_field_has_a_valid_example() {
 }
 
 #[test]
-fn exactly_the_objects_that_a_spec_names_are_needed() {
+fn references_match_objects_named_in_spec() {
     for spec in permitted_specs() {
         let texts = leaves(&spec).into_iter().filter_map(|(_, value)| value.as_str());
         // PriorityClasses are cluster-scoped, and are checked by the Pod dry run instead.
@@ -59,7 +59,7 @@ fn exactly_the_objects_that_a_spec_names_are_needed() {
 }
 
 #[test]
-fn the_usage_is_that_which_a_quota_counts() {
+fn computes_quota_usage() {
     let external = json!({ "mode": "NodePort", "domain": "valkey.example.com" });
     let spec = json!({ "shards": 3, "replicas": 1,
         "resources": { "limits": { "memory": "1Gi", "cpu": 1 }, "requests": { "cpu": "100m" } },

@@ -12,7 +12,7 @@ use valkey_cluster_core::model::{ClusterKey, Desired, Shard, Template};
 use valkey_cluster_core::resources::{self, PodPlan, labels};
 
 /// The hook's timeout in these tests, in seconds: the grace period minus 15 s.
-const HELD: i64 = 20;
+const HOOK_TIMEOUT_SECONDS: i64 = 20;
 
 const ANSWERS: &str = "echo PONG";
 const HANGS: &str = "exec sleep 60";
@@ -20,13 +20,13 @@ const HANGS: &str = "exec sleep 60";
 const COREUTILS: &str =
     r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p; [ $? -gt 128 ] && exit 124; exit 0"#;
 /// A fake `timeout` that never expires and passes on the command's exit code.
-const PROMPT: &str = r#"shift; exec "$@""#;
+const NEVER_EXPIRES: &str = r#"shift; exec "$@""#;
 /// A fake `BusyBox` `timeout`, which exits with the killed command's status (143) on expiry.
 const BUSYBOX: &str = r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p"#;
 
-const OTHER: &str = "a1 10.0.0.2:6379@16379,,shard-id=s,nodename=b master - 0 0 1 connected 0-100\n";
+const PEER_LINE: &str = "a1 10.0.0.2:6379@16379,,shard-id=s,nodename=b master - 0 0 1 connected 0-100\n";
 
-fn own(nodename: &str, slots: &str) -> String {
+fn myself_line(nodename: &str, slots: &str) -> String {
     format!(
         "a0 10.0.0.1:6379@16379,,shard-id=s,nodename={nodename} myself,master - 0 0 2 connected {slots}\nvars currentEpoch 2 lastVoteEpoch 0\n"
     )
@@ -54,7 +54,7 @@ fn script(pod: PodSpec) -> (String, String) {
 
 /// Like [`script`], with /dev/shm replaced by `dir`.
 fn hook(dir: &Path) -> (String, String) {
-    let (script, seconds) = script(pod(HELD + 15));
+    let (script, seconds) = script(pod(HOOK_TIMEOUT_SECONDS + 15));
     (script.replace("/dev/shm", dir.to_str().unwrap()), seconds)
 }
 
@@ -67,11 +67,11 @@ fn program(dir: &Path, name: &str, body: &str) {
 /// Runs the hook with fake `valkey-cli` and `timeout` scripts, and `nodes` as `nodes.conf` (omitted if
 /// empty). Returns how long it ran, or `None` if it was still running after `limit`.
 fn held(name: &str, cli: &str, timeout: &str, nodes: &str, limit: Duration) -> Option<Duration> {
-    held_as(name, cli, timeout, nodes, limit, |script| script)
+    run_modified_hook(name, cli, timeout, nodes, limit, |script| script)
 }
 
 /// Runs the hook with a modified script.
-fn held_as(
+fn run_modified_hook(
     name: &str,
     cli: &str,
     timeout: &str,
@@ -99,10 +99,10 @@ fn held_as(
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    ended(&mut child, began, limit)
+    wait_for_exit(&mut child, began, limit)
 }
 
-fn ended(child: &mut Child, began: Instant, limit: Duration) -> Option<Duration> {
+fn wait_for_exit(child: &mut Child, began: Instant, limit: Duration) -> Option<Duration> {
     while began.elapsed() < limit {
         if let Some(status) = child.try_wait().unwrap() {
             assert!(status.success(), "a hook that fails is an event that frightens people: {status}");
@@ -116,29 +116,33 @@ fn ended(child: &mut Child, began: Instant, limit: Duration) -> Option<Duration>
 }
 
 #[test]
-fn it_holds_until_it_is_released() {
-    let serving = format!("{}{OTHER}", own("valkey-c-0-0", "101-200"));
+fn waits_until_released() {
+    let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
     let limit = Duration::from_secs(5);
     assert_eq!(held("serving", ANSWERS, COREUTILS, &serving, limit), None);
-    let of_another = format!("{}{OTHER}", own("released:u-2", "101-200"));
-    assert_eq!(held("another", ANSWERS, COREUTILS, &of_another, limit), None, "the mark of a predecessor");
-    let released = format!("{}{OTHER}", own("released:u-1", ""));
+    let other_pod_released = format!("{}{PEER_LINE}", myself_line("released:u-2", "101-200"));
+    assert_eq!(
+        held("another", ANSWERS, COREUTILS, &other_pod_released, limit),
+        None,
+        "the mark of a predecessor"
+    );
+    let released = format!("{}{PEER_LINE}", myself_line("released:u-1", ""));
     assert!(held("released", ANSWERS, COREUTILS, &released, limit).is_some());
 }
 
 #[test]
-fn a_node_that_is_alone_and_owns_nothing_is_not_held() {
+fn exits_for_lone_node_without_slots() {
     let limit = Duration::from_secs(5);
-    assert!(held("alone", ANSWERS, COREUTILS, &own("valkey-c-0-0", ""), limit).is_some());
+    assert!(held("alone", ANSWERS, COREUTILS, &myself_line("valkey-c-0-0", ""), limit).is_some());
     assert_eq!(
-        held("sole", ANSWERS, COREUTILS, &own("valkey-c-0-0", "0-16383"), limit),
+        held("sole", ANSWERS, COREUTILS, &myself_line("valkey-c-0-0", "0-16383"), limit),
         None,
         "all data is here"
     );
 }
 
 #[test]
-fn a_server_that_starts_is_waited_for() {
+fn waits_for_starting_server() {
     let limit = Duration::from_secs(5);
     let half = "vars currentEpoch 0 lastVoteEpoch 0\n";
     for (name, nodes) in [("unborn", ""), ("half-born", half)] {
@@ -148,14 +152,15 @@ fn a_server_that_starts_is_waited_for() {
 
 /// The hook gives up on a server that never writes `nodes.conf` after 30 s, shortened to 3 s here.
 #[test]
-fn a_server_that_never_starts_is_not_waited_for_without_end() {
+fn startup_wait_times_out() {
     let sooner = |script: String| {
         assert_eq!(script.matches("+ 30 ))").count(), 1, "the bound: {script}");
         script.replace("+ 30 ))", "+ 3 ))")
     };
     let half = "vars currentEpoch 0 lastVoteEpoch 0\n";
     for (name, nodes) in [("never-born", ""), ("never-half-born", half)] {
-        let took = held_as(name, "exit 1", COREUTILS, nodes, Duration::from_secs(15), sooner).unwrap();
+        let took =
+            run_modified_hook(name, "exit 1", COREUTILS, nodes, Duration::from_secs(15), sooner).unwrap();
         assert!(took >= Duration::from_secs(2), "{name}: {took:?} is too little patience");
     }
 }
@@ -163,8 +168,8 @@ fn a_server_that_never_starts_is_not_waited_for_without_end() {
 /// An error does not mean that the server is hung. `valkey-cli` may exit with either 0 or 1 after
 /// printing one.
 #[test]
-fn an_error_is_an_answer() {
-    let serving = format!("{}{OTHER}", own("valkey-c-0-0", "101-200"));
+fn keeps_waiting_after_error_replies() {
+    let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
     // The hook sends the first `PING` after 2 s and the second 2 s later.
     let limit = Duration::from_secs(5);
     let answers = [
@@ -178,22 +183,22 @@ fn an_error_is_an_answer() {
         for (name, answer) in answers {
             for code in [0, 1] {
                 let (serving, name) = (&serving, format!("{name}-{code}"));
-                let says = format!("echo '{answer}'; exit {code}");
+                let fake_script = format!("echo '{answer}'; exit {code}");
                 threads.spawn(move || {
-                    assert_eq!(held(&name, &says, PROMPT, serving, limit), None, "{name}");
+                    assert_eq!(held(&name, &fake_script, NEVER_EXPIRES, serving, limit), None, "{name}");
                 });
             }
         }
         threads.spawn(|| {
-            let took = held("no-cli", "exit 127", PROMPT, &serving, limit);
+            let took = held("no-cli", "exit 127", NEVER_EXPIRES, &serving, limit);
             assert_eq!(took, None, "a program that is not there says nothing of the server");
         });
     });
 }
 
 #[test]
-fn a_server_that_gives_no_answer_is_not_held() {
-    let serving = format!("{}{OTHER}", own("valkey-c-0-0", "101-200"));
+fn exits_for_unresponsive_server() {
+    let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
     for (name, timeout) in [("hung-coreutils", COREUTILS), ("hung-busybox", BUSYBOX)] {
         let took = held(name, HANGS, timeout, &serving, Duration::from_mins(1));
         let took = took.unwrap();
@@ -206,10 +211,14 @@ fn a_server_that_gives_no_answer_is_not_held() {
 }
 
 #[test]
-fn it_ends_before_the_grace_period_does() {
-    let serving = format!("{}{OTHER}", own("valkey-c-0-0", "101-200"));
+fn exits_before_grace_period_expires() {
+    let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
     let took = held("end", ANSWERS, COREUTILS, &serving, Duration::from_mins(1)).unwrap();
-    assert!((HELD - 2..=HELD + 3).contains(&i64::try_from(took.as_secs()).unwrap()), "{took:?}");
+    assert!(
+        (HOOK_TIMEOUT_SECONDS - 2..=HOOK_TIMEOUT_SECONDS + 3)
+            .contains(&i64::try_from(took.as_secs()).unwrap()),
+        "{took:?}"
+    );
 }
 
 /// Creates a directory of fake binaries that stands in for a container image.
@@ -229,9 +238,10 @@ case "$1" in *.*) echo "sleep: invalid number '$1'" >&2; exit 1 ;; esac
 exec /bin/sleep "$1""#;
 
 #[test]
-fn it_holds_without_timeout_and_valkey_cli_and_with_a_sleep_of_whole_seconds() {
+fn works_in_minimal_image() {
     let dir = image("small", &[("sleep", WHOLE_SECONDS)]);
-    fs::write(dir.join("nodes.conf"), format!("{}{OTHER}", own("valkey-c-0-0", "101-200"))).unwrap();
+    fs::write(dir.join("nodes.conf"), format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200")))
+        .unwrap();
     let (script, seconds) = hook(&dir);
     let began = Instant::now();
     let mut child = Command::new("/bin/sh")
@@ -241,7 +251,7 @@ fn it_holds_without_timeout_and_valkey_cli_and_with_a_sleep_of_whole_seconds() {
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    assert_eq!(ended(&mut child, began, Duration::from_secs(5)), None);
+    assert_eq!(wait_for_exit(&mut child, began, Duration::from_secs(5)), None);
     let calls = fs::read_to_string(dir.join("sleep.calls")).unwrap().lines().count();
     assert!(
         (2..=12).contains(&calls),
@@ -260,35 +270,35 @@ fn start(image: &Path) -> (u32, Output) {
 }
 
 #[test]
-fn the_server_is_the_first_process_and_gets_its_arguments() {
-    let says = r#"echo "$$"; for word in "$@"; do echo "$word"; done"#;
-    let (id, output) = start(&image("whole", &[("sleep", "exit 0"), ("valkey-server", says)]));
+fn wrapper_execs_server_with_arguments() {
+    let fake_script = r#"echo "$$"; for word in "$@"; do echo "$word"; done"#;
+    let (id, output) = start(&image("whole", &[("sleep", "exit 0"), ("valkey-server", fake_script)]));
     let text = String::from_utf8(output.stdout).unwrap();
-    let wanted = format!(
+    let expected = format!(
         "{id}\n/etc/valkey/valkey.conf\n--cluster-announce-ip\n$(POD_IP)\n--cluster-announce-human-nodename\n$(POD_NAME)\n"
     );
-    assert_eq!(text, wanted);
+    assert_eq!(text, expected);
 }
 
 #[test]
-fn an_image_in_which_the_hook_would_fail_starts_no_server() {
+fn startup_fails_without_required_binaries() {
     let server = ("valkey-server", "echo started");
     for (name, programs, words) in [
         ("no-sleep", vec![server], "needs sh and sleep"),
         ("no-server", vec![("sleep", "exit 0")], "valkey-server"),
     ] {
         let (_, output) = start(&image(name, &programs));
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(!output.status.success() && output.stdout.is_empty(), "{name}: {said}");
+        let error_output = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && output.stdout.is_empty(), "{name}: {error_output}");
         assert!(
-            said.lines().last().unwrap().contains(words),
-            "{name}: the status shows the last line of {said}"
+            error_output.lines().last().unwrap().contains(words),
+            "{name}: the status shows the last line of {error_output}"
         );
     }
 }
 
 #[test]
-fn a_grace_period_that_is_too_short_to_hold_on_is_not_taken() {
+fn enforces_minimum_grace_period() {
     for (asked, given, held) in
         [(1, 30, "15"), (10, 30, "15"), (30, 30, "15"), (31, 31, "16"), (300, 300, "285")]
     {

@@ -22,7 +22,7 @@ fn of_kind<'a>(all: &'a [Value], kind: &str) -> Vec<&'a Value> {
     all.iter().filter(|o| o["kind"] == kind).collect()
 }
 
-fn restricted(spec: &PodSpec, what: &str) {
+fn assert_restricted(spec: &PodSpec, what: &str) {
     let pod = spec.security_context.clone().unwrap_or_default();
     assert_eq!(pod.run_as_non_root, Some(true), "{what}");
     assert!(pod.run_as_user.is_none_or(|u| u > 0), "{what}");
@@ -46,20 +46,20 @@ fn first_member() -> PodPlan {
 }
 
 #[test]
-fn every_pod_keeps_to_the_restricted_level_and_members_have_no_token() {
-    let wanted = desired(&json!({ "shards": 3, "replicas": 1 }));
+fn pods_meet_restricted_security_level() {
+    let cluster = desired(&json!({ "shards": 3, "replicas": 1 }));
     let member =
-        resources::build_pod(&wanted, &resources::pod_revision(&wanted), &first_member()).spec.unwrap();
-    restricted(&member, "a member");
+        resources::build_pod(&cluster, &resources::pod_revision(&cluster), &first_member()).spec.unwrap();
+    assert_restricted(&member, "a member");
     assert_eq!(member.automount_service_account_token, Some(false));
     assert!(member.service_account_name.is_none());
     let all = crate::installed_objects();
     let operator = of_kind(&all, "Deployment")[0]["spec"]["template"]["spec"].clone();
-    restricted(&serde_json::from_value(operator).unwrap(), "the operator");
+    assert_restricted(&serde_json::from_value(operator).unwrap(), "the operator");
 }
 
 /// The other end of a connection.
-struct From<'a> {
+struct Peer<'a> {
     namespace: &'a str,
     namespace_labels: &'a [(&'a str, &'a str)],
     pod_labels: &'a [(&'a str, &'a str)],
@@ -74,7 +74,7 @@ fn map(list: &[(&str, &str)]) -> BTreeMap<String, String> {
     list.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()
 }
 
-fn is_peer(peer: &NetworkPolicyPeer, own_namespace: &str, from: &From<'_>) -> bool {
+fn is_peer(peer: &NetworkPolicyPeer, own_namespace: &str, from: &Peer<'_>) -> bool {
     assert!(peer.ip_block.is_none(), "the evaluator knows no address ranges");
     let namespace = match &peer.namespace_selector {
         Some(selector) => matches(selector, &map(from.namespace_labels)),
@@ -84,7 +84,7 @@ fn is_peer(peer: &NetworkPolicyPeer, own_namespace: &str, from: &From<'_>) -> bo
 }
 
 /// Whether the policy allows an incoming connection. Anything without a matching rule is denied.
-fn lets_in(policy: &NetworkPolicy, from: &From<'_>, port: i32) -> bool {
+fn allows_ingress(policy: &NetworkPolicy, from: &Peer<'_>, port: i32) -> bool {
     let spec = policy.spec.as_ref().unwrap();
     assert!(spec.policy_types.iter().flatten().any(|kind| kind == "Ingress"));
     let own = policy.metadata.namespace.as_deref().unwrap();
@@ -95,7 +95,7 @@ fn lets_in(policy: &NetworkPolicy, from: &From<'_>, port: i32) -> bool {
 }
 
 /// Whether the policy allows an outgoing connection, assuming default-deny egress.
-fn lets_out(policy: &NetworkPolicy, to: &From<'_>, protocol: &str, port: i32) -> bool {
+fn allows_egress(policy: &NetworkPolicy, to: &Peer<'_>, protocol: &str, port: i32) -> bool {
     let spec = policy.spec.as_ref().unwrap();
     assert!(spec.policy_types.iter().flatten().any(|kind| kind == "Egress"));
     spec.egress.iter().flatten().any(|rule| {
@@ -105,23 +105,23 @@ fn lets_out(policy: &NetworkPolicy, to: &From<'_>, protocol: &str, port: i32) ->
     })
 }
 
-const DNS: From<'_> = From {
+const DNS: Peer<'_> = Peer {
     namespace: "kube-system",
     namespace_labels: &[("kubernetes.io/metadata.name", "kube-system")],
     pod_labels: &[("k8s-app", "kube-dns")],
 };
-const MEMBER: From<'_> = From {
+const MEMBER: Peer<'_> = Peer {
     namespace: "ns",
     namespace_labels: &[("kubernetes.io/metadata.name", "ns")],
     pod_labels: &[("valkey.io/cluster-uid", "uid-1"), ("valkey.io/cluster", "c")],
 };
 /// A member of a cluster with the same name in another namespace.
-const NAMESAKE: From<'_> = From {
+const SAME_NAME_CLUSTER: Peer<'_> = Peer {
     namespace: "other",
     namespace_labels: &[("kubernetes.io/metadata.name", "other")],
     pod_labels: &[("valkey.io/cluster-uid", "uid-2"), ("valkey.io/cluster", "c")],
 };
-const OPERATOR: From<'_> = From {
+const OPERATOR: Peer<'_> = Peer {
     namespace: "valkey-operator-system",
     namespace_labels: &[("kubernetes.io/metadata.name", "valkey-operator-system")],
     pod_labels: &[
@@ -129,14 +129,14 @@ const OPERATOR: From<'_> = From {
         ("app.kubernetes.io/instance", "valkey-cluster-operator"),
     ],
 };
-const APPLICATION: From<'_> = From {
+const APPLICATION: Peer<'_> = Peer {
     namespace: "shop",
     namespace_labels: &[("kubernetes.io/metadata.name", "shop"), ("team", "shop")],
     pod_labels: &[("app", "cart")],
 };
 
 #[test]
-fn the_bus_is_for_members_alone_and_clients_are_those_that_the_spec_names() {
+fn restricts_bus_and_client_ports() {
     let open = resources::build_network_policy(&desired(&json!({ "shards": 3 })));
     let named = json!([{ "namespaceSelector": { "matchLabels": { "team": "shop" } },
         "podSelector": { "matchLabels": { "app": "cart" } } }]);
@@ -154,13 +154,13 @@ fn the_bus_is_for_members_alone_and_clients_are_those_that_the_spec_names() {
         ("application", &APPLICATION, 16379, false, false),
         ("application", &APPLICATION, 9121, false, false),
         ("application", &APPLICATION, 22, false, false),
-        ("namesake", &NAMESAKE, 6379, true, false),
-        ("namesake", &NAMESAKE, 6380, true, false),
-        ("namesake", &NAMESAKE, 16379, false, false),
+        ("namesake", &SAME_NAME_CLUSTER, 6379, true, false),
+        ("namesake", &SAME_NAME_CLUSTER, 6380, true, false),
+        ("namesake", &SAME_NAME_CLUSTER, 16379, false, false),
     ];
     for (who, from, port, without, with) in cases {
-        assert_eq!(lets_in(&open, from, port), without, "{who} {port}, clients from anywhere");
-        assert_eq!(lets_in(&closed, from, port), with, "{who} {port}, clients named");
+        assert_eq!(allows_ingress(&open, from, port), without, "{who} {port}, clients from anywhere");
+        assert_eq!(allows_ingress(&closed, from, port), with, "{who} {port}, clients named");
     }
     let member = resources::build_pod(&desired(&json!({ "shards": 3 })), &"r".into(), &first_member());
     let selects = open.spec.unwrap().pod_selector.unwrap();
@@ -168,57 +168,58 @@ fn the_bus_is_for_members_alone_and_clients_are_those_that_the_spec_names() {
 }
 
 #[test]
-fn the_defaults_of_a_platform_leave_its_default_deny_policy_in_force() {
+fn network_defaults_preserve_default_deny() {
     let spec = json!({ "shards": 1, "exporter": { "enabled": true },
         "backup": { "storage": { "persistentVolumeClaim": { "claimName": "a" } } } });
     let without = desired(&spec);
-    assert!(lets_in(&resources::build_network_policy(&without), &APPLICATION, 9121));
+    assert!(allows_ingress(&resources::build_network_policy(&without), &APPLICATION, 9121));
     assert_eq!(resources::build_transfer_policy(&without), None);
 
     let defaults = NetworkDefaults { clients: Vec::new(), operator_namespace: OPERATOR.namespace.to_owned() };
     let mut with = Desired { network_defaults: Some(defaults), ..without };
     let (members, transfers) =
         (resources::build_network_policy(&with), resources::build_transfer_policy(&with).unwrap());
-    let impostor = From { pod_labels: OPERATOR.pod_labels, ..APPLICATION };
+    let impostor = Peer { pod_labels: OPERATOR.pod_labels, ..APPLICATION };
     for (policy, port) in [(&members, 6379), (&members, 6380), (&members, 9121), (&transfers, 8080)] {
-        let admitted = [&MEMBER, &OPERATOR, &APPLICATION, &impostor].map(|from| lets_in(policy, from, port));
+        let admitted =
+            [&MEMBER, &OPERATOR, &APPLICATION, &impostor].map(|from| allows_ingress(policy, from, port));
         assert_eq!(admitted, [true, true, false, false], "port {port}");
     }
 
     let shop = json!([{ "namespaceSelector": { "matchLabels": { "team": "shop" } } }]);
     with.network_defaults.as_mut().unwrap().clients = serde_json::from_value(shop).unwrap();
-    assert!(lets_in(&resources::build_network_policy(&with), &APPLICATION, 6379));
+    assert!(allows_ingress(&resources::build_network_policy(&with), &APPLICATION, 6379));
     with.allowed_clients = serde_json::from_value(json!([{ "podSelector": {} }])).unwrap();
     assert!(
-        !lets_in(&resources::build_network_policy(&with), &APPLICATION, 6379),
+        !allows_ingress(&resources::build_network_policy(&with), &APPLICATION, 6379),
         "the spec replaces the default"
     );
 }
 
 #[test]
-fn the_policies_say_nothing_about_egress_unless_the_spec_asks() {
+fn egress_rules_are_opt_in() {
     for networking in [json!({}), json!({ "egress": { "enabled": false } })] {
-        let wanted = desired(&json!({ "shards": 3, "networking": networking }));
-        let spec = resources::build_network_policy(&wanted).spec.unwrap();
+        let cluster = desired(&json!({ "shards": 3, "networking": networking }));
+        let spec = resources::build_network_policy(&cluster).spec.unwrap();
         assert_eq!((spec.policy_types, spec.egress), (Some(vec!["Ingress".to_owned()]), None));
-        assert_eq!(resources::build_transfer_policy(&wanted), None);
+        assert_eq!(resources::build_transfer_policy(&cluster), None);
     }
 }
 
 #[test]
-fn pods_may_reach_the_members_the_dns_and_what_the_spec_lists_for_them() {
+fn egress_allows_members_dns_and_custom_rules() {
     let rules = |port: u16| json!([{ "to": [{ "namespaceSelector": { "matchLabels": { "team": "shop" } } }], "ports": [{ "port": port }] }]);
     let egress = json!({ "enabled": true, "members": rules(4317), "transfers": rules(443) });
     let networking = json!({ "egress": egress, "allowedClients": [{ "podSelector": {} }] });
-    let wanted = desired(&json!({ "shards": 3, "networking": networking }));
-    let members = resources::build_network_policy(&wanted);
-    let transfers = resources::build_transfer_policy(&wanted).unwrap();
+    let cluster = desired(&json!({ "shards": 3, "networking": networking }));
+    let members = resources::build_network_policy(&cluster);
+    let transfers = resources::build_transfer_policy(&cluster).unwrap();
     let cases = [
         // destination, protocol, port, allowed for members and for transfers
         (&MEMBER, "TCP", 6379, true, true),
         (&MEMBER, "TCP", 6380, true, true),
         (&MEMBER, "TCP", 16379, true, false),
-        (&NAMESAKE, "TCP", 6379, false, false),
+        (&SAME_NAME_CLUSTER, "TCP", 6379, false, false),
         (&DNS, "UDP", 53, true, true),
         (&DNS, "TCP", 53, true, true),
         (&DNS, "TCP", 443, false, false),
@@ -227,20 +228,20 @@ fn pods_may_reach_the_members_the_dns_and_what_the_spec_lists_for_them() {
         (&APPLICATION, "TCP", 443, false, true),
     ];
     for (to, protocol, port, of_members, of_transfers) in cases {
-        let allowed = [&members, &transfers].map(|policy| lets_out(policy, to, protocol, port));
+        let allowed = [&members, &transfers].map(|policy| allows_egress(policy, to, protocol, port));
         assert_eq!(allowed, [of_members, of_transfers], "{} {protocol} {port}", to.namespace);
     }
-    assert!(lets_in(&transfers, &OPERATOR, 8080) && !lets_in(&transfers, &APPLICATION, 8080));
+    assert!(allows_ingress(&transfers, &OPERATOR, 8080) && !allows_ingress(&transfers, &APPLICATION, 8080));
     let selector = transfers.spec.unwrap().pod_selector.unwrap();
     assert_eq!(selector.match_labels, Some(map(&[(labels::TRANSFER_OF, "uid-1")])));
 }
 
 #[test]
-fn nothing_comes_into_the_operator_but_health_checks_and_metrics() {
+fn operator_exposes_only_health_and_metrics() {
     let all = crate::installed_objects();
     let policy: NetworkPolicy = serde_json::from_value(of_kind(&all, "NetworkPolicy")[0].clone()).unwrap();
-    assert!(lets_in(&policy, &APPLICATION, 8080));
-    assert!(!lets_in(&policy, &APPLICATION, 443) && !lets_in(&policy, &MEMBER, 6379));
+    assert!(allows_ingress(&policy, &APPLICATION, 8080));
+    assert!(!allows_ingress(&policy, &APPLICATION, 443) && !allows_ingress(&policy, &MEMBER, 6379));
     let template = of_kind(&all, "Deployment")[0]["spec"]["template"]["metadata"]["labels"].clone();
     let labels: BTreeMap<String, String> = serde_json::from_value(template).unwrap();
     assert!(matches(&policy.spec.unwrap().pod_selector.unwrap(), &labels));

@@ -29,7 +29,7 @@ impl Member {
     }
 
     fn is_in_sync_with(&self, primary: &Node) -> bool {
-        self.node.as_ref().is_some_and(|node| node.copies.as_ref() == Some(&primary.id))
+        self.node.as_ref().is_some_and(|node| node.synced_with.as_ref() == Some(&primary.id))
     }
 
     fn is_labelled_correctly(&self) -> bool {
@@ -42,9 +42,9 @@ struct Node {
     version: String,
     slots: u16,
     /// The primary's ID, if this node is an in-sync replica.
-    copies: Option<NodeId>,
+    synced_with: Option<NodeId>,
     leads: bool,
-    lists: BTreeSet<NodeId>,
+    known_peers: BTreeSet<NodeId>,
     settings: BTreeMap<String, String>,
     users: BTreeSet<String>,
 }
@@ -62,17 +62,18 @@ pub(crate) fn settings_of(script: &Script) -> Vec<String> {
 
 /// Describes the final state of the simulated world.
 pub(crate) fn describe_simulated(script: &Script, world: &World) -> String {
-    let asked = settings_of(script);
+    let setting_names = settings_of(script);
     let node = |o: &simulation::sim::kubernetes::PodObject| {
         let n = world.process(&o.pod.name)?;
-        let settings = asked.iter().filter_map(|k| Some((k.clone(), n.config.get(k)?.clone()))).collect();
+        let settings =
+            setting_names.iter().filter_map(|k| Some((k.clone(), n.config.get(k)?.clone()))).collect();
         Some(Node {
             id: n.id.clone(),
             version: n.version.to_string(),
             slots: n.slots.len(),
-            copies: n.of.clone().filter(|of| n.repl.up && n.repl.partner.as_ref() == Some(of)),
+            synced_with: n.of.clone().filter(|of| n.repl.up && n.repl.partner.as_ref() == Some(of)),
             leads: n.leads(),
-            lists: n.view.keys().cloned().collect(),
+            known_peers: n.view.keys().cloned().collect(),
             settings,
             users: n.users.keys().cloned().collect(),
         })
@@ -94,12 +95,12 @@ pub(crate) fn describe_real(script: &Script, pods: &[Pod], reports: &BTreeMap<St
         id: n.id.clone(),
         version: n.version.to_string(),
         slots: n.slots().len(),
-        copies: match &n.role {
+        synced_with: match &n.role {
             Role::Replica { of, link } if link.in_sync() => Some(of.clone()),
             _ => None,
         },
         leads: !n.slots().is_empty(),
-        lists: n.peers.keys().cloned().collect(),
+        known_peers: n.peers.keys().cloned().collect(),
         settings: n.config.clone(),
         users: n.users.iter().flat_map(|users| users.keys().cloned()).collect(),
     };
@@ -122,7 +123,7 @@ fn describe(script: &Script, members: &[Member]) -> String {
     let shards: BTreeSet<u16> = members.iter().map(|m| m.shard).collect();
     for shard in shards {
         let all: Vec<&Member> = members.iter().filter(|m| m.shard == shard).collect();
-        out.push_str(&of_shard(shard, &all, script.start.strict));
+        out.push_str(&describe_shard(shard, &all, script.start.strict));
     }
     let nodes: Vec<&Node> = members.iter().filter_map(|m| m.node.as_ref()).collect();
     // Sort the counts, because which shard gets the leftover slot depends on the order of events.
@@ -130,7 +131,7 @@ fn describe(script: &Script, members: &[Member]) -> String {
     slots.sort_unstable();
     let _ = writeln!(out, "slots: {slots:?}");
     let ids: BTreeSet<&NodeId> = nodes.iter().map(|n| &n.id).collect();
-    let knows_all = |n: &&&Node| n.lists.iter().chain([&n.id]).collect::<BTreeSet<_>>() == ids;
+    let knows_all = |n: &&&Node| n.known_peers.iter().chain([&n.id]).collect::<BTreeSet<_>>() == ids;
     let _ = writeln!(
         out,
         "{} of {} nodes know all others and no further node",
@@ -151,7 +152,7 @@ fn describe(script: &Script, members: &[Member]) -> String {
     out
 }
 
-fn of_shard(shard: u16, members: &[&Member], strict: bool) -> String {
+fn describe_shard(shard: u16, members: &[&Member], strict: bool) -> String {
     let primary = members.iter().find(|m| m.is_primary()).and_then(|m| m.node.as_ref());
     let workers: BTreeSet<&String> = members.iter().map(|m| &m.worker).collect();
     let apart = if strict { format!(", on {} workers", workers.len()) } else { String::new() };

@@ -17,7 +17,7 @@ use simulation::sim::run::script::Script;
 use testkit::cases::read_text_files;
 use valkey_cluster_operator::model::Version;
 
-use selection::{NOT, OFTEN, OLDER};
+use selection::{DEFAULT_SCRIPTS, EXCLUDED, OLDER_VERSIONS};
 
 /// A script name and an optional Valkey version override.
 type Run = (String, Option<Version>);
@@ -35,15 +35,15 @@ fn chosen(scripts: &BTreeMap<String, Script>) -> Vec<Run> {
     let with = |name: &str, version: Option<&str>| (name.to_owned(), version.map(|v| v.parse().unwrap()));
     match std::env::var("SCRIPTS").as_deref() {
         Ok("all") => {
-            let can = scripts.keys().filter(|name| NOT.iter().all(|(not, _)| not != name));
-            let older = OLDER.iter().map(|(name, version)| with(name, Some(version)));
-            can.map(|name| with(name, None)).chain(older).collect()
+            let supported = scripts.keys().filter(|name| EXCLUDED.iter().all(|(not, _)| not != name));
+            let older = OLDER_VERSIONS.iter().map(|(name, version)| with(name, Some(version)));
+            supported.map(|name| with(name, None)).chain(older).collect()
         }
         Ok(names) => {
             let one = |name: &str| name.split_once('@').map_or(with(name, None), |(n, v)| with(n, Some(v)));
             names.split(',').map(one).collect()
         }
-        Err(_) => OFTEN.iter().map(|(name, version)| with(name, *version)).collect(),
+        Err(_) => DEFAULT_SCRIPTS.iter().map(|(name, version)| with(name, *version)).collect(),
     }
 }
 
@@ -69,33 +69,33 @@ fn run_one(run: &Run, scripts: &BTreeMap<String, Script>) -> Result<(), String> 
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-fn scripts_end_on_real_servers_as_in_the_simulated_world() {
+fn real_servers_match_simulation() {
     let _alone = crate::ALONE.blocking_lock();
     let scripts = scripts();
     let runs = Mutex::new(VecDeque::from(chosen(&scripts)));
     let next = || runs.lock().unwrap().pop_front();
     let began = Instant::now();
-    let at_once = std::env::var("AT_ONCE").map_or(3, |n| n.parse().unwrap());
+    let concurrency = std::env::var("AT_ONCE").map_or(3, |n| n.parse().unwrap());
     let failures: Vec<String> = std::thread::scope(|scope| {
-        let lane = || {
+        let worker = || {
             let mut failed = Vec::new();
             while let Some(run) = next() {
                 failed.extend(run_one(&run, &scripts).err());
             }
             failed
         };
-        let lanes: Vec<_> = (0..at_once).map(|_| scope.spawn(lane)).collect();
-        lanes.into_iter().flat_map(|lane| lane.join().unwrap()).collect()
+        let workers: Vec<_> = (0..concurrency).map(|_| scope.spawn(worker)).collect();
+        workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
     });
     println!("all within {:.0} s", began.elapsed().as_secs_f64());
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
 #[test]
-fn the_selection_names_scripts() {
+fn selected_scripts_exist() {
     let scripts = scripts();
-    let named = NOT.iter().map(|(name, _)| name).chain(OFTEN.iter().map(|(name, _)| name));
-    for name in named.chain(OLDER.iter().map(|(name, _)| name)) {
+    let named = EXCLUDED.iter().map(|(name, _)| name).chain(DEFAULT_SCRIPTS.iter().map(|(name, _)| name));
+    for name in named.chain(OLDER_VERSIONS.iter().map(|(name, _)| name)) {
         assert!(scripts.contains_key(*name), "there is no script {name}");
     }
 }

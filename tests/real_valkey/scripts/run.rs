@@ -10,7 +10,7 @@ use simulation::sim::state::trace::Trace;
 use valkey_cluster_operator::util::mutex::lock;
 
 use crate::scripts::final_state;
-use crate::world::{NOT_DONE, World};
+use crate::world::{FAILED_STEPS_PREFIX, World};
 
 /// Runs the script. Returns a summary of its duration and any failed or stale steps, or an error that
 /// includes the plan log.
@@ -24,14 +24,14 @@ pub(crate) async fn run_on_real_servers(script: &Script) -> Result<String, Strin
     let took = world.began.elapsed();
     let plans = world.plan_log();
     match ended.and(check_keys(world, &simulated).await) {
-        Ok(()) => Ok(format!("{:.1} s{}", took.as_secs_f64(), last_not_done(&plans))),
+        Ok(()) => Ok(format!("{:.1} s{}", took.as_secs_f64(), summarize_failed_steps(&plans))),
         Err(why) => Err(format!("{why}\n{plans}")),
     }
 }
 
 /// Summarizes the latest counts of failed and stale steps in the plan log.
-fn last_not_done(plans: &str) -> String {
-    let lines = plans.lines().filter_map(|line| line.trim().strip_prefix(NOT_DONE));
+fn summarize_failed_steps(plans: &str) -> String {
+    let lines = plans.lines().filter_map(|line| line.trim().strip_prefix(FAILED_STEPS_PREFIX));
     let last: BTreeMap<&str, &str> = lines.filter_map(|line| line.rsplit_once(' ')).collect();
     let words: Vec<String> = last.iter().map(|(kind, count)| format!(", {count} {kind}")).collect();
     words.concat()
@@ -45,7 +45,7 @@ async fn apply_events(world: &mut World, script: &Script, simulated: &End) -> Re
         let pause = Duration::from_millis(u64::try_from(tick - before).unwrap_or(0) * 100);
         match when {
             When::At(_) | When::Round(_) => world.wait_for_pause(last, pause).await,
-            When::Quiet => world.wait_until_calm(last).await?,
+            When::Quiet => world.wait_until_idle(last).await?,
         }
         world.apply_event(action).await?;
         (before, last) = (*tick, Instant::now());
@@ -58,16 +58,16 @@ async fn apply_events(world: &mut World, script: &Script, simulated: &End) -> Re
 async fn wait_for_final_state(
     world: &mut World,
     since: Instant,
-    wanted: &str,
+    expected: &str,
     script: &Script,
 ) -> Result<(), String> {
     let began = Instant::now();
     loop {
-        let is = final_state::describe_real(script, &world.pods(), &world.nodes().await);
-        if is == wanted && (world.user.paused || world.is_calm(since)) {
+        let actual = final_state::describe_real(script, &world.pods(), &world.nodes().await);
+        if actual == expected && (world.user.paused || world.is_idle(since)) {
             return Ok(());
         }
-        let differs = |why| format!("it ends ({why}) as\n{is}and in the simulated world as\n{wanted}");
+        let differs = |why| format!("it ends ({why}) as\n{actual}and in the simulated world as\n{expected}");
         world.check_progress(began).map_err(differs)?;
         for _ in 0..8 {
             world.tick().await;
@@ -80,13 +80,13 @@ async fn wait_for_final_state(
 async fn check_keys(world: World, simulated: &End) -> Result<(), String> {
     let clients = &simulated.world.clients;
     let writes = lock(&world.clients.known).writes;
-    let set_back = world.clients.end().await?;
-    let may: BTreeSet<u16> = clients.taken.union(&clients.dropped).copied().collect();
-    if !set_back.is_subset(&may) {
-        return Err(format!("writes were lost in slots {set_back:?}, and may be in {may:?}"));
+    let regressed = world.clients.end().await?;
+    let allowed: BTreeSet<u16> = clients.taken.union(&clients.dropped).copied().collect();
+    if !regressed.is_subset(&allowed) {
+        return Err(format!("writes were lost in slots {regressed:?}, and may be in {allowed:?}"));
     }
-    if !clients.dropped.is_subset(&set_back) {
-        return Err(format!("keys were dropped in slots {set_back:?} instead of {:?}", clients.dropped));
+    if !clients.dropped.is_subset(&regressed) {
+        return Err(format!("keys were dropped in slots {regressed:?} instead of {:?}", clients.dropped));
     }
     if writes == 0 && simulated.world.clients.acknowledged_writes > 0 {
         return Err("no client could write".to_owned());

@@ -3,7 +3,7 @@
 
 /// The scripts that run by default: one per kind of event, on several Valkey versions where their
 /// behaviour differs.
-pub(crate) const OFTEN: &[(&str, Option<&str>)] = &[
+pub(crate) const DEFAULT_SCRIPTS: &[(&str, Option<&str>)] = &[
     // Start the longest script first, so that the others run concurrently with it.
     ("upgrade_8_0_to_9_1", None),
     ("scale_out_3_to_4", Some("8.1.1")),
@@ -23,7 +23,7 @@ pub(crate) const OFTEN: &[(&str, Option<&str>)] = &[
 ];
 
 /// Extra runs on older versions for `SCRIPTS=all`, in addition to each script's own version.
-pub(crate) const OLDER: &[(&str, &str)] = &[
+pub(crate) const OLDER_VERSIONS: &[(&str, &str)] = &[
     ("create_3x1", "8.0.1"),
     ("create_3x1", "8.1.1"),
     ("primary_killed_with_replica", "8.0.1"),
@@ -38,7 +38,7 @@ pub(crate) const OLDER: &[(&str, &str)] = &[
 
 /// Scripts that cannot run here, each with its reason. Most need root or depend on simulated data
 /// sizes.
-pub(crate) const NOT: &[(&str, &str)] = &[
+pub(crate) const EXCLUDED: &[(&str, &str)] = &[
     (
         "cut_in_two_while_forming",
         "both sides of the cut live on, and its kills are those that the simulated world can answer for (gentle)",
@@ -53,47 +53,47 @@ pub(crate) const NOT: &[(&str, &str)] = &[
     ("hand_over_requested", "the sandbox requests hand-overs in `plugin_commands`"),
     ("addresses_switched", "it needs kube-proxy; the sandbox runs it as `switched_addresses`"),
     ("services_deleted", "it needs kube-proxy; the sandbox runs it in `stable_addresses`"),
-    ("balance_classic_8_1", UNDER_A_DEMAND),
-    ("balance_hot_key", UNDER_A_DEMAND),
-    ("balance_memory", UNDER_A_DEMAND),
-    ("balance_operator_dies", UNDER_A_DEMAND),
-    ("balance_primary_killed", UNDER_A_DEMAND),
-    ("balance_round", UNDER_A_DEMAND),
-    ("balance_switched_off", UNDER_A_DEMAND),
-    ("balance_target_fills_up", UNDER_A_DEMAND),
-    ("balance_then_scale", UNDER_A_DEMAND),
-    ("balance_while_scaling_in", UNDER_A_DEMAND),
-    ("balance_while_scaling_out", UNDER_A_DEMAND),
+    ("balance_classic_8_1", NEEDS_SIMULATED_LOAD),
+    ("balance_hot_key", NEEDS_SIMULATED_LOAD),
+    ("balance_memory", NEEDS_SIMULATED_LOAD),
+    ("balance_operator_dies", NEEDS_SIMULATED_LOAD),
+    ("balance_primary_killed", NEEDS_SIMULATED_LOAD),
+    ("balance_round", NEEDS_SIMULATED_LOAD),
+    ("balance_switched_off", NEEDS_SIMULATED_LOAD),
+    ("balance_target_fills_up", NEEDS_SIMULATED_LOAD),
+    ("balance_then_scale", NEEDS_SIMULATED_LOAD),
+    ("balance_while_scaling_in", NEEDS_SIMULATED_LOAD),
+    ("balance_while_scaling_out", NEEDS_SIMULATED_LOAD),
     ("by_hand_delslots", BY_HAND),
     ("by_hand_reset", BY_HAND),
     ("by_hand_reshard", BY_HAND),
-    ("full_cache_scale_in", UNDER_A_LIMIT),
-    ("full_evictions", UNDER_A_LIMIT),
-    ("full_first_replica", UNDER_A_LIMIT),
-    ("full_restart", UNDER_A_LIMIT),
-    ("full_stale_copy_promoted", UNDER_A_LIMIT),
-    ("full_stalled_readers", UNDER_A_LIMIT),
-    ("long_script", UNDER_A_LIMIT),
+    ("full_cache_scale_in", NEEDS_MEMORY_LIMIT),
+    ("full_evictions", NEEDS_MEMORY_LIMIT),
+    ("full_first_replica", NEEDS_MEMORY_LIMIT),
+    ("full_restart", NEEDS_MEMORY_LIMIT),
+    ("full_stale_copy_promoted", NEEDS_MEMORY_LIMIT),
+    ("full_stalled_readers", NEEDS_MEMORY_LIMIT),
+    ("long_script", NEEDS_MEMORY_LIMIT),
     ("one_way_cut", "only the simulated network can be cut in one direction"),
     ("remedy_no_room", "only the simulated user follows the advice of the status"),
-    ("refill_after_scaling", WITH_A_BACKUP),
-    ("remedy_restore_memory", WITH_A_BACKUP),
-    ("remedy_restore_shards", WITH_A_BACKUP),
-    ("restore_balanced", WITH_A_BACKUP),
-    ("in_sync_crash", WITH_A_BACKUP),
-    ("journal_by_key", WITH_A_BACKUP),
-    ("journal_migration_source_lost", WITH_A_BACKUP),
-    ("journal_migration_target_lost", WITH_A_BACKUP),
-    ("journal_power_cut", WITH_A_BACKUP),
-    ("rewind", WITH_A_BACKUP),
+    ("refill_after_scaling", NEEDS_BACKUP),
+    ("remedy_restore_memory", NEEDS_BACKUP),
+    ("remedy_restore_shards", NEEDS_BACKUP),
+    ("restore_balanced", NEEDS_BACKUP),
+    ("in_sync_crash", NEEDS_BACKUP),
+    ("journal_by_key", NEEDS_BACKUP),
+    ("journal_migration_source_lost", NEEDS_BACKUP),
+    ("journal_migration_target_lost", NEEDS_BACKUP),
+    ("journal_power_cut", NEEDS_BACKUP),
+    ("rewind", NEEDS_BACKUP),
     ("generated_password", "the sandbox rotates one in `secure_start`"),
-    ("stale_election_refilled", WITH_A_BACKUP),
-    ("stale_election_served_long", WITH_A_BACKUP),
-    ("stale_replica_refilled", WITH_A_BACKUP),
+    ("stale_election_refilled", NEEDS_BACKUP),
+    ("stale_election_served_long", NEEDS_BACKUP),
+    ("stale_replica_refilled", NEEDS_BACKUP),
 ];
 
-const UNDER_A_DEMAND: &str =
+const NEEDS_SIMULATED_LOAD: &str =
     "its load on each slot is that of the simulated clients, and its events are timed by a round";
-const WITH_A_BACKUP: &str = "it needs the Pod of a transfer, a storage and a memory limit";
+const NEEDS_BACKUP: &str = "it needs the Pod of a transfer, a storage and a memory limit";
 const BY_HAND: &str = "the sandbox runs the commands of an administrator as `by_hand`";
-const UNDER_A_LIMIT: &str = "it needs a memory limit and load; the sandbox runs it as `memory_pressure`";
+const NEEDS_MEMORY_LIMIT: &str = "it needs a memory limit and load; the sandbox runs it as `memory_pressure`";

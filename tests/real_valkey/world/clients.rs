@@ -21,7 +21,7 @@ const WAIT_MS: &str = "200";
 
 /// The state that the clients share with the test.
 #[derive(Default)]
-pub(crate) struct Known {
+pub(crate) struct SharedState {
     /// Whether the clients write.
     pub writing: bool,
     /// The addresses of all running nodes.
@@ -33,15 +33,15 @@ pub(crate) struct Known {
     /// The highest confirmed counter value for each slot.
     acknowledged: BTreeMap<u16, i64>,
     /// Slots whose counter fell below a confirmed value.
-    pub set_back: BTreeSet<u16>,
+    pub regressed: BTreeSet<u16>,
     pub writes: u64,
 }
 
-impl Known {
+impl SharedState {
     /// Records a lost write if `value` is below the slot's last confirmed value.
-    fn see(&mut self, slot: u16, value: i64) {
+    fn check_value(&mut self, slot: u16, value: i64) {
         if self.acknowledged.get(&slot).is_some_and(|known| value < *known) {
-            self.set_back.insert(slot);
+            self.regressed.insert(slot);
             self.acknowledged.remove(&slot);
         }
     }
@@ -49,13 +49,13 @@ impl Known {
 
 /// The clients of a run.
 pub(crate) struct Clients {
-    pub known: Arc<Mutex<Known>>,
+    pub known: Arc<Mutex<SharedState>>,
     tasks: JoinSet<()>,
 }
 
 impl Clients {
     pub(crate) fn start() -> Self {
-        let known: Arc<Mutex<Known>> = Arc::default();
+        let known: Arc<Mutex<SharedState>> = Arc::default();
         let mut tasks = JoinSet::new();
         for slot in written_slots() {
             tasks.spawn(write(slot, Arc::clone(&known)));
@@ -70,9 +70,9 @@ impl Clients {
         let slots: Vec<u16> = lock(&self.known).acknowledged.keys().copied().collect();
         for slot in slots {
             let value = self.read(slot).await.ok_or_else(|| format!("slot {slot} cannot be read"))?;
-            lock(&self.known).see(slot, value);
+            lock(&self.known).check_value(slot, value);
         }
-        Ok(lock(&self.known).set_back.clone())
+        Ok(lock(&self.known).regressed.clone())
     }
 
     async fn read(&self, slot: u16) -> Option<i64> {
@@ -87,7 +87,7 @@ impl Clients {
     }
 }
 
-async fn write(slot: u16, known: Arc<Mutex<Known>>) {
+async fn write(slot: u16, known: Arc<Mutex<SharedState>>) {
     let mut connection = SlotConnection::default();
     loop {
         tokio::time::sleep(PAUSE).await;
@@ -100,10 +100,10 @@ async fn write(slot: u16, known: Arc<Mutex<Known>>) {
         {
             let mut known = lock(&known);
             known.writes += 1;
-            known.see(slot, value - 1);
+            known.check_value(slot, value - 1);
         }
         let alone = lock(&known).without_replicas;
-        if alone || connection.is_on_a_replica().await {
+        if alone || connection.is_replicated().await {
             lock(&known).acknowledged.insert(slot, value);
         }
     }
@@ -119,7 +119,7 @@ impl SlotConnection {
     async fn call(
         &mut self,
         argv: &[&str],
-        known: &Mutex<Known>,
+        known: &Mutex<SharedState>,
     ) -> Result<valkey_cluster_operator::valkey::Reply, ValkeyError> {
         if self.node.is_none() {
             let seeds = lock(known).seeds.clone();
@@ -155,7 +155,7 @@ impl SlotConnection {
     }
 
     /// Tries a plaintext connection first, and falls back to TLS.
-    async fn connect(&mut self, at: SocketAddr, known: &Mutex<Known>) -> Result<(), ValkeyError> {
+    async fn connect(&mut self, at: SocketAddr, known: &Mutex<SharedState>) -> Result<(), ValkeyError> {
         let short = Duration::from_millis(500);
         let limits = CommandTimeouts { connect: short, reply: short, long_reply: short };
         let plain = ConnectOptions { limits, ..ConnectOptions::default() };
@@ -170,7 +170,7 @@ impl SlotConnection {
     }
 
     /// Whether this connection's last write has reached a replica.
-    async fn is_on_a_replica(&self) -> bool {
+    async fn is_replicated(&self) -> bool {
         let Some(node) = &self.node else { return false };
         node.call(&["WAIT", "1", WAIT_MS]).await.and_then(|r| r.int()).is_ok_and(|n| n > 0)
     }
@@ -210,7 +210,7 @@ fn crc16(bytes: &[u8]) -> u16 {
 }
 
 #[test]
-fn slots_of_keys() {
+fn computes_key_slots() {
     assert_eq!(crc16(b"123456789"), 0x31C3);
     assert_eq!(crc16(b"a") % SLOTS, 15495);
 }

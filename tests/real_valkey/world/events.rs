@@ -27,11 +27,11 @@ impl World {
                 let pod = self.find(who).await?;
                 self.user.delete(&pod, matches!(action, Action::ForceDelete(_))).await;
             }
-            Action::Cordon(w) => self.open(*w, false),
-            Action::Uncordon(w) => self.open(*w, true),
+            Action::Cordon(w) => self.set_schedulable(*w, false),
+            Action::Uncordon(w) => self.set_schedulable(*w, true),
             Action::Capacity(w, n) => {
                 if let Some(machine) = self.machines.workers.get_mut(&worker(*w)) {
-                    machine.room = *n;
+                    machine.capacity = *n;
                 }
             }
             Action::Cut(w) => self.machines.silence(&worker(*w), false),
@@ -51,7 +51,7 @@ impl World {
             Action::Lose(n) => lock(&self.faults).lose += n,
             Action::Slow(n) => lock(&self.faults).slow += n,
             Action::Rotate => self.user.rotate().await,
-            Action::Certificate(leaf, authorities) => self.user.certify(leaf, authorities).await,
+            Action::Certificate(leaf, authorities) => self.user.set_certificate(leaf, authorities).await,
             Action::Drift => self.user.drift().await,
             Action::Shards(_)
             | Action::Replicas(_)
@@ -65,7 +65,7 @@ impl World {
             Action::Hide(w) => self.hide(*w, true),
             Action::Show(w) => self.hide(*w, false),
             Action::Api(back) => {
-                lock(&self.faults).api_away = !back;
+                lock(&self.faults).api_unreachable = !back;
                 self.api.cut_watches();
             }
             Action::Stale(..)
@@ -116,23 +116,23 @@ impl World {
 
     /// Kills several servers simultaneously.
     async fn kill_all(&mut self, action: &Action) -> Result<(), String> {
-        let mut doomed = BTreeSet::new();
+        let mut victims = BTreeSet::new();
         if let Action::KillPrimaries(n) = action {
             for shard in 0..*n {
-                doomed.extend(self.find(&Who::Primary(shard)).await?.uid());
+                victims.extend(self.find(&Who::Primary(shard)).await?.uid());
             }
         } else {
-            let wanted = |shard| !matches!(action, Action::KillShard(s) if *s != shard);
+            let is_target = |shard| !matches!(action, Action::KillShard(s) if *s != shard);
             let pods = self.pods();
             let members = pods.iter().filter_map(read::observed_pod);
-            doomed.extend(members.filter(|p| wanted(p.shard.0)).map(|p| p.uid.to_string()));
+            victims.extend(members.filter(|p| is_target(p.shard.0)).map(|p| p.uid.to_string()));
         }
-        self.machines.kill(&doomed);
+        self.machines.kill(&victims);
         Ok(())
     }
 
     /// Cordons or uncordons a worker.
-    fn open(&mut self, w: u16, open: bool) {
+    fn set_schedulable(&mut self, w: u16, open: bool) {
         if let Some(machine) = self.machines.workers.get_mut(&worker(w)) {
             machine.cordoned = !open;
         }

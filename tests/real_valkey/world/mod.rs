@@ -27,8 +27,8 @@ use valkey_cluster_operator::util::mutex::lock;
 use valkey_cluster_operator::valkey::{ConnectOptions, FredConnector};
 
 use crate::world::clients::Clients;
-pub(crate) use crate::world::operator::NOT_DONE;
-use crate::world::operator::{CALM, Log, Operator};
+pub(crate) use crate::world::operator::FAILED_STEPS_PREFIX;
+use crate::world::operator::{Log, MIN_IDLE_TIME, Operator};
 use crate::world::operator_faults::PendingFaults;
 use crate::world::user::User;
 use crate::world::workers::Machines;
@@ -36,14 +36,14 @@ use crate::world::workers::Machines;
 /// The namespace of the cluster.
 pub(crate) const NAMESPACE: &str = "ns";
 /// Interval between ticks.
-const LOOK: Duration = Duration::from_millis(40);
+const TICK_INTERVAL: Duration = Duration::from_millis(40);
 /// A run is considered stalled if no new plan appears for this long. It covers the one-minute cooldown
 /// before a member may be moved, plus a stable cluster's requeue interval, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(150);
+const STALL_TIMEOUT: Duration = Duration::from_secs(150);
 /// Overall timeout, for runs that never stop producing new plans.
-const TOO_LONG: Duration = Duration::from_mins(30);
+const RUN_TIMEOUT: Duration = Duration::from_mins(30);
 /// How long to wait for the Pod that an event targets, since real and simulated timing differ slightly.
-const FOUND: Duration = Duration::from_secs(20);
+const FIND_POD_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Workers, operators, clients and a user, with one cluster.
 pub(crate) struct World {
@@ -57,18 +57,18 @@ pub(crate) struct World {
     brief: bool,
     log: Log,
     /// The settings that [`World::nodes`] reads.
-    asked: Vec<String>,
+    setting_names: Vec<String>,
 }
 
 impl World {
     /// Creates a cluster and starts an operator.
-    pub(crate) fn new(start: &Start, asked: Vec<String>) -> Self {
-        let mut this = Self::without_operator(start, asked);
+    pub(crate) fn new(start: &Start, setting_names: Vec<String>) -> Self {
+        let mut this = Self::without_operator(start, setting_names);
         this.set_operators(1);
         this
     }
 
-    fn without_operator(start: &Start, asked: Vec<String>) -> Self {
+    fn without_operator(start: &Start, setting_names: Vec<String>) -> Self {
         let api = ApiServer::default();
         api.keep_time();
         Self {
@@ -80,7 +80,7 @@ impl World {
             api,
             brief: start.brief,
             log: Arc::default(),
-            asked,
+            setting_names,
             began: Instant::now(),
         }
     }
@@ -118,53 +118,54 @@ impl World {
             known.seeds = self.machines.running().into_iter().map(|(_, at)| at).collect();
             known.without_replicas = self.user.replicas == 0;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(TICK_INTERVAL).await;
     }
 
     /// Keeps ticking until `pause` has elapsed. Returns early if all workers are healthy and the
     /// operators are idle, because nothing else would happen.
     pub(crate) async fn wait_for_pause(&mut self, since: Instant, pause: Duration) {
         while since.elapsed() < pause
-            && !(self.machines.are_all_healthy() && !self.user.paused && self.is_calm(since))
+            && !(self.machines.are_all_healthy() && !self.user.paused && self.is_idle(since))
         {
             self.tick().await;
         }
     }
 
-    /// Whether all operators have been idle for at least [`CALM`] after `since`.
-    pub(crate) fn is_calm(&self, since: Instant) -> bool {
-        let calm = |o: &Operator| o.calm_since(since).is_some_and(|at| at.max(since).elapsed() >= CALM);
-        !self.operators.is_empty() && self.operators.iter().all(calm)
+    /// Whether all operators have been idle for at least [`MIN_IDLE_TIME`] after `since`.
+    pub(crate) fn is_idle(&self, since: Instant) -> bool {
+        let idle =
+            |o: &Operator| o.idle_since(since).is_some_and(|at| at.max(since).elapsed() >= MIN_IDLE_TIME);
+        !self.operators.is_empty() && self.operators.iter().all(idle)
     }
 
     /// Waits until all operators have reconciled after `since` and become idle.
-    pub(crate) async fn wait_until_calm(&mut self, since: Instant) -> Result<(), String> {
+    pub(crate) async fn wait_until_idle(&mut self, since: Instant) -> Result<(), String> {
         let began = Instant::now();
-        while !self.is_calm(since) {
+        while !self.is_idle(since) {
             self.check_progress(began).map_err(|why| format!("not quiet: {why}"))?;
             self.tick().await;
         }
         Ok(())
     }
 
-    /// Like [`World::wait_until_calm`], but panics with the plan log on timeout.
+    /// Like [`World::wait_until_idle`], but panics with the plan log on timeout.
     pub(crate) async fn settle(&mut self, since: Instant) {
-        if let Err(why) = self.wait_until_calm(since).await {
+        if let Err(why) = self.wait_until_idle(since).await {
             panic!("{why}\n{}", self.plan_log());
         }
     }
 
     /// Returns an error if the run makes no progress or takes too long.
     pub(crate) fn check_progress(&self, began: Instant) -> Result<(), String> {
-        let news = lock(&self.log).last().map_or(began, |(at, _)| (*at).max(began));
-        if news.elapsed() > PATIENCE {
+        let last_progress = lock(&self.log).last().map_or(began, |(at, _)| (*at).max(began));
+        if last_progress.elapsed() > STALL_TIMEOUT {
             return Err(format!(
-                "nothing new for {PATIENCE:?} after\n{}",
+                "nothing new for {STALL_TIMEOUT:?} after\n{}",
                 self.plans().pop().unwrap_or_default()
             ));
         }
-        if self.began.elapsed() > TOO_LONG {
-            return Err(format!("it takes more than {TOO_LONG:?}"));
+        if self.began.elapsed() > RUN_TIMEOUT {
+            return Err(format!("it takes more than {RUN_TIMEOUT:?}"));
         }
         Ok(())
     }
@@ -184,7 +185,8 @@ impl World {
                 running.map(|(uid, addr)| Probe { uid: PodUid::new(uid), addr, silent: false }).collect();
             let access = ConnectOptions { tls, ..ConnectOptions::default() };
             let seen =
-                observe_nodes(&probes, &self.asked, &access, &FredConnector, &ProbeLimits::default()).await;
+                observe_nodes(&probes, &self.setting_names, &access, &FredConnector, &ProbeLimits::default())
+                    .await;
             all.extend(seen.into_iter().filter_map(|(uid, seen)| match seen {
                 Observed::Reported(report) => Some((uid.to_string(), report)),
                 _ => None,
@@ -199,23 +201,23 @@ impl World {
         loop {
             let nodes = self.nodes().await;
             let leads = |p: &Pod| p.uid().and_then(|uid| nodes.get(&uid)).map(|n| !n.slots().is_empty());
-            let is = |p: &&Pod| {
+            let is_target = |p: &&Pod| {
                 let Some(pod) = read::observed_pod(p) else { return false };
                 match who {
                     Who::Primary(s) => pod.shard.0 == *s && leads(p) == Some(true),
                     // The replica may have been elected sooner than in the simulation. The event then
                     // targets the former primary.
                     Who::Replica(s) => {
-                        let silent = pod.phase == Phase::Running && began.elapsed() > FOUND / 4;
+                        let silent = pod.phase == Phase::Running && began.elapsed() > FIND_POD_TIMEOUT / 4;
                         pod.shard.0 == *s && leads(p).map_or(silent, |leads| !leads)
                     }
                     Who::Pod(s, i) => pod.shard.0 == *s && pod.index == *i,
                 }
             };
-            if let Some(pod) = self.pods().iter().find(is) {
+            if let Some(pod) = self.pods().iter().find(is_target) {
                 return Ok(pod.clone());
             }
-            if began.elapsed() > FOUND {
+            if began.elapsed() > FIND_POD_TIMEOUT {
                 return Err(format!("there is no {who}"));
             }
             self.tick().await;

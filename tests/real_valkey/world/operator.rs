@@ -27,7 +27,7 @@ pub(crate) struct Pass {
     /// When it began.
     began: Option<Instant>,
     /// When the operator became idle, with no steps to run and nothing to wait for.
-    calm_since: Option<Instant>,
+    idle_since: Option<Instant>,
     /// The operator's metrics after the reconciliation, in Prometheus text format.
     metrics: String,
 }
@@ -43,21 +43,27 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
-    /// Starts a new operator. If `brief` is set, it samples its observations, as it does for large
+    /// Starts a new operator. If `sampled` is set, it samples its observations, as it does for large
     /// clusters.
     pub(crate) fn start(
         server: &ApiServer,
         faults: &Arc<Mutex<PendingFaults>>,
-        brief: bool,
+        sampled: bool,
         log: &Log,
     ) -> Self {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let process = Process::new(Arc::clone(faults));
-        let (pass, door) = (Arc::default(), server.second_door());
-        let suffers = Arc::clone(&process);
-        door.fault(move |call| suffers.of_request(call));
-        runtime.spawn(work(door, Arc::clone(&process), brief, Arc::clone(&pass), Arc::clone(log)));
+        let (pass, endpoint) = (Arc::default(), server.second_door());
+        let fault_state = Arc::clone(&process);
+        endpoint.fault(move |call| fault_state.request_fault(call));
+        runtime.spawn(run_operator(
+            endpoint,
+            Arc::clone(&process),
+            sampled,
+            Arc::clone(&pass),
+            Arc::clone(log),
+        ));
         Self { runtime: Some(runtime), process, pass }
     }
 
@@ -67,10 +73,10 @@ impl Operator {
     }
 
     /// Returns when the operator became idle, provided it has reconciled since `event`.
-    pub(crate) fn calm_since(&self, event: Instant) -> Option<Instant> {
+    pub(crate) fn idle_since(&self, event: Instant) -> Option<Instant> {
         let pass = lock(&self.pass);
         pass.began.filter(|began| *began >= event)?;
-        pass.calm_since
+        pass.idle_since
     }
 
     /// Returns the count of completed steps with this `step` metric label.
@@ -92,8 +98,14 @@ impl Drop for Operator {
     }
 }
 
-async fn work(door: ApiServer, process: Arc<Process>, brief: bool, pass: Arc<Mutex<Pass>>, log: Log) {
-    let client = door.client(super::NAMESPACE);
+async fn run_operator(
+    endpoint: ApiServer,
+    process: Arc<Process>,
+    sampled: bool,
+    pass: Arc<Mutex<Pass>>,
+    log: Log,
+) {
+    let client = endpoint.client(super::NAMESPACE);
     let metrics = Metrics::new().unwrap();
     let (stores, wakes, drive) = watch::start_watches(&client, &Namespaces::All, &metrics);
     tokio::spawn(drive);
@@ -101,7 +113,7 @@ async fn work(door: ApiServer, process: Arc<Process>, brief: bool, pass: Arc<Mut
     let mut ctx =
         Ctx::new(Clients::all(&client), (stores, wakes), metrics, Leadership::always(), "run".into());
     ctx.connector = Arc::new(FaultyConnector(Arc::clone(&process)));
-    if brief {
+    if sampled {
         ctx.sampling = Sampling { above: 1, owners: 1, others: 1 };
     }
     let concurrency = NonZeroU16::new(4).unwrap();
@@ -128,14 +140,14 @@ async fn one_pass(
         return ended;
     }
     let words = ended.as_ref().err().map(|error| format!("failed: {error}\n"));
-    let quiet = words.is_none() && effects == 0 && plan.lines().all(is_calm);
+    let quiet = words.is_none() && effects == 0 && plan.lines().all(is_idle);
     let metrics = ctx.metrics.encode().unwrap_or_default();
-    let text = words.unwrap_or(plan) + &not_done(&metrics);
+    let text = words.unwrap_or(plan) + &failed_steps(&metrics);
     {
         let mut pass = lock(&seen);
         pass.metrics = metrics;
         pass.began = Some(began);
-        pass.calm_since = quiet.then(|| pass.calm_since.unwrap_or(began));
+        pass.idle_since = quiet.then(|| pass.idle_since.unwrap_or(began));
     }
     let mut log = lock(&log);
     if log.last().is_none_or(|(_, last)| *last != text) {
@@ -145,24 +157,25 @@ async fn one_pass(
 }
 
 /// Prefix of the log lines that count failed and stale steps.
-pub(crate) const NOT_DONE: &str = "not done so far: ";
+pub(crate) const FAILED_STEPS_PREFIX: &str = "not done so far: ";
 
 /// Formats the failed and stale step counts in `metrics` as log lines.
-fn not_done(metrics: &str) -> String {
-    let not_done = |line: &&str| line.contains("outcome=\"failed\"") || line.contains("outcome=\"stale\"");
+fn failed_steps(metrics: &str) -> String {
+    let failed_steps =
+        |line: &&str| line.contains("outcome=\"failed\"") || line.contains("outcome=\"stale\"");
     let words = |line: &str| {
         let labels = line.split_once('{').map_or(line, |(_, labels)| labels);
-        format!("{NOT_DONE}{}\n", labels.replace(['"', '}'], ""))
+        format!("{FAILED_STEPS_PREFIX}{}\n", labels.replace(['"', '}'], ""))
     };
-    metrics.lines().filter(not_done).map(words).collect()
+    metrics.lines().filter(failed_steps).map(words).collect()
 }
 
 /// Whether a plan line indicates that the operator is idle. As in `Plan::quiet`, a blocked step does
 /// not count as waiting.
-fn is_calm(line: &str) -> bool {
+fn is_idle(line: &str) -> bool {
     line == "quiet" || line.starts_with("blocked ")
 }
 
 /// How long the operator must be idle before a cluster counts as settled. This is long enough to notice
 /// a process that has just exited.
-pub(crate) const CALM: Duration = Duration::from_millis(1500);
+pub(crate) const MIN_IDLE_TIME: Duration = Duration::from_millis(1500);

@@ -38,7 +38,7 @@ pub(crate) struct PendingFaults {
     /// Number of upcoming reconciliations to slow down, not counting any without effects.
     pub slow: usize,
     /// Whether the API server is unreachable for the operators.
-    pub api_away: bool,
+    pub api_unreachable: bool,
     /// Names of the objects that the operators may not read.
     pub forbidden: BTreeSet<&'static str>,
     /// Addresses that the operators cannot reach.
@@ -48,7 +48,7 @@ pub(crate) struct PendingFaults {
 /// The result of one effect.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum EffectResult {
-    Goes,
+    Succeeds,
     Refused,
     Lost,
 }
@@ -117,17 +117,17 @@ impl Process {
         } else if take(&mut left.lose) {
             EffectResult::Lost
         } else {
-            EffectResult::Goes
+            EffectResult::Succeeds
         };
         Some((result, left.slow > 0 && before < SLOW_EFFECTS))
     }
 
     /// Returns the fault for a request to the API server.
-    pub(crate) fn of_request(&self, call: &Call) -> Option<Fault> {
+    pub(crate) fn request_fault(&self, call: &Call) -> Option<Fault> {
         if self.is_dead() {
             return Some(Fault::Silence);
         }
-        if lock(&self.shared).api_away {
+        if lock(&self.shared).api_unreachable {
             return Some(Fault::Break);
         }
         if call.verb == "get" && lock(&self.shared).forbidden.contains(call.name.as_str()) {
@@ -142,13 +142,13 @@ impl Process {
             None => Some(Fault::Silence),
             Some((EffectResult::Refused, _)) => Some(Fault::Refuse(500, "InternalError")),
             Some((EffectResult::Lost, _)) => Some(Fault::BreakAfter),
-            Some((EffectResult::Goes, true)) => Some(Fault::Delay(SLOW)),
-            Some((EffectResult::Goes, false)) => None,
+            Some((EffectResult::Succeeds, true)) => Some(Fault::Delay(SLOW)),
+            Some((EffectResult::Succeeds, false)) => None,
         }
     }
 
     /// Applies the faults to a command.
-    async fn of_command<T>(
+    async fn send_with_faults<T>(
         &self,
         at: IpAddr,
         is_effect: bool,
@@ -169,7 +169,7 @@ impl Process {
             tokio::time::sleep(SLOW).await;
         }
         match result {
-            EffectResult::Goes => send.await,
+            EffectResult::Succeeds => send.await,
             EffectResult::Refused => instead(ValkeyError::Server("ERR refused by the script".to_owned())),
             EffectResult::Lost => {
                 send.await;
@@ -243,12 +243,12 @@ impl FaultyConnection {
     }
 
     /// Translates host paths in a reply back to container paths.
-    fn as_in_a_container(&self, reply: Reply) -> Reply {
+    fn with_container_paths(&self, reply: Reply) -> Reply {
         match reply {
             Reply::Text(text) => Reply::Text(text.replace(&*self.dir.to_string_lossy(), "")),
-            Reply::List(all) => Reply::List(all.into_iter().map(|r| self.as_in_a_container(r)).collect()),
+            Reply::List(all) => Reply::List(all.into_iter().map(|r| self.with_container_paths(r)).collect()),
             Reply::Map(all) => {
-                Reply::Map(all.into_iter().map(|(k, r)| (k, self.as_in_a_container(r))).collect())
+                Reply::Map(all.into_iter().map(|(k, r)| (k, self.with_container_paths(r))).collect())
             }
             other => other,
         }
@@ -260,8 +260,9 @@ impl Connection for FaultyConnection {
         Box::pin(async move {
             let words: Vec<String> = argv.iter().map(|word| with_host_paths(&self.dir, word)).collect();
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            let reply = self.process.of_command(self.at, is_effect(argv), self.node.call(&words), Err).await;
-            reply.map(|reply| self.as_in_a_container(reply))
+            let reply =
+                self.process.send_with_faults(self.at, is_effect(argv), self.node.call(&words), Err).await;
+            reply.map(|reply| self.with_container_paths(reply))
         })
     }
 
@@ -282,8 +283,8 @@ impl Connection for FaultyConnection {
             let words: Vec<Vec<&[u8]>> =
                 words.iter().map(|argv| argv.iter().map(Vec::as_slice).collect()).collect();
             let replies =
-                self.process.of_command(self.at, changes, self.node.call_many_bytes(&words), all).await;
-            replies.into_iter().map(|r| r.map(|r| self.as_in_a_container(r))).collect()
+                self.process.send_with_faults(self.at, changes, self.node.call_many_bytes(&words), all).await;
+            replies.into_iter().map(|r| r.map(|r| self.with_container_paths(r))).collect()
         })
     }
 

@@ -86,7 +86,7 @@ impl User {
 
     /// Stores a certificate in the TLS Secret and enables TLS. If `leaf` is `off`, disables TLS
     /// instead.
-    pub(crate) async fn certify(&mut self, leaf: &str, authorities: &[String]) {
+    pub(crate) async fn set_certificate(&mut self, leaf: &str, authorities: &[String]) {
         if leaf == "off" {
             self.patch(json!({ "spec": { "networking": { "tls": null } } })).await;
             return;

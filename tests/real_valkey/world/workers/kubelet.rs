@@ -15,15 +15,15 @@ use crate::world::NAMESPACE;
 use crate::world::workers::{Machines, SHUTDOWN};
 
 /// Delay between binding a Pod and starting its server, in milliseconds. Matches the simulation.
-const STARTS: std::ops::RangeInclusive<u64> = 300..=1200;
+const START_DELAY_MS: std::ops::RangeInclusive<u64> = 300..=1200;
 /// Delay between a server exiting and its Pod being removed.
 const REMOVED_AFTER: Duration = Duration::from_millis(500);
 /// How long a process keeps running after its Pod is force-deleted.
-const ORPHANED: Duration = Duration::from_secs(3);
+const ORPHAN_LIFETIME: Duration = Duration::from_secs(3);
 /// Minimum time from SIGTERM to SIGKILL.
 const TERM_TO_KILL: Duration = Duration::from_secs(2);
 /// How long a server with a `crashing` image runs before it is killed.
-const CRASHES: Duration = Duration::from_secs(1);
+const CRASH_AFTER: Duration = Duration::from_secs(1);
 
 /// The kubelet's state for one Pod.
 pub(crate) struct BoundPod {
@@ -36,7 +36,7 @@ pub(crate) struct BoundPod {
     pub lost: bool,
     /// The end of the grace period, once the Pod is terminating.
     until: Option<Instant>,
-    asked_to_end: Option<Instant>,
+    sigterm_sent_at: Option<Instant>,
     gone_at: Option<Instant>,
     orphaned: Option<Instant>,
 }
@@ -44,15 +44,15 @@ pub(crate) struct BoundPod {
 impl BoundPod {
     /// Advances termination: runs the preStop hook for at most `within`, then sends SIGTERM, then
     /// SIGKILL.
-    fn ends(&mut self, pod: &Pod, within: Duration) {
+    fn terminate(&mut self, pod: &Pod, within: Duration) {
         let until = *self.until.get_or_insert_with(|| Instant::now() + within);
         let Some(server) = &mut self.server else { return };
         let over = Instant::now() >= until;
-        if self.asked_to_end.is_none() && (server.run_pre_stop(pod) || over) {
+        if self.sigterm_sent_at.is_none() && (server.run_pre_stop(pod) || over) {
             server.process.signal("TERM");
-            self.asked_to_end = Some(Instant::now());
+            self.sigterm_sent_at = Some(Instant::now());
         }
-        if over && self.asked_to_end.is_some_and(|at| at.elapsed() > TERM_TO_KILL) {
+        if over && self.sigterm_sent_at.is_some_and(|at| at.elapsed() > TERM_TO_KILL) {
             server.process.kill();
         }
     }
@@ -66,14 +66,14 @@ impl Machines {
             return;
         };
         let machine = &self.workers[&worker];
-        if machine.away.is_some() {
+        if machine.unreachable_since.is_some() {
             return;
         }
         let shuts_down = machine.shutdown.is_some();
-        let starts = Instant::now() + Duration::from_millis(self.rng.random_range(STARTS));
+        let starts = Instant::now() + Duration::from_millis(self.rng.random_range(START_DELAY_MS));
         let bound = self.bound_pods.entry(uid.clone()).or_insert_with(|| BoundPod::new(worker, starts));
         if bound.server.as_mut().and_then(PodServer::exit_code).is_some() {
-            self.report_end(pod, &uid, shuts_down).await;
+            self.report_exit(pod, &uid, shuts_down).await;
             return;
         }
         let deleted = pod.metadata.deletion_timestamp.is_some();
@@ -85,15 +85,15 @@ impl Machines {
             }
         } else if deleted {
             let grace = u64::try_from(pod.metadata.deletion_grace_period_seconds.unwrap_or(30)).unwrap_or(0);
-            bound.ends(pod, Duration::from_secs(grace));
+            bound.terminate(pod, Duration::from_secs(grace));
         } else if shuts_down && bound.server.is_some() {
-            bound.ends(pod, SHUTDOWN);
+            bound.terminate(pod, SHUTDOWN);
         } else if shuts_down && !bound.ended {
-            self.report_end(pod, &uid, true).await;
+            self.report_exit(pod, &uid, true).await;
         } else if bound.server.is_none() && !bound.ended && Instant::now() >= bound.starts {
             self.start(pod, &uid).await;
         } else if let Some(server) = &mut bound.server {
-            if image(pod).contains("crashing") && server.started.elapsed() > CRASHES {
+            if image(pod).contains("crashing") && server.started.elapsed() > CRASH_AFTER {
                 server.process.kill();
             }
             if files && let Some(files) = volume_files(&self.api, pod) {
@@ -125,7 +125,7 @@ impl Machines {
     }
 
     /// Reports that the server has exited or never started.
-    async fn report_end(&mut self, pod: &Pod, uid: &str, shuts_down: bool) {
+    async fn report_exit(&mut self, pod: &Pod, uid: &str, shuts_down: bool) {
         let bound = self.bound_pods.get_mut(uid).unwrap();
         bound.ended = true;
         let mut body = match bound.server.take() {
@@ -151,11 +151,11 @@ impl Machines {
     }
 
     /// Kills processes whose Pods no longer exist, except on unreachable workers.
-    pub(super) fn orphans(&mut self, known: &BTreeSet<String>) {
+    pub(super) fn kill_orphans(&mut self, known: &BTreeSet<String>) {
         let workers = &self.workers;
         let mut free = Vec::new();
         self.bound_pods.retain(|uid, bound| {
-            if known.contains(uid) || workers[&bound.worker].away.is_some() {
+            if known.contains(uid) || workers[&bound.worker].unreachable_since.is_some() {
                 return true;
             }
             let Some(server) = &mut bound.server else { return false };
@@ -163,7 +163,7 @@ impl Machines {
                 free.push(server.process.ip);
                 return false;
             }
-            if bound.orphaned.get_or_insert_with(Instant::now).elapsed() > ORPHANED {
+            if bound.orphaned.get_or_insert_with(Instant::now).elapsed() > ORPHAN_LIFETIME {
                 server.process.kill();
             }
             true
@@ -183,7 +183,7 @@ impl BoundPod {
             ended: false,
             lost: false,
             until: None,
-            asked_to_end: None,
+            sigterm_sent_at: None,
             gone_at: None,
             orphaned: None,
         }

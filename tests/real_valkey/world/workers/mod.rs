@@ -23,16 +23,16 @@ use valkey_cluster_operator::model::Version;
 use crate::world::NAMESPACE;
 use crate::world::workers::addresses::Addresses;
 use crate::world::workers::kubelet::BoundPod;
-use crate::world::workers::scheduler::Place;
+use crate::world::workers::scheduler::Candidate;
 
 /// A worker becomes `NotReady` after this long without a kubelet heartbeat.
-const GRACE: Duration = Duration::from_secs(4);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The grace period that Pods get when their worker shuts down.
 pub(super) const SHUTDOWN: Duration = Duration::from_secs(20);
 /// Default Pod capacity of a worker, which is enough for any test.
-const ROOM: usize = 100;
+const DEFAULT_CAPACITY: usize = 100;
 /// Interval between two updates of mounted files. A real kubelet takes up to 90 s.
-const FILES: Duration = Duration::from_secs(1);
+const VOLUME_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A simulated worker.
 #[derive(Default)]
@@ -40,9 +40,9 @@ pub(crate) struct Machine {
     zone: Option<String>,
     pub cordoned: bool,
     pub fenced: bool,
-    pub room: usize,
+    pub capacity: usize,
     /// When the worker became unreachable through a network partition or power loss.
-    pub(super) away: Option<Instant>,
+    pub(super) unreachable_since: Option<Instant>,
     off: bool,
     /// Unreachable for the operators only.
     pub hidden: bool,
@@ -50,14 +50,15 @@ pub(crate) struct Machine {
     /// Whether it boots as soon as it has shut down.
     boots: bool,
     /// The state last published to the Node object: (`Ready` status, cordoned, out of service).
-    shown: Option<(&'static str, bool, bool)>,
+    published: Option<(&'static str, bool, bool)>,
     since: Option<Timestamp>,
 }
 
 impl Machine {
     /// Whether the scheduler binds Pods to it.
     fn accepts_pods(&self) -> bool {
-        let is_ready = self.shutdown.is_none() && self.away.is_none_or(|since| since.elapsed() < GRACE);
+        let is_ready = self.shutdown.is_none()
+            && self.unreachable_since.is_none_or(|since| since.elapsed() < HEARTBEAT_TIMEOUT);
         is_ready && !self.cordoned && !self.fenced
     }
 }
@@ -73,14 +74,15 @@ pub(crate) struct Machines {
     pub(super) version: Version,
     pub(super) addresses: Addresses,
     pub(super) rng: StdRng,
-    looked: Instant,
+    volumes_synced_at: Instant,
 }
 
 impl Machines {
     pub(crate) fn new(api: ApiServer, start: &Start, programs: BTreeMap<Version, String>) -> Self {
         let zone = |i: usize| (start.zones > 0).then(|| format!("z{}", (i - 1) % start.zones + 1));
-        let machine =
-            |i: usize| (format!("w{i}"), Machine { zone: zone(i), room: ROOM, ..Machine::default() });
+        let machine = |i: usize| {
+            (format!("w{i}"), Machine { zone: zone(i), capacity: DEFAULT_CAPACITY, ..Machine::default() })
+        };
         Self {
             pods: Api::namespaced(api.client(NAMESPACE), NAMESPACE),
             api,
@@ -90,16 +92,20 @@ impl Machines {
             version: start.version,
             addresses: Addresses::new(start.reuse_addresses),
             rng: StdRng::seed_from_u64(start.seed),
-            looked: Instant::now(),
+            volumes_synced_at: Instant::now(),
         }
     }
 
     /// Whether every worker is reachable, schedulable and at its default capacity.
     pub(crate) fn are_all_healthy(&self) -> bool {
-        let well = |m: &Machine| {
-            !m.cordoned && !m.hidden && m.room == ROOM && m.away.is_none() && m.shutdown.is_none()
+        let is_healthy = |m: &Machine| {
+            !m.cordoned
+                && !m.hidden
+                && m.capacity == DEFAULT_CAPACITY
+                && m.unreachable_since.is_none()
+                && m.shutdown.is_none()
         };
-        self.workers.values().all(well)
+        self.workers.values().all(is_healthy)
     }
 
     /// Returns the addresses on workers that the operators cannot reach.
@@ -110,7 +116,7 @@ impl Machines {
 
     /// Returns the UIDs and addresses of all reachable servers.
     pub(crate) fn running(&self) -> Vec<(String, SocketAddr)> {
-        let reached = |g: &&BoundPod| self.workers[&g.worker].away.is_none();
+        let reached = |g: &&BoundPod| self.workers[&g.worker].unreachable_since.is_none();
         let at = |(uid, g): (&String, &BoundPod)| g.server.as_ref().map(|s| (uid.clone(), s.process.addr()));
         self.bound_pods.iter().filter(|(_, g)| reached(g)).filter_map(at).collect()
     }
@@ -133,7 +139,7 @@ impl Machines {
     /// processes that keep running during a network partition.
     pub(crate) fn silence(&mut self, worker: &str, off: bool) {
         let Some(machine) = self.workers.get_mut(worker) else { return };
-        machine.away = machine.away.or(Some(Instant::now()));
+        machine.unreachable_since = machine.unreachable_since.or(Some(Instant::now()));
         machine.off |= off;
         self.signal(worker, "STOP");
     }
@@ -141,7 +147,7 @@ impl Machines {
     /// Reconnects a worker, unless it has no power.
     pub(crate) fn heal(&mut self, worker: &str) {
         let Some(machine) = self.workers.get_mut(worker).filter(|m| !m.off) else { return };
-        machine.away = None;
+        machine.unreachable_since = None;
         self.signal(worker, "CONT");
     }
 
@@ -161,7 +167,8 @@ impl Machines {
             machine.boots = machine.shutdown.is_some();
             return;
         }
-        (machine.away, machine.off, machine.shutdown, machine.boots) = (None, false, None, false);
+        (machine.unreachable_since, machine.off, machine.shutdown, machine.boots) =
+            (None, false, None, false);
         for bound in self.bound_pods.values_mut().filter(|g| g.worker == worker) {
             if let Some(server) = &mut bound.server {
                 server.process.kill();
@@ -179,18 +186,18 @@ impl Machines {
     /// Runs the scheduler, the node controller and the kubelets once.
     pub(crate) async fn tick(&mut self) {
         self.shutdowns();
-        self.show_workers();
+        self.publish_workers();
         let all: Vec<Pod> = self.api.all();
         self.schedule(&all).await;
-        let files = self.looked.elapsed() >= FILES;
+        let files = self.volumes_synced_at.elapsed() >= VOLUME_SYNC_INTERVAL;
         if files {
-            self.looked = Instant::now();
+            self.volumes_synced_at = Instant::now();
         }
         for pod in &all {
             self.kubelet(pod, files).await;
         }
         let known: BTreeSet<String> = all.iter().filter_map(ResourceExt::uid).collect();
-        self.orphans(&known);
+        self.kill_orphans(&known);
     }
 
     fn shutdowns(&mut self) {
@@ -212,21 +219,21 @@ impl Machines {
         }
     }
 
-    fn show_workers(&mut self) {
+    fn publish_workers(&mut self) {
         for (name, machine) in &mut self.workers {
-            let lost = machine.away.is_some_and(|since| since.elapsed() >= GRACE);
+            let lost = machine.unreachable_since.is_some_and(|since| since.elapsed() >= HEARTBEAT_TIMEOUT);
             let (status, message) = match (lost, machine.shutdown.is_some()) {
                 (true, _) => ("Unknown", "Kubelet stopped posting node status."),
                 (false, true) => ("False", "node is shutting down"),
                 (false, false) => ("True", "kubelet is posting ready status"),
             };
-            let shown = (status, machine.cordoned, machine.fenced);
-            if machine.shown == Some(shown) {
+            let published = (status, machine.cordoned, machine.fenced);
+            if machine.published == Some(published) {
                 continue;
             }
-            machine.since = machine.since.filter(|_| machine.shown.is_some_and(|(s, ..)| s == status));
+            machine.since = machine.since.filter(|_| machine.published.is_some_and(|(s, ..)| s == status));
             let since = *machine.since.get_or_insert_with(Timestamp::now);
-            machine.shown = Some(shown);
+            machine.published = Some(published);
             let taint = |key: &str, effect: &str| json!({ "key": key, "effect": effect });
             let cordon = machine.cordoned.then(|| taint("node.kubernetes.io/unschedulable", "NoSchedule"));
             let fence = machine.fenced.then(|| taint("node.kubernetes.io/out-of-service", "NoExecute"));
@@ -249,19 +256,23 @@ impl Machines {
     }
 
     async fn schedule(&mut self, all: &[Pod]) {
-        let place =
-            |(name, m): (&String, &Machine)| Place { name: name.clone(), zone: m.zone.clone(), room: m.room };
-        let open: Vec<Place> = self.workers.iter().filter(|(_, m)| m.accepts_pods()).map(place).collect();
+        let candidate = |(name, m): (&String, &Machine)| Candidate {
+            name: name.clone(),
+            zone: m.zone.clone(),
+            capacity: m.capacity,
+        };
+        let open: Vec<Candidate> =
+            self.workers.iter().filter(|(_, m)| m.accepts_pods()).map(candidate).collect();
         let mut all = all.to_vec();
         for i in 0..all.len() {
             let pod = &all[i];
             if !is_unbound(pod) || pod.metadata.deletion_timestamp.is_some() {
                 continue;
             }
-            if let Some(place) = scheduler::choose_worker(pod, &open, &all) {
-                self.patch(pod, json!({ "spec": { "nodeName": place.name } }), false).await;
+            if let Some(candidate) = scheduler::choose_worker(pod, &open, &all) {
+                self.patch(pod, json!({ "spec": { "nodeName": candidate.name } }), false).await;
                 // Record the binding, so that it counts when scheduling the remaining Pods.
-                all[i].spec.get_or_insert_default().node_name = Some(place.name.clone());
+                all[i].spec.get_or_insert_default().node_name = Some(candidate.name.clone());
             } else {
                 let message = format!("0/{} nodes are available", self.workers.len());
                 let condition = json!({ "type": "PodScheduled", "status": "False",

@@ -8,14 +8,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt;
 
 /// The scheduler's view of a worker that accepts Pods.
-pub(crate) struct Place {
+pub(crate) struct Candidate {
     pub name: String,
     pub zone: Option<String>,
     /// The number of Pods that it can hold.
-    pub room: usize,
+    pub capacity: usize,
 }
 
-impl Place {
+impl Candidate {
     fn label(&self, key: &str) -> Option<&str> {
         match key {
             "kubernetes.io/hostname" => Some(&self.name),
@@ -25,9 +25,10 @@ impl Place {
         }
     }
 
-    fn fulfils(&self, wish: &NodeSelectorRequirement) -> bool {
-        let among = self.label(&wish.key).is_some_and(|v| wish.values.iter().flatten().any(|w| w == v));
-        match wish.operator.as_str() {
+    fn fulfils(&self, requirement: &NodeSelectorRequirement) -> bool {
+        let among =
+            self.label(&requirement.key).is_some_and(|v| requirement.values.iter().flatten().any(|w| w == v));
+        match requirement.operator.as_str() {
             "In" => among,
             "NotIn" => !among,
             other => panic!("the scheduler of the tests does not know {other}"),
@@ -35,7 +36,7 @@ impl Place {
     }
 }
 
-fn on(pod: &Pod) -> Option<&str> {
+fn bound_worker(pod: &Pod) -> Option<&str> {
     pod.spec.as_ref()?.node_name.as_deref()
 }
 
@@ -44,45 +45,57 @@ fn ended(pod: &Pod) -> bool {
     matches!(phase, Some("Failed" | "Succeeded"))
 }
 
-/// Returns a worker that can run the Pod, if any. `open` lists the schedulable workers, and `all` the
+/// Returns a worker that can run the Pod, if any. `schedulable` lists the schedulable workers, and `all` the
 /// existing Pods.
-pub(crate) fn choose_worker<'a>(pod: &Pod, open: &'a [Place], all: &[Pod]) -> Option<&'a Place> {
-    let load = |place: &Place| all.iter().filter(|p| on(p) == Some(&place.name)).count();
-    let wished = wishes(pod);
-    let possible = open.iter().filter(|place| load(place) < place.room && accepted(pod, place, open, all));
-    possible.min_by_key(|place| (!wished.contains(&place.name), load(place)))
+pub(crate) fn choose_worker<'a>(
+    pod: &Pod,
+    schedulable: &'a [Candidate],
+    all: &[Pod],
+) -> Option<&'a Candidate> {
+    let load =
+        |candidate: &Candidate| all.iter().filter(|p| bound_worker(p) == Some(&candidate.name)).count();
+    let preferred = preferences(pod);
+    let possible = schedulable.iter().filter(|candidate| {
+        load(candidate) < candidate.capacity && is_feasible(pod, candidate, schedulable, all)
+    });
+    possible.min_by_key(|candidate| (!preferred.contains(&candidate.name), load(candidate)))
 }
 
 /// Returns the workers that the affinity prefers.
-fn wishes(pod: &Pod) -> BTreeSet<String> {
+fn preferences(pod: &Pod) -> BTreeSet<String> {
     let affinity = pod.spec.as_ref().and_then(|s| s.affinity.as_ref()?.node_affinity.as_ref());
     let terms =
         affinity.and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_ref()).into_iter();
-    let wishes = terms.flatten().flat_map(|t| t.preference.match_expressions.iter().flatten());
-    wishes.flat_map(|w| w.values.iter().flatten().cloned()).collect()
+    let preferences = terms.flatten().flat_map(|t| t.preference.match_expressions.iter().flatten());
+    preferences.flat_map(|w| w.values.iter().flatten().cloned()).collect()
 }
 
-fn accepted(pod: &Pod, place: &Place, open: &[Place], all: &[Pod]) -> bool {
+fn is_feasible(pod: &Pod, candidate: &Candidate, schedulable: &[Candidate], all: &[Pod]) -> bool {
     let spec = pod.spec.as_ref().unwrap();
     let selected =
-        spec.node_selector.iter().flatten().all(|(key, value)| place.label(key) == Some(value.as_str()));
+        spec.node_selector.iter().flatten().all(|(key, value)| candidate.label(key) == Some(value.as_str()));
     let affinity = spec.affinity.as_ref().and_then(|a| a.node_affinity.as_ref());
     let required = affinity.and_then(|a| a.required_during_scheduling_ignored_during_execution.as_ref());
     let fulfils = required.is_none_or(|r| {
-        r.node_selector_terms
-            .iter()
-            .any(|term| term.match_expressions.iter().flatten().all(|wish| place.fulfils(wish)))
+        r.node_selector_terms.iter().any(|term| {
+            term.match_expressions.iter().flatten().all(|requirement| candidate.fulfils(requirement))
+        })
     });
-    let here = || all.iter().filter(|p| on(p) == Some(&place.name) && !ended(p));
+    let here = || all.iter().filter(|p| bound_worker(p) == Some(&candidate.name) && !ended(p));
     // Anti-affinity applies in both directions.
-    let repels = |a: &Pod, b: &Pod| repelled(a).any(|term| matches(term.label_selector.as_ref(), b));
+    let repels =
+        |a: &Pod, b: &Pod| anti_affinity_terms(a).any(|term| matches(term.label_selector.as_ref(), b));
     selected
         && fulfils
         && !here().any(|other| repels(pod, other) || repels(other, pod))
-        && spec.topology_spread_constraints.iter().flatten().all(|c| keeps_even(c, pod, place, open, all))
+        && spec
+            .topology_spread_constraints
+            .iter()
+            .flatten()
+            .all(|c| satisfies_spread(c, pod, candidate, schedulable, all))
 }
 
-fn repelled(pod: &Pod) -> impl Iterator<Item = &PodAffinityTerm> {
+fn anti_affinity_terms(pod: &Pod) -> impl Iterator<Item = &PodAffinityTerm> {
     let affinity = pod.spec.as_ref().and_then(|s| s.affinity.as_ref()?.pod_anti_affinity.as_ref());
     affinity
         .and_then(|a| a.required_during_scheduling_ignored_during_execution.as_ref())
@@ -91,27 +104,29 @@ fn repelled(pod: &Pod) -> impl Iterator<Item = &PodAffinityTerm> {
 }
 
 fn matches(selector: Option<&LabelSelector>, pod: &Pod) -> bool {
-    let wanted = selector.and_then(|s| s.match_labels.as_ref());
-    wanted.is_some_and(|w| w.iter().all(|(key, value)| pod.labels().get(key) == Some(value)))
+    let required_labels = selector.and_then(|s| s.match_labels.as_ref());
+    required_labels.is_some_and(|w| w.iter().all(|(key, value)| pod.labels().get(key) == Some(value)))
 }
 
 /// Evaluates a `DoNotSchedule` constraint with `nodeTaintsPolicy: Honor`. It ignores terminating Pods,
 /// and topology domains with no schedulable worker.
-fn keeps_even(
+fn satisfies_spread(
     constraint: &TopologySpreadConstraint,
     pod: &Pod,
-    place: &Place,
-    open: &[Place],
+    candidate: &Candidate,
+    schedulable: &[Candidate],
     all: &[Pod],
 ) -> bool {
     let key = constraint.topology_key.as_str();
-    let Some(own) = place.label(key) else { return false };
-    let mut counts: BTreeMap<&str, i32> = open.iter().filter_map(|p| Some((p.label(key)?, 0))).collect();
+    let Some(own) = candidate.label(key) else { return false };
+    let mut counts: BTreeMap<&str, i32> =
+        schedulable.iter().filter_map(|p| Some((p.label(key)?, 0))).collect();
     let selector = constraint.label_selector.as_ref();
     let counted = |p: &&Pod| matches(selector, p) && p.metadata.deletion_timestamp.is_none() && !ended(p);
     for other in all.iter().filter(counted) {
-        let there = open.iter().find(|p| on(other) == Some(&p.name)).and_then(|p| p.label(key));
-        if let Some(count) = there.and_then(|there| counts.get_mut(there)) {
+        let domain =
+            schedulable.iter().find(|p| bound_worker(other) == Some(&p.name)).and_then(|p| p.label(key));
+        if let Some(count) = domain.and_then(|domain| counts.get_mut(domain)) {
             *count += 1;
         }
     }
