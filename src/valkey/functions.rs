@@ -1,5 +1,5 @@
-//! Reads and changes function libraries (`FUNCTION LOAD`). A node forwards its own to its replicas,
-//! but to no other primary.
+//! Lists, loads and deletes function libraries. Valkey replicates libraries to replicas, but not to
+//! other primaries.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
 use crate::model::functions::{Libraries, library_digest};
 
-/// Source texts by the names of the libraries. A text may contain any bytes.
+/// Library source code, keyed by library name. The code may contain arbitrary bytes.
 pub type Sources = BTreeMap<String, Vec<u8>>;
 
-/// `FUNCTION LIST WITHCODE`: all libraries; none if the node does not support the command.
+/// `FUNCTION LIST WITHCODE`. Returns an empty map if the node does not support the command.
 pub async fn list_libraries(node: &dyn Connection) -> Result<Sources, ValkeyError> {
     match node.call(&["FUNCTION", "LIST", "WITHCODE"]).await {
         Err(why) if why.is_unknown_command() => Ok(Sources::new()),
@@ -24,7 +24,7 @@ pub fn library_digests(sources: &Sources) -> Libraries {
     sources.iter().map(|(name, code)| (name.clone(), library_digest(code))).collect()
 }
 
-/// `FUNCTION LOAD REPLACE`. The name of the library is in its text.
+/// `FUNCTION LOAD REPLACE`. The code itself declares the library's name.
 pub async fn load_library(node: &dyn Connection, code: &[u8]) -> Result<(), ValkeyError> {
     run_command(node, vec![b"FUNCTION", b"LOAD", b"REPLACE", code]).await
 }

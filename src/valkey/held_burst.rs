@@ -1,9 +1,9 @@
-//! Makes a node execute many commands without any command of another client between them, where
-//! `MULTI` cannot be used.
+//! Held bursts: pipelines that a node runs without interleaving other clients' commands, for cases
+//! where `MULTI` cannot be used.
 //!
-//! The commands queue up behind a `WAIT` that never ends by itself. Once the node has received all of
-//! them, a second connection unblocks it, and the node executes them before it reads from any other
-//! socket. If the connection closes earlier, none is executed (measured on Valkey 8.0.1, 8.1.1 and
+//! The commands are queued behind a `WAIT` that blocks indefinitely. Once the node has received them
+//! all, a second connection unblocks the `WAIT`, and the node runs the commands before reading from any
+//! other socket. If the connection closes first, none of them run (measured on Valkey 8.0.1, 8.1.1 and
 //! 9.1.2).
 
 use std::time::Duration;
@@ -17,46 +17,46 @@ use super::protocol::client_list::client_field;
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
 
-/// Blocks a connection until another one unblocks it: no node has that many replicas.
+/// Blocks a connection until `CLIENT UNBLOCK`, because no node has a million replicas.
 pub const HOLD: [&str; 3] = ["WAIT", "1000000", "0"];
 
-/// Time between two checks whether the node has received all commands.
+/// How often to check whether the node has received all commands.
 const POLL: Duration = Duration::from_millis(1);
 
-/// A connection that is used for nothing but held bursts.
+/// A connection dedicated to held bursts.
 pub struct Carrier {
     connection: Box<dyn Connection>,
-    /// Its `CLIENT ID`.
+    /// The connection's `CLIENT ID`.
     id: String,
-    /// Bytes that the node will have read from it when the last burst has arrived.
+    /// The connection's expected `tot-net-in` byte count once the latest burst has fully arrived.
     sent: usize,
 }
 
-/// Commands behind the `WAIT` that holds them.
+/// Commands queued behind a blocking `WAIT`.
 pub struct HeldBurst<'a> {
     carrier: &'a Carrier,
     commands: Vec<Vec<&'a [u8]>>,
 }
 
 impl Carrier {
-    /// Takes a connection. `control` is another connection to the same node.
+    /// Wraps `connection`. `control` is a second connection to the same node.
     pub async fn new(connection: Box<dyn Connection>, control: &dyn Connection) -> Result<Self, ValkeyError> {
         let id = commands::client_id(connection.as_ref()).await?;
         let sent = received_bytes(control, &id).await?;
         Ok(Self { connection, id, sent })
     }
 
-    /// Returns its `CLIENT ID`.
+    /// Returns the connection's `CLIENT ID`.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Whether it can still be used. A node with a `timeout` closes it while it is idle.
+    /// Whether the connection is still open. A node with `timeout` set closes idle connections.
     pub fn is_open(&self) -> bool {
         self.connection.closed().now_or_never().is_none()
     }
 
-    /// Returns its next burst, which has to be sent exactly once.
+    /// Prepares the next burst, which must be sent exactly once.
     pub fn hold<'a>(&'a mut self, commands: Vec<Vec<&'a [u8]>>) -> HeldBurst<'a> {
         let commands: Vec<_> = [words(&HOLD)].into_iter().chain(commands).collect();
         self.sent += commands.iter().map(|words| encoded_bytes(words)).sum::<usize>();
@@ -65,29 +65,29 @@ impl Carrier {
 }
 
 impl HeldBurst<'_> {
-    /// Sends the burst, and returns its replies once it was unblocked. The first is that of `WAIT`.
+    /// Sends the burst and returns the replies once it is unblocked. The first reply is the `WAIT`'s.
     pub async fn send(&self) -> Vec<Result<Reply, ValkeyError>> {
         self.carrier.connection.call_many_bytes(&self.commands).await
     }
 
-    /// Whether the node has received all of it.
+    /// Whether the node has received the entire burst.
     pub async fn has_arrived(&self, control: &dyn Connection) -> Result<bool, ValkeyError> {
         Ok(received_bytes(control, &self.carrier.id).await? >= self.carrier.sent)
     }
 
-    /// Makes the node execute it.
+    /// Unblocks the burst, so that the node runs it.
     pub async fn unblock(&self, control: &dyn Connection) -> Result<(), ValkeyError> {
         control.call(&["CLIENT", "UNBLOCK", &self.carrier.id]).await.map(drop)
     }
 }
 
-/// Executes `commands` in one go, and returns their replies. `carrier` and `control` are two
-/// connections to the node. `meanwhile` runs again and again until the node has all commands. Then
-/// `permit` runs, right before the node executes them.
+/// Runs `commands` atomically and returns their replies. `carrier` and `control` are two connections to
+/// the node. `meanwhile` is called repeatedly until the node has received all commands, and `permit` is
+/// awaited just before they run.
 ///
 /// # Errors
-/// If `meanwhile`, `permit` or a connection fails. Nothing is then executed, unless the node was
-/// being unblocked.
+/// If `meanwhile`, `permit` or a connection fails. No command has run in that case, unless the unblock
+/// was already sent.
 pub async fn run_in_one_go<F: Future<Output = Result<(), ValkeyError>>>(
     carrier: Box<dyn Connection>,
     control: &dyn Connection,
@@ -109,8 +109,8 @@ pub async fn run_in_one_go<F: Future<Output = Result<(), ValkeyError>>>(
         let mut replies = burst.send().await;
         replies.remove(0).map(|_| replies)
     };
-    // Building a long burst uses up tokio's budget in every poll. This macro rotates the order of the
-    // two futures; in a fixed order, `meanwhile` would not run for seconds.
+    // Building a long burst exhausts tokio's cooperative budget on every poll. `try_join!` alternates
+    // which future it polls first; a fixed order would starve `meanwhile` for seconds.
     let (replies, ()) = tokio::try_join!(send, release)?;
     Ok(replies)
 }
@@ -135,8 +135,8 @@ mod tests {
 
     use super::*;
 
-    /// A connection that needs some of tokio's budget for each command, as one of fred does. It
-    /// fails a burst as soon as that is built.
+    /// A mock connection that, like fred, consumes tokio's cooperative budget for each command. It
+    /// fails each burst after building it.
     struct Cooperative;
 
     impl Connection for Cooperative {

@@ -1,4 +1,4 @@
-//! Reads the counters of a primary's slots, and samples the sizes of its keys.
+//! Reads a primary's per-slot counters and samples its key sizes.
 
 use std::ops::RangeInclusive;
 
@@ -9,18 +9,18 @@ use super::protocol::{Info, parse_slot_stats};
 use crate::model::balance::{Reading, part_of};
 use crate::model::{NodeId, SLOTS};
 
-/// The keys of each slot whose size is read. Times the number of keys, their mean was within a
-/// factor of 1.9 of the largest slots (measured with 200 tenants). Rare large keys are missed.
+/// Number of keys sampled per slot. For the largest slots, the mean size times the key count was within
+/// a factor of 1.9 of the true size (measured with 200 tenants). Rare large keys are missed.
 const SAMPLED_KEYS: usize = 4;
 
-/// The slots of one burst, which takes the node about a millisecond.
+/// Slots sampled per pipeline, which takes the node about a millisecond.
 const BURST_SLOTS: usize = 128;
 
-/// The slots of one reply while only sizes are read. The decoded reply takes 3 kB for each slot, and
-/// many clusters may scale at once.
+/// Slots per request when measuring only sizes. This bounds memory use: a decoded reply takes 3 kB per
+/// slot, and many clusters may scale at once.
 const SURVEYED_SLOTS: u16 = 1024;
 
-/// Reads the counters in one burst.
+/// Reads all slots' counters with one pipeline.
 pub async fn read_counters(node: &dyn Connection, has_io_threads: bool) -> Result<Reading, ValkeyError> {
     read_slot_counters(node, has_io_threads, 0..=SLOTS - 1).await
 }
@@ -51,9 +51,9 @@ async fn read_slot_counters(
     })
 }
 
-/// Returns the counters of a primary, and the result of [`sample_key_sizes`] for them.
+/// Returns a primary's counters and its key sizes from [`sample_key_sizes`].
 pub async fn read_sizes(node: &dyn Connection) -> Result<(Reading, Vec<(u16, u64)>), ValkeyError> {
-    // Only the time of the main thread depends on `io-threads`.
+    // `io-threads` only affects the main thread's CPU time, which is not needed here.
     let read_from = |first: u16| read_slot_counters(node, false, first..=first + SURVEYED_SLOTS - 1);
     let mut reading = read_from(0).await?;
     for first in (SURVEYED_SLOTS..SLOTS).step_by(SURVEYED_SLOTS.into()) {
@@ -63,7 +63,7 @@ pub async fn read_sizes(node: &dyn Connection) -> Result<(Reading, Vec<(u16, u64
     Ok((reading, sizes))
 }
 
-/// Returns the mean bytes of a few keys in each slot that has keys in database 0.
+/// Returns the mean size in bytes of a few sampled keys, for each slot that has keys in database 0.
 pub async fn sample_key_sizes(
     node: &dyn Connection,
     reading: &Reading,

@@ -1,29 +1,29 @@
-//! Commands that pause the writers of a primary (`CLIENT PAUSE WRITE`). Reads go on, and each pause
-//! ends by itself.
+//! Pauses writes on a primary (`CLIENT PAUSE WRITE`). Reads continue, and every pause expires
+//! automatically.
 
 use super::connection::Connection;
 use super::protocol::client_list::queued_bytes_in;
 use super::protocol::error::ValkeyError;
 use super::protocol::guard_commands::{self, Burst};
 
-/// Sends commands together. Only the last one has to succeed.
+/// Pipelines the commands. Only the last one has to succeed.
 pub async fn send(node: &dyn Connection, burst: &Burst) -> Result<(), ValkeyError> {
     let burst: Vec<Vec<&str>> =
         burst.iter().map(|words| words.iter().map(String::as_str).collect()).collect();
     node.call_many(&burst).await.pop().ok_or(ValkeyError::Reset)??.ok()
 }
 
-/// Pauses writes for this many milliseconds. A longer pause that is in force stays.
+/// Pauses writes for `ms` milliseconds. This does not shorten an existing pause.
 pub async fn pause_writes(node: &dyn Connection, ms: u64) -> Result<(), ValkeyError> {
     send(node, &guard_commands::pause(ms)).await
 }
 
-/// Lifts the pause. The pauses of a hand-over and of a slot migration are not affected.
+/// Lifts the pause. Pauses caused by a planned failover or a slot migration are unaffected.
 pub async fn lift_pause(node: &dyn Connection) -> Result<(), ValkeyError> {
     send(node, &guard_commands::lift()).await
 }
 
-/// Returns how many bytes blocked clients have sent that are not executed yet.
+/// Returns the size in bytes of the commands that blocked clients have queued.
 pub async fn queued_bytes(node: &dyn Connection) -> Result<u64, ValkeyError> {
     let list = node.call(&["CLIENT", "LIST", "TYPE", "normal"]).await?;
     Ok(queued_bytes_in(&list.lossy_text()?))

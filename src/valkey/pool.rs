@@ -1,7 +1,7 @@
-//! Keeps connections from one pass over a cluster to the next: as many per node as were in use at
-//! the same time, and only those without an error.
+//! A per-cluster pool that reuses healthy connections across passes. For each node, it grows to the
+//! peak number of concurrent connections.
 //!
-//! A kept connection leads to the same process as before. It is dropped
+//! A pooled connection never reconnects, so it always talks to the same process. It is dropped:
 //!
 //! - after its first error,
 //! - when the other end has closed it,
@@ -22,7 +22,7 @@ use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
 use crate::util::mutex::lock;
 
-/// The unused connections of one cluster. Clones share them.
+/// One cluster's idle connections. Clones share the same pool.
 #[derive(Clone, Default)]
 pub struct ConnectionPool(Arc<Mutex<BTreeMap<SocketAddr, Vec<Idle>>>>);
 
@@ -38,17 +38,17 @@ impl fmt::Debug for ConnectionPool {
 }
 
 impl ConnectionPool {
-    /// Drops the connections to all other addresses.
+    /// Drops the connections to any address not in `addresses`.
     pub fn retain(&self, addresses: &BTreeSet<SocketAddr>) {
         lock(&self.0).retain(|addr, _| addresses.contains(addr));
     }
 
-    /// Returns the number of unused connections.
+    /// Returns the number of idle connections.
     pub fn len(&self) -> usize {
         lock(&self.0).values().map(Vec::len).sum()
     }
 
-    /// Whether there are none.
+    /// Whether the pool has no idle connections.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -67,15 +67,15 @@ impl ConnectionPool {
     }
 }
 
-/// Whether an open connection with the first options can be used for the second. The time limit for
-/// connecting does not matter any more.
+/// Whether a connection opened with options `a` can serve a request for `b`. The connect timeout is
+/// irrelevant once connected.
 fn can_reuse(a: &ConnectOptions, b: &ConnectOptions) -> bool {
     let limits = CommandTimeouts { connect: b.limits.connect, ..a.limits };
     limits == b.limits
         && (&a.username, &a.password, &a.tls, &a.former) == (&b.username, &b.password, &b.tls, &b.former)
 }
 
-/// Takes kept connections, or opens new ones.
+/// A connector that reuses pooled connections when possible.
 pub struct PooledConnector<'c> {
     kept: &'c ConnectionPool,
     connector: &'c dyn Connector,
@@ -104,7 +104,7 @@ struct PooledConnection {
     addr: SocketAddr,
     idle: Option<Idle>,
     kept: ConnectionPool,
-    /// Whether a reply was an error of the connection, or is still missing.
+    /// Whether the last call hit a connection error or has not completed.
     faulty: AtomicBool,
 }
 

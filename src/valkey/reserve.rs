@@ -1,7 +1,8 @@
-//! Falls back to a monitor's open connection when a node admits no new one: it has reached `maxclients`, its
-//! certificate has expired, or the passwords no longer match.
+//! Falls back to a monitor's open connection when a node rejects new connections, because it has
+//! reached `maxclients`, its certificate has expired, or the passwords no longer match.
 //!
-//! The monitor authenticated that node when it connected, and is never idle long enough for the node's `timeout`.
+//! The monitor verified the node when it connected, and is never idle long enough to hit the node's
+//! `timeout`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,7 +14,7 @@ use futures::future::BoxFuture;
 use super::session::SharedConnection;
 use super::{ConnectOptions, Connection, Connector, ValkeyError};
 
-/// Opens connections, or shares an open one. It must not be used for blocking commands.
+/// Opens a new connection, falling back to the monitor's. Must not be used for blocking commands.
 pub struct ReserveConnector {
     /// Opens new connections.
     pub connector: Arc<dyn Connector>,

@@ -1,5 +1,5 @@
-//! A small test server that speaks enough RESP for the client library, and real servers with the
-//! system users of the operator.
+//! Test helpers: a mock server that speaks just enough RESP for the client library, and real servers
+//! configured with the operator's system users.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,11 +16,11 @@ use tokio::task::JoinHandle;
 use super::{CommandTimeouts, ConnectOptions, Ports};
 use crate::resources::Credentials;
 
-/// Returns the reply of a test server to a command: raw bytes, [`CLOSE`] or [`SILENCE`]. `None` is
-/// the default reply.
+/// Maps a command to the mock server's reply: raw RESP, [`CLOSE`] or [`SILENCE`]. `None` selects the
+/// default reply.
 pub(crate) type Script = dyn Fn(&[String]) -> Option<String> + Send + Sync;
 
-/// A server on its own loopback port. It and its connections end when it is dropped.
+/// A mock server on its own loopback port. Dropping it stops the server and closes its connections.
 pub(crate) struct TinyServer {
     pub(crate) addr: SocketAddr,
     task: JoinHandle<()>,
@@ -34,7 +34,8 @@ impl Drop for TinyServer {
 }
 
 impl TinyServer {
-    /// Starts a server that replies as `script` says. Greetings and `PING` have default replies.
+    /// Starts a server that replies according to `script`. Handshake commands and `PING` have default
+    /// replies.
     pub(crate) async fn start(script: impl Fn(&[String]) -> Option<String> + Send + Sync + 'static) -> Self {
         Self::start_at("127.0.0.1:0".parse().unwrap(), script).await
     }
@@ -62,7 +63,7 @@ impl TinyServer {
         Self { addr, task, open }
     }
 
-    /// Waits until this number of connections is open.
+    /// Waits until exactly `wanted` connections are open.
     pub(crate) async fn until_open(&mut self, wanted: usize) {
         let wait = self.open.wait_for(|n| *n == wanted);
         tokio::time::timeout(Duration::from_secs(5), wait)
@@ -89,9 +90,9 @@ async fn serve(stream: TcpStream, script: Arc<Script>) {
     }
 }
 
-/// The reply of a script that closes the connection.
+/// A script returns this to close the connection.
 pub(crate) const CLOSE: &str = "close";
-/// The reply of a script that never arrives.
+/// A script returns this to stop replying.
 pub(crate) const SILENCE: &str = "silence";
 
 fn greeting(argv: &[String]) -> Option<String> {
@@ -105,7 +106,7 @@ fn greeting(argv: &[String]) -> Option<String> {
     }
 }
 
-/// Returns a text as a bulk string.
+/// Encodes `text` as a bulk string.
 pub(crate) fn bulk(text: &str) -> String {
     format!("${}\r\n{text}\r\n", text.len())
 }
@@ -113,7 +114,7 @@ pub(crate) fn bulk(text: &str) -> String {
 async fn command(read: &mut BufReader<tokio::net::tcp::OwnedReadHalf>) -> Option<Vec<String>> {
     let first = line(read).await?;
     let Some(count) = first.strip_prefix('*') else {
-        // fred greets with one plain line: `HELLO 3 AUTH user password`.
+        // fred sends its handshake as an inline command: `HELLO 3 AUTH user password`.
         return Some(first.split_whitespace().map(str::to_owned).collect());
     };
     let mut argv = Vec::new();
@@ -133,7 +134,7 @@ async fn line(read: &mut BufReader<tokio::net::tcp::OwnedReadHalf>) -> Option<St
     Some(line.trim_end().to_owned())
 }
 
-/// Returns options without credentials and with short time limits.
+/// Returns options with short timeouts and no credentials.
 pub(crate) fn access() -> ConnectOptions {
     let limits = CommandTimeouts {
         connect: Duration::from_millis(300),
@@ -143,7 +144,7 @@ pub(crate) fn access() -> ConnectOptions {
     ConnectOptions { limits, ..ConnectOptions::default() }
 }
 
-/// Returns a script with these replies by command line, and default replies for everything else.
+/// Returns a script that maps these command lines to replies, and uses the defaults otherwise.
 pub(crate) fn answers(
     pairs: &[(&str, &str)],
 ) -> impl Fn(&[String]) -> Option<String> + Send + Sync + 'static {
@@ -155,16 +156,17 @@ pub(crate) fn answers(
 /// The Valkey versions of the recorded replies.
 pub(crate) const LINES: [&str; 3] = ["8.0", "8.1", "9.1"];
 
-/// Returns a recorded reply of a real server, `core/src/protocol/testdata/<line>-<what>.txt`.
+/// Returns a reply recorded from a real server, stored in
+/// `core/src/protocol/testdata/<line>-<what>.txt`.
 pub(crate) fn recorded(line: &str, what: &str) -> String {
     let path = format!("{}/core/src/protocol/testdata/{line}-{what}.txt", env!("CARGO_MANIFEST_DIR"));
     std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{path}: {e}"))
 }
 
-/// The ports of all real servers: each has its own address.
+/// The ports shared by all real servers, each of which has its own IP address.
 pub(crate) const REAL_PORTS: Ports = Ports { client: PORT, bus: PORT + 10_000 };
 
-/// Starts a real server at the next address of a subnet, with further settings as `--name value`.
+/// Starts a real server at the subnet's next address. `settings` are extra `--name value` arguments.
 pub(crate) fn start_server(
     program: &str,
     subnet: &mut Subnet,

@@ -1,7 +1,6 @@
 //! Arms and renews the [fences](crate::model::fence) of one cluster.
 //!
-//! Each fence has a task that runs beside the passes, because a pass may take longer than a fence
-//! waits.
+//! Each fence is renewed by a background task, because a pass can outlast the fence's timeout.
 
 mod connection;
 
@@ -19,14 +18,14 @@ use crate::util::ticks::last_tick;
 use connection::FenceConnection;
 pub use connection::{Permit, Renewal};
 
-/// Pause after a renewal that has failed or was not allowed.
+/// Retry delay after a renewal failed or was not permitted.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// Renewals are brought forward by up to this time, so that those of all clusters run in batches.
+/// Renewals run up to this much early, so that they are batched across clusters.
 const TICK: Duration = Duration::from_millis(125);
 static FIRST_TICK: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// The fences of one cluster. Dropping this disarms them, as the end of the process does.
+/// One cluster's fences. Dropping this disarms them, as does exiting the process.
 #[derive(Default)]
 pub struct Fences(BTreeMap<PodUid, Task>);
 
@@ -42,8 +41,8 @@ impl std::fmt::Debug for Fences {
 }
 
 impl Fences {
-    /// Renews the fences of the Pods with a renewal, lets those of the Pods with `None` close, and
-    /// disarms all others.
+    /// Renews the fence of each Pod mapped to `Some`, lets the fence trip for Pods mapped to `None`,
+    /// and disarms all other fences.
     pub fn keep(&mut self, orders: BTreeMap<PodUid, Option<Renewal>>) {
         self.0.retain(|pod, _| orders.contains_key(pod));
         for (pod, order) in orders {
@@ -63,8 +62,8 @@ impl Fences {
     }
 }
 
-/// Renews one fence for as long as it is ordered and permitted. The last connection stays open in
-/// any case, because closing it would disarm the fence.
+/// Keeps renewing one fence while renewal is requested and permitted. When renewals stop, the last
+/// connection stays open, because closing it would disarm the fence.
 async fn renew(mut orders: watch::Receiver<Option<Renewal>>) {
     let mut connection = FenceConnection::default();
     loop {

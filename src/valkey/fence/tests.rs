@@ -1,4 +1,4 @@
-//! Arms fences on real servers of each version.
+//! Tests fences against real servers of each version.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -19,7 +19,7 @@ use crate::valkey::{Connection, Connector, FredConnector, commands};
 
 const OPEN: WriteCondition = WriteCondition { replicas: 0, lag_s: 10 };
 
-/// Longer than a fence waits.
+/// Long enough for an unrenewed fence to trip.
 const PAST_CLOSING: Duration = Duration::from_millis(CLOSES_AFTER_MS + 1000);
 
 struct Node {
@@ -52,9 +52,9 @@ impl Node {
         self.client.call(&["SET", "key", "value"]).map(drop).map_err(|error| error.to_string())
     }
 
-    /// Arms a fence, and returns when the node has it.
+    /// Arms a fence and waits until the node has received it.
     async fn arm(&self, fence: Fence, permit: Permit) -> Fences {
-        // The first password is one that the node does not have yet.
+        // Simulate a rotation in which the node only accepts the previous password.
         let access = ConnectOptions {
             username: Some(OPERATOR_USER.to_owned()),
             password: Some("next".to_owned()),
@@ -89,7 +89,7 @@ async fn wait_until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// Runs a test with a primary and its replica, on all versions at the same time.
+/// Runs a test against a primary and its replica, on all versions concurrently.
 async fn on_each_version(test: impl AsyncFn(Node, Node)) {
     let run = async |program: String| {
         let subnet = &mut Subnet::claim(PORT);

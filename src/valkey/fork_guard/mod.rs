@@ -22,19 +22,20 @@ use task::{Request, Shared};
 pub use crate::model::fork_guard::Order;
 pub use task::Primary;
 
-/// How long the failure of a guard is remembered. It covers the longest delay of a new Pod.
+/// How long a guard's failure is remembered. This exceeds or equals the maximum backoff for creating a
+/// Pod.
 const REMEMBERED: Duration = Duration::from_mins(10);
 
-/// Why a guard has not taken an order.
+/// Why a guard rejected an order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// The fork cannot fit.
+    /// There is not enough memory for the fork.
     Failed(GuardFailure),
-    /// The guard has ended, or there is none.
+    /// No guard is running.
     Ended,
 }
 
-/// The guards of one cluster. Clones share them.
+/// One cluster's fork guards. Clones share the same guards.
 #[derive(Clone, Debug, Default)]
 pub struct ForkGuards(Arc<Mutex<BTreeMap<PodUid, Guard>>>);
 
@@ -45,7 +46,7 @@ struct Guard {
 }
 
 impl ForkGuards {
-    /// Returns the guards that run, and those that have failed recently.
+    /// Returns the states of running and recently failed guards.
     pub fn states(&self) -> BTreeMap<PodUid, GuardState> {
         let mut guards = lock(&self.0);
         guards.retain(|_, guard| {
@@ -55,10 +56,10 @@ impl ForkGuards {
         guards.iter().map(|(uid, guard)| (uid.clone(), guard.shared.current_state())).collect()
     }
 
-    /// Gives an order to the running guard of a Pod, and returns when it is in force.
+    /// Sends an order to a Pod's running guard and waits for it to take effect.
     ///
     /// # Errors
-    /// If no guard runs, or the fork cannot fit.
+    /// If no guard is running, or there is not enough memory for the fork.
     pub async fn renew(&self, on: &PodUid, order: Order) -> Result<(), Refusal> {
         let (reply, answer) = oneshot::channel();
         let requests = lock(&self.0).get(on).map(|guard| guard.requests.clone()).ok_or(Refusal::Ended)?;
@@ -66,14 +67,14 @@ impl ForkGuards {
         answer.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
     }
 
-    /// Starts a guard on a connection of its own, and returns when the order is in force.
+    /// Starts a guard on a dedicated connection and waits for the order to take effect.
     ///
     /// # Errors
-    /// If the node does not reply or is no primary, or the fork cannot fit.
+    /// If the node is unresponsive or not a primary, or there is not enough memory for the fork.
     pub async fn start(&self, on: &Target, primary: Primary, order: Order) -> Result<(), Refusal> {
         let (requests, inbox) = mpsc::unbounded_channel();
         let (reply, answer) = oneshot::channel();
-        // The cause of the last failure is reported until a copy succeeds.
+        // Keep reporting the last failure until a fork completes successfully.
         let failure = lock(&self.0).get(&on.uid).and_then(|guard| guard.shared.current_state().failure);
         let state = GuardState {
             shard: on.shard,
@@ -101,8 +102,8 @@ impl ForkGuards {
         }
     }
 
-    /// Keeps the guard of a Pod from lifting a pause for as long as the result lives. `None` if no
-    /// guard runs.
+    /// Prevents a Pod's fork guard from unpausing writes until the returned lock is dropped. Returns
+    /// `None` if no guard is running.
     pub async fn suspend(&self, on: &PodUid) -> Option<OwnedMutexGuard<()>> {
         let shared = lock(&self.0).get(on).map(|guard| Arc::clone(&guard.shared))?;
         let held = Arc::clone(&shared.unpause_lock).lock_owned().await;

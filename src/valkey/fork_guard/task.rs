@@ -1,4 +1,4 @@
-//! The loop of one guard: read the primary, and carry out what the guard decides.
+//! A fork guard's control loop, which polls the primary and executes the guard's actions.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,32 +21,33 @@ use crate::valkey::protocol::guard_commands::{self, SECTIONS};
 use crate::valkey::release::Releaser;
 use crate::valkey::{commands, pause};
 
-/// Time limit for the replies to a dead man's switch. It must not close its connection earlier.
+/// Reply timeout for a dead man's switch. It is long because timing out closes the connection, which
+/// disarms the switch.
 const SWITCH_REPLY: Duration = Duration::from_mins(1);
 
-/// A primary that is to be guarded.
+/// The primary to guard.
 pub struct Primary {
-    /// A connection for the guard alone.
+    /// The guard's dedicated connection.
     pub node: Box<dyn Connection>,
-    /// Opens further connections.
+    /// Opens additional connections.
     pub connector: Arc<dyn Connector>,
-    /// Its address.
+    /// The primary's address.
     pub addr: SocketAddr,
-    /// The options of further connections.
+    /// Options for additional connections.
     pub access: ConnectOptions,
 }
 
-/// An order, and where to report that it is in force.
+/// An order, and the channel for confirming that it has taken effect.
 pub(super) type Request = (Order, oneshot::Sender<Result<(), GuardFailure>>);
 
-/// What a task shares with the passes.
+/// State shared between a guard task and the reconcile passes.
 #[derive(Debug)]
 pub(super) struct Shared {
     /// The state, and when it last changed.
     pub(super) state: Mutex<(GuardState, Instant)>,
-    /// Held by whoever may lift the pause of the node.
+    /// Must be held to unpause the node.
     pub(super) unpause_lock: Arc<tokio::sync::Mutex<()>>,
-    /// Whether the process is about to end.
+    /// Whether the operator is shutting down.
     pub(super) is_stopping: AtomicBool,
 }
 
@@ -72,7 +73,7 @@ struct Task {
     is_switch_renewed: bool,
     shared: Arc<Shared>,
     guard: ForkGuard,
-    /// Waits until the order is in force.
+    /// Notifies the waiting pass once the order has taken effect.
     reply: Option<oneshot::Sender<Result<(), GuardFailure>>>,
     reading: Reading,
     began: Instant,
@@ -106,7 +107,8 @@ pub(super) async fn guard_until_copied(
         failure = Some(GuardFailure::SourceLost);
     }
     tracing::info!(%pod, delayed_ms = task.guard.delayed_ms(), ?failure, ?error, "fork guard ended");
-    // Clean up after an error, unless a child may be running: then the next guard inherits the pause.
+    // Clean up after an error, unless the forked child may still be running. In that case, the next
+    // guard inherits the pause.
     if error.is_some() && !task.guard.has_fork() {
         let actions = task.guard.leave();
         if let Err(error) = task.carry_out(actions).await {
@@ -231,7 +233,8 @@ impl Task {
 
     /// Arms a dead man's switch on a new connection. Returns `None` if connecting fails.
     ///
-    /// No sync may start then. The previous switch stays, and aborts a running fork unless a renewal succeeds in time.
+    /// After such a failure, no sync may start. The previous switch stays armed, and aborts any running
+    /// fork unless a renewal succeeds in time.
     async fn arm_switch(&self) -> Option<AbortOnDropHandle<()>> {
         let Primary { connector, addr, access, .. } = &self.primary;
         let mut access = access.clone();

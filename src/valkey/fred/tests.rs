@@ -1,4 +1,4 @@
-//! Tests connections to a small test server: unsuitable defaults of fred must have no effect.
+//! Tests the workarounds for fred's defaults against a mock server.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Instant;
@@ -7,8 +7,8 @@ use super::*;
 use crate::valkey::testing::{CLOSE, SILENCE, TinyServer, access, answers};
 
 fn unbound_port() -> SocketAddr {
-    // A port that is bound but never accepts would still complete handshakes; an unbound one
-    // refuses.
+    // Use an unbound port, because a listening socket completes TCP handshakes even if it never
+    // accepts.
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1)
 }
 
@@ -93,7 +93,7 @@ async fn a_silent_command_costs_the_limit_and_no_more() {
     let begun = Instant::now();
     assert_eq!(code(node.call(&["STOP"]).await), "Timeout");
     assert!(begun.elapsed() < Duration::from_millis(800), "{:?}", begun.elapsed());
-    // From here on the connection is unusable, and reports that at once.
+    // After a timeout, further calls fail immediately.
     assert_eq!(code(node.call(&["PING"]).await), "Reset");
     assert_eq!(
         node.call_many(&[vec!["PING"], vec!["PING"]]).await,

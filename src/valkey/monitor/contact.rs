@@ -1,4 +1,4 @@
-//! Keeps what a monitor has last read of a node, for the time after the node is lost.
+//! Remembers a node's last monitored state, for use after the node is lost.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::health_info::HealthInfo;
 use crate::model::fence::{CLOSES_AFTER_MS, LastContact};
 
-/// What the replies to `INFO` of one node have shown.
+/// State derived from one node's `INFO` replies.
 #[derive(Default)]
 pub(super) struct ContactLog {
     /// The last [`HealthInfo::renewals`].

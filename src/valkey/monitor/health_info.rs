@@ -21,14 +21,15 @@ enum Alarm {
 #[derive(Default, Debug)]
 pub(super) struct HealthInfo {
     alarms: Vec<Alarm>,
-    /// The lines that show whether the node accepts writes and clients, or count an administrator's commands.
+    /// The `INFO` lines in which any change triggers a pass: whether the node accepts writes and
+    /// connections, and the administrative command counters.
     watched: String,
     has_no_fork: bool,
     pub(super) has_replica: bool,
     pub(super) has_blocked_clients: bool,
     /// `rdb_changes_since_last_save`, which counts writes.
     pub(super) changes: Option<u64>,
-    /// The statistics of `CLIENT KILL`, which change with each renewal of a fence.
+    /// The `CLIENT KILL` statistics, which change with each fence renewal.
     pub(super) renewals: String,
 }
 
@@ -84,7 +85,8 @@ impl HealthInfo {
     /// Whether the node needs a pass, given its previous reply on this connection.
     pub(super) fn needs_pass(&self, previous: Option<&Self>) -> bool {
         let Some(previous) = previous else { return !self.alarms.is_empty() };
-        // The next sync may already be waiting when the last one ends, or a backoff may end.
+        // Keep triggering while a sync awaits its fork: it may have queued behind the previous sync, or
+        // be waiting out a backoff.
         let awaits_fork = self.has_no_fork && self.alarms.contains(&Alarm::SyncWaiting);
         let has_new_alarm = self.alarms.iter().any(|alarm| !previous.alarms.contains(alarm));
         awaits_fork || has_new_alarm || self.watched != previous.watched

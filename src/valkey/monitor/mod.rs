@@ -1,5 +1,4 @@
-//! Manages all health monitors of the operator: which are wanted, which are connected, and how many
-//! connections were lost.
+//! Starts and stops the health monitors, and tracks their connection state and lost connections.
 
 pub mod connection;
 mod contact;
@@ -23,18 +22,18 @@ use crate::util::ticks::last_tick;
 use connection::{Change, Event, HealthMonitor, Link, LinkSettings};
 use contact::ContactLog;
 
-/// Connections that are opened at the same time: enough for a thousand nodes per second, few enough
-/// at start.
+/// Maximum concurrent connection attempts. This allows a thousand nodes per second without a spike at
+/// startup.
 const OPENING: usize = 64;
 
-/// Clusters that are first seen within this time are polled together. A batch of a thousand nodes would delay failovers.
+/// Clusters first seen within the same window are polled as a batch. The window is short because a
+/// batch of a thousand nodes would delay failovers.
 const BATCH: Duration = Duration::from_millis(50);
 
-/// Whether something has happened that is more urgent than the current work.
+/// Returns whether the current work should be abandoned for something more urgent.
 pub type Interrupt = Arc<dyn Fn() -> bool + Send + Sync>;
 
-/// Keeps one monitor for every wanted member of every cluster `C`; `M` identifies a member within
-/// its cluster.
+/// Runs one monitor per member. `C` identifies a cluster, and `M` a member within it.
 pub struct HealthMonitors<C, M> {
     settings: LinkSettings,
     opening: Arc<Semaphore>,
@@ -59,7 +58,7 @@ struct Kept {
 enum State {
     #[default]
     Down,
-    /// The connection was lost because the host acknowledged nothing, and there is no new one.
+    /// The host stopped acknowledging packets, and the monitor has not reconnected.
     Unacknowledged,
     Up,
     Slow,
@@ -87,14 +86,14 @@ impl Drop for Kept {
     }
 }
 
-/// Numbers for the metrics.
+/// Connection counts for the metrics.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LinkCounts {
-    /// Connections that are wanted now.
+    /// Number of monitored nodes.
     pub wanted: usize,
-    /// Connections that are up now.
+    /// Number of connected monitors.
     pub up: usize,
-    /// Connections lost since the start, by [`ValkeyError::code`].
+    /// Connections lost since startup, by [`ValkeyError::code`].
     pub lost: BTreeMap<&'static str, u64>,
 }
 
@@ -103,7 +102,7 @@ where
     C: Ord + Clone + Send + 'static,
     M: Ord + Clone + Send + 'static,
 {
-    /// Returns an instance without monitors. Every change is sent to `events`; a closed receiver is
+    /// Creates an empty set of monitors. Every change is sent to `events`; a closed receiver is
     /// ignored.
     pub fn new(settings: LinkSettings, events: mpsc::UnboundedSender<Event<C, M>>) -> Self {
         let opening = Arc::new(Semaphore::new(OPENING));
@@ -111,9 +110,9 @@ where
         Self { settings, opening, started: Instant::now(), events, kept, counts, losses }
     }
 
-    /// Makes the monitors of `cluster` equal to `wanted`: starts those that are missing, drops
-    /// those that are not wanted any more, and replaces those with another address. New credentials apply from
-    /// the next connection on, because the node may not admit another one.
+    /// Reconciles the cluster's monitors with `members`: starts missing monitors, stops obsolete ones,
+    /// and restarts any whose address changed. New credentials only apply on the next reconnect,
+    /// because the node might reject a new connection.
     pub fn keep(&self, cluster: &C, wanted: &[(M, SocketAddr)], access: &ConnectOptions) {
         let mut all = lock(&self.kept);
         let links = all.entry(cluster.clone()).or_default();
@@ -152,8 +151,7 @@ where
         lock(&self.losses).get(cluster).copied().unwrap_or(0)
     }
 
-    /// Returns a check that is true once a connection to a member of this cluster is lost from now
-    /// on.
+    /// Returns a predicate that becomes true the next time this cluster loses a connection.
     pub fn lost_since(&self, cluster: &C) -> Interrupt
     where
         C: Sync,
@@ -170,9 +168,8 @@ where
             .is_some_and(|kept| lock(&kept.state).is_up())
     }
 
-    /// Returns the members of this cluster that reply slowly while most do not. If half of them or
-    /// more are slow, the cause may as well be the network or this process, which says nothing
-    /// about a node.
+    /// Returns the cluster's slow members. Returns none if at least half are slow, because the cause
+    /// could then be the network or the operator itself.
     pub fn slow(&self, cluster: &C) -> BTreeSet<M> {
         let all = lock(&self.kept);
         let Some(links) = all.get(cluster) else { return BTreeSet::new() };
@@ -181,8 +178,8 @@ where
         if 2 * slow.len() < links.len() { slow } else { BTreeSet::new() }
     }
 
-    /// Returns the members of this cluster whose hosts have stopped acknowledging what is sent to
-    /// them. A busy node is not among them.
+    /// Returns the members whose hosts have stopped acknowledging TCP packets. Nodes that are merely
+    /// busy are not included.
     pub fn unacknowledged(&self, cluster: &C) -> BTreeSet<M> {
         let all = lock(&self.kept);
         let links = all.get(cluster).into_iter().flatten();
@@ -190,8 +187,8 @@ where
         lost.map(|(member, _)| member.clone()).collect()
     }
 
-    /// Returns a check that is true while the host of a member of this cluster acknowledges nothing,
-    /// apart from those in `known`.
+    /// Returns a predicate that is true while any member not in `known` has a host that is not
+    /// acknowledging packets.
     pub fn unacknowledged_beyond(&self, cluster: &C, known: &BTreeSet<M>) -> Interrupt {
         let all = lock(&self.kept);
         let others = all.get(cluster).into_iter().flatten().filter(|(member, _)| !known.contains(member));
@@ -199,14 +196,14 @@ where
         Arc::new(move || states.iter().any(|state| *lock(state) == State::Unacknowledged))
     }
 
-    /// Returns what was last read of the members of this cluster that have no connection now.
+    /// Returns the last monitored state of each disconnected member.
     pub fn last_contacts(&self, cluster: &C) -> BTreeMap<M, LastContact> {
         let all = lock(&self.kept);
         let lost = all.get(cluster).into_iter().flatten().filter(|(_, kept)| !lock(&kept.state).is_up());
         lost.filter_map(|(member, kept)| Some((member.clone(), lock(&kept.contact).last?))).collect()
     }
 
-    /// Returns the current numbers.
+    /// Returns the current connection counts.
     pub fn counts(&self) -> LinkCounts {
         let all = lock(&self.kept);
         let links = || all.values().flat_map(BTreeMap::values);
@@ -249,7 +246,7 @@ where
             }
             let event =
                 Event { cluster: cluster.clone(), member: member.clone(), change, at: Instant::now() };
-            // The receiver is closed only while the operator stops.
+            // The receiver is only closed during shutdown.
             let _ = events.send(event);
         };
         let task = tokio::spawn(monitor.run(report)).abort_handle();
@@ -257,7 +254,7 @@ where
     }
 }
 
-/// Returns the options for one member. Those for others are removed, to save memory in a large cluster.
+/// Returns the options with only this member's transport exceptions, to save memory in large clusters.
 fn options_for_member(access: &ConnectOptions, addr: SocketAddr) -> ConnectOptions {
     let mut exceptions = access.exceptions.clone();
     exceptions.plain_text.retain(|ip| *ip == addr.ip());

@@ -1,5 +1,5 @@
-//! Tests health monitors with small test servers, in real time: sockets do not wait for a paused
-//! clock.
+//! Tests health monitors against mock servers. The tests run in real time, because tokio's paused clock
+//! does not wait for sockets.
 
 use std::time::Duration;
 
@@ -113,7 +113,7 @@ async fn a_server_that_is_loading_is_there() {
     let server = TinyServer::start(loading).await;
     links.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
-    // Several intervals.
+    // Wait for several polling intervals.
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(links.is_up(&"a", &1) && events.try_recv().is_err());
 }
@@ -132,7 +132,7 @@ async fn wanted_links_are_kept_untouched_and_others_closed() {
     one.until_open(1).await;
     assert!(links.is_up(&"a", &1) && !links.is_up(&"a", &2));
 
-    // The same member needs a new connection at another address, but not with other credentials.
+    // A new address causes a reconnect, but new credentials do not.
     links.keep(&"a", &[(1, two.addr)], &access());
     assert_eq!(next(&mut events).await.member, 1);
     one.until_open(0).await;

@@ -1,5 +1,5 @@
-//! Tests kept connections with small test servers, in real time: sockets do not wait for a paused
-//! clock.
+//! Tests the connection pool against mock servers. The tests run in real time, because tokio's paused
+//! clock does not wait for sockets.
 
 use std::sync::atomic::AtomicUsize;
 
@@ -7,7 +7,7 @@ use super::*;
 use crate::valkey::FredConnector;
 use crate::valkey::testing::{SILENCE, TinyServer, access};
 
-/// Returns a server that counts greetings: one per connection.
+/// Returns a server that counts connections by their `HELLO` commands.
 async fn counted() -> (TinyServer, Arc<AtomicUsize>) {
     let opened = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&opened);
@@ -38,10 +38,10 @@ async fn a_connection_without_a_fault_is_used_again() {
         ask(&kept, server.addr, &access(), "PING").await.unwrap();
         assert_eq!((kept.len(), opened.load(Ordering::Relaxed)), (1, 1));
     }
-    // An error reply is a reply: the connection works.
+    // An error reply does not evict the connection.
     ask(&kept, server.addr, &access(), "WHAT").await.unwrap_err();
     assert_eq!(kept.len(), 1);
-    // Two connections at the same time are both kept for the next two.
+    // Two concurrent connections both return to the pool.
     let keeping = kept.connector(&FredConnector);
     let access = access();
     let first = keeping.connect(server.addr, &access).await.unwrap();
@@ -93,7 +93,7 @@ async fn one_that_failed_or_was_closed_is_not_kept() {
     let answer = tokio::time::timeout(std::time::Duration::from_secs(5), async {
         loop {
             match ask(&kept, addr, &access(), "PING").await {
-                // The connection was taken a moment before its end was detected.
+                // The connection was reused just before its closure was detected.
                 Err(ValkeyError::Reset) | Ok(_) => tokio::task::yield_now().await,
                 answer => return answer,
             }

@@ -36,7 +36,8 @@ impl Releaser {
     ) -> Result<Self, ValkeyError> {
         let pauser = Carrier::new(connector.connect(addr, access).await?, node).await?;
         let lifter = Carrier::new(connector.connect(addr, access).await?, node).await?;
-        // The node of an earlier release lacks this permission for as long as its cluster is paused.
+        // A node set up by an earlier operator release lacks this permission while its cluster's
+        // reconciliation is paused.
         if let Err(ValkeyError::Denied(_)) = node.call(&["CLIENT", "UNBLOCK", pauser.id()]).await {
             commands::acl_setuser(node, access.user(), &["+client|unblock"]).await?;
         }

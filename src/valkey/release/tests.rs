@@ -1,4 +1,4 @@
-//! Releases the writers of a real node while something else gets in the way.
+//! Tests releasing paused writes on a real node during crashes, failovers and role changes.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::valkey::{CommandTimeouts, FredConnector};
 /// A pause that no test outlasts, in milliseconds.
 const LONG_MS: u64 = 600_000;
 
-/// A standalone server, where `FAILOVER` pauses writes as a hand-over does in a cluster.
+/// A standalone server, where `FAILOVER` pauses writes just as a planned failover does in a cluster.
 struct Node {
     server: Server,
     admin: Box<dyn Connection>,
@@ -46,7 +46,8 @@ impl Node {
         tokio::time::timeout(Duration::from_secs(20), seen).await.expect(field);
     }
 
-    /// Pauses the node, and returns a writer whose increment of a counter at 0 waits.
+    /// Resets the counter, pauses the node, and returns a client that is blocked on incrementing the
+    /// counter.
     async fn paused_writer(&self) -> TcpStream {
         self.call(&["CLIENT", "UNPAUSE"]).await;
         self.call(&["SET", "count", "0"]).await;
@@ -89,8 +90,9 @@ impl Guard {
     }
 }
 
-/// Forwards the three connections of a guard until `segments` have gone to the server. The server is
-/// stopped while it gets the last one and the close of all three, so that it reads them at one moment.
+/// Proxies a guard's three connections until `segments` TCP segments have been sent to the server, then
+/// closes them. The server is frozen for the last segment, so that it sees that segment and the three
+/// closes at once.
 async fn relay_until_killed(listener: TcpListener, server: &Server, segments: Arc<AtomicI64>) {
     let mut links = JoinSet::new();
     for _ in 0..3 {
@@ -105,7 +107,8 @@ async fn relay_until_killed(listener: TcpListener, server: &Server, segments: Ar
     server.signal("CONT");
 }
 
-/// Forwards one connection, and returns its side of the server with the segment that ends the count.
+/// Proxies one connection until the countdown ends. Returns the server-side socket and the final,
+/// unsent segment.
 async fn forward(mut near: TcpStream, mut far: TcpStream, segments: Arc<AtomicI64>) -> (TcpStream, Vec<u8>) {
     near.set_nodelay(true).and(far.set_nodelay(true)).unwrap();
     loop {
@@ -146,7 +149,8 @@ async fn writers_stay_paused_wherever_a_release_is_killed_on_real_servers() {
             assert!(node.increment(&mut writer).await <= 1, "{program}, segment {last_segment}");
             drop(writer);
             node.wait_for("connected_clients", 1).await;
-            // The number of segments in a release varies, so the kill passes through several.
+            // The number of segments per release varies, so sweep the kill point across several
+            // releases.
             if releases >= 3 {
                 break;
             }

@@ -22,12 +22,12 @@ const MARK: &str = "CONFIG SET repl-diskless-sync-max-replicas 2147483647";
 const UNMARK: &str = "CONFIG SET repl-diskless-sync-max-replicas 0";
 const LIFT: &str = "CLIENT UNPAUSE";
 
-/// A primary with a limit of 128 MiB, and its guard.
+/// A mock primary with a 128 MiB memory limit, and its guard.
 struct Primary {
     server: TinyServer,
-    /// Lines of its `INFO`, or [`CLOSE`].
+    /// Extra `INFO` lines to serve, or [`CLOSE`] to drop connections.
     info: Arc<Mutex<String>>,
-    /// The commands that it has received, except those that only read.
+    /// The state-changing commands received so far.
     commands: Arc<Mutex<Vec<String>>>,
     guards: ForkGuards,
 }
@@ -43,14 +43,14 @@ impl Primary {
             line if line.starts_with("INFO clients") => {
                 Some(bulk(&format!("role:master\r\nused_memory:{}\r\n{}", used_mib * MIB, lock(&lines))))
             }
-            // Every held burst has arrived by the next question.
+            // Advance the byte count on each query, so that held bursts always appear fully received.
             line if line.starts_with("CLIENT LIST ID") => {
                 Some(bulk(&format!("id=7 tot-net-in={} ", received.fetch_add(1000, Ordering::Relaxed))))
             }
             line if line.starts_with("CLIENT LIST") => {
                 Some(bulk("id=4 addr=10.0.0.2:9\nid=5 addr=10.0.0.3:9\n"))
             }
-            // The dead man's switch never runs.
+            // The dead man's switch never fires.
             line if line == "WAIT 1000000 1000" => Some(SILENCE.to_owned()),
             line if ["CONFIG SET", "CLIENT P", LIFT, "CLIENT K"]
                 .iter()
@@ -88,7 +88,8 @@ impl Primary {
         commands
     }
 
-    /// Waits until the guard is in such a state; `None` is one that has ended without a failure.
+    /// Waits until the guard's state satisfies the predicate. `None` means that the guard exited
+    /// successfully.
     async fn until(&self, is_reached: impl Fn(Option<GuardState>) -> bool) {
         let until = Instant::now() + Duration::from_secs(10);
         while !is_reached(self.guards.states().into_values().next()) {
@@ -104,7 +105,7 @@ async fn writers_of_a_full_primary_are_paced_from_before_its_only_fork_until_aft
     primary.guard(&[]).await.unwrap();
     let mut before: Vec<String> =
         lock(&primary.commands).iter().take_while(|command| *command != ALLOW).cloned().collect();
-    // The two commands of a release arrive on two connections, in any order.
+    // Each release sends its unpause and pause on separate connections, so their order varies.
     before[2..].chunks_mut(2).for_each(<[String]>::sort);
     assert_eq!(before, [MARK, PAUSE, PAUSE, LIFT, PAUSE, LIFT]);
     primary.show(&[WAITS, FORKED].concat());

@@ -1,4 +1,4 @@
-//! Stops the guard of a real primary in the middle of a slow copy, in every way.
+//! Freezes, partitions, kills or terminates a fork guard while a real primary is in a slow full sync.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -18,7 +18,7 @@ use crate::model::{NodeId, PodName, Shard};
 use crate::resources::system_users::{OPERATOR_USER, user_permissions};
 use crate::valkey::{CommandTimeouts, ConnectOptions, Connector, FredConnector};
 
-/// Number of keys of 20 kB. The child sends one in 5 ms.
+/// Number of 20 kB keys. The forked child takes 5 ms to send each key.
 const KEYS: u64 = 3000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,7 +29,7 @@ enum Fault {
     Terminated,
 }
 
-/// Tasks that run like those of a process of their own.
+/// Simulates a separate process by running tasks on their own runtime.
 struct Process(oneshot::Sender<()>, JoinHandle<Runtime>);
 
 impl Process {
@@ -44,14 +44,14 @@ impl Process {
         Self(stop, std::thread::spawn(run))
     }
 
-    /// Stops the tasks. Their sockets stay open until the result is dropped.
+    /// Freezes the tasks. Their sockets stay open until the returned runtime is dropped.
     fn freeze(self) -> Runtime {
         drop(self.0);
         self.1.join().unwrap()
     }
 }
 
-/// Forwards connections to a server.
+/// Starts a TCP proxy to a server.
 fn network(to: SocketAddr) -> (SocketAddr, Process) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
@@ -127,7 +127,7 @@ fn survives(program: &str, fault: Fault) {
         }
     };
     std::thread::spawn(count_up);
-    // The number of writes, and whether the node was still forked after them.
+    // Returns the write count, and whether the fork was still running after the count was read.
     let mut state = || {
         let writes: u64 = client.call(&["GET", "count"]).unwrap().text().parse().unwrap();
         (writes, client.info(&["persistence"]).unwrap().full_syncs().is_forked)
@@ -153,7 +153,7 @@ fn survives(program: &str, fault: Fault) {
     assert_eq!(is_forked, fault != Fault::Terminated, "{program}, {fault:?}");
     wait_until("the fork ends", || {
         let (writes, is_forked) = state();
-        // One release may have been on its way.
+        // Allow for one release that was already in flight.
         assert!(!is_forked || writes <= at_fault + 1, "{program}, {fault:?}: writers are free in the fork");
         !is_forked
     });
@@ -166,7 +166,7 @@ fn survives(program: &str, fault: Fault) {
         stopped.elapsed()
     );
     wait_until("the writers are free", || state().0 > at_end + 1000);
-    // Only the copy of a killed operator completes.
+    // The full sync only completes if the operator was killed. The other faults abort it.
     let replicas = client.info(&["replication"]).unwrap().count("connected_slaves");
     assert_eq!(replicas, u64::from(fault == Fault::Killed), "{program}, {fault:?}");
 }
