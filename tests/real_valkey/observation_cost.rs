@@ -242,7 +242,7 @@ impl Observer {
         }
     }
 
-    async fn look(&mut self) -> Vec<NodeReport> {
+    async fn observe_all(&mut self) -> Vec<NodeReport> {
         let options = ProbeOptions {
             pod_addresses: &PodAddresses::default(),
             settings: &["cluster-node-timeout".to_owned()],
@@ -268,7 +268,7 @@ async fn measured(
     what: &str,
 ) -> (u64, Duration, Vec<NodeReport>) {
     let (read, began) = (cluster.sent.load(Ordering::Relaxed), Instant::now());
-    let reports = observer.look().await;
+    let reports = observer.observe_all().await;
     let (read, took) = (cluster.sent.load(Ordering::Relaxed) - read, began.elapsed());
     println!(
         "{what} look at {} nodes: {:.2} MB read in {:.2} s",

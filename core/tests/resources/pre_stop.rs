@@ -66,7 +66,7 @@ fn program(dir: &Path, name: &str, body: &str) {
 
 /// Runs the hook with fake `valkey-cli` and `timeout` scripts, and `nodes` as `nodes.conf` (omitted if
 /// empty). Returns how long it ran, or `None` if it was still running after `limit`.
-fn held(name: &str, cli: &str, timeout: &str, nodes: &str, limit: Duration) -> Option<Duration> {
+fn hook_duration(name: &str, cli: &str, timeout: &str, nodes: &str, limit: Duration) -> Option<Duration> {
     run_modified_hook(name, cli, timeout, nodes, limit, |script| script)
 }
 
@@ -119,23 +119,23 @@ fn wait_for_exit(child: &mut Child, began: Instant, limit: Duration) -> Option<D
 fn waits_until_released() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
     let limit = Duration::from_secs(5);
-    assert_eq!(held("serving", ANSWERS, COREUTILS, &serving, limit), None);
+    assert_eq!(hook_duration("serving", ANSWERS, COREUTILS, &serving, limit), None);
     let other_pod_released = format!("{}{PEER_LINE}", myself_line("released:u-2", "101-200"));
     assert_eq!(
-        held("another", ANSWERS, COREUTILS, &other_pod_released, limit),
+        hook_duration("another", ANSWERS, COREUTILS, &other_pod_released, limit),
         None,
         "the mark of a predecessor"
     );
     let released = format!("{}{PEER_LINE}", myself_line("released:u-1", ""));
-    assert!(held("released", ANSWERS, COREUTILS, &released, limit).is_some());
+    assert!(hook_duration("released", ANSWERS, COREUTILS, &released, limit).is_some());
 }
 
 #[test]
 fn exits_for_lone_node_without_slots() {
     let limit = Duration::from_secs(5);
-    assert!(held("alone", ANSWERS, COREUTILS, &myself_line("valkey-c-0-0", ""), limit).is_some());
+    assert!(hook_duration("alone", ANSWERS, COREUTILS, &myself_line("valkey-c-0-0", ""), limit).is_some());
     assert_eq!(
-        held("sole", ANSWERS, COREUTILS, &myself_line("valkey-c-0-0", "0-16383"), limit),
+        hook_duration("sole", ANSWERS, COREUTILS, &myself_line("valkey-c-0-0", "0-16383"), limit),
         None,
         "all data is here"
     );
@@ -146,7 +146,11 @@ fn waits_for_starting_server() {
     let limit = Duration::from_secs(5);
     let half = "vars currentEpoch 0 lastVoteEpoch 0\n";
     for (name, nodes) in [("unborn", ""), ("half-born", half)] {
-        assert_eq!(held(name, "exit 1", COREUTILS, nodes, limit), None, "{name}: it would not hear SIGTERM");
+        assert_eq!(
+            hook_duration(name, "exit 1", COREUTILS, nodes, limit),
+            None,
+            "{name}: it would not hear SIGTERM"
+        );
     }
 }
 
@@ -185,12 +189,16 @@ fn keeps_waiting_after_error_replies() {
                 let (serving, name) = (&serving, format!("{name}-{code}"));
                 let fake_script = format!("echo '{answer}'; exit {code}");
                 threads.spawn(move || {
-                    assert_eq!(held(&name, &fake_script, NEVER_EXPIRES, serving, limit), None, "{name}");
+                    assert_eq!(
+                        hook_duration(&name, &fake_script, NEVER_EXPIRES, serving, limit),
+                        None,
+                        "{name}"
+                    );
                 });
             }
         }
         threads.spawn(|| {
-            let took = held("no-cli", "exit 127", NEVER_EXPIRES, &serving, limit);
+            let took = hook_duration("no-cli", "exit 127", NEVER_EXPIRES, &serving, limit);
             assert_eq!(took, None, "a program that is not there says nothing of the server");
         });
     });
@@ -200,7 +208,7 @@ fn keeps_waiting_after_error_replies() {
 fn exits_for_unresponsive_server() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
     for (name, timeout) in [("hung-coreutils", COREUTILS), ("hung-busybox", BUSYBOX)] {
-        let took = held(name, HANGS, timeout, &serving, Duration::from_mins(1));
+        let took = hook_duration(name, HANGS, timeout, &serving, Duration::from_mins(1));
         let took = took.unwrap();
         assert!(
             took < Duration::from_secs(18),
@@ -213,7 +221,7 @@ fn exits_for_unresponsive_server() {
 #[test]
 fn exits_before_grace_period_expires() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
-    let took = held("end", ANSWERS, COREUTILS, &serving, Duration::from_mins(1)).unwrap();
+    let took = hook_duration("end", ANSWERS, COREUTILS, &serving, Duration::from_mins(1)).unwrap();
     assert!(
         (HOOK_TIMEOUT_SECONDS - 2..=HOOK_TIMEOUT_SECONDS + 3)
             .contains(&i64::try_from(took.as_secs()).unwrap()),
@@ -299,11 +307,11 @@ fn startup_fails_without_required_binaries() {
 
 #[test]
 fn enforces_minimum_grace_period() {
-    for (asked, given, held) in
+    for (asked, given, hook_duration) in
         [(1, 30, "15"), (10, 30, "15"), (30, 30, "15"), (31, 31, "16"), (300, 300, "285")]
     {
         let pod = pod(asked);
         assert_eq!(pod.termination_grace_period_seconds, Some(given), "spec: {asked} s");
-        assert_eq!(script(pod).1, held, "spec: {asked} s");
+        assert_eq!(script(pod).1, hook_duration, "spec: {asked} s");
     }
 }
