@@ -46,7 +46,7 @@ async fn deletes_secret_after_last_pod() {
     assert_eq!(secrets(&server).len(), 1);
     server.remove::<Pod>("ns", "valkey-a-1-0");
     sleep(Duration::from_millis(100)).await;
-    assert!(secrets(&server).is_empty(), "at once after the last pod");
+    assert!(secrets(&server).is_empty(), "deleted right after the last Pod");
     assert_eq!(server.writes(), ["delete secrets ns/internal-a-system-passwords"]);
 }
 
@@ -86,7 +86,7 @@ async fn keeps_secret_for_recreated_cluster() {
     sleep(Duration::from_secs(2)).await;
     server.remove::<Pod>("ns", "valkey-a-0-0");
     sleep(Duration::from_mins(1)).await;
-    assert_eq!(secrets(&server).len(), 1, "it is the new cluster's now");
+    assert_eq!(secrets(&server).len(), 1, "the Secret now belongs to the new cluster");
     assert!(server.writes().is_empty(), "{:?}", server.writes());
 }
 
@@ -144,7 +144,7 @@ async fn keeps_secret_on_api_errors() {
     assert_eq!(secrets(&server).len(), 1);
     server.heal();
     sleep(Duration::from_secs(31)).await;
-    assert!(secrets(&server).is_empty(), "the longest pause is 30 s");
+    assert!(secrets(&server).is_empty(), "the maximum backoff is 30 s");
 }
 
 #[tokio::test(start_paused = true)]

@@ -69,7 +69,7 @@ async fn requeues_with_backoff_on_failure() {
     // The backoff doubles from 250 ms to 16 s, and is then capped at 30 s.
     let backoff_times = [0, 0, 1, 2, 4, 8, 16, 32, 62, 92, 122];
     assert_eq!(controlled.passes.seconds("bad"), backoff_times);
-    assert_eq!(controlled.passes.seconds("buggy"), backoff_times, "a panic delays its own cluster alone");
+    assert_eq!(controlled.passes.seconds("buggy"), backoff_times, "a panic only delays its own cluster");
     let text = ctx.metrics.encode().unwrap();
     assert!(text.contains(r#"valkey_operator_reconcile_errors_total{reason="valkey"} 11"#), "{text}");
     assert!(text.contains(r#"valkey_operator_reconcile_errors_total{reason="panic"} 11"#), "{text}");
@@ -95,7 +95,7 @@ async fn only_relevant_changes_trigger_reconciliation() {
     assert_eq!(controlled.passes.take(), ["a"], "so does its status");
     server.remove::<Pod>("ns", "valkey-a-0-0");
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "and its end");
+    assert_eq!(controlled.passes.take(), ["a"], "so does its deletion");
 
     let mut changed = a.clone();
     changed.status = serde_json::from_str(r#"{"message": "ours"}"#).unwrap();
@@ -105,7 +105,7 @@ async fn only_relevant_changes_trigger_reconciliation() {
     changed.spec.shards = 4;
     changed = server.put(&changed);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "a new wish does");
+    assert_eq!(controlled.passes.take(), ["a"], "a spec change triggers a pass");
     changed.annotations_mut().insert("note".into(), "x".into());
     server.put(&changed);
     wait_until_idle().await;
@@ -118,14 +118,14 @@ async fn only_relevant_changes_trigger_reconciliation() {
     config.data = Some([("valkey.conf".to_owned(), "someone's edit".to_owned())].into());
     server.put(&config);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "an edit of what we own is healed");
+    assert_eq!(controlled.passes.take(), ["a"], "editing an owned object triggers a pass");
     server.put(&secret(&a));
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "by the label, since it has no owner");
+    assert_eq!(controlled.passes.take(), ["a"], "an unowned Secret is matched by label");
 
     ctx.triggers.cluster_named("ns", "b");
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["b"], "a lost link wakes");
+    assert_eq!(controlled.passes.take(), ["b"], "a lost monitor connection triggers a pass");
 }
 
 #[tokio::test(start_paused = true)]
@@ -236,7 +236,10 @@ async fn shutdown_drains_running_reconciliations() {
     wait_until_idle().await;
     controlled.stop.cancel();
     server.put(&cluster("ns", "late"));
-    timeout(Duration::from_secs(8), controlled.task).await.expect("ends with the pass under way").unwrap();
+    timeout(Duration::from_secs(8), controlled.task)
+        .await
+        .expect("stops once the running pass finishes")
+        .unwrap();
     assert_eq!((started.load(Ordering::SeqCst), ended.load(Ordering::SeqCst)), (1, 1));
 }
 
@@ -262,7 +265,7 @@ async fn limits_concurrency_and_deduplicates_triggers() {
         ctx.triggers.cluster_named("ns", "c007");
     }
     sleep(Duration::from_secs(6)).await;
-    assert_eq!(peak.load(Ordering::SeqCst), 4, "the bound of the rig");
+    assert_eq!(peak.load(Ordering::SeqCst), 4, "the test controller's concurrency limit");
     let passes = controlled.passes.take();
     assert!((200..=201).contains(&passes.len()), "{} passes", passes.len());
 }
@@ -407,7 +410,7 @@ async fn reports_latest_warning_for_stuck_pod() {
     assert_eq!(event_requests(), 1, "events are not read in every pass");
     ctx.memory.lock_cluster(uid).await.slow_starts.0 = ctx.clock.now().plus_ms(-5_000);
     server.fault(|call| (call.resource == "events").then_some(Fault::Refuse(403, "Forbidden")));
-    assert_eq!(problems().await, [slow.clone(), slow, None], "a failed read keeps no pass from going on");
+    assert_eq!(problems().await, [slow.clone(), slow, None], "a failed read does not fail the pass");
 }
 
 #[tokio::test(start_paused = true)]
@@ -457,7 +460,7 @@ async fn throttles_progress_updates() {
     let pods_in_status = || server.find::<ValkeyCluster>("ns", "a").unwrap().status.unwrap().replicas;
     pass().await;
     pass().await;
-    assert_eq!((calls("valkeyclusters/status"), pods_in_status()), (1, 0), "progress waits");
+    assert_eq!((calls("valkeyclusters/status"), pods_in_status()), (1, 0), "progress updates are throttled");
     sleep(Duration::from_secs(2)).await;
     pass().await;
     assert!(pods_in_status() > 0, "it is written although nothing else has changed");

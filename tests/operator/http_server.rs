@@ -62,7 +62,7 @@ async fn disconnects_stalled_client() {
     assert!(read.is_ok(), "the connection was still open after 8 s");
     assert!(
         began.elapsed() > Duration::from_secs(4),
-        "cut off after {:?}, before its time-out of 5 s",
+        "disconnected after {:?}, before the 5 s timeout",
         began.elapsed()
     );
 }

@@ -92,7 +92,7 @@ async fn urgent_pass_bypasses_concurrency_limit() {
     let controlled = run_controller(&ctx, |_, _| std::future::pending());
     wait_until_idle().await;
     let running = controlled.passes.take();
-    assert_eq!(running.len(), 4, "the bound of the rig");
+    assert_eq!(running.len(), 4, "the test controller's concurrency limit");
     let waiting = clusters.iter().find(|cluster| !running.contains(&cluster.name_any())).unwrap();
     ctx.urgency.raise(&waiting.uid().unwrap());
     wait_until_idle().await;
@@ -101,7 +101,7 @@ async fn urgent_pass_bypasses_concurrency_limit() {
         ctx.urgency.raise(&cluster.uid().unwrap());
     }
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take().len(), 3, "urgent passes have a bound of their own");
+    assert_eq!(controlled.passes.take().len(), 3, "urgent passes have their own limit");
 }
 
 /// A reconciliation may already be blocked on the rate limit when its cluster loses a node. It must be

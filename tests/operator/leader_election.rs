@@ -64,7 +64,7 @@ async fn takeover_waits_full_lease_duration() {
     sleep(Duration::from_secs(4)).await;
     assert_eq!(leaders(&candidates), 1);
     let lease: Lease = server.find("ns", "operator").unwrap();
-    assert_eq!(lease.spec.unwrap().lease_transitions, Some(1), "one write won, nineteen met a newer version");
+    assert_eq!(lease.spec.unwrap().lease_transitions, Some(1), "one write succeeded, nineteen conflicted");
 }
 
 #[tokio::test(start_paused = true)]
@@ -75,7 +75,7 @@ async fn conflict_does_not_grant_lease() {
     let candidate = candidate(&server, "a");
     sleep(Duration::from_secs(30)).await;
     assert!(!candidate.leadership.holds_lease());
-    assert!(!candidate.task.is_finished(), "it tries on");
+    assert!(!candidate.task.is_finished(), "the candidate keeps retrying");
     server.heal();
     sleep(Duration::from_secs(3)).await;
     assert!(candidate.leadership.holds_lease());
@@ -92,7 +92,7 @@ async fn exits_on_persistent_unauthorized() {
         server.heal();
         sleep(Duration::from_secs(7)).await;
     }
-    assert!(!candidate.task.is_finished(), "an API server that starts refuses tokens for a moment");
+    assert!(!candidate.task.is_finished(), "a starting API server may briefly reject tokens");
     refuse();
     let ended = timeout(Duration::from_secs(40), candidate.task).await.unwrap().unwrap();
     assert_eq!(ended, Ended::Unauthorized);
@@ -140,11 +140,11 @@ async fn partitioned_leader_steps_down_before_takeover() {
         assert!(!(old.leadership.holds_lease() && new.leadership.holds_lease()), "two leaders after {gap:?}");
         assert!(gap < Duration::from_secs(25), "no takeover within 25 s");
     }
-    assert!(!old.task.is_finished(), "unreachable is no reason to end");
+    assert!(!old.task.is_finished(), "an API outage must not stop the process");
     server.heal();
     let ended = timeout(Duration::from_secs(10), old.task)
         .await
-        .expect("it sees the other within one attempt")
+        .expect("the old leader notices the takeover within one retry")
         .unwrap();
     assert_eq!(ended, Ended::Lost { holder: "new".into() });
     assert!(!old.leadership.holds_lease());

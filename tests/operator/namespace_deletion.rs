@@ -53,7 +53,7 @@ async fn deletes_pods_in_terminating_namespace() {
 
     delete_namespace(&server).await;
     sleep(Duration::from_millis(100)).await;
-    assert_eq!(woken.try_recv().unwrap().name, "a", "its end wakes the clusters in it, and no other");
+    assert_eq!(woken.try_recv().unwrap().name, "a", "only clusters in the namespace are woken");
     assert!(woken.try_recv().is_err());
     namespace_deletion::delete_pods_of_terminating_namespace(&ctx, &a, &mut memory).await.unwrap();
     namespace_deletion::delete_pods_of_terminating_namespace(&ctx, &b, &mut ClusterMemory::default())
@@ -64,7 +64,7 @@ async fn deletes_pods_in_terminating_namespace() {
     assert!(memory.is_namespace_deleted, "nothing is created any more");
     let periods: Vec<_> =
         server.all::<Pod>().into_iter().map(|p| p.metadata.deletion_grace_period_seconds).collect();
-    assert_eq!(periods, [Some(15), Some(5), None], "they hold on until they are released, and not for long");
+    assert_eq!(periods, [Some(15), Some(5), None], "grace periods are capped at 15 s");
 }
 
 #[tokio::test(start_paused = true)]

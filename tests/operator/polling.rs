@@ -34,5 +34,5 @@ async fn polls_faster_once_pods_run() {
         serde_json::from_value(json!({ "phase": "Running", "containerStatuses": [container] })).unwrap();
     server.put(&pod);
     wait_until_idle().await;
-    assert_eq!(pass().await, after(250), "no watch shows when its server replies");
+    assert_eq!(pass().await, after(250), "a starting server must be polled");
 }

@@ -64,7 +64,7 @@ fn kubeconfig_for(name: &str, address: &str) -> PathBuf {
 }
 
 fn ended(operator: &mut Operator, within: Duration) -> ExitStatus {
-    wait_for("end of the process", within, || operator.0.try_wait().unwrap())
+    wait_for("process exit", within, || operator.0.try_wait().unwrap())
 }
 
 fn read_stderr(operator: &mut Operator) -> String {
@@ -119,14 +119,11 @@ fn stays_live_but_unready_without_api_server() {
         .args(["--listen", &address.to_string(), "--identity", "me"])
         .spawn();
     let mut operator = Operator(child.unwrap());
-    let response = wait_for("answer of /livez", Duration::from_secs(20), || get(address, "/livez"));
+    let response = wait_for("response from /livez", Duration::from_secs(20), || get(address, "/livez"));
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     // Long enough for several refused connection attempts.
     std::thread::sleep(Duration::from_secs(2));
-    assert!(
-        operator.0.try_wait().unwrap().is_none(),
-        "an API server that cannot be reached is no reason to end"
-    );
+    assert!(operator.0.try_wait().unwrap().is_none(), "an API outage must not stop the process");
     assert!(get(address, "/readyz").unwrap().starts_with("HTTP/1.1 503"));
     let metrics = get(address, "/metrics").unwrap();
     assert!(
@@ -141,7 +138,7 @@ fn stays_live_but_unready_without_api_server() {
     let text = read_stderr(&mut operator);
     assert_eq!(status.code(), Some(0), "{text}");
     for line in text.lines() {
-        assert!(line.starts_with('{') && line.ends_with('}'), "one JSON object a line: {line}");
+        assert!(line.starts_with('{') && line.ends_with('}'), "expected one JSON object per line: {line}");
     }
     assert!(text.contains("failed to renew the lease") && text.contains("\"stopped\""), "{text}");
 }

@@ -25,12 +25,12 @@ fn with_migration_state(mut s: Snapshot, state: MigrationState) -> Snapshot {
 fn counts_moved_slots_once() {
     let mut traffic = SlotTraffic::default();
     let before = world(OUT, &["node 0-0 job=3-0:0-1364"], 0);
-    assert_eq!(traffic.see(&before), Moved::default(), "the first look has nothing to compare with");
+    assert_eq!(traffic.see(&before), Moved::default(), "the first observation has no baseline");
     let after =
         with_migration_state(world(HALF_OUT, &["node 0-0 job=3-0:0-1364"], 4000), MigrationState::Done);
     let moved = Moved { slots: 2048, bytes: 2048 * SLOT_BYTES, jobs_ms: vec![4000], failed: 0 };
     assert_eq!(traffic.see(&after), moved);
-    assert_eq!(traffic.see(&after), Moved::default(), "the server tells of its last jobs for long");
+    assert_eq!(traffic.see(&after), Moved::default(), "finished migrations stay listed but count once");
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn failed_or_unobserved_migration_counts_no_slots() {
     assert_eq!(
         traffic.see(&with_migration_state(running(), MigrationState::Done)),
         Moved::default(),
-        "its source was away"
+        "the source was unresponsive"
     );
 }
 
@@ -86,7 +86,9 @@ fn ignores_slots_that_stay_in_shard() {
     taken_over.valkey.nodes.insert(PodUid::new("u0-0"), Observed::Unreachable(ProbeFailure::Refused));
     let mut claimed_twice = world(OUT, &[], 0);
     node(&mut claimed_twice, 3, 0).role = Role::Primary { slots: "0-99".parse().unwrap() };
-    for (what, s) in [("a replica took over", &taken_over), ("the giver still claims them", &claimed_twice)] {
+    for (what, s) in
+        [("a replica took over", &taken_over), ("the source still claims the slots", &claimed_twice)]
+    {
         let mut traffic = SlotTraffic::default();
         traffic.see(&before);
         assert_eq!(traffic.see(s), Moved::default(), "{what}");
@@ -102,5 +104,9 @@ fn counts_moves_from_unresponsive_source() {
     assert_eq!(traffic.see(&unseen), Moved::default());
     let arrived = world(HALF_OUT, &["node 0-0 silent=Timeout"], 0);
     assert_eq!(traffic.see(&arrived).slots, 2048);
-    assert_eq!(traffic.see(&world(HALF_OUT, &[], 0)), Moved::default(), "and not again when it is back");
+    assert_eq!(
+        traffic.see(&world(HALF_OUT, &[], 0)),
+        Moved::default(),
+        "not counted again when the source returns"
+    );
 }

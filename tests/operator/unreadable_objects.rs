@@ -131,7 +131,7 @@ async fn reports_unreadable_spec_until_fixed() {
     assert_eq!(refused["reason"], "InvalidSpec");
     assert_ne!(refused["observedGeneration"], generation);
     sleep(Duration::from_mins(3)).await;
-    assert_eq!(pods(&server), before, "one shard was never asked for");
+    assert_eq!(pods(&server), before, "the unreadable spec must not be applied");
 
     controlled.passes.take();
     put_cluster(&server, "a", &json!({"shards": 4}));
@@ -215,12 +215,12 @@ async fn deleting_unreadable_cluster_releases_pods() {
         calls.iter().filter(|c| c.resource == "secrets" && c.verb == "get").count()
     };
     sleep(Duration::from_secs(5)).await;
-    assert_eq!(passwords(), 0, "it stays as it is");
+    assert_eq!(passwords(), 0, "the cluster is left untouched");
 
     let api = Api::<PartialObjectMeta<ValkeyCluster>>::namespaced(server.client("ns"), "ns");
     api.delete("a", &DeleteParams::foreground()).await.unwrap();
     let api = Api::<PartialObjectMeta<Pod>>::namespaced(server.client("ns"), "ns");
     api.delete("valkey-a-0-0", &DeleteParams::default()).await.unwrap();
     sleep(Duration::from_secs(1)).await;
-    assert!(passwords() > 0, "who releases it needs the operator's password");
+    assert!(passwords() > 0, "releasing the Pod requires the operator's password");
 }

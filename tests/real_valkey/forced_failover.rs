@@ -38,10 +38,13 @@ async fn promotes_replica_immediately_after_crash() {
         wait_until_primary(&world, &first.replica, Duration::from_secs(5)).await;
         let took = killed.elapsed();
         println!("Valkey {version}: promoted after {took:?}");
-        assert!(took < Duration::from_secs(2), "ten times what a busy machine needs: {took:?}");
+        assert!(
+            took < Duration::from_secs(2),
+            "took {took:?}, over ten times the usual time on a busy machine"
+        );
         world.settle(killed).await;
         assert_eq!(world.steps_done(FORCE_FAILOVER), 1, "Valkey's own election was not needed");
-        assert!(has_all_keys(&first.replica).await, "what the replica had is there");
+        assert!(has_all_keys(&first.replica).await, "the promoted replica keeps its keys");
 
         // With two of three primaries dead there is no quorum, so the operator needs proof that they
         // are dead.
@@ -170,7 +173,7 @@ async fn wait_until_primary(world: &World, node: &Node, limit: Duration) {
 async fn wait_until(what: &str, condition: impl AsyncFn() -> bool) {
     let began = Instant::now();
     while !condition().await {
-        assert!(began.elapsed() < Duration::from_secs(20), "{what} is not so after 20 s");
+        assert!(began.elapsed() < Duration::from_secs(20), "timed out after 20 s waiting until {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

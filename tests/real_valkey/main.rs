@@ -6,14 +6,14 @@
     clippy::indexing_slicing,
     clippy::panic,
     clippy::cast_precision_loss,
-    reason = "a test fails by a panic, and prints figures"
+    reason = "tests fail by panicking, and print approximate measurements"
 )]
 #![allow(
     clippy::similar_names,
     clippy::struct_excessive_bools,
     clippy::many_single_char_names,
     clippy::too_many_lines,
-    reason = "clusters of tests have many flags and short names"
+    reason = "test fixtures have many flags and short names"
 )]
 
 mod bad_inputs;

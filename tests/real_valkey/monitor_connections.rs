@@ -54,7 +54,7 @@ async fn measure() {
     let mut nodes = process("nodes").stdout(Stdio::piped()).spawn().unwrap();
     let mut node_messages = BufReader::new(nodes.stdout.take().unwrap()).lines();
     let addr: SocketAddr = loop {
-        let line = node_messages.next_line().await.unwrap().expect("the nodes are there");
+        let line = node_messages.next_line().await.unwrap().expect("the mock nodes are running");
         if let Some(addr) = line.split("listening on ").nth(1) {
             break addr.trim().parse().unwrap();
         }
@@ -86,8 +86,8 @@ async fn measure() {
         share * 100.0
     );
     assert_eq!(links.counts().up, CLUSTERS * NODES, "links were lost meanwhile");
-    assert!(receiver.try_recv().is_err(), "a settled link has nothing to say");
-    assert!(each < MEMORY, "{each} bytes a link");
+    assert!(receiver.try_recv().is_err(), "a stable connection emits no events");
+    assert!(each < MEMORY, "{each} bytes per connection");
     assert!(share < CPU, "{share} of a core");
 }
 

@@ -256,7 +256,7 @@ impl Observer {
         let seen = observe_sampled(&self.probes, &mut self.sampler, &context, &options).await;
         let reports: Vec<NodeReport> = seen.values().filter_map(Observed::reported).cloned().collect();
         assert_eq!(reports.len(), self.probes.len(), "not all nodes were seen");
-        assert!(reports.iter().all(|n| n.peers.len() + 1 == self.probes.len()), "a list is not whole");
+        assert!(reports.iter().all(|n| n.peers.len() + 1 == self.probes.len()), "a peer list is incomplete");
         reports
     }
 }
@@ -271,7 +271,7 @@ async fn measured(
     let reports = observer.observe_all().await;
     let (read, took) = (cluster.sent.load(Ordering::Relaxed) - read, began.elapsed());
     println!(
-        "{what} look at {} nodes: {:.2} MB read in {:.2} s",
+        "{what} observation of {} nodes: {:.2} MB read in {:.2} s",
         reports.len(),
         read as f64 / 1e6,
         took.as_secs_f64()
@@ -309,6 +309,6 @@ async fn observation_reads_under_five_megabytes() {
         assert!(some.all(|(b, w)| b.role == w.role && b.peers.iter().eq(w.peers.iter())));
         fastest = fastest.min(took);
     }
-    assert!(fastest < Duration::from_secs(10), "ten times the goal, for busy machines: {fastest:?}");
+    assert!(fastest < Duration::from_secs(10), "took {fastest:?}, over ten times the target");
     assert_eq!(cluster.opened.load(Ordering::Relaxed), u64::from(cluster.nodes()), "connections are kept");
 }

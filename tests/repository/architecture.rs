@@ -67,7 +67,7 @@ const FORBIDDEN: [(&str, &str); 22] = [
     ("kube::runtime", "a client"),
     ("fred", "a client"),
     ("hyper", "a client"),
-    ("crate::valkey", "the wire"),
+    ("crate::valkey", "network I/O"),
     ("crate::observe", "effects"),
     ("crate::execute", "effects"),
     ("crate::context", "effects"),
@@ -78,8 +78,8 @@ const FORBIDDEN: [(&str, &str); 22] = [
     ("SystemTime", "a clock"),
     ("::now()", "a clock"),
     ("rand", "randomness"),
-    ("HashMap", "an order that changes from run to run"),
-    ("HashSet", "an order that changes from run to run"),
+    ("HashMap", "nondeterministic order"),
+    ("HashSet", "nondeterministic order"),
     ("std::fs", "files"),
     ("std::env", "the environment"),
     ("std::net::Tcp", "sockets"),
@@ -102,7 +102,7 @@ fn pure_layers_have_no_side_effects() {
             }
         }
     }
-    assert!(seen > PURE.len(), "the layers were found: {seen} files");
+    assert!(seen > PURE.len(), "only {seen} source files were found");
     assert!(offences.is_empty(), "pure layers must not mention these:\n{}", offences.join("\n"));
 }
 

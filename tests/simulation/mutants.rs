@@ -25,11 +25,11 @@ const RUNS: u64 = 300;
 
 /// Name prefixes of the mutants that may go undetected, each with the reason.
 const SURVIVORS: &[(&str, &str)] = &[
-    ("admission: the delay after a failure", "it says how soon something is tried again, never what is done"),
+    ("admission: the delay after a failure", "it only affects when a step is retried"),
     (
         "guard ",
-        "it refuses what changes between a look and its effect, which few runs bring about; `src/execute/valkey/guard/tests/mod.rs` and \
-         `refusals.rs` beside it have each of its sentences, so that one left out fails there",
+        "guards catch changes between observing and acting, which few runs trigger; `src/execute/valkey/guard/tests/mod.rs` and \
+         `refusals.rs` in the same directory test every guard",
     ),
 ];
 

@@ -176,7 +176,7 @@ mod tests {
                 Owner::Managed(_) => {}
             }
         }
-        assert!(immutable > 30, "the table was read: {immutable}");
+        assert!(immutable > 30, "only {immutable} immutable settings were parsed");
     }
 
     #[test]

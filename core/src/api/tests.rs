@@ -55,5 +55,5 @@ fn unobserved_cluster_is_in_progress() {
     let crd = serde_json::to_value(crate::api::crd()).unwrap();
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
     assert_eq!(state(1, &schema["default"]), "InProgress");
-    assert_eq!(state(1, &json!({})), "Current", "which is why there is a default");
+    assert_eq!(state(1, &json!({})), "Current", "an empty status looks ready, hence the default");
 }

@@ -79,14 +79,14 @@ mod tests {
         let live = |v: Value| has_drifted(&desired, &v);
         let same = json!({"a": 1, "labels": {"x": "1", "other": "2"}, "list": [{"name": "p", "protocol": "TCP"}], "more": 3});
         assert!(!live(same));
-        assert!(live(json!({"a": 2, "labels": {"x": "1"}, "list": [{"name": "p"}]})), "a value");
-        assert!(live(json!({"a": 1, "labels": {}, "list": [{"name": "p"}]})), "a label gone");
-        assert!(live(json!({"a": 1, "labels": {"x": "1"}, "list": []})), "an entry gone");
+        assert!(live(json!({"a": 2, "labels": {"x": "1"}, "list": [{"name": "p"}]})), "changed value");
+        assert!(live(json!({"a": 1, "labels": {}, "list": [{"name": "p"}]})), "removed label");
+        assert!(live(json!({"a": 1, "labels": {"x": "1"}, "list": []})), "removed entry");
         assert!(!has_drifted(&json!({"flag": false}), &json!({})), "the API server leaves it out");
         assert!(has_drifted(&json!({"flag": false}), &json!({"flag": true})));
         assert!(
             live(json!({"a": 1, "labels": {"x": "1"}, "list": [{"name": "p"}, {"name": "q"}]})),
-            "an entry more"
+            "extra entry"
         );
     }
 

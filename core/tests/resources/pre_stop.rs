@@ -105,7 +105,7 @@ fn run_modified_hook(
 fn wait_for_exit(child: &mut Child, began: Instant, limit: Duration) -> Option<Duration> {
     while began.elapsed() < limit {
         if let Some(status) = child.try_wait().unwrap() {
-            assert!(status.success(), "a hook that fails is an event that frightens people: {status}");
+            assert!(status.success(), "a failed hook causes a Warning event: {status}");
             return Some(began.elapsed());
         }
         std::thread::sleep(Duration::from_millis(50));
@@ -124,7 +124,7 @@ fn waits_until_released() {
     assert_eq!(
         hook_duration("another", ANSWERS, COREUTILS, &other_pod_released, limit),
         None,
-        "the mark of a predecessor"
+        "another Pod's release marker"
     );
     let released = format!("{}{PEER_LINE}", myself_line("released:u-1", ""));
     assert!(hook_duration("released", ANSWERS, COREUTILS, &released, limit).is_some());
@@ -137,7 +137,7 @@ fn exits_for_lone_node_without_slots() {
     assert_eq!(
         hook_duration("sole", ANSWERS, COREUTILS, &myself_line("valkey-c-0-0", "0-16383"), limit),
         None,
-        "all data is here"
+        "the node holds all the data"
     );
 }
 
@@ -145,11 +145,11 @@ fn exits_for_lone_node_without_slots() {
 fn waits_for_starting_server() {
     let limit = Duration::from_secs(5);
     let half = "vars currentEpoch 0 lastVoteEpoch 0\n";
-    for (name, nodes) in [("unborn", ""), ("half-born", half)] {
+    for (name, nodes) in [("no-file", ""), ("partial-file", half)] {
         assert_eq!(
             hook_duration(name, "exit 1", COREUTILS, nodes, limit),
             None,
-            "{name}: it would not hear SIGTERM"
+            "{name}: SIGTERM would be dropped"
         );
     }
 }
@@ -158,14 +158,14 @@ fn waits_for_starting_server() {
 #[test]
 fn startup_wait_times_out() {
     let sooner = |script: String| {
-        assert_eq!(script.matches("+ 30 ))").count(), 1, "the bound: {script}");
+        assert_eq!(script.matches("+ 30 ))").count(), 1, "expected one startup timeout: {script}");
         script.replace("+ 30 ))", "+ 3 ))")
     };
     let half = "vars currentEpoch 0 lastVoteEpoch 0\n";
-    for (name, nodes) in [("never-born", ""), ("never-half-born", half)] {
+    for (name, nodes) in [("stuck-no-file", ""), ("stuck-partial-file", half)] {
         let took =
             run_modified_hook(name, "exit 1", COREUTILS, nodes, Duration::from_secs(15), sooner).unwrap();
-        assert!(took >= Duration::from_secs(2), "{name}: {took:?} is too little patience");
+        assert!(took >= Duration::from_secs(2), "{name}: gave up too early, after {took:?}");
     }
 }
 
@@ -199,7 +199,7 @@ fn keeps_waiting_after_error_replies() {
         }
         threads.spawn(|| {
             let took = hook_duration("no-cli", "exit 127", NEVER_EXPIRES, &serving, limit);
-            assert_eq!(took, None, "a program that is not there says nothing of the server");
+            assert_eq!(took, None, "a missing valkey-cli does not mean that the server is hung");
         });
     });
 }
@@ -210,11 +210,8 @@ fn exits_for_unresponsive_server() {
     for (name, timeout) in [("hung-coreutils", COREUTILS), ("hung-busybox", BUSYBOX)] {
         let took = hook_duration(name, HANGS, timeout, &serving, Duration::from_mins(1));
         let took = took.unwrap();
-        assert!(
-            took < Duration::from_secs(18),
-            "{name}: {took:?} is the end of the time, not that of the patience"
-        );
-        assert!(took >= Duration::from_secs(5), "{name}: {took:?} is too little patience");
+        assert!(took < Duration::from_secs(18), "{name}: took {took:?}, so the hang was not detected");
+        assert!(took >= Duration::from_secs(5), "{name}: gave up too early, after {took:?}");
     }
 }
 
@@ -261,10 +258,7 @@ fn works_in_minimal_image() {
         .unwrap();
     assert_eq!(wait_for_exit(&mut child, began, Duration::from_secs(5)), None);
     let calls = fs::read_to_string(dir.join("sleep.calls")).unwrap().lines().count();
-    assert!(
-        (2..=12).contains(&calls),
-        "{calls} calls of sleep in 5 s: two each second, and not without a pause"
-    );
+    assert!((2..=12).contains(&calls), "{calls} sleep calls in 5 s, expected two per second");
 }
 
 /// Runs the container's command in a fake image. Returns its PID and output.

@@ -66,7 +66,7 @@ struct Peer<'a> {
 }
 
 fn matches(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
-    assert!(selector.match_expressions.is_none(), "the evaluator knows no expressions");
+    assert!(selector.match_expressions.is_none(), "matchExpressions are not supported here");
     selector.match_labels.iter().flatten().all(|(k, v)| labels.get(k) == Some(v))
 }
 
@@ -75,7 +75,7 @@ fn map(list: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 fn is_peer(peer: &NetworkPolicyPeer, own_namespace: &str, from: &Peer<'_>) -> bool {
-    assert!(peer.ip_block.is_none(), "the evaluator knows no address ranges");
+    assert!(peer.ip_block.is_none(), "ipBlock is not supported here");
     let namespace = match &peer.namespace_selector {
         Some(selector) => matches(selector, &map(from.namespace_labels)),
         None => from.namespace == own_namespace,
@@ -154,9 +154,9 @@ fn restricts_bus_and_client_ports() {
         ("application", &APPLICATION, 16379, false, false),
         ("application", &APPLICATION, 9121, false, false),
         ("application", &APPLICATION, 22, false, false),
-        ("namesake", &SAME_NAME_CLUSTER, 6379, true, false),
-        ("namesake", &SAME_NAME_CLUSTER, 6380, true, false),
-        ("namesake", &SAME_NAME_CLUSTER, 16379, false, false),
+        ("same-name cluster", &SAME_NAME_CLUSTER, 6379, true, false),
+        ("same-name cluster", &SAME_NAME_CLUSTER, 6380, true, false),
+        ("same-name cluster", &SAME_NAME_CLUSTER, 16379, false, false),
     ];
     for (who, from, port, without, with) in cases {
         assert_eq!(allows_ingress(&open, from, port), without, "{who} {port}, clients from anywhere");

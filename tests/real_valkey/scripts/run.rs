@@ -17,7 +17,7 @@ use crate::world::{FAILED_STEPS_PREFIX, World};
 pub(crate) async fn run_on_real_servers(script: &Script) -> Result<String, String> {
     let simulated = run_script(script, Trace::default());
     if let Some(why) = &simulated.failure {
-        return Err(format!("in the simulated world already: {why}"));
+        return Err(format!("the simulation itself failed: {why}"));
     }
     let mut world = World::new(&script.start, final_state::settings_of(script));
     let ended = apply_events(&mut world, script, &simulated).await;
@@ -67,7 +67,7 @@ async fn wait_for_final_state(
         if actual == expected && (world.user.paused || world.is_idle(since)) {
             return Ok(());
         }
-        let differs = |why| format!("it ends ({why}) as\n{actual}and in the simulated world as\n{expected}");
+        let differs = |why| format!("{why}\nreal final state:\n{actual}simulated final state:\n{expected}");
         world.check_progress(began).map_err(differs)?;
         for _ in 0..8 {
             world.tick().await;
@@ -83,7 +83,7 @@ async fn check_keys(world: World, simulated: &End) -> Result<(), String> {
     let regressed = world.clients.end().await?;
     let allowed: BTreeSet<u16> = clients.taken.union(&clients.dropped).copied().collect();
     if !regressed.is_subset(&allowed) {
-        return Err(format!("writes were lost in slots {regressed:?}, and may be in {allowed:?}"));
+        return Err(format!("writes were lost in slots {regressed:?}, but only {allowed:?} may lose any"));
     }
     if !clients.dropped.is_subset(&regressed) {
         return Err(format!("keys were dropped in slots {regressed:?} instead of {:?}", clients.dropped));

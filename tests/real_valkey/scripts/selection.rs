@@ -41,16 +41,16 @@ pub(crate) const OLDER_VERSIONS: &[(&str, &str)] = &[
 pub(crate) const EXCLUDED: &[(&str, &str)] = &[
     (
         "cut_in_two_while_forming",
-        "both sides of the cut live on, and its kills are those that the simulated world can answer for (gentle)",
+        "both sides of the partition must keep running, and `gentle` kills need the simulation",
     ),
     (
         "force_deleted_while_forming",
-        "an operator sees Pods that are 0.9 s old: a real watch is not held back to the tenth",
+        "it needs a Pod cache that lags by 0.9 s, and a real watch cannot be delayed that precisely",
     ),
-    ("retired_without_a_primary", "the same, and events that are tenths of a second apart"),
-    ("scale_in_would_not_fit", "its maxmemory of 1,500 bytes is a size of the simulated world"),
-    ("target_dies_half_way", "it kills only what the simulated world can answer for (gentle)"),
-    ("hand_over_requested", "the sandbox requests hand-overs in `plugin_commands`"),
+    ("retired_without_a_primary", "it needs a lagging Pod cache, and events tenths of a second apart"),
+    ("scale_in_would_not_fit", "its 1,500-byte maxmemory only works in the simulation"),
+    ("target_dies_half_way", "`gentle` kills need the simulation"),
+    ("hand_over_requested", "the sandbox requests planned failovers in `plugin_commands`"),
     ("addresses_switched", "it needs kube-proxy; the sandbox runs it as `switched_addresses`"),
     ("services_deleted", "it needs kube-proxy; the sandbox runs it in `stable_addresses`"),
     ("balance_classic_8_1", NEEDS_SIMULATED_LOAD),
@@ -74,8 +74,8 @@ pub(crate) const EXCLUDED: &[(&str, &str)] = &[
     ("full_stale_copy_promoted", NEEDS_MEMORY_LIMIT),
     ("full_stalled_readers", NEEDS_MEMORY_LIMIT),
     ("long_script", NEEDS_MEMORY_LIMIT),
-    ("one_way_cut", "only the simulated network can be cut in one direction"),
-    ("remedy_no_room", "only the simulated user follows the advice of the status"),
+    ("one_way_cut", "only the simulation supports one-way partitions"),
+    ("remedy_no_room", "only the simulated user applies the suggested remedies"),
     ("refill_after_scaling", NEEDS_BACKUP),
     ("remedy_restore_memory", NEEDS_BACKUP),
     ("remedy_restore_shards", NEEDS_BACKUP),
@@ -86,14 +86,14 @@ pub(crate) const EXCLUDED: &[(&str, &str)] = &[
     ("journal_migration_target_lost", NEEDS_BACKUP),
     ("journal_power_cut", NEEDS_BACKUP),
     ("rewind", NEEDS_BACKUP),
-    ("generated_password", "the sandbox rotates one in `secure_start`"),
+    ("generated_password", "the sandbox covers this in `secure_start`"),
     ("stale_election_refilled", NEEDS_BACKUP),
     ("stale_election_served_long", NEEDS_BACKUP),
     ("stale_replica_refilled", NEEDS_BACKUP),
 ];
 
 const NEEDS_SIMULATED_LOAD: &str =
-    "its load on each slot is that of the simulated clients, and its events are timed by a round";
-const NEEDS_BACKUP: &str = "it needs the Pod of a transfer, a storage and a memory limit";
-const BY_HAND: &str = "the sandbox runs the commands of an administrator as `by_hand`";
+    "it needs simulated per-slot load, and events timed to the start of rebalancing";
+const NEEDS_BACKUP: &str = "it needs a transfer Pod, backup storage and a memory limit";
+const BY_HAND: &str = "the sandbox covers manual commands in `by_hand`";
 const NEEDS_MEMORY_LIMIT: &str = "it needs a memory limit and load; the sandbox runs it as `memory_pressure`";

@@ -108,7 +108,7 @@ impl World {
             | Action::StartOperator
             | Action::LeaderExits
             | Action::Burst(_) => {
-                return Err(format!("{action}: cannot be done to real processes"));
+                return Err(format!("{action}: not supported with real processes"));
             }
         }
         Ok(())

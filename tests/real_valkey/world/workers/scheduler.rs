@@ -31,7 +31,7 @@ impl Candidate {
         match requirement.operator.as_str() {
             "In" => among,
             "NotIn" => !among,
-            other => panic!("the scheduler of the tests does not know {other}"),
+            other => panic!("the test scheduler does not support {other}"),
         }
     }
 }

@@ -148,7 +148,7 @@ fn adds_client_cas() {
         let added = add_client_authorities((&mut store, &mut trust), &source, &text).unwrap();
         assert_eq!((added.len(), trust.authorities.len()), (1, 2), "{text}");
         let again = add_client_authorities((&mut store, &mut trust), &source, &own.pem).unwrap();
-        assert!(again.is_empty(), "it is that of the nodes");
+        assert!(again.is_empty(), "the nodes' CA is already trusted");
     }
     for text in ["", "{}", "{"] {
         let (mut store, mut trust) = held();
