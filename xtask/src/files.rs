@@ -1,4 +1,5 @@
-//! Files as data, so that the program can write them and a test can compare them.
+//! In-memory generated files, which the generators write to disk and tests compare with the checked-in
+//! copies.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,9 +10,9 @@ use serde::Serialize;
 /// A text file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
-    /// Its path, relative to the directory into which it is written.
+    /// The path, relative to the output directory.
     pub path: PathBuf,
-    /// Its content.
+    /// The file's contents.
     pub text: String,
 }
 
@@ -21,7 +22,7 @@ impl File {
         Self { path: path.into(), text }
     }
 
-    /// Returns a file with this data: as JSON if its name ends in `.json`, and otherwise as YAML.
+    /// Serializes `data` as JSON if the path ends in `.json`, and as YAML otherwise.
     pub fn with_data(path: impl Into<PathBuf>, data: &impl Serialize) -> Result<Self> {
         let path = path.into();
         let text = if path.extension().is_some_and(|extension| extension == "json") {
@@ -32,14 +33,14 @@ impl File {
         Ok(Self { path, text })
     }
 
-    /// Returns the same file below a directory.
+    /// Prefixes the path with a directory.
     #[must_use]
     pub fn in_folder(self, folder: impl AsRef<Path>) -> Self {
         Self { path: folder.as_ref().join(self.path), ..self }
     }
 }
 
-/// Reads all files below a directory, sorted by their paths.
+/// Reads all files under a directory recursively, sorted by path.
 pub fn read_files(folder: &Path) -> Result<Vec<File>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))? {
@@ -55,12 +56,12 @@ pub fn read_files(folder: &Path) -> Result<Vec<File>> {
     Ok(files)
 }
 
-/// Reads one file. An error names it.
+/// Reads a text file, including its path in any error.
 pub fn read_text(path: &Path) -> Result<String> {
     fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
-/// Writes files below a directory, and creates the directories that are missing.
+/// Writes files under a directory, creating missing parent directories.
 pub fn write_files(folder: &Path, files: &[File]) -> Result<()> {
     for file in files {
         let path = folder.join(&file.path);

@@ -1,22 +1,22 @@
-//! The alerts as the operator's chart reads them: with placeholders for their thresholds.
+//! Generates the operator chart's alert rules, with placeholders for configurable thresholds.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use crate::monitoring::rule_groups;
 
-/// A number in the expression of an alert that the value `monitoring.alerts` can change. The
-/// description of that value gives its unit.
+/// An alert threshold that users can override in the `monitoring.alerts` chart value, whose description
+/// gives the unit.
 struct Threshold {
     alert: &'static str,
     default: f64,
-    /// Each alert that compares with the number, and the operator in front of the number.
+    /// The alerts that use this threshold, each with its comparison operator.
     uses: &'static [(&'static str, &'static str)],
 }
 
 const THRESHOLDS: &[Threshold] = &[
     Threshold { alert: "ValkeyMemoryNearlyFull", default: 0.85, uses: &[("ValkeyMemoryNearlyFull", ">")] },
-    // The warning ends where the critical alert begins.
+    // The critical threshold is also the warning's upper bound.
     Threshold {
         alert: "ValkeyMemoryFull",
         default: 0.95,
@@ -30,15 +30,16 @@ const THRESHOLDS: &[Threshold] = &[
     Threshold { alert: "ValkeyOperatorErrors", default: 10.0, uses: &[("ValkeyOperatorErrors", ">")] },
 ];
 
-/// Returns the default of each threshold by the name of its alert.
+/// Returns the default thresholds, keyed by alert name.
 pub(super) fn default_thresholds() -> Value {
     THRESHOLDS.iter().map(|threshold| (threshold.alert, threshold.default)).collect()
 }
 
-/// Returns the groups of alerts, with `${ALERT}` in place of the threshold of that alert.
+/// Returns the rule groups with each threshold replaced by `${ALERT}`, where `ALERT` is the alert's
+/// name.
 ///
 /// # Errors
-/// If an expression does not have a comparison of [`THRESHOLDS`] exactly once.
+/// If a comparison listed in [`THRESHOLDS`] does not appear exactly once in its expression.
 pub(super) fn groups_with_placeholders() -> Result<Value> {
     let mut groups = rule_groups();
     for Threshold { alert, default, uses } in THRESHOLDS {

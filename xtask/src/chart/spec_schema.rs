@@ -1,9 +1,9 @@
-//! The schema of the custom resource as JSON Schema, which Helm and editors check values against.
+//! Converts the CRD schema to JSON Schema, which Helm and editors use to validate values.
 
 use serde_json::{Map, Value, json};
 use valkey_cluster_core::api;
 
-/// Fields of a schema that mean the same in both languages.
+/// Keywords that mean the same in a CRD schema and in JSON Schema.
 const SHARED: [&str; 13] = [
     "enum",
     "items",
@@ -30,7 +30,7 @@ pub(super) fn schema_of_spec(field: Option<&str>) -> Value {
     json_schema(&json!(found))
 }
 
-/// Converts a schema. Unknown fields are refused, unless the API server keeps them.
+/// Converts a schema. Unknown fields are rejected unless the API server preserves them.
 fn json_schema(schema: &Value) -> Value {
     let mut out = Map::new();
     for key in SHARED {
@@ -45,7 +45,7 @@ fn json_schema(schema: &Value) -> Value {
         out.insert(key.to_owned(), converted);
     }
     let is_set = |key: &str| schema.get(key) == Some(&Value::Bool(true));
-    // Fractions such as `cpu: 0.5` too: the templates turn them into texts.
+    // Also allow decimals such as `cpu: 0.5`, which the templates convert to strings.
     if is_set("x-kubernetes-int-or-string") {
         out.insert("type".to_owned(), json!(["number", "string"]));
     }

@@ -1,21 +1,21 @@
-//! Reads and edits the `values.yaml` of a chart line by line, since a parser drops its comments.
+//! Reads and edits a chart's `values.yaml` line by line, because a YAML parser would drop the comments.
 
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 
-/// A value of a chart.
+/// A documented chart value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChartValue {
-    /// Its name; a value within a group has the form `group.name`.
+    /// The value's name, written as `group.name` if it is nested.
     pub name: String,
-    /// The comment directly above it, as one line.
+    /// The comment directly above the key, joined into one line.
     pub description: String,
-    /// Its default.
+    /// The default value.
     pub default: Value,
 }
 
-/// Returns the values in the order of the file. A key with a comment directly above it is a value,
-/// and a key at the left margin without one is a group of values.
+/// Returns the documented values in file order. A key with a comment directly above it is a value; a
+/// top-level key without a comment is a group.
 pub fn documented_values(values_yaml: &str) -> Result<Vec<ChartValue>> {
     let defaults: Value = serde_saphyr::from_str(values_yaml)?;
     let (mut values, mut comment, mut group) = (Vec::new(), Vec::new(), "");
@@ -49,7 +49,7 @@ pub(super) fn with_default_image(values_yaml: &str, image: &str) -> String {
     with_fields(values_yaml, &fields)
 }
 
-/// Replaces the texts of these keys. Each key is given with its indentation.
+/// Sets these keys to new string values. Each key must include its indentation.
 pub(super) fn with_fields(yaml: &str, fields: &[(&str, &str)]) -> String {
     let lines = yaml.lines().map(|line| {
         let field = fields.iter().find(|(key, _)| line.starts_with(&format!("{key}:")));
@@ -58,7 +58,7 @@ pub(super) fn with_fields(yaml: &str, fields: &[(&str, &str)]) -> String {
     lines.collect()
 }
 
-/// Splits the name of an image into registry, repository, tag and digest.
+/// Splits an image reference into registry, repository, tag and digest.
 pub(super) fn image_parts(image: &str) -> [&str; 4] {
     let (name, digest) = image.split_once('@').unwrap_or((image, ""));
     let (path, last) = name.rsplit_once('/').map_or(("", name), |(path, last)| (path, last));

@@ -1,4 +1,4 @@
-//! The `values.schema.json` of each chart, with which Helm refuses a misspelled value.
+//! Generates each chart's `values.schema.json`, which lets Helm reject misspelled values.
 
 use std::collections::BTreeMap;
 
@@ -28,12 +28,12 @@ pub(super) fn chart_schema(values: &[ChartValue]) -> Result<Value> {
     Ok(root_schema(fields))
 }
 
-/// Returns what a value may be. Mostly that follows from its default.
+/// Returns a value's schema, which is usually inferred from its default.
 fn schema_of_value(value: &ChartValue) -> Result<Value> {
     Ok(match (value.name.as_str(), &value.default) {
         ("spec", _) => schema_of_cluster(),
         ("monitoring.alerts", _) => schema_of_alerts(),
-        // `--set` reads a tag of digits as a number.
+        // `--set` parses an all-digit tag as a number.
         ("image.tag", _) => json!({ "type": ["string", "integer"] }),
         (field @ ("imagePullSecrets" | "resources"), _) => schema_of_spec(Some(field)),
         ("affinity", _) => json!({ "type": "object" }),
@@ -81,13 +81,13 @@ fn schema_of_cluster() -> Value {
     spec
 }
 
-/// Returns the schema of labels or annotations. The templates turn the values into texts. A
-/// fraction is refused, since YAML has already read 1.10 as 1.1.
+/// Returns the schema for labels or annotations. The templates convert the values to strings. Decimals
+/// are rejected, because YAML would already have parsed 1.10 as 1.1.
 fn schema_of_labels() -> Value {
     json!({ "type": "object", "additionalProperties": { "type": ["string", "integer", "boolean"] } })
 }
 
-/// Returns the schema of the changes of single alerts.
+/// Returns the schema for per-alert overrides.
 fn schema_of_alerts() -> Value {
     let names: Vec<&str> = GROUPS.iter().flat_map(|(_, alerts)| *alerts).map(|alert| alert.name).collect();
     let change = json!({
@@ -96,7 +96,7 @@ fn schema_of_alerts() -> Value {
         "severity": { "type": "string", "minLength": 1 },
         "labels": schema_of_labels(),
         "annotations": schema_of_labels(),
-        // `--set` reads a fraction as a text.
+        // `--set` parses a decimal as a string.
         "threshold": { "type": ["number", "string"], "minimum": 0, "pattern": "^[0-9]+([.][0-9]+)?$" },
         "expr": { "type": "string", "minLength": 1 },
     });
@@ -105,8 +105,7 @@ fn schema_of_alerts() -> Value {
     json!({ "type": "object", "additionalProperties": false, "patternProperties": { any_name: change } })
 }
 
-/// Returns a schema with these fields, and with those that Helm hands to a chart which another one
-/// depends on.
+/// Returns the root schema: these fields, plus the fields that Helm passes to a subchart.
 fn root_schema(mut fields: Map<String, Value>) -> Value {
     fields.insert("global".to_owned(), json!({ "type": "object" }));
     fields.insert("enabled".to_owned(), json!({ "type": "boolean" }));

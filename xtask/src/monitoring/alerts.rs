@@ -1,16 +1,17 @@
-//! The alerts. A healthy cluster raises none, nor does a planned change such as an upgrade, a new
-//! number of shards or a drained worker.
+//! Alert definitions. No alert fires for a healthy cluster or during a planned change, such as an
+//! upgrade, scaling or a worker drain.
 //!
-//! One fault raises one alert: where a fault has several symptoms, the expressions of the others
-//! leave it out. All expressions are sums over what identifies the object, so that an alert goes on
-//! when another process of the operator becomes the leader.
+//! Each fault fires one alert: if it has several symptoms, the other alerts' expressions exclude it.
+//! Expressions aggregate by the affected object's labels, so that an alert keeps firing across a leader
+//! change.
 //!
-//! `@` stands for the cluster: for its labels in an expression, and for its name in a text.
+//! `@` is a placeholder for the cluster. It expands to the cluster's labels in expressions, and to its
+//! name in summaries and descriptions.
 
 use super::rules::Alert;
 use super::rules::AlertSeverity::{Critical, Warning};
 
-/// Alerts by group. The names are those of the groups in Prometheus.
+/// The alerts, by Prometheus rule group.
 pub const GROUPS: [(&str, &[Alert]); 5] = [
     ("valkey-clusters", CLUSTERS),
     ("valkey-nodes", NODES),
@@ -38,8 +39,8 @@ const CLUSTERS: &[Alert] = &[
         description: "They reject writes without their replicas. Check the replicas' network, and the operator's \
                       access to the API server.",
     },
-    // A new leader may count a loss before Prometheus has read its counter. Then the counter has no
-    // increase, but it is new and not 0.
+    // A new leader may count a loss before its first scrape, so that `increase` sees no change. The
+    // second clause therefore matches a new series with a non-zero value.
     Alert {
         name: "ValkeyShardDataLost",
         severity: Critical,
@@ -51,7 +52,8 @@ const CLUSTERS: &[Alert] = &[
         description: "The shard either lost all its copies and restarted empty, or lost its latest writes in \
                       a failover. Check status.lastLoss for details and the backup to restore.",
     },
-    // While a large cluster is upgraded, some Pod is always pending, but others become ready.
+    // During a large cluster's upgrade, some Pod is always pending, so only fire if the ready count is
+    // not changing.
     Alert {
         name: "ValkeyPodPending",
         severity: Warning,
@@ -65,7 +67,7 @@ const CLUSTERS: &[Alert] = &[
         description: "They cannot be scheduled, or an image cannot be pulled. The other Pods keep serving, \
                       but a change or repair is incomplete.",
     },
-    // The first copy of a large shard takes minutes.
+    // A large shard's initial sync takes minutes.
     Alert {
         name: "ValkeyReplicasMissing",
         severity: Warning,
@@ -75,7 +77,8 @@ const CLUSTERS: &[Alert] = &[
         summary: "{{ $value }} shards in @ have too few replicas in sync",
         description: "The shards are still serving, but another node failure could cause data loss.",
     },
-    // A step that fails is repeated after at most 30 s. It is not blocked while it is tried.
+    // A failing step is retried at least every 30 s and does not count as blocked during a retry.
+    // `max_over_time` bridges those gaps.
     Alert {
         name: "ValkeyChangeBlocked",
         severity: Warning,
@@ -88,7 +91,7 @@ const CLUSTERS: &[Alert] = &[
         description: "The cluster keeps serving, but shards waiting for a restore stay closed to clients. \
                       Check the ValkeyCluster status for the reason and the fix.",
     },
-    // A planned change may take hours, but then slots move or members come and go.
+    // A planned change may take hours, so stay quiet while slots are migrating or members are changing.
     Alert {
         name: "ValkeyClusterNotReady",
         severity: Warning,
@@ -110,8 +113,8 @@ const CLUSTERS: &[Alert] = &[
         summary: "@ is still paused",
         description: "Repairs and backups are suspended. Resume the cluster when maintenance is complete.",
     },
-    // The cluster was reported during the last day, is not now, and was not seen to be deleted.
-    // Without any leader, that is true of all clusters.
+    // Fires for a cluster that was reported within the last day and then disappeared without being
+    // deleted. It requires a leader, because otherwise every cluster would match.
     Alert {
         name: "ValkeyClusterUnmanaged",
         severity: Warning,
@@ -126,7 +129,7 @@ const CLUSTERS: &[Alert] = &[
     },
 ];
 
-// Every redis_exporter has metrics of these names, but none has the label `valkey_cluster`.
+// Other redis_exporter instances use the same metric names, so filter on our `valkey_cluster` label.
 const NODES: &[Alert] = &[
     Alert {
         name: "ValkeyMemoryNearlyFull",
@@ -194,8 +197,9 @@ const CERTIFICATES: &[Alert] = &[
     },
 ];
 
-// A backup is due while it runs, and while it waits for slots to move. Within the hour, one that
-// fails is tried about ten times. The value is the age of the newest good backup, or 0 without one.
+// A backup still counts as due while it is running or waiting for a slot migration. A failing backup is
+// attempted about ten times within the hour. The alert's value is the age of the last successful
+// backup, or 0 if there is none.
 const BACKUPS: &[Alert] = &[
     Alert {
         name: "ValkeyBackupMissing",
@@ -209,7 +213,7 @@ const BACKUPS: &[Alert] = &[
                       old.{{ else }}There is no successful backup.{{ end }} Check the ValkeyCluster status \
                       for the reason.",
     },
-    // The longest interval of the journal is a minute.
+    // The threshold exceeds the journal's maximum interval of one minute.
     Alert {
         name: "ValkeyJournalBehind",
         severity: Warning,
@@ -230,7 +234,7 @@ const OPERATOR: &[Alert] = &[
         summary: "No Valkey operator is active",
         description: "Clusters keep serving, but lost Pods are not replaced and changes are not applied.",
     },
-    // Conflicts are part of normal work, and a standby does not lead.
+    // Conflicts are routine, and `not_leading` is expected on a standby.
     Alert {
         name: "ValkeyOperatorErrors",
         severity: Warning,

@@ -1,34 +1,34 @@
-//! The form of an alert, and the rule that Prometheus reads.
+//! The alert type and its conversion to a Prometheus rule.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-/// Folder of the runbooks, from the root of the repository. A release puts its address in front.
+/// The runbook directory, relative to the repository root. Releases prefix it with the repository URL.
 const RUNBOOKS: &str = "docs/runbooks";
-/// What `@` stands for in an expression. No target has these labels, so nothing overwrites them.
+/// Replaces `@` in expressions. Scrape targets do not have these labels, so they are never overwritten.
 const CLUSTER_LABELS: &str = "valkey_namespace, valkey_cluster";
-/// What `@` stands for in a text.
+/// Replaces `@` in summaries and descriptions.
 const CLUSTER_NAME: &str = "{{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }}";
 
 /// An alert.
 #[derive(Clone, Copy, Debug)]
 pub struct Alert {
-    /// Its name, which is also the name of its runbook.
+    /// The alert's name, which is also its runbook's name.
     pub name: &'static str,
-    /// How urgent it is.
+    /// How urgent the alert is.
     pub severity: AlertSeverity,
-    /// Minutes during which the expression has to be true before the alert fires.
+    /// How many minutes the expression must hold before the alert fires.
     pub minutes: u32,
-    /// The expression in `PromQL`, with all times in minutes (`15m`).
+    /// The `PromQL` expression. All durations must be in minutes (`15m`).
     pub expression: &'static str,
-    /// One line for a notification, as a template of Prometheus.
+    /// A one-line summary, as a Prometheus template.
     pub summary: &'static str,
-    /// What it means and what to do first, as a template of Prometheus.
+    /// What the alert means and what to do first, as a Prometheus template.
     pub description: &'static str,
 }
 
-/// The label `severity` of an alert.
+/// An alert's `severity` label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AlertSeverity {
     /// Clients are affected, or soon will be: act now.
@@ -38,7 +38,7 @@ pub enum AlertSeverity {
 }
 
 impl Alert {
-    /// Returns the rule as Prometheus reads it.
+    /// Converts the alert to a Prometheus rule.
     pub(super) fn to_rule(self) -> Value {
         let expression = self.expression.replace('@', CLUSTER_LABELS);
         let mut rule = json!({
@@ -60,8 +60,8 @@ impl Alert {
     }
 }
 
-/// Returns the labels that a rule adds. Users route alerts by `namespace`, `cluster` and `pod`, so
-/// each label with the prefix `valkey_` by which the expression groups gets a copy without it.
+/// Returns the labels that a rule adds. Users route alerts by `namespace`, `cluster` and `pod`, so each
+/// `valkey_*` grouping label is also added without its prefix.
 fn rule_labels(severity: AlertSeverity, expression: &str) -> BTreeMap<&str, String> {
     let severity = match severity {
         AlertSeverity::Critical => "critical",
@@ -72,7 +72,7 @@ fn rule_labels(severity: AlertSeverity, expression: &str) -> BTreeMap<&str, Stri
     copies.chain([("severity", severity.to_owned())]).collect()
 }
 
-/// Returns the labels of the result of an expression, which are those of its first `by`.
+/// Returns an expression's output labels, taken from its first `by` clause.
 pub fn grouping_labels(expression: &str) -> impl Iterator<Item = &str> {
     let by = expression.split_once(" by (").and_then(|(_, rest)| rest.split_once(')'));
     by.into_iter().flat_map(|(labels, _)| labels.split(", "))

@@ -1,4 +1,4 @@
-//! Pictures for the manual, drawn from the terminal sessions that `just recording` captures.
+//! Renders the terminal sessions that `just recording` captures as images for the manual.
 
 mod terminal;
 
@@ -7,12 +7,12 @@ use e2e::harness::capture::Capture;
 
 use crate::files::{File, write_files};
 
-/// Folder of the pictures, from the root of the repository.
+/// The image directory, relative to the repository root.
 const FOLDER: &str = "docs/pictures";
-/// Largest size of a recording, in bytes: a page of the manual loads at once.
+/// Maximum image size in bytes, so that the manual's pages load quickly.
 const LARGEST_RECORDING: usize = 60_000;
 
-/// Draws a capture, and writes the picture into the manual.
+/// Renders a capture and saves the image in [`FOLDER`].
 pub(crate) fn save_picture(capture: &Capture) -> Result<()> {
     let Capture { name, typed, frames } = capture;
     let picture = terminal::draw_terminal(typed, frames);

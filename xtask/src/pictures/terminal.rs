@@ -1,31 +1,31 @@
-//! Draws what a program has shown on a terminal as an animated picture.
+//! Renders recorded terminal output as an animated SVG.
 //!
-//! Pure: the same frames give the same picture. All frames are below each other, and the style
-//! sheet moves them up, one after the other. Without animation the first frame is shown.
+//! The output is deterministic. Frames are stacked vertically, and a CSS animation steps through them.
+//! If animations are disabled, the first frame is shown.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use e2e::harness::capture::{COLUMNS, Frame};
 
-/// Shortest time in which a reader finds what has changed.
+/// Minimum frame duration, long enough for a reader to spot what changed.
 const SHORTEST: Duration = Duration::from_secs(1);
-/// Time for which the last frame is shown.
+/// How long the last frame is shown.
 const PAUSE: Duration = Duration::from_secs(4);
-/// Space around the text, and height of a line, in pixels.
+/// The margin and line height, in pixels.
 const MARGIN: usize = 12;
 const LINE: usize = 18;
-/// Width of a character in pixels: 0.6 of its height in most monospaced fonts.
+/// Character width in pixels, which is 0.6 times the font size in most monospaced fonts.
 const LETTER: f64 = 8.4;
 const TEXT: &str = "font-family=\"ui-monospace, Menlo, Consolas, monospace\" font-size=\"14\" \
                     fill=\"#e6edf3\"";
 const BACKGROUND: &str = "#161b22";
-/// Keeps all blanks. Styles of bold, faint, red, green and yellow text: `c` and the code of the
-/// terminal.
+/// CSS that preserves whitespace and styles bold, faint, red, green and yellow text. Each class is
+/// named `c` plus the ANSI code.
 const STYLES: &str = "text{white-space:pre}.c1{font-weight:bold}.c2{fill:#8b949e}.c31{fill:#ff7b72}\
                       .c32{fill:#56d364}.c33{fill:#e3b341}";
 
-/// Returns the picture as SVG: the command, and below it one frame after the other, forever.
+/// Returns an SVG that shows the command with the frames looping below it.
 pub(super) fn draw_terminal(command: &str, frames: &[Frame]) -> String {
     let frames = readable_frames(frames);
     let lines = 1 + frames.iter().map(|frame| frame.text.lines().count()).max().unwrap_or(0);
@@ -61,8 +61,8 @@ fn escape_text(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;")
 }
 
-/// Returns the frames that differ, each shown for long enough. Of frames that follow each other
-/// faster, only the last one stays. This also drops frames that were read while they were drawn.
+/// Drops duplicate frames, and keeps only the last of any frames that follow each other too quickly to
+/// read. This also removes frames that were captured mid-redraw.
 fn readable_frames(frames: &[Frame]) -> Vec<Frame> {
     let mut shown: Vec<Frame> = Vec::new();
     for frame in frames {
@@ -80,7 +80,7 @@ fn write_line(out: &mut String, top: usize, row: usize, content: &str) {
     let _ = writeln!(out, "<text x=\"{MARGIN}\" y=\"{y}\">{content}</text>");
 }
 
-/// Returns a line of the terminal with elements in place of its codes.
+/// Converts a line's ANSI codes to SVG elements.
 fn coloured_line(line: &str) -> String {
     let mut parts = line.split("\u{1b}[");
     let mut out = escape_text(parts.next().unwrap_or_default());

@@ -1,4 +1,4 @@
-//! The page of the values of both Helm charts, from the comments in their `values.yaml`.
+//! Generates the chart values page from the comments in each Helm chart's `values.yaml`.
 
 use anyhow::Result;
 
@@ -38,6 +38,6 @@ pub(super) fn chart_values_page() -> Result<Page> {
 }
 
 fn value_row(value: ChartValue) -> [String; 3] {
-    // Pretty-printed JSON has spaces, at which a long default can wrap.
+    // Pretty-print the JSON, so that long defaults have spaces to wrap at.
     [code(value.name), code(format!("{:#}", value.default)), value.description]
 }

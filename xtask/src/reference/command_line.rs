@@ -1,4 +1,4 @@
-//! The pages of the operator's flags and of `kubectl valkey`, from their definitions for clap.
+//! Generates the operator flags and `kubectl valkey` pages from their clap definitions.
 
 use anyhow::Result;
 use clap::builder::StyledStr;
@@ -59,7 +59,7 @@ pub(super) fn plugin_page() -> Result<Page> {
     Ok(page)
 }
 
-/// Returns a program with all that clap derives when it parses, and without `help` and `version`.
+/// Finalizes a clap command for introspection, omitting `help` and `version`.
 fn built(program: Command) -> Command {
     let mut program =
         program.disable_help_subcommand(true).disable_help_flag(true).disable_version_flag(true);
@@ -71,8 +71,8 @@ fn subcommands(program: &Command) -> impl Iterator<Item = &Command> {
     program.get_subcommands().filter(|command| !command.is_hide_set())
 }
 
-/// Returns each command that can be run, such as `kubectl valkey backup now`: its whole name, the
-/// first word behind the program, and its definition.
+/// Returns each leaf command's full name (such as `kubectl valkey backup now`), its top-level
+/// subcommand (`backup`) and its definition.
 fn runnable_commands(program: &Command) -> Vec<(String, &str, &Command)> {
     let mut all = Vec::new();
     for group in subcommands(program) {
@@ -130,7 +130,7 @@ fn argument_description(argument: &Arg) -> String {
     sentence(argument.get_long_help().or(argument.get_help()))
 }
 
-/// Returns a help text with the last period, which clap removes from short ones.
+/// Returns help text with a trailing period, which clap strips from short help.
 fn sentence(help: Option<&StyledStr>) -> String {
     help.map(|help| format!("{}.", help.to_string().trim_end_matches('.'))).unwrap_or_default()
 }
@@ -149,7 +149,7 @@ fn rule_in_words(rule: &PolicyRule) -> String {
     format!("{} on {}", enumeration(&rule.verbs, "and"), enumeration(rule.resources.iter().flatten(), "and"))
 }
 
-/// Adds the list with which `--help` ends.
+/// Adds the exit codes listed at the end of `--help`.
 fn add_exit_codes(page: &mut Page, program: &Command) {
     let help = program.get_after_help().map(ToString::to_string).unwrap_or_default();
     page.heading(2, "Exit codes");

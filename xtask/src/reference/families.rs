@@ -1,5 +1,5 @@
-//! The families of metrics: those of the operator from its collectors, and those of the nodes from
-//! a scrape of recorded replies.
+//! Discovers the metric families: operator metrics from the collectors, and node metrics by scraping
+//! recorded replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,15 +7,15 @@ use anyhow::Result;
 use valkey_cluster_core::protocol::node_metrics::{Detail, NodeMetrics, field_names};
 use valkey_cluster_operator::telemetry::Metrics;
 
-/// What Valkey has replied to `INFO everything`.
+/// Recorded replies to `INFO everything`.
 const PRIMARY: &str = include_str!("../../../core/src/protocol/testdata/9.1-everything-primary.txt");
 const REPLICA: &str = include_str!("../../../core/src/protocol/testdata/9.1-everything-replica.txt");
-/// Lines of a node with I/O threads and a zone, which the recorded nodes did not have.
+/// Extra `INFO` lines for I/O threads and the availability zone, which the recordings lack.
 const MORE_LINES: &str = "used_active_time_io_thread_1:0\navailability_zone:any\n";
 
-/// The metrics of one name.
+/// A metric family: all series with the same name.
 pub(super) struct Family {
-    /// Its type in Prometheus, such as `counter`.
+    /// The Prometheus type, such as `counter`.
     pub(super) kind: String,
     pub(super) help: String,
     pub(super) labels: BTreeSet<String>,
@@ -28,11 +28,11 @@ impl Family {
     }
 }
 
-/// Returns the families of `/metrics` by name.
+/// Returns the families served at `/metrics`, by name.
 pub(super) fn operator_families() -> Result<BTreeMap<String, Family>> {
     let mut families = BTreeMap::new();
     for collector in Metrics::new()?.collectors()? {
-        // The families of one collector have the same labels.
+        // All of a collector's families have the same labels.
         let labels: BTreeSet<String> =
             collector.desc().iter().flat_map(|description| description.variable_labels.clone()).collect();
         for family in collector.collect() {
@@ -44,7 +44,7 @@ pub(super) fn operator_families() -> Result<BTreeMap<String, Family>> {
     Ok(families)
 }
 
-/// Returns the families of a node by name, without the labels that identify the node.
+/// Returns the node metric families by name, omitting the labels that identify the node.
 pub(super) fn node_families(detail: Detail) -> BTreeMap<String, Family> {
     // No single node has all fields: some belong to modules, or to other versions.
     let all_fields: String = field_names().flat_map(|name| [name, ":0\n"]).collect();
@@ -54,14 +54,14 @@ pub(super) fn node_families(detail: Detail) -> BTreeMap<String, Family> {
     parse_families(&metrics.text())
 }
 
-/// Returns the families that only the exporter in a Pod has.
+/// Returns the families that only the exporter sidecar serves.
 pub(super) fn exporter_families() -> BTreeMap<String, Family> {
     let mut metrics = NodeMetrics::new(Detail::All);
     metrics.add_error(Some("any"));
     parse_families(&metrics.text())
 }
 
-/// Parses the text format of Prometheus, in which each family begins with its help and its type.
+/// Parses the Prometheus text format, in which each family starts with its `HELP` and `TYPE` lines.
 fn parse_families(scrape: &str) -> BTreeMap<String, Family> {
     let families = scrape.split("# HELP ").filter_map(|block| {
         let mut lines = block.lines();

@@ -1,15 +1,15 @@
-//! A page in Markdown. Rendering wraps its lines, and links each name to its section.
+//! A Markdown page builder. Rendering wraps lines and links each documented name to its section.
 
 use std::collections::BTreeMap;
 
-/// Longest line, in characters, as in the pages that are written by hand.
+/// Maximum line length in characters, matching the handwritten pages.
 const WIDTH: usize = 120;
 
-/// A page of the reference.
+/// A reference page.
 pub(super) struct Page {
-    /// Name of its file.
+    /// The file name.
     pub(super) file: &'static str,
-    /// Where to change its text.
+    /// Where the text comes from, cited in the generated header.
     source: &'static str,
     blocks: Vec<Block>,
     /// The heading under which each name is described.
@@ -38,7 +38,7 @@ impl Page {
         self.blocks.push(Block::Heading { level, text: text.to_owned() });
     }
 
-    /// Starts the section of a name. Mentions of the name in backticks become links to it.
+    /// Starts a section that documents `name`. Backticked mentions of the name link to it.
     pub(super) fn name(&mut self, level: usize, name: &str) {
         self.heading(level, &code(name));
         self.link_here(name);
@@ -64,7 +64,7 @@ impl Page {
         }
     }
 
-    /// Adds a table without its empty columns, unless it has no rows.
+    /// Adds a table, omitting empty columns. Does nothing if there are no rows.
     pub(super) fn table<const N: usize>(
         &mut self,
         header: [&str; N],
@@ -159,7 +159,7 @@ pub(super) fn code(text: impl AsRef<str>) -> String {
     format!("`{}`", text.as_ref())
 }
 
-/// Returns "`a`, `b` and `c`", with another word for "and" if wanted.
+/// Formats names as "`a`, `b` and `c`", using the given conjunction.
 pub(super) fn enumeration(names: impl IntoIterator<Item = impl AsRef<str>>, and: &str) -> String {
     let names: Vec<String> = names.into_iter().map(code).collect();
     match names.split_last() {
@@ -172,7 +172,7 @@ fn lines(lines: impl Iterator<Item = String>) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Breaks a text into lines. The first begins with `marker`, and the others are indented as far.
+/// Wraps text. The first line starts with `marker`, and the rest are indented to match.
 fn wrap(text: &str, marker: &str) -> String {
     let mut wrapped: Vec<String> = Vec::new();
     for phrase in unbreakable_phrases(text) {
@@ -185,8 +185,8 @@ fn wrap(text: &str, marker: &str) -> String {
     wrapped.join("\n")
 }
 
-/// Splits a text where a line may begin: not within backticks, and not before a number or a sign,
-/// which Markdown could take for the start of a list.
+/// Splits text at the permitted line breaks: never inside backticks, or before a number or symbol that
+/// Markdown could mistake for a list marker.
 fn unbreakable_phrases(text: &str) -> Vec<String> {
     let mut phrases: Vec<String> = Vec::new();
     for word in text.split_whitespace() {

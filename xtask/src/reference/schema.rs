@@ -1,4 +1,4 @@
-//! The CRD schema as a tree of fields, with their types and limits in words.
+//! The CRD schema as a tree of fields, with human-readable types and limits.
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
@@ -24,7 +24,8 @@ const KUBERNETES_TYPES: [(&str, &str); 11] = [
     ("status.conditions", "Condition"),
 ];
 
-/// Fields that most readers look for. They precede the others, which follow the alphabet.
+/// The most commonly used fields, which are listed first. The rest are sorted alphabetically, required
+/// fields first.
 const FIRST: [&str; 10] = [
     "spec.shards",
     "spec.replicas",
@@ -38,7 +39,7 @@ const FIRST: [&str; 10] = [
     "status.conditions",
 ];
 
-/// Fields that duplicate others in the valkey-io operator's notation.
+/// Aliases for compatibility with the valkey-io operator.
 const ALIASES: [&str; 2] = ["spec.acl", "spec.replicasPerShard"];
 
 /// Starts the description of a field that exists only to be rejected.
@@ -53,7 +54,7 @@ pub(super) struct Field {
     pub(super) path: String,
     is_required: bool,
     schema: JSONSchemaProps,
-    /// The fields of its value, or of each of its entries.
+    /// The nested fields of the object, or of each list entry.
     children: Vec<Field>,
 }
 
@@ -98,7 +99,7 @@ impl Field {
         self.children.iter().filter(|child| self.kubernetes_type().is_none() && !child.is_rejected())
     }
 
-    /// Returns all fields below this one, each before its own fields.
+    /// Returns all nested fields in pre-order.
     pub(super) fn descendants(&self) -> Vec<&Self> {
         self.children.iter().flat_map(|child| [vec![child], child.descendants()].concat()).collect()
     }
@@ -168,7 +169,8 @@ impl Field {
     /// Returns the range of a number, or the size of a string, list or map.
     pub(super) fn limits(&self) -> Option<String> {
         let schema = &self.schema;
-        // An object with known fields has this bound only so that unknown ones are rejected.
+        // On an object with declared fields, `maxProperties` only serves to reject unknown fields, so
+        // omit it.
         let most_keys = schema.max_properties.filter(|_| schema.properties.is_none());
         let longest =
             schema.max_length.filter(|length| *length != OBJECT_NAME_LENGTH && schema.format.is_none());
@@ -218,7 +220,7 @@ fn range<T: std::fmt::Display>(least: Option<T>, most: Option<T>) -> Option<Stri
     }
 }
 
-/// Returns a value as JSON, and a string without its quotes.
+/// Formats a value as JSON, but leaves strings unquoted.
 fn plain_value(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

@@ -1,4 +1,4 @@
-//! One cluster: its shards and nodes, and what the operator does with them.
+//! The per-cluster dashboard: shards, nodes and operator activity.
 
 use super::grafana::{Dashboard, POD_COLOURS, Panel, Row, View};
 
@@ -243,7 +243,7 @@ const CHANGES: &[Panel] = &[
         unit: "short",
         queries: &[("sum(rate(valkey_operator_migrated_slots_total{@}[$__rate_interval]))", "slots")],
     },
-    // `increase` extrapolates, and would show one event as up to two.
+    // Avoid `increase`, which extrapolates and can show one event as two.
     Panel {
         title: "Failovers and purges",
         about: "Replicas that replaced a dead primary, shards that lost all copies, and intentional \

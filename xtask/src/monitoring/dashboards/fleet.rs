@@ -1,7 +1,7 @@
-//! All clusters at a glance, and the operator.
+//! The fleet dashboard: an overview of all clusters and the operator.
 //!
-//! Series with a reason exist only while or after something happens. The expressions return 0
-//! without them as long as the operator reports, and nothing when it does not.
+//! Series labelled with a reason only appear once that reason occurs. Queries therefore fall back to 0
+//! while the operator is reporting, and return no data when it is not.
 
 use super::grafana::{Dashboard, POD_COLOURS, Panel, Row, View};
 
@@ -160,7 +160,7 @@ const CHANGES: &[Panel] = &[
             "{{valkey_namespace}}/{{valkey_cluster}} {{code}}",
         )],
     },
-    // `increase` extrapolates, and would show one event as up to two.
+    // Avoid `increase`, which extrapolates and can show one event as two.
     Panel {
         title: "Forced failovers",
         about: "Replicas that replaced a dead primary",

@@ -1,31 +1,31 @@
-//! The form of a dashboard, and the JSON that Grafana 10 and 11 read.
+//! Dashboard types and their conversion to JSON for Grafana 10 and 11.
 
 use serde_json::{Value, json};
 
-/// Version of the dashboard schema of Grafana 10.1. Later versions convert it when they load it.
+/// Grafana 10.1's dashboard schema version. Later versions migrate it on load.
 const SCHEMA: u32 = 38;
-/// Columns of Grafana's grid.
+/// Number of columns in Grafana's grid.
 const COLUMNS: u32 = 24;
-/// The labels that the variables of a dashboard select. In expressions, `@` stands for this text.
-/// The last matcher keeps out the series of other exporters while the variables are empty.
+/// The label matchers for the dashboard variables, substituted for `@` in queries. The last matcher
+/// excludes other exporters' series while the variables are empty.
 const SELECTED: &str = r#"valkey_namespace=~"$namespace", valkey_cluster=~"$cluster", valkey_cluster!="""#;
-/// Link from a series to the dashboard of its cluster, with the same data source and time.
+/// Link from a series to its cluster's dashboard, preserving the data source and time range.
 const CLUSTER_LINK: &str = "/d/valkey-cluster?${datasource:queryparam}&${__url_time_range}\
                             &var-namespace=${__field.labels.valkey_namespace}\
                             &var-cluster=${__field.labels.valkey_cluster}";
-/// Letters by which Grafana tells the queries of a panel apart.
+/// The `refId` letters that identify a panel's queries.
 const QUERIES: &str = "ABCDEFGH";
-/// Colours of the numbers of Pods by state, for those states that need attention if they last.
+/// Highlight colours for Pod states that need attention if they persist.
 pub(super) const POD_COLOURS: &[(&str, &str)] = &[("silent", "red"), ("ended", "red"), ("pending", "orange")];
 
 /// A dashboard.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Dashboard {
-    /// Its identifier in links, which stays the same.
+    /// The stable identifier used in links.
     pub(super) uid: &'static str,
     pub(super) title: &'static str,
     pub(super) about: &'static str,
-    /// Whether several namespaces and clusters can be selected, or one of each.
+    /// Whether multiple namespaces and clusters can be selected.
     pub(super) several: bool,
     pub(super) rows: &'static [Row],
 }
@@ -43,11 +43,11 @@ pub(super) struct Panel {
     pub(super) title: &'static str,
     pub(super) about: &'static str,
     pub(super) view: View,
-    /// Columns that it takes, of 24.
+    /// Width in grid columns, out of 24.
     pub(super) columns: u32,
-    /// Unit of its values, as Grafana names it: `bytes`, `percentunit`, `ops`, `s`, …
+    /// The Grafana unit ID, such as `bytes`, `percentunit`, `ops` or `s`.
     pub(super) unit: &'static str,
-    /// Expressions in `PromQL`, each with the text of its legend.
+    /// `PromQL` queries, each with its legend format.
     pub(super) queries: &'static [(&'static str, &'static str)],
 }
 
@@ -56,14 +56,14 @@ pub(super) struct Panel {
 pub(super) enum View {
     /// A line for each series.
     Lines,
-    /// The present value of each series. Those with these names get these colours above 0.
+    /// The current value of each series. The listed series take the given colour when above 0.
     Numbers(&'static [(&'static str, &'static str)]),
-    /// A bar for each series, with a colour and a name for 0 and for 1.
+    /// A state timeline for each series, with a label and colour for the values 0 and 1.
     States([(&'static str, &'static str); 2]),
 }
 
 impl View {
-    /// Rows of the grid that such a panel takes.
+    /// The panel's height in grid rows.
     fn height(self) -> u32 {
         match self {
             Self::Lines | Self::States(_) => 8,
@@ -72,20 +72,20 @@ impl View {
     }
 }
 
-/// Settings of a panel in Grafana.
+/// A panel's visualization settings.
 struct Look {
-    /// Name of the plug-in that draws it.
+    /// The Grafana panel type.
     kind: &'static str,
     custom: Value,
-    /// Names and colours of values.
+    /// Mappings from values to labels and colours.
     mappings: Value,
-    /// Settings of single series.
+    /// Per-series overrides.
     overrides: Vec<Value>,
     options: Value,
 }
 
 impl Dashboard {
-    /// Returns the dashboard as Grafana reads it.
+    /// Returns the dashboard's Grafana JSON model.
     pub(super) fn to_json(self) -> Value {
         json!({
             "uid": self.uid,
@@ -132,7 +132,7 @@ impl Dashboard {
         ])
     }
 
-    /// Places the panels from left to right, and below each other where a line is full.
+    /// Lays out the panels from left to right, wrapping when a line is full.
     fn placed_panels(&self) -> Vec<Value> {
         let (mut all, mut top) = (Vec::new(), 0);
         for row in self.rows {
@@ -160,7 +160,8 @@ impl Dashboard {
 impl Panel {
     fn to_json(self, id: usize, (x, y): (u32, u32)) -> Value {
         let look = self.look();
-        // Over a range of time, a number would keep the last value of a series that has ended.
+        // With a range query, a stat panel would keep showing the last value of a series that has
+        // disappeared.
         let is_instant = matches!(self.view, View::Numbers(_));
         let is_by_cluster = self.queries.iter().any(|(_, legend)| legend.contains("{{valkey_cluster}}"));
         let link = is_by_cluster.then(|| json!({ "title": "Open this cluster", "url": CLUSTER_LINK }));
@@ -194,7 +195,7 @@ impl Panel {
         })
     }
 
-    /// Returns the settings that depend on the kind of the panel.
+    /// Returns the visualization settings for the panel's type.
     fn look(&self) -> Look {
         let legend = json!({ "showLegend": true, "displayMode": "list", "placement": "bottom" });
         match self.view {
@@ -231,8 +232,8 @@ impl Panel {
     }
 }
 
-/// Returns the settings that give all numbers the colour of text, and those with these names their
-/// own colour from 1 on. A later setting replaces an earlier one.
+/// Returns overrides that show all stats in the default text colour, except that the named series use
+/// their own colour at 1 or above. Later overrides take precedence.
 fn number_colours(colours: &[(&str, &str)]) -> Vec<Value> {
     let plain = json!({ "value": null, "color": "text" });
     let setting = |matcher: Value, steps: Value| {

@@ -1,4 +1,4 @@
-//! The dashboards for Grafana: one for all clusters, one for the nodes of a cluster.
+//! Grafana dashboards: a fleet overview and a per-cluster view.
 
 mod cluster;
 mod fleet;
@@ -6,7 +6,7 @@ mod grafana;
 
 use serde_json::Value;
 
-/// Returns each dashboard with the name of its file.
+/// Returns each dashboard with its file name.
 pub fn all_dashboards() -> [(&'static str, Value); 2] {
     [("fleet.json", fleet::DASHBOARD.to_json()), ("cluster.json", cluster::DASHBOARD.to_json())]
 }
