@@ -1,4 +1,4 @@
-//! Runs a task with what its Pod has mounted.
+//! Runs a task, using the files mounted in its Pod.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -23,18 +23,18 @@ use crate::rdb_files::load_rdb_files;
 use crate::restore::{check_rewind, restore};
 use crate::verify::verify;
 
-/// What the process of a Pod adds to its mounts.
+/// Services that the host process provides to a task.
 pub trait Process: Send + Sync {
-    /// Returns the present TLS configuration for the members.
+    /// Returns the current TLS configuration for connecting to members.
     ///
     /// # Errors
-    /// If their certificate cannot be used.
+    /// Fails if the members' certificate is unusable.
     fn members_tls(&self, mounts: &Mounts) -> Result<Tls>;
-    /// Returns the time by which it has to end, once it is asked to.
+    /// Returns the deadline for exiting, if the process is terminating.
     fn deadline(&self) -> Option<Instant>;
 }
 
-/// Does the work of a task.
+/// Runs a task to completion.
 pub fn run_task(
     task: &Task,
     mounts: &Mounts,
@@ -83,7 +83,8 @@ pub fn run_task(
     }
 }
 
-/// The surroundings of the journal. The kubelet updates the files of Secrets while it runs.
+/// The journal's environment. Re-reads mounted Secrets, because the kubelet updates them while the Pod
+/// runs.
 struct JournalPod {
     mounts: Mounts,
     process: Arc<dyn Process>,
@@ -94,7 +95,7 @@ struct JournalPod {
 
 struct OpenArchive {
     archive: Arc<Archive>,
-    /// The files of the Secrets that it was opened with.
+    /// The Secret contents that the archive was opened with.
     secrets: Vec<BTreeMap<String, Vec<u8>>>,
     compared_at: Instant,
 }
@@ -125,7 +126,7 @@ impl Surroundings for JournalPod {
     }
 }
 
-/// A Pod that asks for another layout has not failed.
+/// Converts a load's result. Requesting a different slot layout is not a failure.
 fn result_of_load(load: Result<Loaded>) -> Result<TransferResult> {
     match load {
         Err(Error::NeedsLayout(division)) => Ok(TransferResult::NeedsLayout(division)),
@@ -133,7 +134,7 @@ fn result_of_load(load: Result<Loaded>) -> Result<TransferResult> {
     }
 }
 
-/// Returns how a user of the operator connects to the members; with TLS if `tls` is given.
+/// Returns the settings for connecting to members as a system user. Uses TLS if `tls` is set.
 fn members_access(mounts: &Mounts, user: &str, tls: Option<&dyn Process>) -> Result<Access> {
     let users = mounts.secret(folders::ACCESS, "for the system users");
     let password = transfer_password(&users.text(REPLICATION_USER)?, &users.text(EXPORTER_USER)?);

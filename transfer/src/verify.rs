@@ -8,12 +8,12 @@ use crate::archive::{Archive, BackupName, ShardFile};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
-/// Reads a whole backup and its journal as a restore does before its first key. [`LATEST`] stands for the newest one in
-/// the directory, whatever its lineage is.
+/// Verifies a backup and its journal, as a restore does before loading. [`LATEST`] selects the newest
+/// backup in the directory, regardless of lineage.
 ///
 /// # Errors
-/// If the backup does not exist, its encryption key is not given, or the storage fails. A damage is a
-/// result.
+/// Fails if the backup or its encryption key is missing, or on a storage error. Damage is reported in
+/// the `Ok` value instead.
 pub fn verify(archive: &Archive, wanted: &str, progress: &Progress) -> Result<Verified> {
     let name = if wanted == LATEST { newest_name(archive)? } else { wanted.to_owned() };
     match read_whole(archive, &name, progress) {
@@ -45,7 +45,7 @@ fn read_whole(archive: &Archive, name: &str, progress: &Progress) -> Result<Veri
         let Some(last) = &scan.last else { return Err(Error::Damaged(scan.damage.unwrap_or_default())) };
         let window = last.timeline.window_of(start, snapshot, None);
         verified.journal = Some((scan.segments(), window.map_or(snapshot, |window| window.until)));
-        // A gap that the journal has recorded only ends the window.
+        // A recorded gap is not damage. It only ends the recovery window.
         let has_gap = last.timeline.has_gap_after(start);
         let behind = Some(&scan.replay.behind).filter(|behind| !behind.is_empty() && !has_gap);
         verified.damage =

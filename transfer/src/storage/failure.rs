@@ -1,4 +1,4 @@
-//! Why a request to a storage has failed: whether that may pass, and one sentence for users.
+//! Classifies failed storage requests as transient or permanent, and formats them for users.
 
 use std::error::Error as StdError;
 use std::io;
@@ -8,25 +8,25 @@ use reqwest::StatusCode;
 
 use crate::error::{Error, without_number};
 
-/// How many characters of a storage's own explanation a sentence has.
+/// Maximum number of characters to quote from the storage's error message.
 const QUOTED: usize = 160;
 
 const API_ADVICE: &str = "check that the endpoint uses the scheme and port of the API, not of a web console";
 
-/// A response that is no success.
+/// An HTTP error response.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{status}")]
 pub(super) struct Refusal {
-    /// Who has sent it.
+    /// The host that responded.
     pub(super) host: String,
-    /// Whether that is the storage, and not a token service.
+    /// Whether the host is the storage rather than a token service.
     pub(super) is_of_storage: bool,
     pub(super) status: StatusCode,
-    /// The name of the error, such as `NoSuchBucket`; empty if the body has none.
+    /// The error code, such as `NoSuchBucket`, or empty if the body has none.
     pub(super) code: String,
-    /// The explanation in the body; empty if it has none.
+    /// The error message, or empty if the body has none.
     pub(super) message: String,
-    /// The region of the bucket, if Amazon S3 names it.
+    /// The bucket's region, if Amazon S3 reports it.
     pub(super) region: Option<String>,
 }
 
@@ -38,22 +38,22 @@ pub(super) struct NoAnswer {
     pub(super) source: HttpError,
 }
 
-/// A request that has failed.
+/// Why a request failed.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// The storage or its token service has answered with an error.
+    /// The storage or its token service returned an error.
     Refused(Box<Refusal>),
-    /// No complete response has arrived from this host.
+    /// The host did not send a complete response.
     NoAnswer { host: String, cause: String, is_of_tls: bool },
-    /// This host has answered a TLS handshake with something else.
+    /// The host does not speak TLS.
     NoTls { host: String },
-    /// A successful response is not the XML of a storage, but a web page, for example.
+    /// The response was successful but is not storage API XML. It may be a web page, for example.
     OtherApi,
     /// The file does not exist.
     Missing,
-    /// The operating system has refused.
+    /// A file system error.
     OnVolume { kind: io::ErrorKind, cause: String },
-    /// The library has refused a setting or a response.
+    /// `object_store` rejected a setting or a response.
     Other(String),
 }
 
@@ -95,12 +95,13 @@ impl Failure {
         Self::OnVolume { kind: error.kind(), cause: without_number(error) }
     }
 
-    /// Returns the failure of a request to which nothing has happened at all.
+    /// Returns the failure for a request that timed out without a response or an error.
     pub(super) fn silence() -> Self {
         Self::NoAnswer { host: "the storage".to_owned(), cause: "no response".to_owned(), is_of_tls: false }
     }
 
-    /// Whether the same request may succeed later. A failure of TLS at the first contact is a wrong CA.
+    /// Whether a retry may succeed. A TLS failure is permanent if the storage has never responded,
+    /// because it indicates a wrong CA.
     pub(super) fn may_pass(&self, has_answered: bool) -> bool {
         match self {
             Self::Refused(refusal) => {
@@ -126,7 +127,7 @@ impl Failure {
         }
     }
 
-    /// Whether this is surely the word of the storage itself, and not of a gateway before it.
+    /// Whether the error definitely comes from the storage, rather than from a gateway in front of it.
     pub(super) fn is_of_storage(&self) -> bool {
         match self {
             Self::Refused(refusal) => refusal.is_of_storage && !refusal.code.is_empty(),
@@ -135,13 +136,13 @@ impl Failure {
         }
     }
 
-    /// Whether the storage may have refused the request for a header that it does not know.
+    /// Whether the storage may have rejected the request because of an unsupported header.
     pub(super) fn may_reject_header(&self) -> bool {
         let Self::Refused(refusal) = self else { return false };
         matches!(refusal.status.as_u16(), 400 | 501) || refusal.code == "SignatureDoesNotMatch"
     }
 
-    /// Returns some words for the log, without text from the storage.
+    /// Returns a short summary for logging that excludes the response body.
     pub(super) fn summary(&self) -> String {
         match self {
             Self::Refused(refusal) => refusal.status.to_string(),
@@ -152,7 +153,8 @@ impl Failure {
         }
     }
 
-    /// Returns the sentence about the attempt to `verb` `what`, without any of these secrets.
+    /// Builds the user-facing error, with `secrets` redacted. `verb` and `what` describe the request,
+    /// for example "read" and a path.
     pub(super) fn into_error(self, verb: &str, what: &str, secrets: &[String]) -> Error {
         let quoted = |text: &str| {
             let text = secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, "…"));
@@ -216,7 +218,7 @@ impl Failure {
     }
 }
 
-/// Returns the error of `rustls`, which is wrapped in one or two of `std::io`.
+/// Extracts a `rustls` error from one or two layers of `io::Error`.
 fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
     let inner = error.get_ref()?;
     inner.downcast_ref().or_else(|| tls_error(inner.downcast_ref()?))

@@ -23,15 +23,16 @@ use self::failure::Failure;
 use self::retry::Contact;
 use crate::error::{Error, Result};
 
-/// The files of one directory. Paths are relative to it, and have slashes.
+/// Access to the files in one directory. Paths are relative and slash-separated.
 pub trait Storage: Send + Sync {
-    /// Writes a file, which exists whole or not at all.
+    /// Writes a file atomically.
     fn put(&self, path: &str, bytes: Vec<u8>) -> Result<()>;
     /// Reads a file; `None` if it does not exist.
     fn get(&self, path: &str) -> Result<Option<StoredFile>>;
     /// Deletes a file if it exists.
     fn delete(&self, path: &str) -> Result<()>;
-    /// Returns what is directly in a directory; nothing if it does not exist. The empty path is the top.
+    /// Lists a directory's direct children. A missing directory is empty, and the empty path is the
+    /// root.
     fn list(&self, path: &str) -> Result<Listing>;
     /// Deletes all files below a directory.
     fn delete_folder(&self, path: &str) -> Result<()>;
@@ -40,18 +41,18 @@ pub trait Storage: Send + Sync {
 /// The names in a directory, in ascending order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Listing {
-    /// Those of directories.
+    /// Subdirectory names.
     pub folders: Vec<String>,
-    /// Those of files.
+    /// File names.
     pub files: Vec<String>,
 }
 
-/// A file of a storage.
+/// A file read from storage.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoredFile {
     /// Its content.
     pub bytes: Vec<u8>,
-    /// When it was written, by the clock of the storage.
+    /// The modification time, according to the storage's clock.
     pub stored_at: Moment,
 }
 
@@ -64,18 +65,18 @@ pub(crate) struct LargeFile {
     pub(crate) size: u64,
 }
 
-/// A [`Storage`] by the library `object_store`.
+/// A [`Storage`] backed by the `object_store` crate.
 pub(crate) struct ObjectStorage {
     store: Box<dyn ObjectStore>,
     /// The same S3 bucket, with a checksum on each upload.
     with_checksums: Option<Box<dyn ObjectStore>>,
-    /// Whether the storage has refused an upload for its checksum.
+    /// Whether the storage has rejected the checksum header.
     rejects_checksums: AtomicBool,
     contact: Arc<Contact>,
     runtime: Runtime,
     /// The directory, if it is on a volume.
     local: Option<PathBuf>,
-    /// Texts that an error of the storage may repeat, and that no message may have.
+    /// Secrets to redact from messages, because storage errors may echo them.
     secrets: Vec<String>,
 }
 
@@ -85,7 +86,8 @@ impl ObjectStorage {
         let files = LocalFileSystem::new_with_prefix(root)
             .map_err(|error| Failure::of(&error).into_error("open", "its directory", &[]))?;
         let store = Box::new(PrefixStore::new(files.with_fsync(true), path));
-        // A volume may be slow, but it has no address that could be wrong.
+        // Skip the short first-contact timeout: a volume may be slow, but has no endpoint to
+        // misconfigure.
         Ok(Self { local: Some(root.join(path)), ..Self::new(store, Arc::new(Contact::established()))? })
     }
 
@@ -101,14 +103,14 @@ impl ObjectStorage {
         })
     }
 
-    /// Waits for a request, and repeats it while its failure may pass.
+    /// Blocks on a request and retries transient errors.
     fn run<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> std::result::Result<T, Failure> {
         let attempt = async || request().await.map_err(|error| Failure::of(&error));
         self.runtime.block_on(self.contact.repeat(attempt))
     }
 
-    /// Uploads with a checksum if the storage takes one. Amazon S3 demands it for a bucket with Object
-    /// Lock, and some compatible storages refuse the header.
+    /// Uploads with a checksum if the storage supports it. Amazon S3 requires a checksum for buckets
+    /// with Object Lock, but some S3-compatible stores reject the header.
     fn upload(&self, path: &Path, payload: &PutPayload) -> std::result::Result<(), Failure> {
         let put =
             |store: &dyn ObjectStore| self.run(async || store.put(path, payload.clone()).await.map(drop));
@@ -127,8 +129,9 @@ impl ObjectStorage {
         }
     }
 
-    /// Asks for a second opinion on a bare 404, which a gateway also sends while the storage behind it
-    /// restarts. A backup whose manifest seems to be missing would be deleted or passed over.
+    /// Whether a file appears in its directory's listing. This double-checks a bare 404, which a
+    /// gateway also returns while the storage restarts. A backup whose manifest appeared to be missing
+    /// would be deleted or skipped.
     fn is_listed(&self, path: &str) -> Result<bool> {
         let folder = path.rsplit_once('/').map(|(folder, _)| Path::from(folder));
         let listed = self.run(async || self.store.list_with_delimiter(folder.as_ref()).await);
@@ -136,7 +139,7 @@ impl ObjectStorage {
         Ok(listed.objects.iter().any(|file| file.location == Path::from(path)))
     }
 
-    /// Returns the files that are directly in a directory in ascending order, whatever characters their names have.
+    /// Lists the files directly in a directory, sorted by path. Supports special characters in names.
     pub(crate) fn large_files_in(&self, folder: &str) -> Result<Vec<LargeFile>> {
         let path = Path::parse(folder).map_err(|_| {
             Error::Refused(format!(
@@ -154,7 +157,7 @@ impl ObjectStorage {
         Ok(files)
     }
 
-    /// Reads some bytes of a file.
+    /// Reads a byte range from a file.
     pub(crate) fn read_range(&self, file: &LargeFile, range: Range<u64>) -> Result<Vec<u8>> {
         let read = self.run(async || self.store.get_range(&file.path, range.clone()).await);
         read.map(Vec::from).map_err(|failure| self.error(failure, "read", file.path.as_ref()))
@@ -206,7 +209,8 @@ impl Storage for ObjectStorage {
     }
 
     fn delete_folder(&self, path: &str) -> Result<()> {
-        // The library neither lists nor deletes the temporary file of a write that was killed.
+        // Delete directly, because `object_store` ignores the temporary files left by interrupted
+        // writes.
         if let Some(root) = &self.local {
             return match std::fs::remove_dir_all(root.join(path)) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -215,7 +219,7 @@ impl Storage for ObjectStorage {
                 _ => Ok(()),
             };
         }
-        // Each attempt lists what is left.
+        // Each retry lists the remaining files again.
         let deleted = self.run(async || {
             let files = self.store.list(Some(&Path::from(path))).map_ok(|file| file.location).boxed();
             let mut results = self.store.delete_stream(files);

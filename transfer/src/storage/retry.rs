@@ -1,5 +1,5 @@
-//! Repeats requests: briefly while the address may be wrong, and for minutes once the storage has
-//! answered.
+//! Retries storage requests: for a few seconds until the storage first responds, since the endpoint may
+//! be wrong, and for minutes after that.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -8,16 +8,16 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::failure::Failure;
 
-/// How long the first answer may take. With the start of the Pod, a wrong address is named within 15 s.
+/// Timeout for the first response. Including Pod startup, a wrong endpoint is reported within 15 s.
 const FIRST_CONTACT: Duration = Duration::from_secs(9);
-/// How long one request is repeated after that.
+/// How long to retry a request once the storage has responded.
 const PATIENCE: Duration = Duration::from_mins(5);
-/// The pause after the first failure. It doubles with each further one.
+/// Initial backoff, which doubles after each failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The longest pause. A node waits only 20 s for the reader of its snapshot.
+/// Maximum backoff. It is short because a node drops a stalled snapshot reader after 20 s.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// Whether the storage has answered.
+/// Tracks whether the storage has responded, which determines how long to retry.
 #[derive(Debug, Default)]
 pub(super) struct Contact(AtomicBool);
 
@@ -34,7 +34,7 @@ impl Contact {
         self.0.load(Relaxed)
     }
 
-    /// Makes a request until it succeeds, fails for good, or has run out of time.
+    /// Retries a request until it succeeds, fails permanently or times out.
     pub(super) async fn repeat<T>(
         &self,
         request: impl AsyncFn() -> Result<T, Failure>,
@@ -53,7 +53,7 @@ impl Contact {
                 return Err(failure);
             }
             if began.elapsed() >= PATIENCE {
-                // The requests that clean up afterwards do not wait as long again.
+                // Revert to the short timeout, so that the cleanup requests fail fast.
                 self.0.store(false, Relaxed);
                 return Err(failure);
             }
@@ -63,7 +63,7 @@ impl Contact {
         }
     }
 
-    /// Returns at this time if the storage has not answered by then, and otherwise never.
+    /// Completes at `deadline` if the storage has not responded by then, and otherwise stays pending.
     async fn miss(&self, deadline: Instant) {
         sleep_until(deadline).await;
         if self.is_established() {
@@ -76,8 +76,8 @@ impl Contact {
 mod tests {
     use super::*;
 
-    /// Makes a request that takes so long, and fails until that time. Returns whether it has succeeded, and
-    /// after how many seconds.
+    /// Retries a request that has a latency of `takes` and fails until `fails_for` has elapsed. Returns
+    /// whether it succeeded, and the elapsed seconds.
     async fn outcome(contact: &Contact, takes: Duration, fails_for: Duration) -> (bool, u64) {
         let began = Instant::now();
         let request = async || {
