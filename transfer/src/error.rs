@@ -8,7 +8,7 @@ use valkey_cluster_core::protocol::error::ValkeyError;
 use valkey_cluster_core::protocol::rdb::{RdbError, unknown_release_warning};
 
 /// Delays between attempts. Their sum is longer than a failover election.
-const PAUSES: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
+const RETRY_DELAYS: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
 
 /// Why a transfer failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -78,13 +78,13 @@ impl From<std::io::Error> for Error {
             UnexpectedEof => Self::Interrupted("the connection was closed".to_owned()),
             // An invalid certificate or a protocol error.
             InvalidData => Self::Refused(error.to_string()),
-            _ => Self::Interrupted(without_number(&error)),
+            _ => Self::Interrupted(without_os_code(&error)),
         })
     }
 }
 
 /// Returns an OS error message without the `(os error 113)` suffix that Rust adds.
-pub(crate) fn without_number(error: impl std::fmt::Display) -> String {
+pub(crate) fn without_os_code(error: impl std::fmt::Display) -> String {
     let text = error.to_string();
     text.rsplit_once(" (os error ").map_or(text.as_str(), |(words, _)| words).to_owned()
 }
@@ -101,8 +101,8 @@ impl From<RdbError> for Error {
 
 /// Runs `attempt`, retrying `Interrupted` errors up to three times. The last error becomes `Refused`,
 /// so that nested retry loops do not multiply.
-pub(crate) fn with_attempts<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let mut pauses = PAUSES.into_iter();
+pub(crate) fn with_retries<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let mut pauses = RETRY_DELAYS.into_iter();
     loop {
         let why = match attempt() {
             Err(Error::Interrupted(why)) => why,
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_of_the_operating_system_has_only_its_words() {
+    fn strips_os_error_code() {
         assert_eq!(
             Error::from(std::io::Error::from_raw_os_error(2)).to_string(),
             "No such file or directory"
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_snapshot_of_a_newer_server_names_the_likely_cause() {
+    fn snapshot_error_mentions_newer_server() {
         let closed = || Error::Interrupted("the connection was closed".to_owned());
         assert_eq!(closed().in_snapshot_of(Some(Version::new(9, 2, 7))), closed());
         let hinted = closed().in_snapshot_of(Some(Version::new(9, 3, 0))).to_string();

@@ -10,7 +10,7 @@ use valkey_cluster_core::model::transfer::{ImportReport, TransferPhase, Transfer
 use crate::parallel::locked;
 
 /// How long a lag measurement stays valid. The lag is measured several times per second.
-const FRESH: Duration = Duration::from_secs(2);
+const MAX_LAG_AGE: Duration = Duration::from_secs(2);
 
 /// Thread-safe progress counters.
 #[derive(Debug, Default)]
@@ -28,7 +28,8 @@ impl Progress {
     /// Returns the current progress.
     pub fn current(&self) -> TransferProgress {
         let (phase, total) = *locked(&self.phase);
-        let lag_bytes = locked(&self.lag).filter(|(_, at)| at.elapsed() < FRESH).map(|(bytes, _)| bytes);
+        let lag_bytes =
+            locked(&self.lag).filter(|(_, at)| at.elapsed() < MAX_LAG_AGE).map(|(bytes, _)| bytes);
         TransferProgress {
             phase,
             done: self.done.load(Relaxed),

@@ -14,8 +14,8 @@ use crate::progress::Progress;
 /// # Errors
 /// Fails if the backup or its encryption key is missing, or on a storage error. Damage is reported in
 /// the `Ok` value instead.
-pub fn verify(archive: &Archive, wanted: &str, progress: &Progress) -> Result<Verified> {
-    let name = if wanted == LATEST { newest_name(archive)? } else { wanted.to_owned() };
+pub fn verify(archive: &Archive, requested: &str, progress: &Progress) -> Result<Verified> {
+    let name = if requested == LATEST { newest_name(archive)? } else { requested.to_owned() };
     match read_whole(archive, &name, progress) {
         Err(Error::Damaged(why)) => Ok(Verified { name, damage: Some(why), ..Verified::default() }),
         verified => verified,

@@ -13,7 +13,7 @@ use super::manifest::Encryption;
 use crate::error::{Error, Result};
 
 /// Minimum key length in bytes. Keys are not stretched, so they must be strong.
-const SHORTEST: usize = 32;
+const MIN_KEY_LEN: usize = 32;
 
 /// The user's encryption keys, which are redacted in debug output.
 #[derive(Clone)]
@@ -36,9 +36,9 @@ impl Keys {
     /// If the current key is too short.
     pub fn new(current: &[u8], former: &[Vec<u8>]) -> Result<Self> {
         let current = current.trim_ascii_end().to_vec();
-        if current.len() < SHORTEST {
+        if current.len() < MIN_KEY_LEN {
             return Err(Error::Refused(format!(
-                "the encryption key is shorter than {SHORTEST} characters; generate one with: openssl rand \
+                "the encryption key is shorter than {MIN_KEY_LEN} characters; generate one with: openssl rand \
                  -hex 32"
             )));
         }

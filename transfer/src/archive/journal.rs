@@ -23,25 +23,25 @@ use zstd::zstd_safe::get_frame_content_size;
 use super::Archive;
 use super::encryption::missing_key;
 use super::manifest::Encryption;
-use super::names::OF_UID;
+use super::names::UID_PREFIX_LEN;
 use crate::error::{Error, Result};
 use crate::parallel::map_parallel;
 
 /// Maximum amount of replication stream data per segment, in bytes.
-pub(crate) const LARGEST_SEGMENT: usize = 16 << 20;
+pub(crate) const MAX_SEGMENT_BYTES: usize = 16 << 20;
 /// Maximum decompressed size of a segment, including its header, in bytes.
-const LARGEST_CONTENT: u64 = 128 << 20;
+const MAX_DECOMPRESSED_BYTES: u64 = 128 << 20;
 /// Number of segments per directory.
-const IN_FOLDER: u64 = 100;
+const SEGMENTS_PER_FOLDER: u64 = 100;
 /// zstd compression level. Favours speed, because a client may be waiting for the segment to be stored.
-const LEVEL: i32 = 1;
+const ZSTD_LEVEL: i32 = 1;
 /// Maximum number of damaged segments to skip at the end of a run when looking for a header.
-const PASSED_OVER: u64 = 8;
+const MAX_SKIPPED_SEGMENTS: u64 = 8;
 /// Memory budget per concurrent segment read, in bytes.
-const MEMORY_OF_READ: u64 = 128 << 20;
+const MEMORY_PER_READ: u64 = 128 << 20;
 
 /// Consecutive segments of one run.
-pub(crate) type Stretch = (String, RangeInclusive<u64>);
+pub(crate) type SegmentRange = (String, RangeInclusive<u64>);
 
 /// The journal of one cluster.
 pub(crate) struct Journal<'a> {
@@ -53,7 +53,7 @@ impl Archive {
     pub(crate) fn journal_of(&self, cluster: &ClusterKey) -> Journal<'_> {
         Journal {
             archive: self,
-            root: format!("journal/{}", cluster.uid.chars().take(OF_UID).collect::<String>()),
+            root: format!("journal/{}", cluster.uid.chars().take(UID_PREFIX_LEN).collect::<String>()),
         }
     }
 }
@@ -62,14 +62,14 @@ impl Journal<'_> {
     /// Returns the run names, oldest first.
     pub(crate) fn runs(&self) -> Result<Vec<String>> {
         let mut folders = self.archive.storage.list(&self.root)?.folders;
-        folders.retain(|name| number_of_run(name).is_some());
+        folders.retain(|name| run_number(name).is_some());
         Ok(folders)
     }
 
     /// Returns a name for the next run. It has a random suffix, because two Pods may start
     /// simultaneously.
     pub(crate) fn run_after(runs: &[String]) -> Result<String> {
-        let number = runs.last().and_then(|last| number_of_run(last)).unwrap_or(0) + 1;
+        let number = runs.last().and_then(|last| run_number(last)).unwrap_or(0) + 1;
         let mut random = [0; 4];
         SystemRandom::new()
             .fill(&mut random)
@@ -98,7 +98,7 @@ impl Journal<'_> {
         let mut is_damaged = false;
         for run in runs.iter().rev() {
             let Some(last) = self.last_in(run)? else { continue };
-            for sequence in (last.saturating_sub(PASSED_OVER)..=last).rev() {
+            for sequence in (last.saturating_sub(MAX_SKIPPED_SEGMENTS)..=last).rev() {
                 match self.read_header(&SegmentId { run: run.clone(), sequence }) {
                     Err(Error::Damaged(why)) => tracing::warn!(why, "skipping a segment"),
                     read => return Ok((Some(read?), is_damaged)),
@@ -127,7 +127,7 @@ impl Journal<'_> {
     /// Encodes a segment file. `chunks` holds the stream data that the header describes, split
     /// arbitrarily.
     pub(crate) fn pack(&self, header: &Header, chunks: &[Vec<u8>]) -> Result<Vec<u8>> {
-        let (line, mut encoder) = (json_line(header), zstd::Encoder::new(Vec::new(), LEVEL)?);
+        let (line, mut encoder) = (json_line(header), zstd::Encoder::new(Vec::new(), ZSTD_LEVEL)?);
         encoder.include_checksum(true)?;
         encoder.set_pledged_src_size(Some(
             [&line].into_iter().chain(chunks).map(|bytes| bytes.len() as u64).sum(),
@@ -150,7 +150,8 @@ impl Journal<'_> {
     /// Reads a segment and verifies its integrity.
     pub(crate) fn read(&self, id: &SegmentId) -> Result<Segment> {
         let segment = self.unpack(id, |packed| {
-            let size = get_frame_content_size(packed).ok().flatten().filter(|size| *size <= LARGEST_CONTENT);
+            let size =
+                get_frame_content_size(packed).ok().flatten().filter(|size| *size <= MAX_DECOMPRESSED_BYTES);
             let size = size.and_then(|size| usize::try_from(size).ok()).ok_or("its size is invalid")?;
             Segment::parse(zstd::bulk::decompress(packed, size).map_err(|error| error.to_string())?)
         })?;
@@ -162,7 +163,7 @@ impl Journal<'_> {
         let header = self.unpack(id, |packed| {
             let mut line = Vec::new();
             let rest = zstd::Decoder::with_buffer(packed).and_then(|decoder| {
-                let mut content = BufReader::with_capacity(1 << 17, decoder.take(LARGEST_CONTENT));
+                let mut content = BufReader::with_capacity(1 << 17, decoder.take(MAX_DECOMPRESSED_BYTES));
                 content.read_until(b'\n', &mut line)?;
                 io::copy(&mut content, &mut io::sink())
             });
@@ -214,7 +215,11 @@ impl Journal<'_> {
 
     /// Returns the segment ranges expected from `first` to `last`, or to the end of the journal if
     /// `last` is `None`.
-    pub(crate) fn stretches(&self, first: &SegmentId, last: Option<&SegmentId>) -> Result<Vec<Stretch>> {
+    pub(crate) fn segment_ranges(
+        &self,
+        first: &SegmentId,
+        last: Option<&SegmentId>,
+    ) -> Result<Vec<SegmentRange>> {
         let end_of = |run: &String| match last {
             Some(last) if last.run == *run => Ok(Some(last.sequence)),
             _ => self.last_in(run),
@@ -232,21 +237,22 @@ impl Journal<'_> {
     /// Passes segments to `take` in order until it returns `Break`, prefetching in the background.
     pub(crate) fn read_all<T: Send>(
         &self,
-        stretches: &[Stretch],
+        segment_ranges: &[SegmentRange],
         read: fn(&Self, &SegmentId) -> Result<T>,
         mut take: impl FnMut(&T) -> Result<ControlFlow<()>>,
     ) -> Result<()> {
-        let at_a_time = usize::try_from(self.archive.memory_limit / MEMORY_OF_READ).unwrap_or(0).clamp(1, 16);
-        let mut ids = stretches
+        let concurrency =
+            usize::try_from(self.archive.memory_limit / MEMORY_PER_READ).unwrap_or(0).clamp(1, 16);
+        let mut ids = segment_ranges
             .iter()
             .flat_map(|(run, range)| range.clone().map(|sequence| SegmentId { run: run.clone(), sequence }));
         let (sender, batches) = sync_channel(0);
         std::thread::scope(|scope| {
             scope.spawn(move || {
                 loop {
-                    let batch: Vec<SegmentId> = ids.by_ref().take(at_a_time).collect();
+                    let batch: Vec<SegmentId> = ids.by_ref().take(concurrency).collect();
                     // Wrap each result, so that the segments before a failed read are still delivered.
-                    let results = map_parallel(&batch, at_a_time, |id, _| Ok(read(self, id)));
+                    let results = map_parallel(&batch, concurrency, |id, _| Ok(read(self, id)));
                     if batch.is_empty() || sender.send(results).is_err() {
                         return;
                     }
@@ -270,10 +276,10 @@ impl Journal<'_> {
     }
 
     pub(crate) fn add_trim(&self, trim: &Bookmark) -> Result<()> {
-        self.archive.storage.put(&self.path_of_trim(trim), b"\n".to_vec())
+        self.archive.storage.put(&self.trim_path(trim), b"\n".to_vec())
     }
 
-    fn path_of_trim(&self, Bookmark { segment, at, .. }: &Bookmark) -> String {
+    fn trim_path(&self, Bookmark { segment, at, .. }: &Bookmark) -> String {
         format!("{}/trims/{}_{}_{}", self.root, segment.run, segment.sequence, at.0)
     }
 
@@ -288,26 +294,27 @@ impl Journal<'_> {
                 continue;
             }
             for folder in storage.list(&path)?.folders {
-                let Ok(first) = folder.parse().map(|number: u64| number.saturating_mul(IN_FOLDER)) else {
+                let Ok(first) = folder.parse().map(|number: u64| number.saturating_mul(SEGMENTS_PER_FOLDER))
+                else {
                     continue;
                 };
-                if !needed.has_any(&id(first), &id(first.saturating_add(IN_FOLDER - 1))) {
+                if !needed.has_any(&id(first), &id(first.saturating_add(SEGMENTS_PER_FOLDER - 1))) {
                     storage.delete_folder(&format!("{path}/{folder}"))?;
                 }
             }
         }
         let mut unused =
             needed.trims.iter().filter(|trim| needed.starts.iter().all(|start| *start >= trim.segment));
-        unused.try_for_each(|trim| storage.delete(&self.path_of_trim(trim)))
+        unused.try_for_each(|trim| storage.delete(&self.trim_path(trim)))
     }
 }
 
 /// Returns a segment's path relative to the journal root.
 fn name_of(id: &SegmentId) -> String {
-    format!("{}/{:08}/{:010}.seg", id.run, id.sequence / IN_FOLDER, id.sequence)
+    format!("{}/{:08}/{:010}.seg", id.run, id.sequence / SEGMENTS_PER_FOLDER, id.sequence)
 }
 
-fn number_of_run(name: &str) -> Option<u64> {
+fn run_number(name: &str) -> Option<u64> {
     name.split_once('-').filter(|(digits, _)| digits.len() == 8)?.0.parse().ok()
 }
 

@@ -20,7 +20,7 @@ use valkey_cluster_core::model::transfer::catalog::{Catalog, Ledger};
 pub use encryption::Keys;
 pub use manifest::{Encryption, Manifest, ShardFile, StoredParts};
 
-pub(crate) use journal::{Journal, LARGEST_SEGMENT};
+pub(crate) use journal::{Journal, MAX_SEGMENT_BYTES};
 pub(crate) use manifest::sum_by_slot;
 pub(crate) use names::BackupName;
 pub(crate) use parts::{Parts, Window};
@@ -155,7 +155,7 @@ impl Archive {
 
     /// Deletes the incomplete backups left behind by the cluster with this UID.
     pub(crate) fn delete_leftovers(&self, names: &[BackupName], uid: &str, catalog: &Catalog) -> Result<()> {
-        let own = names.iter().filter(|name| name.is_of(uid)).map(BackupName::to_string);
+        let own = names.iter().filter(|name| name.belongs_to(uid)).map(BackupName::to_string);
         let mut incomplete =
             own.filter(|name| catalog.find(name).is_none() && !catalog.unreadable().contains_key(name));
         incomplete.try_for_each(|name| self.delete(&name))

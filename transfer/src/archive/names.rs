@@ -9,7 +9,7 @@ use jiff::tz::Offset;
 /// The format of the time in a name.
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 /// Length of the cluster UID prefix in a name.
-pub(super) const OF_UID: usize = 8;
+pub(super) const UID_PREFIX_LEN: usize = 8;
 /// Tolerated clock skew between workers, in seconds.
 const SKEW_S: i64 = 60;
 
@@ -31,7 +31,10 @@ impl BackupName {
                 second = other + 1;
             }
         }
-        Self { time: Timestamp::from_second(second).unwrap_or(now), uid: uid.chars().take(OF_UID).collect() }
+        Self {
+            time: Timestamp::from_second(second).unwrap_or(now),
+            uid: uid.chars().take(UID_PREFIX_LEN).collect(),
+        }
     }
 
     /// Parses a directory name. Returns `None` if it is not a backup name.
@@ -39,12 +42,12 @@ impl BackupName {
         let (time, uid) = folder.split_once('-')?;
         let time = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
         Some(Self { time, uid: uid.to_owned() })
-            .filter(|name| uid.len() <= OF_UID && name.to_string() == folder)
+            .filter(|name| uid.len() <= UID_PREFIX_LEN && name.to_string() == folder)
     }
 
     /// Whether the cluster with this UID created the backup.
-    pub(crate) fn is_of(&self, uid: &str) -> bool {
-        self.uid.chars().eq(uid.chars().take(OF_UID))
+    pub(crate) fn belongs_to(&self, uid: &str) -> bool {
+        self.uid.chars().eq(uid.chars().take(UID_PREFIX_LEN))
     }
 
     pub(crate) fn time(&self) -> Timestamp {
@@ -63,18 +66,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_distinct_and_tell_the_time() {
+    fn names_are_unique_and_timestamped() {
         let (uid, now) = ("0123abcd-ef", "2026-12-25T06:00:00.7Z".parse().unwrap());
         let first = BackupName::next(&[], uid, now);
         assert_eq!(first.to_string(), "20261225T060000Z-0123abcd");
         assert_eq!(BackupName::parse("20261225T060000Z-0123abcd").as_ref(), Some(&first));
         let existing = [first.clone(), BackupName::parse("20271225T060000Z-0123abcd").unwrap()];
         assert_eq!(BackupName::next(&existing, uid, now).to_string(), "20261225T060001Z-0123abcd");
-        assert!(first.is_of(uid) && !first.is_of("0123abce-ef"));
+        assert!(first.belongs_to(uid) && !first.belongs_to("0123abce-ef"));
     }
 
     #[test]
-    fn other_folders_are_no_backups() {
+    fn rejects_other_folder_names() {
         for other in
             ["lost+found", "20261225T060000Z-0123abcd-copy", "2026-12-25", "20261325T060000Z-0123abcd"]
         {

@@ -18,9 +18,9 @@ use crate::parallel::{Stop, joined};
 use crate::storage::Storage;
 
 /// Uncompressed size of a part, in bytes.
-const PART: usize = 8 << 20;
+const PART_BYTES: usize = 8 << 20;
 /// zstd compression level. Favours speed, because the node's fork lasts until the last part is read.
-const LEVEL: i32 = 1;
+const ZSTD_LEVEL: i32 = 1;
 
 /// The number of concurrent part uploads or downloads per snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,7 +28,7 @@ pub(crate) struct Window(u64);
 
 impl Window {
     /// Four parts hide a latency of 100 ms at 300 MB/s for each shard.
-    const WIDEST: u64 = 4;
+    const MAX: u64 = 4;
 
     /// Returns the per-stream window for a backup or verification, reserving 64 MiB for the rest of the
     /// process.
@@ -44,7 +44,7 @@ impl Window {
     /// Returns the largest window that fits. A part can use twice its size during compression or
     /// download.
     fn within(spare_bytes: u64, streams: usize) -> Self {
-        Self((spare_bytes / (streams.max(1) * 2 * PART) as u64).clamp(1, Self::WIDEST))
+        Self((spare_bytes / (streams.max(1) * 2 * PART_BYTES) as u64).clamp(1, Self::MAX))
     }
 }
 
@@ -104,7 +104,7 @@ impl<'a> Parts<'a> {
         let (sender, receiver) = sync_channel(0);
         std::thread::scope(|scope| {
             let upload = scope.spawn(|| self.upload(receiver));
-            let mut writer = PartWriter { part: Vec::with_capacity(PART), sender };
+            let mut writer = PartWriter { part: Vec::with_capacity(PART_BYTES), sender };
             let written = write(&mut writer).and_then(|result| Ok(writer.flush().map(|()| result)?));
             drop(writer);
             // Report an upload error first, because it also makes the writer fail.
@@ -116,7 +116,7 @@ impl<'a> Parts<'a> {
     /// Compresses the parts in order and uploads each on its own thread, so that a slow request does
     /// not block the others.
     fn upload(self, parts: Receiver<Vec<u8>>) -> Result<StoredParts> {
-        let (mut compressor, mut hash) = (Compressor::new(LEVEL)?, Context::new(&SHA256));
+        let (mut compressor, mut hash) = (Compressor::new(ZSTD_LEVEL)?, Context::new(&SHA256));
         compressor.include_checksum(true)?;
         let (report, results) = channel::<Result<()>>();
         let (storage, mut stored) = (self.storage, self.stored.clone());
@@ -175,8 +175,8 @@ impl<'a> Parts<'a> {
         })
     }
 
-    /// Reads all parts and verifies their integrity. Calls `passed` after each part.
-    pub(crate) fn verify(&self, stop: &Stop, passed: impl Fn()) -> Result<()> {
+    /// Reads all parts and verifies their integrity. Calls `on_verified` after each part.
+    pub(crate) fn verify(&self, stop: &Stop, on_verified: impl Fn()) -> Result<()> {
         let mut hash = Context::new(&SHA256);
         self.download_all(|number, mut bytes| {
             stop.check()?;
@@ -184,7 +184,7 @@ impl<'a> Parts<'a> {
             // Also decrypt, because the hash does not cover the salt, and anyone who can modify a part
             // can modify the hash.
             self.decrypt(number, &mut bytes)?;
-            passed();
+            on_verified();
             Ok(())
         })?;
         if hex::encode(hash.finish()) == self.stored.sha256 {
@@ -217,7 +217,7 @@ impl<'a> Parts<'a> {
         std::thread::scope(|scope| {
             scope.spawn(move || {
                 let has_ended = || Error::Interrupted("the reader has stopped".to_owned());
-                let mut buffers = [Vec::with_capacity(PART)].into_iter().chain(buffers);
+                let mut buffers = [Vec::with_capacity(PART_BYTES)].into_iter().chain(buffers);
                 let sent = self.download_all(|number, bytes| {
                     let plain = self.decode(number, bytes, buffers.next().ok_or_else(has_ended)?)?;
                     sender.send(Ok(plain)).map_err(|_| has_ended())
@@ -226,7 +226,7 @@ impl<'a> Parts<'a> {
                     drop(sender.send(Err(error)));
                 }
             });
-            read(PartReader { part: Vec::with_capacity(PART), consumed: 0, receiver, used })
+            read(PartReader { part: Vec::with_capacity(PART_BYTES), consumed: 0, receiver, used })
         })
     }
 }
@@ -239,15 +239,15 @@ struct PartWriter {
 
 impl Write for PartWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.part.len() == PART {
+        if self.part.len() == PART_BYTES {
             self.flush()?;
         }
-        self.part.write(bytes.get(..PART - self.part.len()).unwrap_or(bytes))
+        self.part.write(bytes.get(..PART_BYTES - self.part.len()).unwrap_or(bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {
         self.sender.send(std::mem::take(&mut self.part)).map_err(|_| io::ErrorKind::BrokenPipe)?;
-        self.part.reserve_exact(PART);
+        self.part.reserve_exact(PART_BYTES);
         Ok(())
     }
 }

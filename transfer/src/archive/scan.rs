@@ -8,7 +8,7 @@ use valkey_cluster_core::model::transfer::journal::{
 };
 use valkey_cluster_core::model::{Moment, Slots, Version};
 
-use super::journal::{Journal, Stretch};
+use super::journal::{Journal, SegmentRange};
 use super::{Archive, Manifest};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
@@ -18,7 +18,7 @@ use crate::progress::Progress;
 pub(crate) struct Scan {
     pub(crate) replay: Replay,
     /// The intact segments that the replay reads.
-    pub(crate) stretches: Vec<Stretch>,
+    pub(crate) segment_ranges: Vec<SegmentRange>,
     /// The header of the last intact segment.
     pub(crate) last: Option<Header>,
     /// The newest Valkey version recorded in these segments.
@@ -33,7 +33,7 @@ pub(crate) struct Scan {
 
 impl Scan {
     pub(crate) fn segments(&self) -> u64 {
-        self.stretches.iter().map(|(_, range)| range.end() - range.start() + 1).sum()
+        self.segment_ranges.iter().map(|(_, range)| range.end() - range.start() + 1).sum()
     }
 
     /// Returns the latest time up to which the intact segments cover all slots.
@@ -55,9 +55,9 @@ impl Scan {
 
     fn add(&mut self, header: &Header) {
         let id = &header.bookmark.segment;
-        match self.stretches.last_mut() {
+        match self.segment_ranges.last_mut() {
             Some((run, range)) if *run == id.run => *range = *range.start()..=id.sequence,
-            _ => self.stretches.push((id.run.clone(), id.sequence..=id.sequence)),
+            _ => self.segment_ranges.push((id.run.clone(), id.sequence..=id.sequence)),
         }
         let versions = header.tracks.iter().filter_map(|track| track.server_version.parse().ok());
         self.version = self.version.max(versions.max());
@@ -79,10 +79,11 @@ impl Archive {
         progress.begin(TransferPhase::Verifying, 0);
         let (journal, first) = (self.journal_of(&manifest.cluster), &start.bookmark.segment);
         let needed = NeededSegments { starts: Vec::new(), trims: journal.trims()? };
-        let stretches = journal.stretches(first, needed.end_after(first).map(|trim| &trim.segment))?;
+        let segment_ranges =
+            journal.segment_ranges(first, needed.end_after(first).map(|trim| &trim.segment))?;
         let mut routes = Routes::new(&manifest.snapshots(), until);
         let mut scan = Scan::default();
-        let read = journal.read_all(&stretches, Journal::read_header, |header| {
+        let read = journal.read_all(&segment_ranges, Journal::read_header, |header| {
             scan.check_follows(header)?;
             routes.add(header);
             scan.add(header);

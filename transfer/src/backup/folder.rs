@@ -10,7 +10,7 @@ use crate::archive::{Archive, BackupName, Manifest};
 use crate::error::Result;
 
 /// How many backups the status lists. Their entries have to fit into a termination message.
-const LISTED: usize = 20;
+const MAX_LISTED_BACKUPS: usize = 20;
 /// How far in the future a backup name's timestamp may be before it is reported, in milliseconds.
 const FUTURE_MS: i64 = 3_600_000;
 
@@ -56,7 +56,11 @@ impl<'a> Folder<'a> {
         let findings =
             [self.missing_pin(), self.missing_key(), self.unreadable_manifest(), self.name_from_future()];
         BackedUp {
-            recent: catalog.newest_first().take(LISTED).map(|backup| backup.entry(cluster)).collect(),
+            recent: catalog
+                .newest_first()
+                .take(MAX_LISTED_BACKUPS)
+                .map(|backup| backup.entry(cluster))
+                .collect(),
             warning,
             lineage: catalog
                 .newest_first()
@@ -96,7 +100,8 @@ impl<'a> Folder<'a> {
     /// active journal needs its last segment.
     fn knows_needed_segments(&self) -> bool {
         let cluster = &self.task.cluster;
-        let is_own = |name: &String| BackupName::parse(name).is_some_and(|name| name.is_of(&cluster.uid));
+        let is_own =
+            |name: &String| BackupName::parse(name).is_some_and(|name| name.belongs_to(&cluster.uid));
         let has_start = self.catalog.made_by(cluster).next().is_some_and(|newest| newest.journal.is_some());
         !self.catalog.unreadable().keys().any(is_own) && (has_start || self.task.journal.is_none())
     }

@@ -108,25 +108,25 @@ impl GuardedNodes {
     /// Pauses the writers until [`Self::end_snapshot_pause`].
     pub(super) fn pause_for_snapshot(&mut self) -> Result<()> {
         let actions = self.guard.pause_for_snapshot(self.elapsed_ms());
-        self.carry_out(actions)
+        self.apply_actions(actions)
     }
 
     /// Lifts the pause, unless the fork needs it.
     pub(super) fn end_snapshot_pause(&mut self) -> Result<()> {
         let actions = self.guard.end_snapshot_pause();
-        self.carry_out(actions)
+        self.apply_actions(actions)
     }
 
     /// Whether writers have been throttled for several seconds longer than the snapshot's progress
     /// justifies.
-    pub(super) fn has_delayed_in_vain(&self) -> bool {
+    pub(super) fn has_throttled_excessively(&self) -> bool {
         self.guard.is_behind()
     }
 
     fn step(&mut self) -> Result<()> {
         let reading = self.read()?;
         let actions = self.guard.next_actions(&reading);
-        self.carry_out(actions)?;
+        self.apply_actions(actions)?;
         if self.guard.has_ended()
             && let Some(failure) = self.guard.failure()
         {
@@ -169,7 +169,7 @@ impl GuardedNodes {
         Ok(reading)
     }
 
-    fn carry_out(&mut self, actions: Vec<Action>) -> Result<()> {
+    fn apply_actions(&mut self, actions: Vec<Action>) -> Result<()> {
         actions.into_iter().try_for_each(|action| self.act(action))
     }
 

@@ -20,10 +20,10 @@ use valkey_cluster_core::model::transfer::{BackedUp, Consistency, Retention, Tas
 use valkey_cluster_core::protocol::rdb::Entry;
 
 use self::folder::Folder;
-use self::source::{Snapshot, Source, snapshots_at_one_moment};
+use self::source::{Snapshot, Source, take_cluster_wide_snapshots};
 use self::survey::{SurveyedShard, survey_shards};
 use crate::archive::{Archive, BackupName, Keys, Manifest, ShardFile, Window};
-use crate::error::{Error, Result, with_attempts};
+use crate::error::{Error, Result, with_retries};
 use crate::node::{Access, Connection, find_shards, read_snapshot};
 use crate::parallel::{Stop, joined, map_parallel};
 use crate::progress::Progress;
@@ -68,12 +68,12 @@ pub fn back_up(
         Ok((Folder::with_new_backup(archive, task, keep, &name, manifest)?, pause))
     };
     let (folder, pause) =
-        write().inspect_err(|_| log_failed_cleanup(archive.delete(&name))).map_err(as_lost_upload)?;
+        write().inspect_err(|_| log_failed_cleanup(archive.delete(&name))).map_err(as_read_back_error)?;
     Ok((folder.clean_up(), pause))
 }
 
 /// Reports damage to a freshly written backup as a storage problem.
-fn as_lost_upload(error: Error) -> Error {
+fn as_read_back_error(error: Error) -> Error {
     match error {
         Error::Damaged(why) => Error::Refused(format!(
             "the new backup could not be read back intact ({why}); check the storage and any proxy in front \
@@ -120,29 +120,29 @@ impl Run<'_> {
 
     /// Stores a snapshot of every shard. Also returns how long writes were paused, if at all.
     fn store_shards(&self, consistency: Consistency) -> Result<(Vec<ShardFile>, Option<Duration>)> {
-        let shards = with_attempts(|| survey_shards(self.task, self.access))?;
+        let shards = with_retries(|| survey_shards(self.task, self.access))?;
         // Open slots require a cluster-wide snapshot. Otherwise a key could migrate between two
         // snapshots and be missing from both.
         if consistency == Consistency::Cluster || shards.iter().any(|shard| !shard.open_slots.is_empty()) {
-            return with_attempts(|| self.store_one_moment()).map(|(files, pause)| (files, Some(pause)));
+            return with_retries(|| self.store_cluster_wide()).map(|(files, pause)| (files, Some(pause)));
         }
         self.begin_copying(&shards);
         let window = Window::for_copying(self.archive.memory_limit, STREAMS.min(shards.len()));
         let files = map_parallel(shards.iter().enumerate(), STREAMS, |(at, shard), stop| {
-            with_attempts(|| self.store(at, self.open_present_nodes(shard)?.snapshot()?, window, stop))
+            with_retries(|| self.store(at, self.open_current_nodes(shard)?.snapshot()?, window, stop))
         });
         Ok((files?, None))
     }
 
     /// Stores a cluster-wide snapshot, taken on all shards at the same point in time. Also returns how
     /// long writes were paused.
-    fn store_one_moment(&self) -> Result<(Vec<ShardFile>, Duration)> {
+    fn store_cluster_wide(&self) -> Result<(Vec<ShardFile>, Duration)> {
         let shards = survey_shards(self.task, self.access)?;
         self.begin_copying(&shards);
         let count = shards.len();
         let sources =
             map_parallel(shards, count, |shard, _| Source::open(shard, self.access, self.task.memory))?;
-        let (snapshots, pause) = snapshots_at_one_moment(sources)?;
+        let (snapshots, pause) = take_cluster_wide_snapshots(sources)?;
         tracing::info!(pause_ms = pause.as_millis(), "paused writes for a cluster-wide snapshot");
         let (numbered, window) =
             (snapshots.into_iter().enumerate(), Window::for_copying(self.archive.memory_limit, count));
@@ -157,11 +157,11 @@ impl Run<'_> {
 
     /// Connects to a shard's current nodes. Its slots must be unchanged since the survey, or the
     /// snapshots would not fit together.
-    fn open_present_nodes(&self, noted: &SurveyedShard) -> Result<Source> {
-        let slots = &noted.nodes.slots;
+    fn open_current_nodes(&self, surveyed: &SurveyedShard) -> Result<Source> {
+        let slots = &surveyed.nodes.slots;
         match &find_shards(&self.task.seeds, self.access, slots)?[..] {
             [nodes] if nodes.slots == *slots => {
-                let shard = SurveyedShard { nodes: nodes.clone(), ..noted.clone() };
+                let shard = SurveyedShard { nodes: nodes.clone(), ..surveyed.clone() };
                 Source::open(shard, self.access, self.task.memory)
             }
             _ => Err(Error::Refused(format!("slots have moved to or from the shard that had {slots}"))),
@@ -172,11 +172,11 @@ impl Run<'_> {
     fn store(&self, shard: usize, snapshot: Snapshot, window: Window, stop: &Stop) -> Result<ShardFile> {
         let Snapshot { mut stream, mut guard, mut file } = snapshot;
         let (handle, is_read, address) = (stream.handle()?, Stop::default(), stream.address().to_owned());
-        let (stored, (guarded, has_delayed_in_vain)) = std::thread::scope(|scope| {
+        let (stored, (guarded, has_throttled_excessively)) = std::thread::scope(|scope| {
             let is_read = &is_read;
             let guarding = scope.spawn(move || {
                 let watched = guard.watch(is_read);
-                (watched, guard.has_delayed_in_vain())
+                (watched, guard.has_throttled_excessively())
             });
             let stored = self
                 .archive
@@ -195,7 +195,7 @@ impl Run<'_> {
                 let error =
                     match cause.unwrap_or_else(|| error.in_snapshot_of(file.server_version.parse().ok())) {
                         // Do not retry, because that would throttle the writers again.
-                        Error::Interrupted(why) if has_delayed_in_vain => {
+                        Error::Interrupted(why) if has_throttled_excessively => {
                             Error::Refused(format!("{why}: {}", GuardFailure::SlowStorage))
                         }
                         error => error,
@@ -221,10 +221,11 @@ impl Run<'_> {
                 stop.check()?;
                 let Entry::Key(key) = entry else { continue };
                 let (slot, size) = (slot_of(&key.name), reader.skip_value()?);
-                let Some(of_slot) = sizes.get_mut(usize::from(slot)).filter(|_| slots.contains(slot)) else {
+                let Some(slot_size) = sizes.get_mut(usize::from(slot)).filter(|_| slots.contains(slot))
+                else {
                     continue;
                 };
-                *of_slot += key.name.len() as u64 + size;
+                *slot_size += key.name.len() as u64 + size;
                 file.keys += 1;
                 file.module_types.extend(key.module_type);
                 file.databases = file.databases.max(key.database.saturating_add(1));

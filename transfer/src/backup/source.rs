@@ -17,9 +17,9 @@ use crate::node::{
 };
 
 /// Timeout for a replica to catch up with its primary.
-const CATCH_UP: Duration = Duration::from_millis(500);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for a node to fork once the guard allows it.
-const FORKING: Duration = Duration::from_secs(5);
+const FORK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node that is about to fork for a backup.
 pub(super) struct Source {
@@ -49,7 +49,7 @@ impl Source {
     pub(super) fn open(shard: SurveyedShard, access: &Access, memory: Option<NodeMemory>) -> Result<Self> {
         let mut primary = Connection::open(&shard.nodes.primary, access)?;
         check_slots(&mut primary, &shard)?;
-        let (modules, slots) = (primary.modules()?, shard.whole_slots());
+        let (modules, slots) = (primary.modules()?, shard.stable_slots());
         let primary_id = Some(shard.nodes.id.clone());
         let mut replica = shard.nodes.replicas.iter().filter(|_| !slots.is_empty()).find_map(|address| {
             let mut replica = Connection::open(address, access).ok()?;
@@ -74,7 +74,7 @@ impl Source {
     /// Makes the node fork now.
     pub(super) fn snapshot(mut self) -> Result<Snapshot> {
         request_snapshot(&mut self.stream, PSYNC)?;
-        let position = read_full_resync(&mut self.stream, FORKING)?;
+        let position = read_full_resync(&mut self.stream, FORK_TIMEOUT)?;
         self.forked_at(position)
     }
 
@@ -109,7 +109,7 @@ impl Source {
 ///
 /// The pause could expire or be lifted by another client. To verify consistency, each primary's role
 /// and change counter are compared before the first fork and after the last.
-pub(super) fn snapshots_at_one_moment(mut sources: Vec<Source>) -> Result<(Vec<Snapshot>, Duration)> {
+pub(super) fn take_cluster_wide_snapshots(mut sources: Vec<Source>) -> Result<(Vec<Snapshot>, Duration)> {
     let began = Instant::now();
     sources.iter_mut().try_for_each(|source| source.guard.pause_for_snapshot())?;
     let before = sources.iter_mut().map(Source::primary_state).collect::<Result<Vec<_>>>()?;
@@ -117,7 +117,7 @@ pub(super) fn snapshots_at_one_moment(mut sources: Vec<Source>) -> Result<(Vec<S
         source.guard.replica.iter_mut().try_for_each(|replica| wait_for_writes(replica, primary))?;
     }
     sources.iter_mut().try_for_each(|source| request_snapshot(&mut source.stream, PSYNC))?;
-    let positions = sources.iter_mut().map(|source| read_full_resync(&mut source.stream, FORKING));
+    let positions = sources.iter_mut().map(|source| read_full_resync(&mut source.stream, FORK_TIMEOUT));
     let positions = positions.collect::<Result<Vec<_>>>()?;
     for (source, before) in sources.iter_mut().zip(&before) {
         let after = source.primary_state()?;
@@ -144,7 +144,7 @@ fn check_slots(primary: &mut Connection, shard: &SurveyedShard) -> Result<()> {
 /// Waits until the replica reaches the offset in the primary's `INFO` reply.
 fn wait_for_writes(replica: &mut Connection, primary: &Info) -> Result<()> {
     let began = Instant::now();
-    while began.elapsed() < CATCH_UP {
+    while began.elapsed() < CATCH_UP_TIMEOUT {
         let own = replica.info(&["replication"])?;
         match own.replication()? {
             Replication::Replica { link, .. }

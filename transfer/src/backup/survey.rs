@@ -28,18 +28,18 @@ impl SurveyedShard {
         Ok(Self { nodes, open_slots, keys: primary.info(&["keyspace"])?.keys()? })
     }
 
-    fn open_towards(&self, direction: Direction) -> impl Iterator<Item = &OpenSlot> {
+    fn open_slots_with(&self, direction: Direction) -> impl Iterator<Item = &OpenSlot> {
         self.open_slots.iter().filter(move |open| open.direction == direction)
     }
 
     /// Returns the slots that the shard is importing.
     pub(super) fn imported_slots(&self) -> Slots {
-        self.open_towards(Direction::Importing).map(|open| open.slot).collect()
+        self.open_slots_with(Direction::Importing).map(|open| open.slot).collect()
     }
 
     /// Returns the owned slots that are not being migrated.
-    pub(super) fn whole_slots(&self) -> Slots {
-        self.nodes.slots.minus(&self.open_towards(Direction::Migrating).map(|open| open.slot).collect())
+    pub(super) fn stable_slots(&self) -> Slots {
+        self.nodes.slots.minus(&self.open_slots_with(Direction::Migrating).map(|open| open.slot).collect())
     }
 }
 
@@ -51,7 +51,7 @@ pub(super) fn survey_shards(task: &Task, access: &Access) -> Result<Vec<Surveyed
     let owners = find_shards(&task.seeds, access, &task.slots)?;
     let mut shards = map_parallel(owners, PARALLEL, |nodes, _| SurveyedShard::read(nodes, access))?;
     for source in shards.clone() {
-        for open in source.open_towards(Direction::Migrating) {
+        for open in source.open_slots_with(Direction::Migrating) {
             if shards.iter().all(|shard| shard.nodes.id != open.other) {
                 let mut lister = Connection::open(&source.nodes.primary, access)?;
                 shards
@@ -69,7 +69,7 @@ pub(super) fn survey_shards(task: &Task, access: &Access) -> Result<Vec<Surveyed
 fn migrations(shards: &[SurveyedShard], direction: Direction) -> BTreeSet<(u16, &NodeId, &NodeId)> {
     let mut all = BTreeSet::new();
     for shard in shards {
-        all.extend(shard.open_towards(direction).map(|open| match direction {
+        all.extend(shard.open_slots_with(direction).map(|open| match direction {
             Direction::Migrating => (open.slot, &shard.nodes.id, &open.other),
             Direction::Importing => (open.slot, &open.other, &shard.nodes.id),
         }));

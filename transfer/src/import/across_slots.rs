@@ -13,10 +13,10 @@ use crate::node::Value;
 /// Name prefix for the temporary copies. They only exist while the cluster is closed to clients.
 const COPY: &str = "{valkey-operator:import}:";
 
-/// Runs a cross-slot command. `places` holds the indexes of the keys in `words`.
-pub(super) fn repeat_across_slots(
+/// Runs a cross-slot command. `positions` holds the indexes of the keys in `words`.
+pub(super) fn replay_across_slots(
     words: &[&[u8]],
-    places: &[usize],
+    positions: &[usize],
     database: u64,
     writer: &mut Writer<'_>,
 ) -> Result<()> {
@@ -25,7 +25,7 @@ pub(super) fn repeat_across_slots(
         let Value::Text(element) = call(from, &[pop, from])? else { return Ok(()) };
         return call(to, &[push, to, &element]).map(drop);
     }
-    let mut keys: Words<'_> = places.iter().filter_map(|at| words.get(*at).copied()).collect();
+    let mut keys: Words<'_> = positions.iter().filter_map(|at| words.get(*at).copied()).collect();
     keys.sort_unstable();
     keys.dedup();
     let copies: Vec<Vec<u8>> = keys.iter().map(|key| [COPY.as_bytes(), key].concat()).collect();
@@ -33,7 +33,7 @@ pub(super) fn repeat_across_slots(
     for (key, copy) in keys.iter().zip(&copies) {
         copy_key(key, copy, &mut call)?;
         for (at, word) in renamed.iter_mut().enumerate() {
-            if places.contains(&at) && word == key {
+            if positions.contains(&at) && word == key {
                 *word = copy;
             }
         }

@@ -10,19 +10,19 @@ use valkey_cluster_core::protocol::rdb::quoted_key;
 use super::lane::Lane;
 use super::sample::{Sample, SampledKey, Sampler};
 use super::sources::Sources;
-use super::watch::{Sighting, SourceState, Watch};
+use super::watch::{ObservedSource, SourceState, Watch};
 use crate::error::{Error, Result};
 use crate::load::Targets;
 
 /// How long a stream may make no progress before the comparison stops waiting for it.
-const STALLED: Duration = Duration::from_secs(5);
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The stall timeout if the source is unresponsive, in which case the stream only drains buffered
 /// writes.
-const DRAINED: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval for checking whether the streams have caught up.
-const POLL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Delay before retrying a failed comparison.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The decision on a cutover request.
 pub(super) enum Verdict {
@@ -51,7 +51,7 @@ pub(super) struct CutOver<'a> {
     /// How long the sources must go without writes.
     idle: Duration,
     /// Each source's first observed offset after the request.
-    asked_at: Vec<Option<u64>>,
+    offset_at_request: Vec<Option<u64>>,
     /// Keys that differed earlier. They are always rechecked, because a new sample might miss them.
     different: BTreeSet<SampledKey>,
     /// Why and when the last comparison failed.
@@ -66,21 +66,21 @@ impl<'a> CutOver<'a> {
         idle: Duration,
     ) -> Self {
         for lane in lanes {
-            lane.is_cutting.store(true, SeqCst);
+            lane.is_cutting_over.store(true, SeqCst);
         }
-        let asked_at = vec![None; lanes.len()];
-        Self { sources, targets, lanes, idle, asked_at, different: BTreeSet::new(), failure: None }
+        let offset_at_request = vec![None; lanes.len()];
+        Self { sources, targets, lanes, idle, offset_at_request, different: BTreeSet::new(), failure: None }
     }
 
     /// Decides whether to cut over. The observations must be more recent than the request.
     pub(super) fn decide(
         &mut self,
-        sightings: &[Sighting],
+        observations: &[ObservedSource],
         is_forced: bool,
         watch: &mut Watch<'_>,
     ) -> Result<Verdict> {
-        for (asked_at, sighting) in self.asked_at.iter_mut().zip(sightings) {
-            *asked_at = asked_at.or(sighting.state.map(|state| state.offset));
+        for (offset_at_request, observed) in self.offset_at_request.iter_mut().zip(observations) {
+            *offset_at_request = offset_at_request.or(observed.state.map(|state| state.offset));
         }
         if is_forced {
             let mut outcome = self.compare(watch)?;
@@ -98,13 +98,13 @@ impl<'a> CutOver<'a> {
             }
             return Ok(Verdict::Done(outcome));
         }
-        if let Some(problem) = sightings.iter().find_map(|sighting| sighting.problem.clone()) {
+        if let Some(problem) = observations.iter().find_map(|observed| observed.problem.clone()) {
             return Ok(Verdict::Refused(problem));
         }
         if let Some(verdict) = self.wait_for_writers() {
             return Ok(verdict);
         }
-        if let Some((why, _)) = self.failure.as_ref().filter(|(_, at)| at.elapsed() < AGAIN) {
+        if let Some((why, _)) = self.failure.as_ref().filter(|(_, at)| at.elapsed() < RETRY_DELAY) {
             return Ok(Verdict::Refused(why.clone()));
         }
         let outcome = self.compare(watch)?;
@@ -124,7 +124,7 @@ impl<'a> CutOver<'a> {
     /// Returns `None` once all sources have been idle for long enough, and otherwise the verdict to
     /// report.
     fn wait_for_writers(&self) -> Option<Verdict> {
-        if self.is_written() {
+        if self.has_write_since_request() {
             return Some(Verdict::Refused(
                 "the source is still being written to; stop its writers".to_owned(),
             ));
@@ -134,22 +134,23 @@ impl<'a> CutOver<'a> {
 
     /// Whether a recent write was made after the cutover request. Earlier writes do not count, even if
     /// they arrive late.
-    fn is_written(&self) -> bool {
-        self.lanes.iter().zip(&self.asked_at).any(|(lane, asked_at)| {
+    fn has_write_since_request(&self) -> bool {
+        self.lanes.iter().zip(&self.offset_at_request).any(|(lane, offset_at_request)| {
             let (offset, seen) = lane.last_write();
-            seen.elapsed() < self.idle && asked_at.is_some_and(|asked_at| offset > asked_at)
+            seen.elapsed() < self.idle
+                && offset_at_request.is_some_and(|offset_at_request| offset > offset_at_request)
         })
     }
 
     /// Compares both sides, and leaves the streams paused at the offsets where the keys were counted.
     fn compare(&mut self, watch: &mut Watch<'_>) -> Result<Outcome> {
         let mut sampler = Sampler::new(self.sources, self.targets);
-        let are_all_replying = watch.look()?.iter().all(|sighting| sighting.state.is_some());
+        let are_all_replying = watch.poll()?.iter().all(|observed| observed.state.is_some());
         let sample = if are_all_replying { sampler.draw() } else { Ok(Sample::default()) };
-        let sightings = self.catch_up(watch)?;
-        let doubt = self.sources.check_unchanged()?;
-        let problem = sightings.iter().find_map(|sighting| sighting.problem.clone()).or(doubt);
-        let Some(states) = self.states_if_reached(&sightings) else {
+        let observations = self.catch_up(watch)?;
+        let warning = self.sources.check_unchanged()?;
+        let problem = observations.iter().find_map(|observed| observed.problem.clone()).or(warning);
+        let Some(states) = self.states_if_reached(&observations) else {
             let objection =
                 problem.unwrap_or_else(|| "the latest writes from the source have not arrived".to_owned());
             return Ok(Outcome { comparison: None, objection: Some(objection) });
@@ -180,33 +181,34 @@ impl<'a> CutOver<'a> {
     }
 
     /// Advances each stream exactly to its source's current offset.
-    fn catch_up(&self, watch: &mut Watch<'_>) -> Result<Vec<Sighting>> {
+    fn catch_up(&self, watch: &mut Watch<'_>) -> Result<Vec<ObservedSource>> {
         // Pause the streams before reading the offsets, so that no stream overshoots.
         for lane in self.lanes {
             lane.hold_at(0);
         }
-        let sightings = watch.look()?;
-        for (lane, sighting) in self.lanes.iter().zip(&sightings) {
+        let observations = watch.poll()?;
+        for (lane, observed) in self.lanes.iter().zip(&observations) {
             // If a source is unresponsive, apply everything received so far.
-            lane.hold_at(sighting.state.map_or(u64::MAX, |state| state.offset));
+            lane.hold_at(observed.state.map_or(u64::MAX, |state| state.offset));
         }
-        for (lane, sighting) in self.lanes.iter().zip(&sightings) {
-            let (end, patience) = sighting.state.map_or((u64::MAX, DRAINED), |state| (state.offset, STALLED));
+        for (lane, observed) in self.lanes.iter().zip(&observations) {
+            let (end, timeout) =
+                observed.state.map_or((u64::MAX, DRAIN_TIMEOUT), |state| (state.offset, STALL_TIMEOUT));
             let (mut applied, mut moved) = (lane.applied(), Instant::now());
-            while applied < Some(end) && moved.elapsed() < patience {
-                sleep(POLL);
+            while applied < Some(end) && moved.elapsed() < timeout {
+                sleep(POLL_INTERVAL);
                 if lane.applied() != applied {
                     (applied, moved) = (lane.applied(), Instant::now());
                 }
             }
         }
-        Ok(sightings)
+        Ok(observations)
     }
 
-    fn states_if_reached(&self, sightings: &[Sighting]) -> Option<Vec<SourceState>> {
-        let pairs = self.lanes.iter().zip(sightings);
+    fn states_if_reached(&self, observations: &[ObservedSource]) -> Option<Vec<SourceState>> {
+        let pairs = self.lanes.iter().zip(observations);
         pairs
-            .map(|(lane, sighting)| sighting.state.filter(|state| lane.applied() == Some(state.offset)))
+            .map(|(lane, observed)| observed.state.filter(|state| lane.applied() == Some(state.offset)))
             .collect()
     }
 }
@@ -214,7 +216,7 @@ impl<'a> CutOver<'a> {
 impl Drop for CutOver<'_> {
     fn drop(&mut self) {
         for lane in self.lanes {
-            lane.is_cutting.store(false, SeqCst);
+            lane.is_cutting_over.store(false, SeqCst);
         }
     }
 }

@@ -48,10 +48,10 @@ impl GroupCounters {
             }
             let stream = writer.call(slot, database, &[&b"XINFO"[..], b"STREAM", &key])?;
             let groups = writer.call(slot, database, &[&b"XINFO"[..], b"GROUPS", &key])?;
-            let is_meant =
+            let is_this_group =
                 |other: &&Value| matches!(other.field("name"), Value::Text(name) if *name == group);
             let (Value::Number(added), Some(found)) =
-                (stream.field("entries-added"), groups.items().iter().find(is_meant))
+                (stream.field("entries-added"), groups.items().iter().find(is_this_group))
             else {
                 continue;
             };

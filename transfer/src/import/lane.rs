@@ -18,10 +18,10 @@ pub(super) struct Lane {
     /// No command at or after this offset is applied.
     limit: AtomicU64,
     /// Whether a cutover is waiting for the writers to stop.
-    pub(super) is_cutting: AtomicBool,
+    pub(super) is_cutting_over: AtomicBool,
     /// Whether to stay disconnected, because the source is shutting down and would wait for the import
     /// as if it were a replica.
-    is_unwelcome: AtomicBool,
+    must_stay_disconnected: AtomicBool,
     is_connected: AtomicBool,
     has_ended: AtomicBool,
     socket: Mutex<Option<TcpStream>>,
@@ -34,8 +34,8 @@ impl Lane {
             applied: Mutex::new(None),
             last_write: Mutex::new((0, Instant::now())),
             limit: AtomicU64::new(u64::MAX),
-            is_cutting: AtomicBool::new(false),
-            is_unwelcome: AtomicBool::new(false),
+            is_cutting_over: AtomicBool::new(false),
+            must_stay_disconnected: AtomicBool::new(false),
             is_connected: AtomicBool::new(true),
             has_ended: AtomicBool::new(false),
             socket: Mutex::new(None),
@@ -90,15 +90,15 @@ impl Lane {
     }
 
     /// Disconnects the stream from a source that is shutting down, or allows it to reconnect.
-    pub(super) fn set_unwelcome(&self, is_unwelcome: bool) {
-        self.is_unwelcome.store(is_unwelcome, SeqCst);
-        if is_unwelcome {
+    pub(super) fn set_stay_disconnected(&self, must_stay_disconnected: bool) {
+        self.must_stay_disconnected.store(must_stay_disconnected, SeqCst);
+        if must_stay_disconnected {
             self.disconnect();
         }
     }
 
-    pub(super) fn is_unwelcome(&self) -> bool {
-        self.is_unwelcome.load(SeqCst)
+    pub(super) fn must_stay_disconnected(&self) -> bool {
+        self.must_stay_disconnected.load(SeqCst)
     }
 
     /// Stops the stream immediately, even if it is blocked on an unresponsive source.

@@ -27,22 +27,22 @@ pub use self::following::Following;
 use self::group_counters::GroupCounters;
 use self::lane::Lane;
 use self::readiness::ReadinessCounter;
-use self::repeater::Repeater;
+use self::repeater::Replayer;
 pub use self::server::ImportedServer;
 use self::sources::{Source, Sources};
 use self::stream::Stream;
 use self::supervisor::Supervisor;
-use crate::error::{Error, Result, with_attempts};
+use crate::error::{Error, Result, with_retries};
 use crate::load::{CommandKeys, Router, Screen, Selection, Targets, Writer, load_snapshot, summary_of};
 use crate::node::{Access, Connection, introduce_replica, read_full_resync, read_snapshot, request_snapshot};
 use crate::parallel::{Stop, joined, map_parallel, map_until};
 use crate::progress::Progress;
 
 /// Timeout for a source to fork. It may have to wait for another child process first.
-const FORKING: Duration = Duration::from_mins(10);
+const FORK_TIMEOUT: Duration = Duration::from_mins(10);
 /// An attempt that has followed the source for this long resets the retry count, because an import may
 /// run for days.
-const ESTABLISHED: Duration = Duration::from_mins(1);
+const RETRY_RESET_AFTER: Duration = Duration::from_mins(1);
 
 /// A connection to a source that has forked, and the snapshot's replication position.
 type Link = (Connection, StreamPosition);
@@ -61,18 +61,17 @@ pub fn import(
 ) -> Result<Loaded> {
     loop {
         // `None` restarts the import with a fresh retry budget.
-        let loaded =
-            with_attempts(|| match (attempt(task, access, server, following, progress), following) {
-                (Err(Error::Interrupted(why)), Some(following)) => {
-                    progress.begin(TransferPhase::Preparing, 0);
-                    if following.note_restart(&why, progress) >= ESTABLISHED {
-                        tracing::warn!(why, "interrupted, starting again");
-                        return Ok(None);
-                    }
-                    Err(Error::Interrupted(why))
+        let loaded = with_retries(|| match (attempt(task, access, server, following, progress), following) {
+            (Err(Error::Interrupted(why)), Some(following)) => {
+                progress.begin(TransferPhase::Preparing, 0);
+                if following.note_restart(&why, progress) >= RETRY_RESET_AFTER {
+                    tracing::warn!(why, "interrupted, starting again");
+                    return Ok(None);
                 }
-                (result, _) => result.map(Some),
-            });
+                Err(Error::Interrupted(why))
+            }
+            (result, _) => result.map(Some),
+        });
         if let Some(loaded) = loaded.map_err(Screen::with_remedy)? {
             return Ok(loaded);
         }
@@ -150,7 +149,7 @@ fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<Link>> {
         let mut link = Connection::open(&source.address, sources.access)?;
         let position = introduce_replica(&mut link, !is_following)
             .and_then(|()| request_snapshot(&mut link, &source.psync))
-            .and_then(|()| read_full_resync(&mut link, FORKING));
+            .and_then(|()| read_full_resync(&mut link, FORK_TIMEOUT));
         match position {
             Ok(position) => Ok((link, position)),
             Err(Error::Refused(why)) => Err(Error::Refused(format!(
@@ -192,16 +191,16 @@ fn run_stream(
         lane.note_applied(position.offset);
         return Ok(());
     }
-    let mut repeater = Repeater {
+    let mut replayer = Replayer {
         router: Router::new(targets, selection, 0),
         source_commands: CommandKeys::new(&source.address, sources.access),
         readiness: ReadinessCounter::new(findings),
         groups: GroupCounters::default(),
-        is_cutting: &lane.is_cutting,
+        is_cutting_over: &lane.is_cutting_over,
         has_relative_times: source.info.version()?.major < 7,
     };
-    Stream { source, access: sources.access, link, position, lane }.follow(&mut repeater, &mut writer)?;
+    Stream { source, access: sources.access, link, position, lane }.follow(&mut replayer, &mut writer)?;
     stop.check()?;
-    repeater.groups.correct(&mut writer)?;
+    replayer.groups.correct(&mut writer)?;
     writer.finish()
 }

@@ -7,7 +7,7 @@ use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::protocol::rdb::quoted_key;
 use valkey_cluster_core::protocol::writes::{Effect, Write, is_one_of, parse_number};
 
-use super::across_slots::repeat_across_slots;
+use super::across_slots::replay_across_slots;
 use super::group_counters::GroupCounters;
 use super::readiness::ReadinessCounter;
 use crate::error::{Error, Result};
@@ -18,24 +18,24 @@ use crate::node::Value;
 const CLOCK_SKEW_MS: i64 = 2000;
 /// The expiry time reported for a missing key or field.
 const MISSING: i64 = -2;
-const LEAVE_OUT: &str = "change the application, or list the key in spec.restore.excludeKeys";
+const EXCLUDE_HINT: &str = "change the application, or list the key in spec.restore.excludeKeys";
 
-pub(super) struct Repeater<'a> {
+pub(super) struct Replayer<'a> {
     pub(super) router: Router<'a>,
     /// The source's command metadata. Only queried for commands that the targets do not know.
     pub(super) source_commands: CommandKeys<'a>,
     pub(super) readiness: ReadinessCounter<'a>,
     pub(super) groups: GroupCounters,
     /// Whether a cutover is waiting for the writers to stop.
-    pub(super) is_cutting: &'a AtomicBool,
+    pub(super) is_cutting_over: &'a AtomicBool,
     /// Whether the source replicates expiry times as relative TTLs, as Redis 6.2 does. A key's expiry
     /// on the target is then delayed by the replication lag.
     pub(super) has_relative_times: bool,
 }
 
-impl Repeater<'_> {
+impl Replayer<'_> {
     /// Replays a command. Returns whether it may be an application's write to an imported key.
-    pub(super) fn repeat(&mut self, words: &[&[u8]], writer: &mut Writer<'_>) -> Result<bool> {
+    pub(super) fn replay(&mut self, words: &[&[u8]], writer: &mut Writer<'_>) -> Result<bool> {
         let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
         self.check_databases(&name, words)?;
         let write = self.router.parse(&name, words);
@@ -51,13 +51,13 @@ impl Repeater<'_> {
                 self.router.apply(&write, &[], writer)?;
                 Ok(!matches!(write.effect, Effect::Select(_)))
             }
-            Some(database) if name != b"SWAPDB" => self.repeat_in(database, (&name, words), &write, writer),
+            Some(database) if name != b"SWAPDB" => self.replay_in(database, (&name, words), &write, writer),
             _ => Ok(false),
         }
     }
 
     /// Replays a write in the given target database.
-    fn repeat_in(
+    fn replay_in(
         &mut self,
         database: u64,
         (name, words): (&[u8], &[&[u8]]),
@@ -67,36 +67,37 @@ impl Repeater<'_> {
         let Some(keys) = self.router.keys_of(write)? else {
             return self.skip_unknown(name, words).map(|()| false);
         };
-        let (taken, left_out): (Vec<&[u8]>, Vec<&[u8]>) = keys.iter().partition(|key| self.is_taken(key));
-        match (taken.first(), left_out.first()) {
+        let (included, excluded): (Vec<&[u8]>, Vec<&[u8]>) =
+            keys.iter().partition(|key| self.is_selected(key));
+        match (included.first(), excluded.first()) {
             (None, Some(_)) => return Ok(false),
-            (Some(taken), Some(left_out)) if !matches!(write.effect, Effect::PerKey(_)) => {
+            (Some(included), Some(excluded)) if !matches!(write.effect, Effect::PerKey(_)) => {
                 return Err(Error::Refused(format!(
                     "{} used both {} and the excluded key {}; change spec.restore.excludeKeys to match both \
                      or neither",
                     name.escape_ascii(),
-                    quoted_key(taken),
-                    quoted_key(left_out)
+                    quoted_key(included),
+                    quoted_key(excluded)
                 )));
             }
             _ => {}
         }
-        self.readiness.note(name, &taken, write.lacking);
+        self.readiness.note(name, &included, write.lacking);
         self.groups.note(name, words, database);
-        let is_of_application = match write.effect {
+        let is_application_write = match write.effect {
             Effect::Nothing | Effect::Begin | Effect::Commit => false,
             // This is a read that only updated a HyperLogLog's cached count.
             _ if name == b"PFCOUNT" => false,
             _ => !self.is_expiry(name, words, database, writer)?,
         };
         let routed = self.router.apply(write, &keys, writer).map_err(|error| match write.effect {
-            Effect::Impossible(_) => error.reworded(|why| format!("{why}; {LEAVE_OUT}")),
+            Effect::Impossible(_) => error.reworded(|why| format!("{why}; {EXCLUDE_HINT}")),
             _ => error,
         })?;
         match (routed, &write.effect) {
             (Routed::AcrossSlots, Effect::Command(words)) => {
-                let places = self.router.commands.places_of(words, &keys)?;
-                repeat_across_slots(words, &places, database, writer)?;
+                let positions = self.router.commands.key_positions(words, &keys)?;
+                replay_across_slots(words, &positions, database, writer)?;
             }
             (Routed::Keyless, _) => {
                 return Err(Error::Refused(format!(
@@ -107,23 +108,23 @@ impl Repeater<'_> {
             }
             _ => {}
         }
-        Ok(is_of_application)
+        Ok(is_application_write)
     }
 
-    fn is_taken(&self, key: &[u8]) -> bool {
-        self.router.selection.place_of(self.router.database, key).is_some()
+    fn is_selected(&self, key: &[u8]) -> bool {
+        self.router.selection.destination_of(self.router.database, key).is_some()
     }
 
     /// Skips a command that the targets do not know if all its keys are excluded, and fails otherwise.
     fn skip_unknown(&mut self, name: &[u8], words: &[&[u8]]) -> Result<()> {
         let remedy = match self.source_commands.keys_of(words) {
-            Ok(Some(keys)) if !keys.is_empty() => match keys.iter().find(|key| self.is_taken(key)) {
-                Some(key) => format!("it modified {}, so {LEAVE_OUT}", quoted_key(key)),
+            Ok(Some(keys)) if !keys.is_empty() => match keys.iter().find(|key| self.is_selected(key)) {
+                Some(key) => format!("it modified {}, so {EXCLUDE_HINT}", quoted_key(key)),
                 None => return Ok(()),
             },
             Ok(_) => "do not send it while the import is following the source".to_owned(),
             Err(Error::Refused(_)) => {
-                format!("{LEAVE_OUT} and grant the source user the +command permission")
+                format!("{EXCLUDE_HINT} and grant the source user the +command permission")
             }
             Err(error) => return Err(error),
         };
@@ -135,7 +136,7 @@ impl Repeater<'_> {
     fn check_databases(&self, name: &[u8], words: &[&[u8]]) -> Result<()> {
         let (selection, selected) = (&self.router.selection, Some(self.router.database));
         let keeps_numbers = selection.screen.is_none_or(|screen| screen.filter.databases.is_empty());
-        let (first, second, can_be_repeated) = match (name, words) {
+        let (first, second, can_replay) = match (name, words) {
             (b"RESTORE-ASKING", _) => (selected, selected, false),
             (b"SWAPDB", [_, first, second]) => (parse_number(first), parse_number(second), false),
             (b"MOVE", [_, _, to, ..]) => (selected, parse_number(to), keeps_numbers),
@@ -150,7 +151,7 @@ impl Repeater<'_> {
         };
         let is_loaded =
             |database: Option<u64>| database.is_none_or(|number| selection.target_of(number).is_some());
-        if can_be_repeated || !(is_loaded(first) || is_loaded(second)) {
+        if can_replay || !(is_loaded(first) || is_loaded(second)) {
             return Ok(());
         }
         Err(Error::Interrupted(format!("the source ran {}, which cannot be replayed", name.escape_ascii())))
@@ -165,7 +166,7 @@ impl Repeater<'_> {
         database: u64,
         writer: &mut Writer<'_>,
     ) -> Result<bool> {
-        if !self.is_cutting.load(SeqCst) {
+        if !self.is_cutting_over.load(SeqCst) {
             return Ok(false);
         }
         let times = match (name, words) {

@@ -14,7 +14,7 @@ use crate::load::{Targets, Writer};
 use crate::node::{Connection, Value, error_replies};
 
 /// Total number of keys to sample across all sources.
-const DRAWS: usize = 1000;
+const SAMPLE_SIZE: usize = 1000;
 /// Number of `SCAN` cursors to sample per database. The result is random because servers order keys by
 /// a randomly seeded hash. `RANDOMKEY` would hang Redis 7.0 forever if writes are paused and all keys
 /// have expired.
@@ -22,9 +22,9 @@ const SCANS: u8 = 10;
 /// 2^64 divided by the golden ratio. Its multiples give evenly spread cursors.
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 /// Total time budget for the first comparison, which adds to the application's downtime.
-const DURATION: Duration = Duration::from_secs(1);
+const TIME_BUDGET: Duration = Duration::from_secs(1);
 /// Minimum number of keys to compare per source, even if that exceeds the time budget.
-const LEAST: usize = 10;
+const MIN_KEYS_PER_SOURCE: usize = 10;
 
 /// A sampled source key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -60,14 +60,15 @@ impl<'a> Sampler<'a> {
         let mut sample = Sample::default();
         let count = self.sources.all.len();
         for (at, source) in self.sources.all.iter().enumerate() {
-            let deadline = Instant::now() + DURATION / u32::try_from(count).unwrap_or(u32::MAX);
+            let deadline = Instant::now() + TIME_BUDGET / u32::try_from(count).unwrap_or(u32::MAX);
             let mut server = Connection::open(&source.address, self.sources.access)?;
-            let drawn = self.draw_keys(&mut server, (at, source), (DRAWS / count).max(LEAST));
+            let drawn =
+                self.draw_keys(&mut server, (at, source), (SAMPLE_SIZE / count).max(MIN_KEYS_PER_SOURCE));
             let compared = drawn.and_then(|keys| {
                 let in_time = keys
                     .into_iter()
                     .enumerate()
-                    .take_while(|(done, _)| *done < LEAST || Instant::now() < deadline);
+                    .take_while(|(done, _)| *done < MIN_KEYS_PER_SOURCE || Instant::now() < deadline);
                 self.compare_all(&mut server, in_time.map(|(_, key)| key), &mut sample)
             });
             match compared {
@@ -146,15 +147,15 @@ impl<'a> Sampler<'a> {
         if kind == "none" {
             return Ok(None);
         }
-        for question in questions_about(server, key, &kind)? {
-            server.send(&question)?;
+        for query in comparison_queries(server, key, &kind)? {
+            server.send(&query)?;
             let original = match server.receive()? {
                 // Redis 6.2 has no `PEXPIRETIME`.
                 Value::Error(words) if words.starts_with("ERR unknown command") => continue,
                 Value::Error(words) => return Err(server.refusal(&words)),
                 reply => reply,
             };
-            if !are_alike(&kind, &original, &self.writer.call(slot_of(key), database, &question)?) {
+            if !are_equivalent(&kind, &original, &self.writer.call(slot_of(key), database, &query)?) {
                 return Ok(Some(false));
             }
         }
@@ -172,33 +173,30 @@ fn select(server: &mut Connection, database: u64) -> Result<()> {
 }
 
 /// Returns commands whose replies must match on both sides, starting with `TYPE`.
-fn questions_about(server: &mut Connection, key: &[u8], kind: &str) -> Result<Vec<Vec<Vec<u8>>>> {
-    let question = |name: &str, arguments: &str| -> Vec<Vec<u8>> {
+fn comparison_queries(server: &mut Connection, key: &[u8], kind: &str) -> Result<Vec<Vec<Vec<u8>>>> {
+    let query = |name: &str, arguments: &str| -> Vec<Vec<u8>> {
         let arguments = arguments.split_whitespace().map(str::as_bytes);
         [name.as_bytes(), key].into_iter().chain(arguments).map(<[u8]>::to_vec).collect()
     };
     // Sets and hashes have no order, so the source picks the elements.
-    let mut about_some = |pick: &str, ask: &str| -> Result<Option<Vec<Vec<u8>>>> {
-        let picked: Vec<Vec<u8>> = server.call(&question(pick, "100"))?.texts().map(<[u8]>::to_vec).collect();
-        Ok((!picked.is_empty()).then(|| [question(ask, ""), picked].concat()))
+    let mut query_random_elements = |pick: &str, ask: &str| -> Result<Option<Vec<Vec<u8>>>> {
+        let picked: Vec<Vec<u8>> = server.call(&query(pick, "100"))?.texts().map(<[u8]>::to_vec).collect();
+        Ok((!picked.is_empty()).then(|| [query(ask, ""), picked].concat()))
     };
     let (size, contents) = match kind {
-        "string" => ("STRLEN", Some(question("GETRANGE", "0 65535"))),
-        "list" => ("LLEN", Some(question("LRANGE", "-100 -1"))),
-        "zset" => ("ZCARD", Some(question("ZRANGE", "-100 -1 WITHSCORES"))),
-        "stream" => ("XLEN", Some(question("XREVRANGE", "+ - COUNT 100"))),
-        "set" => ("SCARD", about_some("SRANDMEMBER", "SMISMEMBER")?),
-        "hash" => ("HLEN", about_some("HRANDFIELD", "HMGET")?),
+        "string" => ("STRLEN", Some(query("GETRANGE", "0 65535"))),
+        "list" => ("LLEN", Some(query("LRANGE", "-100 -1"))),
+        "zset" => ("ZCARD", Some(query("ZRANGE", "-100 -1 WITHSCORES"))),
+        "stream" => ("XLEN", Some(query("XREVRANGE", "+ - COUNT 100"))),
+        "set" => ("SCARD", query_random_elements("SRANDMEMBER", "SMISMEMBER")?),
+        "hash" => ("HLEN", query_random_elements("HRANDFIELD", "HMGET")?),
         _ => ("EXISTS", None),
     };
-    Ok([question("TYPE", ""), question("PEXPIRETIME", ""), question(size, "")]
-        .into_iter()
-        .chain(contents)
-        .collect())
+    Ok([query("TYPE", ""), query("PEXPIRETIME", ""), query(size, "")].into_iter().chain(contents).collect())
 }
 
 /// Compares two replies about a key of this type.
-fn are_alike(kind: &str, original: &Value, copy: &Value) -> bool {
+fn are_equivalent(kind: &str, original: &Value, copy: &Value) -> bool {
     let score = |value: &Value| value.text().parse::<f64>().ok();
     match (kind, original, copy) {
         _ if original == copy => true,

@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::node::{Access, Connection, Login, Value};
 
 /// Timeout for querying a server's state.
-pub(super) const PROMPT: Duration = Duration::from_secs(2);
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `spec.restore.server`, with the contents of its Secrets.
 #[derive(Clone, Debug, Default)]
@@ -62,7 +62,7 @@ impl<'a> Sentinel<'a> {
     /// # Errors
     /// If the Sentinel does not reply.
     pub(super) fn primary(&self) -> Result<String> {
-        let mut connection = Connection::open_with_limit(self.address, &self.access, PROMPT)?;
+        let mut connection = Connection::open_with_limit(self.address, &self.access, QUERY_TIMEOUT)?;
         match connection.call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.name])?.items() {
             [host, port] if host.text().contains(':') => Ok(format!("[{}]:{}", host.text(), port.text())),
             [host, port] => Ok(format!("{}:{}", host.text(), port.text())),
@@ -71,12 +71,12 @@ impl<'a> Sentinel<'a> {
     }
 }
 
-fn choose_name(sentinel: &mut Connection, wanted: Option<&str>) -> Result<String> {
+fn choose_name(sentinel: &mut Connection, requested: Option<&str>) -> Result<String> {
     let masters = sentinel.call(&["SENTINEL", "MASTERS"])?;
     let names: Vec<String> =
         masters.items().iter().map(|master| master.field("name")).map(Value::text).collect();
-    match (wanted, names.as_slice()) {
-        (Some(wanted), _) if names.iter().any(|name| name == wanted) => Ok(wanted.to_owned()),
+    match (requested, names.as_slice()) {
+        (Some(requested), _) if names.iter().any(|name| name == requested) => Ok(requested.to_owned()),
         (None, [only]) => Ok(only.clone()),
         (_, []) => Err(sentinel.failure(Error::Refused(
             "this Sentinel monitors no primary; correct spec.restore.server.address".to_owned(),

@@ -5,7 +5,7 @@ use valkey_cluster_core::model::transfer::{KeyFilter, Task};
 use valkey_cluster_core::plan::algorithms::restore_layout::SourceData;
 use valkey_cluster_core::protocol::Info;
 
-use super::server::{ImportedServer, PROMPT, Sentinel};
+use super::server::{ImportedServer, QUERY_TIMEOUT, Sentinel};
 use crate::error::{Error, Result};
 use crate::load::{Needs, SourceModules, Targets};
 use crate::node::{Access, Connection, PSYNC, ShardNodes, Value, own_line, shards_listed_by};
@@ -60,7 +60,7 @@ impl<'a> Sources<'a> {
                 let error = if is_named_by_spec { Error::Refused(why.to_owned()) } else { failed_over() };
                 return Err(primary.failure(error));
             }
-            let psync = name_of_psync(&mut primary, &settings.psync_commands)?;
+            let psync = psync_command_name(&mut primary, &settings.psync_commands)?;
             Ok(Source { address: address.clone(), slots, shard, info, psync })
         })?;
         let this = Self { access, filter: &settings.filter, all, modules, sentinel };
@@ -129,7 +129,7 @@ fn failed_over() -> Error {
 /// other.
 fn check_shard(shard: &ShardNodes, access: &Access) -> Result<()> {
     let reach = |address: &String| {
-        let mut node = Connection::open_with_limit(address, access, PROMPT).ok()?;
+        let mut node = Connection::open_with_limit(address, access, QUERY_TIMEOUT).ok()?;
         let is_serving = node.info(&["persistence"]).is_ok_and(|info| !info.is_loading());
         is_serving.then_some(node)
     };
@@ -152,7 +152,7 @@ fn check_shard(shard: &ShardNodes, access: &Access) -> Result<()> {
 
 /// Returns the first of these `PSYNC` aliases that the server knows. Probes without arguments, which
 /// has no side effects.
-fn name_of_psync(server: &mut Connection, names: &[String]) -> Result<String> {
+fn psync_command_name(server: &mut Connection, names: &[String]) -> Result<String> {
     for name in names {
         server.send(&[name])?;
         if matches!(server.receive()?, Value::Error(words) if words.contains("wrong number of arguments")) {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 
 use super::lane::Lane;
-use super::repeater::Repeater;
+use super::repeater::Replayer;
 use super::sources::Source;
 use crate::error::{Error, Result};
 use crate::load::Writer;
@@ -15,9 +15,9 @@ use crate::node::{Access, Connection, continue_stream, introduce_replica, read_c
 /// Interval between acknowledgements, which is also the read timeout.
 const TICK: Duration = Duration::from_millis(100);
 /// Interval for checking whether a paused stream may resume.
-const HELD: Duration = Duration::from_millis(2);
+const HOLD_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Idle timeout after which the stream reconnects. A source sends a `PING` every 10 s.
-const PATIENCE: Duration = Duration::from_mins(1);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A command's arguments and its encoded size in bytes.
 type Command = (Vec<Vec<u8>>, u64);
@@ -33,7 +33,7 @@ pub(super) struct Stream<'a> {
 
 impl Stream<'_> {
     /// Applies writes until the supervisor stops the stream.
-    pub(super) fn follow(mut self, repeater: &mut Repeater<'_>, writer: &mut Writer<'_>) -> Result<()> {
+    pub(super) fn follow(mut self, replayer: &mut Replayer<'_>, writer: &mut Writer<'_>) -> Result<()> {
         let (mut heard, mut ticked, mut next) = (Instant::now(), None::<Instant>, None);
         while !self.lane.has_ended() {
             let is_due = ticked.is_none_or(|at| at.elapsed() >= TICK);
@@ -52,7 +52,7 @@ impl Stream<'_> {
             if next.is_none() {
                 match self.next_command() {
                     Ok(Some(command)) => (next, heard) = (Some(command), Instant::now()),
-                    Ok(None) if heard.elapsed() < PATIENCE => {}
+                    Ok(None) if heard.elapsed() < IDLE_TIMEOUT => {}
                     Ok(None) | Err(Error::Interrupted(_)) => {
                         self.lane.set_connected(false);
                         self.reconnect(writer)?;
@@ -64,9 +64,9 @@ impl Stream<'_> {
             }
             // Check after the read, because the supervisor may have set the limit while it was blocked.
             if self.lane.is_held_at(self.position.offset) {
-                sleep(HELD);
+                sleep(HOLD_POLL_INTERVAL);
             } else if let Some(command) = next.take() {
-                self.apply(command, repeater, writer)?;
+                self.apply(command, replayer, writer)?;
             }
         }
         Ok(())
@@ -75,15 +75,15 @@ impl Stream<'_> {
     fn apply(
         &mut self,
         (words, size): Command,
-        repeater: &mut Repeater<'_>,
+        replayer: &mut Replayer<'_>,
         writer: &mut Writer<'_>,
     ) -> Result<()> {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-        let is_of_application = repeater
-            .repeat(&words, writer)
+        let is_application_write = replayer
+            .replay(&words, writer)
             .map_err(|error| error.within(format!("a write from {}", self.source.address)))?;
         self.position.offset += size;
-        if is_of_application {
+        if is_application_write {
             self.lane.note_write(self.position.offset);
         }
         Ok(())
@@ -104,7 +104,8 @@ impl Stream<'_> {
         self.lane.note_applied(self.position.offset);
         while !self.lane.has_ended() {
             writer.keep_alive()?;
-            let continued = if self.lane.is_unwelcome() { None } else { Some(self.continue_link()) };
+            let continued =
+                if self.lane.must_stay_disconnected() { None } else { Some(self.continue_link()) };
             match continued {
                 Some(Ok(true)) => {
                     tracing::warn!(source = self.source.address, "resuming after a lost connection");

@@ -9,7 +9,7 @@ use super::cut_over::{CutOver, Outcome, Verdict};
 use super::following::Following;
 use super::lane::Lane;
 use super::sources::Sources;
-use super::watch::{Sighting, Watch};
+use super::watch::{ObservedSource, Watch};
 use crate::error::{Error, Result};
 use crate::load::{Screen, Targets};
 use crate::node::SILENCE;
@@ -17,13 +17,13 @@ use crate::parallel::locked;
 use crate::progress::Progress;
 
 /// Interval for checking whether the streams have ended.
-const POLL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval for polling the sources. The import can delay a source's shutdown by this long.
-const LOOK: Duration = Duration::from_millis(200);
+const SOURCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval for checking that the primaries are unchanged.
-const CHECK: Duration = Duration::from_secs(1);
+const PRIMARY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time to delay a source's shutdown in order to receive its last writes.
-const LAST_WRITES: Duration = Duration::from_secs(1);
+const MAX_SHUTDOWN_DELAY: Duration = Duration::from_secs(1);
 
 /// The context of one import attempt, shared by the streams and the supervisor.
 #[derive(Clone, Copy)]
@@ -40,12 +40,12 @@ struct Checked {
     at: Instant,
     targets_replied_at: Instant,
     /// Why the sources could not be confirmed as primaries.
-    doubt: Option<String>,
+    warning: Option<String>,
 }
 
 impl Checked {
     fn now() -> Self {
-        Self { at: Instant::now(), targets_replied_at: Instant::now(), doubt: None }
+        Self { at: Instant::now(), targets_replied_at: Instant::now(), warning: None }
     }
 }
 
@@ -56,8 +56,8 @@ impl Supervisor<'_> {
         while !have_ended() {
             let began = Instant::now();
             self.check_primaries(&mut checked)?;
-            self.look(&mut watch, self.has_snapshots())?;
-            wait_for_next_look(began, &have_ended);
+            self.poll(&mut watch, self.has_snapshots())?;
+            wait_for_next_poll(began, &have_ended);
         }
         Ok(())
     }
@@ -80,13 +80,13 @@ impl Supervisor<'_> {
                 cut_over = Some(CutOver::begin(self.sources, self.targets, self.lanes, following.idle));
             }
             watch.share_replicas(&mut locked(&following.findings));
-            let sightings = self.look(&mut watch, has_snapshots)?;
+            let observations = self.poll(&mut watch, has_snapshots)?;
             if has_snapshots {
                 following.note_copied();
-                self.progress.follow(self.lag_of(&sightings));
+                self.progress.follow(self.lag_of(&observations));
             }
             let verdict = match &mut cut_over {
-                Some(cut_over) => cut_over.decide(&sightings, follow == Follow::ForcedOff, &mut watch)?,
+                Some(cut_over) => cut_over.decide(&observations, follow == Follow::ForcedOff, &mut watch)?,
                 None => Verdict::Undecided,
             };
             let refusal = match verdict {
@@ -94,9 +94,9 @@ impl Supervisor<'_> {
                 Verdict::Refused(why) => Some(why),
                 Verdict::Undecided => None,
             };
-            let problem = sightings.into_iter().find_map(|sighting| sighting.problem);
-            following.report(self.progress, problem.or_else(|| checked.doubt.clone()), refusal);
-            wait_for_next_look(began, &have_ended);
+            let problem = observations.into_iter().find_map(|observed| observed.problem);
+            following.report(self.progress, problem.or_else(|| checked.warning.clone()), refusal);
+            wait_for_next_poll(began, &have_ended);
         }
         Ok(None)
     }
@@ -107,30 +107,30 @@ impl Supervisor<'_> {
 
     /// Polls the sources, and disconnects from any that are shutting down. Once all snapshots are read,
     /// fails if they contained unloadable keys.
-    fn look(self, watch: &mut Watch<'_>, has_snapshots: bool) -> Result<Vec<Sighting>> {
-        let sightings = watch.look()?;
-        for (lane, sighting) in self.lanes.iter().zip(&sightings) {
-            lane.set_unwelcome(has_to_leave(lane, sighting));
+    fn poll(self, watch: &mut Watch<'_>, has_snapshots: bool) -> Result<Vec<ObservedSource>> {
+        let observations = watch.poll()?;
+        for (lane, observed) in self.lanes.iter().zip(&observations) {
+            lane.set_stay_disconnected(must_disconnect(lane, observed));
         }
         if has_snapshots {
             self.screen.check()?;
         }
-        Ok(sightings)
+        Ok(observations)
     }
 
     /// Fails if a source or target has changed. Does nothing unless a check is due.
     fn check_primaries(self, checked: &mut Checked) -> Result<()> {
-        if checked.at.elapsed() >= CHECK {
+        if checked.at.elapsed() >= PRIMARY_CHECK_INTERVAL {
             checked.at = Instant::now();
             self.check_targets(&mut checked.targets_replied_at)?;
-            checked.doubt = self.sources.check_unchanged()?;
+            checked.warning = self.sources.check_unchanged()?;
         }
         Ok(())
     }
 
     /// Fails if a target has failed over or has been unresponsive for too long.
     fn check_targets(self, replied: &mut Instant) -> Result<()> {
-        if self.targets.reply_unchanged()? {
+        if self.targets.check_responsive()? {
             *replied = Instant::now();
         } else if replied.elapsed() > SILENCE {
             return Err(Error::Interrupted("a primary of the new cluster is not responding".to_owned()));
@@ -140,24 +140,24 @@ impl Supervisor<'_> {
 
     /// Returns the total replication lag in bytes, or `None` unless all sources are responsive and
     /// streaming.
-    fn lag_of(self, sightings: &[Sighting]) -> Option<u64> {
-        let pairs = self.lanes.iter().zip(sightings);
-        let lag_of = |(lane, sighting): (&Lane, &Sighting)| {
-            let state = sighting.state.filter(|_| lane.is_connected())?;
+    fn lag_of(self, observations: &[ObservedSource]) -> Option<u64> {
+        let pairs = self.lanes.iter().zip(observations);
+        let lag_of = |(lane, observed): (&Lane, &ObservedSource)| {
+            let state = observed.state.filter(|_| lane.is_connected())?;
             Some(state.offset.saturating_sub(lane.applied()?))
         };
         pairs.map(lag_of).sum()
     }
 }
 
-fn wait_for_next_look(last: Instant, have_ended: impl Fn() -> bool) {
-    while last.elapsed() < LOOK && !have_ended() {
-        sleep(POLL);
+fn wait_for_next_poll(last: Instant, have_ended: impl Fn() -> bool) {
+    while last.elapsed() < SOURCE_POLL_INTERVAL && !have_ended() {
+        sleep(POLL_INTERVAL);
     }
 }
 
 /// Whether a stream has to disconnect, because its source would otherwise wait for it before shutting down.
-fn has_to_leave(lane: &Lane, sighting: &Sighting) -> bool {
-    let Some(waited) = sighting.shutting_down_for else { return false };
-    waited >= LAST_WRITES || lane.applied() >= sighting.state.map(|state| state.offset)
+fn must_disconnect(lane: &Lane, observed: &ObservedSource) -> bool {
+    let Some(waited) = observed.shutting_down_for else { return false };
+    waited >= MAX_SHUTDOWN_DELAY || lane.applied() >= observed.state.map(|state| state.offset)
 }

@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::transfer::Findings;
 
-use super::server::PROMPT;
+use super::server::QUERY_TIMEOUT;
 use super::sources::{PARALLEL, Source, Sources};
 use crate::error::{Error, Result};
 use crate::node::KeptConnection;
 use crate::parallel::map_parallel;
 
 /// The result of polling one source.
-pub(super) struct Sighting {
+pub(super) struct ObservedSource {
     /// The source's replication offset and its key count at that offset, or `None` if it did not reply.
     pub(super) state: Option<SourceState>,
     /// Why the source may be missing the latest writes, or may not be sending them.
@@ -38,7 +38,7 @@ struct Watched<'a> {
     source: &'a Source,
     server: KeptConnection<'a>,
     /// The highest replica count seen for this source.
-    most_replicas: u16,
+    max_replicas: u16,
     shutdown_seen: Option<Instant>,
 }
 
@@ -46,8 +46,8 @@ impl<'a> Watch<'a> {
     pub(super) fn new(sources: &'a Sources<'a>) -> Self {
         let watched = |source: &'a Source| Watched {
             source,
-            server: KeptConnection::new(&source.address, sources.access, PROMPT),
-            most_replicas: source.info.count_replicas(),
+            server: KeptConnection::new(&source.address, sources.access, QUERY_TIMEOUT),
+            max_replicas: source.info.count_replicas(),
             shutdown_seen: None,
         };
         Self { sources, all: sources.all.iter().map(watched).collect() }
@@ -56,26 +56,26 @@ impl<'a> Watch<'a> {
     /// Syncs the highest replica count with the findings, which outlive this attempt.
     pub(super) fn share_replicas(&mut self, findings: &mut Findings) {
         let (Some(source), [watched]) = (self.sources.unmanaged(), &mut self.all[..]) else { return };
-        watched.most_replicas =
-            watched.most_replicas.max(findings.replicas.get(&source.address).copied().unwrap_or(0));
-        findings.replicas = [(source.address.clone(), watched.most_replicas)].into();
+        watched.max_replicas =
+            watched.max_replicas.max(findings.replicas.get(&source.address).copied().unwrap_or(0));
+        findings.replicas = [(source.address.clone(), watched.max_replicas)].into();
     }
 
     /// Polls all sources and returns the results in order.
-    pub(super) fn look(&mut self) -> Result<Vec<Sighting>> {
+    pub(super) fn poll(&mut self) -> Result<Vec<ObservedSource>> {
         let sources = self.sources;
-        map_parallel(&mut self.all, PARALLEL, |watched, _| Ok(watched.look(sources)))
+        map_parallel(&mut self.all, PARALLEL, |watched, _| Ok(watched.poll(sources)))
     }
 }
 
 impl Watched<'_> {
-    fn look(&mut self, sources: &Sources<'_>) -> Sighting {
+    fn poll(&mut self, sources: &Sources<'_>) -> ObservedSource {
         let address = &self.source.address;
         // Read all default sections in one call, so that they are consistent.
         let info = match self.server.ask(|connection| connection.info(&["default"])) {
             Ok(info) if info.is_loading() => {
                 let problem = Some(format!("the source {address} is loading its data"));
-                return Sighting { state: None, problem, shutting_down_for: None };
+                return ObservedSource { state: None, problem, shutting_down_for: None };
             }
             Ok(info) => info,
             Err(error) => {
@@ -85,20 +85,20 @@ impl Watched<'_> {
                     "is not responding"
                 };
                 let problem = Some(format!("the source {verb} ({error})"));
-                return Sighting { state: None, problem, shutting_down_for: None };
+                return ObservedSource { state: None, problem, shutting_down_for: None };
             }
         };
         let (replicas, is_shutting_down) =
             (info.count_replicas(), info.get("shutdown_in_milliseconds").is_some());
         self.shutdown_seen = is_shutting_down.then(|| self.shutdown_seen.unwrap_or_else(Instant::now));
-        self.most_replicas = self.most_replicas.max(replicas);
+        self.max_replicas = self.max_replicas.max(replicas);
         let problem = if info.get("role") != Some("master") {
             Some(format!(
                 "the source {address} has become a replica; set spec.restore.server.address to its primary"
             ))
         } else if is_shutting_down {
             Some(format!("the source {address} is shutting down"))
-        } else if replicas < self.most_replicas {
+        } else if replicas < self.max_replicas {
             // After a failover, the old primary keeps reporting itself as primary for a while, or even
             // forever.
             Some(format!(
@@ -109,6 +109,10 @@ impl Watched<'_> {
             None
         };
         let state = SourceState { offset: info.count("master_repl_offset"), keys: sources.keys_in(&info) };
-        Sighting { state: Some(state), problem, shutting_down_for: self.shutdown_seen.map(|at| at.elapsed()) }
+        ObservedSource {
+            state: Some(state),
+            problem,
+            shutting_down_for: self.shutdown_seen.map(|at| at.elapsed()),
+        }
     }
 }

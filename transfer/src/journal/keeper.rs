@@ -114,7 +114,7 @@ impl StorageWatcher {
         if known.as_ref() == Some(&names) {
             return Ok(None);
         }
-        let newest = names.iter().rfind(|name| name.is_of(&self.cluster.uid));
+        let newest = names.iter().rfind(|name| name.belongs_to(&self.cluster.uid));
         let is_running = newest.is_some_and(|name| matches!(archive.manifest(&name.to_string()), Ok(None)));
         let others: Vec<BackupName> =
             names.iter().filter(|name| !is_running || Some(*name) != newest).cloned().collect();

@@ -12,7 +12,7 @@ use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::protocol::replication_stream::{Kind, Scanner};
 
 use super::surroundings::{Event, Surroundings};
-use crate::archive::LARGEST_SEGMENT;
+use crate::archive::MAX_SEGMENT_BYTES;
 use crate::error::{Error, Result};
 use crate::node::{Connection, PSYNC, continue_stream, request_snapshot};
 use crate::parallel::locked;
@@ -68,7 +68,7 @@ impl Intake {
         let (memory, is_urgent) = (piece.memory(), piece.asks_for_ack || piece.bytes.is_empty());
         let before = self.waiting.fetch_add(memory, SeqCst);
         self.pieces.send(piece).map_err(|_| Error::Refused("stopped".to_owned()))?;
-        if is_urgent || (before..before + memory).contains(&LARGEST_SEGMENT) {
+        if is_urgent || (before..before + memory).contains(&MAX_SEGMENT_BYTES) {
             drop(self.events.send(Event::Wake));
         }
         if before + memory > self.limit {

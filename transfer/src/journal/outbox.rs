@@ -12,7 +12,7 @@ use valkey_cluster_core::model::{ClusterKey, Moment};
 
 use super::link::{Intake, Piece};
 use super::surroundings::Event;
-use crate::archive::LARGEST_SEGMENT;
+use crate::archive::MAX_SEGMENT_BYTES;
 use crate::error::Result;
 
 /// Delay before retrying a failed upload.
@@ -72,7 +72,7 @@ impl Outbox {
 
     /// Whether the queue holds a full segment or a quarter of the memory budget.
     pub(super) fn is_full(&self) -> bool {
-        self.queued_bytes >= LARGEST_SEGMENT.min(self.intake.limit / 4)
+        self.queued_bytes >= MAX_SEGMENT_BYTES.min(self.intake.limit / 4)
     }
 
     /// Returns the arrival time of the oldest unstored write.
@@ -88,7 +88,7 @@ impl Outbox {
     pub(super) fn close_segment(&mut self, recorder: &mut Recorder, at: Moment) -> &Header {
         let (first_write, mut memory) = (self.first_queued_write(), 0);
         let mut chunks: Vec<(Chunk, Vec<Vec<u8>>)> = Vec::new();
-        while let Some((_, piece)) = self.queue.pop_front_if(|_| memory < LARGEST_SEGMENT) {
+        while let Some((_, piece)) = self.queue.pop_front_if(|_| memory < MAX_SEGMENT_BYTES) {
             memory += piece.memory();
             let Piece { id, from, bytes, .. } = piece;
             let length = bytes.len() as u64;

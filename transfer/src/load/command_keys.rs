@@ -44,7 +44,7 @@ impl<'a> CommandKeys<'a> {
                 let last = usize::try_from(last).unwrap_or(words.len().saturating_add_signed(last));
                 Ok(Some(words.iter().take(last + 1).skip(first).step_by(step).copied().collect()))
             }
-            Layout::BySubcommand | Layout::ByArguments => match self.ask_for_keys(words) {
+            Layout::BySubcommand | Layout::ByArguments => match self.query_keys(words) {
                 Ok(keys) => Ok(Some(keys)),
                 Err(Error::Refused(why)) if error_replies::is_keyless_command(&why) => Ok(Some(Vec::new())),
                 Err(error) => Err(error.within(name.escape_ascii())),
@@ -54,23 +54,23 @@ impl<'a> CommandKeys<'a> {
 
     /// Returns the indexes of `keys` in `words`. A value may equal a key name, so each candidate is
     /// replaced with a marker to see whether the server treats that position as a key.
-    pub(crate) fn places_of(&mut self, words: &[&[u8]], keys: &[&[u8]]) -> Result<Vec<usize>> {
+    pub(crate) fn key_positions(&mut self, words: &[&[u8]], keys: &[&[u8]]) -> Result<Vec<usize>> {
         const MARK: &[u8] = b"\0valkey-operator: is this a key?";
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         for (at, _) in words.iter().enumerate().skip(1).filter(|(_, word)| keys.contains(word)) {
             let marked: Words<'_> =
                 words.iter().enumerate().map(|(place, word)| if place == at { MARK } else { word }).collect();
             match self.keys_of(&marked) {
-                Ok(Some(found)) if found.contains(&MARK) => places.push(at),
+                Ok(Some(found)) if found.contains(&MARK) => positions.push(at),
                 // The argument was an option or a number.
                 Ok(_) | Err(Error::Refused(_)) => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(places)
+        Ok(positions)
     }
 
-    fn ask_for_keys<'w>(&mut self, words: &[&'w [u8]]) -> Result<Words<'w>> {
+    fn query_keys<'w>(&mut self, words: &[&'w [u8]]) -> Result<Words<'w>> {
         let reply = self.ask(&[&[&b"COMMAND"[..], b"GETKEYS"], words].concat())?;
         Ok(reply.texts().filter_map(|key| words.iter().copied().find(|word| *word == key)).collect())
     }

@@ -56,11 +56,11 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
             }
             Entry::Library(_) => continue,
             Entry::ModuleData(name) => {
-                selection.modules.leave_out(name);
+                selection.modules.record_skipped(name);
                 continue;
             }
         };
-        let Some(slot) = selection.slot_if_taken(key.database, &key.name) else { continue };
+        let Some(slot) = selection.slot_if_selected(key.database, &key.name) else { continue };
         let database = if let Some(screen) = selection.screen {
             let Some(database) = screen.admit(&key, reader, &mut payload, writer.targets)? else { continue };
             database

@@ -21,10 +21,10 @@ const ONLY_IN_REDIS: [&str; 8] =
 #[derive(Default)]
 pub(crate) struct SourceModules {
     names: BTreeSet<String>,
-    /// Cached results of `obstacle_to`, keyed by type.
-    obstacles: Mutex<BTreeMap<String, Option<String>>>,
+    /// Cached results of `unsupported_reason`, keyed by type.
+    unsupported_reasons: Mutex<BTreeMap<String, Option<String>>>,
     /// Types whose auxiliary data (data not tied to a key) was skipped, because no command can load it.
-    left_out: Mutex<BTreeSet<String>>,
+    skipped: Mutex<BTreeSet<String>>,
 }
 
 impl SourceModules {
@@ -33,17 +33,18 @@ impl SourceModules {
     }
 
     /// Returns why the targets cannot load keys of this type; `None` if all have a module for it.
-    pub(crate) fn obstacle_to(&self, targets: &Targets<'_>, name: &str) -> Result<Option<String>> {
-        let mut obstacles = locked(&self.obstacles);
-        if let Some(known) = obstacles.get(name) {
+    pub(crate) fn unsupported_reason(&self, targets: &Targets<'_>, name: &str) -> Result<Option<String>> {
+        let mut unsupported_reasons = locked(&self.unsupported_reasons);
+        if let Some(known) = unsupported_reasons.get(name) {
             return Ok(known.clone());
         }
-        let found = targets.on_each(|_, node| self.obstacle_on(node, name))?.into_iter().flatten().next();
-        obstacles.insert(name.to_owned(), found.clone());
+        let found =
+            targets.on_each(|_, node| self.unsupported_reason_on(node, name))?.into_iter().flatten().next();
+        unsupported_reasons.insert(name.to_owned(), found.clone());
         Ok(found)
     }
 
-    fn obstacle_on(&self, node: &mut Connection, name: &str) -> Result<Option<String>> {
+    fn unsupported_reason_on(&self, node: &mut Connection, name: &str) -> Result<Option<String>> {
         node.send(&["SCAN", "0", "COUNT", "1", "TYPE", name])?;
         match node.receive()? {
             Value::Error(words) if words.contains("unknown type") => {}
@@ -62,7 +63,7 @@ impl SourceModules {
 
     /// Returns an error message suffix that lists the source's modules that the node lacks. It is empty
     /// unless the command name contains a dot, as module commands do.
-    pub(crate) fn lacking_for(&self, command: &[u8], node: &mut Connection) -> Result<String> {
+    pub(crate) fn missing_modules_hint(&self, command: &[u8], node: &mut Connection) -> Result<String> {
         if !command.contains(&b'.') {
             return Ok(String::new());
         }
@@ -73,13 +74,13 @@ impl SourceModules {
     }
 
     /// Records that a module type's auxiliary data was skipped.
-    pub(super) fn leave_out(&self, name: String) {
-        locked(&self.left_out).insert(name);
+    pub(super) fn record_skipped(&self, name: String) {
+        locked(&self.skipped).insert(name);
     }
 
     /// Returns a warning that lists the skipped module data, if any.
     pub(crate) fn warning(&self) -> Option<String> {
-        let types: Vec<String> = locked(&self.left_out).iter().cloned().collect();
+        let types: Vec<String> = locked(&self.skipped).iter().cloned().collect();
         (!types.is_empty()).then(|| {
             format!(
                 "module data not tied to a key, such as search indexes, was not loaded and must be \

@@ -69,7 +69,7 @@ impl<'a> Router<'a> {
     /// Returns the error for a command that the targets do not have.
     pub(crate) fn unknown_command(&self, name: &[u8]) -> Error {
         let node = Connection::open(self.targets.any_address(), self.targets.access);
-        match node.and_then(|mut node| self.selection.modules.lacking_for(name, &mut node)) {
+        match node.and_then(|mut node| self.selection.modules.missing_modules_hint(name, &mut node)) {
             Ok(modules) => Error::Refused(format!(
                 "the Valkey version in spec.image has no command {}{modules}",
                 name.escape_ascii()
@@ -111,7 +111,7 @@ impl<'a> Router<'a> {
                 self.send(key, &[&start, *options].concat(), writer)?;
             }
             Effect::DeleteEntries(deletion) => {
-                if let Some(place) = self.selection.place_of(self.database, deletion.key) {
+                if let Some(place) = self.selection.destination_of(self.database, deletion.key) {
                     delete_entries(place, deletion, writer)?;
                 }
             }
@@ -140,7 +140,7 @@ impl<'a> Router<'a> {
     }
 
     fn send(&self, key: &[u8], words: &[&[u8]], writer: &mut Writer<'_>) -> Result<()> {
-        match self.selection.place_of(self.database, key) {
+        match self.selection.destination_of(self.database, key) {
             Some((slot, database)) => writer.send(slot, database, words),
             None => Ok(()),
         }

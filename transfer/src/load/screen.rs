@@ -18,9 +18,9 @@ use crate::parallel::locked;
 
 /// Maximum total length of the key lists in bytes, so that the error fits into the Pod's termination
 /// message.
-const LISTED: usize = 1000;
+const MAX_LIST_BYTES: usize = 1000;
 /// How many names and patterns are kept for each reason.
-const KEPT: usize = 200;
+const MAX_EXAMPLES: usize = 200;
 
 /// Screens the keys for one load.
 pub(crate) struct Screen<'a> {
@@ -54,7 +54,7 @@ impl<'a> Screen<'a> {
             return Ok(None);
         }
         if let Some(name) = &key.module_type
-            && let Some(why) = self.modules.obstacle_to(targets, name)?
+            && let Some(why) = self.modules.unsupported_reason(targets, name)?
         {
             self.refuse(key, why);
             return Ok(None);
@@ -67,7 +67,7 @@ impl<'a> Screen<'a> {
             return Ok(None);
         }
         if key.has_metadata {
-            self.modules.leave_out("key metadata".to_owned());
+            self.modules.record_skipped("key metadata".to_owned());
         }
         Ok(if is_empty_collection(payload) { None } else { Some(database) })
     }
@@ -88,9 +88,9 @@ impl<'a> Screen<'a> {
         if refused.is_empty() {
             return Ok(());
         }
-        let room = LISTED / refused.len();
+        let max_bytes = MAX_LIST_BYTES / refused.len();
         let lists: Vec<String> =
-            refused.iter().map(|(why, keys)| format!("{} ({why})", keys.describe(room))).collect();
+            refused.iter().map(|(why, keys)| format!("{} ({why})", keys.describe(max_bytes))).collect();
         Err(Error::Refused(format!(
             "some keys cannot be loaded; to skip them, list their names or patterns in \
              spec.restore.excludeKeys: {}",
@@ -127,22 +127,22 @@ struct RefusedKeys {
 impl RefusedKeys {
     fn add(&mut self, name: &[u8]) {
         self.count += 1;
-        if self.names.len() < KEPT {
+        if self.names.len() < MAX_EXAMPLES {
             self.names.push(quoted_key(name));
         }
-        if self.patterns.len() < KEPT {
+        if self.patterns.len() < MAX_EXAMPLES {
             self.patterns.insert(quoted_key(&pattern_of(name)));
         }
     }
 
-    /// Lists the key names if they fit into `room` bytes, and their patterns otherwise.
-    fn describe(&self, room: usize) -> String {
+    /// Lists the key names if they fit into `max_bytes` bytes, and their patterns otherwise.
+    fn describe(&self, max_bytes: usize) -> String {
         let names = self.names.join(", ");
-        if names.len() <= room && self.names.len() < KEPT {
+        if names.len() <= max_bytes && self.names.len() < MAX_EXAMPLES {
             return names;
         }
         let mut patterns: Vec<&str> = self.patterns.iter().map(String::as_str).collect();
-        while patterns.len() > 1 && patterns.join(", ").len() > room {
+        while patterns.len() > 1 && patterns.join(", ").len() > max_bytes {
             patterns.pop();
         }
         let others = if patterns.len() < self.patterns.len() { " and others" } else { "" };
@@ -162,13 +162,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_keys_are_named_and_many_are_summed_up_by_patterns() {
+    fn summarizes_many_keys_as_patterns() {
         let mut keys = RefusedKeys::default();
         keys.add(b"seen");
         keys.add(b"vectors:en");
-        assert_eq!(keys.describe(LISTED), r#""seen", "vectors:en""#);
+        assert_eq!(keys.describe(MAX_LIST_BYTES), r#""seen", "vectors:en""#);
         (0..5000).for_each(|at| keys.add(format!("visits:{at}").as_bytes()));
-        assert_eq!(keys.describe(LISTED), r#"5002 keys like "seen", "vectors:*", "visits:*""#);
+        assert_eq!(keys.describe(MAX_LIST_BYTES), r#"5002 keys like "seen", "vectors:*", "visits:*""#);
         assert_eq!(keys.describe(20), r#"5002 keys like "seen", "vectors:*" and others"#);
     }
 }

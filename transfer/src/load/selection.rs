@@ -28,7 +28,7 @@ pub(crate) struct Selection<'a> {
 
 impl Selection<'_> {
     /// Returns the key's slot if the key is selected. Screening may still exclude it.
-    pub(super) fn slot_if_taken(&self, database: u64, key: &[u8]) -> Option<u16> {
+    pub(super) fn slot_if_selected(&self, database: u64, key: &[u8]) -> Option<u16> {
         let is_excepted =
             self.except.and_then(|all| all.get(&database)).is_some_and(|names| names.contains(key));
         Some(slot_of(key)).filter(|slot| self.slots.contains(*slot) && !is_excepted)
@@ -40,8 +40,8 @@ impl Selection<'_> {
     }
 
     /// Returns a key's target slot and database, or `None` if it is excluded.
-    pub(crate) fn place_of(&self, database: u64, key: &[u8]) -> Option<(u16, u64)> {
-        let slot = self.slot_if_taken(database, key)?;
+    pub(crate) fn destination_of(&self, database: u64, key: &[u8]) -> Option<(u16, u64)> {
+        let slot = self.slot_if_selected(database, key)?;
         match self.screen {
             Some(screen) => Some((slot, screen.filter.target_of_key(database, key)?)),
             None => Some((slot, database)),

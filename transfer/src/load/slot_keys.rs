@@ -8,9 +8,9 @@ use crate::error::Result;
 use crate::node::{Connection, Value};
 
 /// Number of slots to query per pipeline.
-const SLOTS_AT_A_TIME: usize = 64;
+const SLOTS_PER_BATCH: usize = 64;
 /// Number of keys to request per slot and query.
-const KEYS_AT_A_TIME: usize = 200;
+const KEYS_PER_QUERY: usize = 200;
 
 impl Targets<'_> {
     /// Returns all keys in these slots. Only suitable for a few slots.
@@ -37,21 +37,21 @@ impl Targets<'_> {
     /// Deletes the keys in these slots from `database`, or from all databases if it is `None`.
     pub(crate) fn delete_keys(&self, slots: &Slots, database: Option<u64>) -> Result<()> {
         let deleted = self.on_each(|target, node| {
-            let concerned = target.shard.slots.and(slots);
-            if concerned.is_empty() || target.interruption.get().is_some() {
+            let affected = target.shard.slots.and(slots);
+            if affected.is_empty() || target.interruption.get().is_some() {
                 return Ok(());
             }
             node.call(&["CLIENT", "IMPORT-SOURCE", "ON"])?;
             let used = node.info(&["keyspace"])?.used_databases().into_iter().map(u64::from);
             for number in used.filter(|number| database.is_none_or(|only| only == *number)) {
                 node.call(&["SELECT", &number.to_string()])?;
-                if concerned == target.shard.slots {
+                if affected == target.shard.slots {
                     // Flush asynchronously, because freeing many keys would stop the node from
                     // answering pings.
                     node.call(&["FLUSHDB", "ASYNC"])?;
                     wait_for_free_memory(node)?;
                 } else {
-                    delete_by_slot(node, concerned.iter().collect())?;
+                    delete_by_slot(node, affected.iter().collect())?;
                 }
             }
             wait_for_replicas(node)
@@ -62,17 +62,17 @@ impl Targets<'_> {
 
 fn delete_by_slot(node: &mut Connection, mut left: Vec<u16>) -> Result<()> {
     while !left.is_empty() {
-        let slots = left.split_off(left.len().saturating_sub(SLOTS_AT_A_TIME));
-        let question = |slot: &u16| {
-            ["CLUSTER".to_owned(), "GETKEYSINSLOT".to_owned(), slot.to_string(), KEYS_AT_A_TIME.to_string()]
+        let slots = left.split_off(left.len().saturating_sub(SLOTS_PER_BATCH));
+        let query = |slot: &u16| {
+            ["CLUSTER".to_owned(), "GETKEYSINSLOT".to_owned(), slot.to_string(), KEYS_PER_QUERY.to_string()]
         };
-        let questions: Vec<[String; 4]> = slots.iter().map(question).collect();
-        node.send_all(questions.iter().map(<[_; 4]>::as_slice))?;
+        let queries: Vec<[String; 4]> = slots.iter().map(query).collect();
+        node.send_all(queries.iter().map(<[_; 4]>::as_slice))?;
         let replies = slots.iter().map(|_| node.expect_reply()).collect::<Result<Vec<Value>>>()?;
         let mut deletions = Vec::new();
         for (slot, keys) in slots.iter().zip(&replies).filter(|(_, keys)| !keys.items().is_empty()) {
             deletions.push([&b"DEL"[..]].into_iter().chain(keys.texts()).collect::<Vec<_>>());
-            left.extend((keys.items().len() == KEYS_AT_A_TIME).then_some(slot));
+            left.extend((keys.items().len() == KEYS_PER_QUERY).then_some(slot));
         }
         node.send_all(deletions.iter().map(Vec::as_slice))?;
         deletions.iter().try_for_each(|_| node.expect_reply().map(drop))?;

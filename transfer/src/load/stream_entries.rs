@@ -50,8 +50,8 @@ pub(super) fn delete_entries(
             }
             let (time, sequence) = parse_id(&String::from_utf8_lossy(id));
             let is_unread = parse_id(&other.field("last-delivered-id").text()) < (time, sequence);
-            let exactly = format!("{time}-{sequence}");
-            let pending = call(&[b"XPENDING", key, name, exactly.as_bytes(), exactly.as_bytes(), b"1"])?;
+            let full_id = format!("{time}-{sequence}");
+            let pending = call(&[b"XPENDING", key, name, full_id.as_bytes(), full_id.as_bytes(), b"1"])?;
             is_needed |= is_unread || !pending.items().is_empty();
         }
         if !is_needed {

@@ -21,7 +21,7 @@ use crate::parallel::map_parallel;
 /// Maximum number of primaries to query concurrently.
 const PARALLEL: usize = 16;
 /// Timeout for replicas to acknowledge the writes. A primary drops an unresponsive replica after 20 s.
-const CONFIRMATION: Duration = Duration::from_mins(2);
+const REPLICA_ACK_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The percentage of `maxmemory` that a replay may use. It exceeds 100 because a closed node can also
 /// use the memory reserved for client buffers.
@@ -189,7 +189,7 @@ impl<'a> Targets<'a> {
     ///
     /// # Errors
     /// Fails if a target was interrupted or has failed over.
-    pub(crate) fn reply_unchanged(&self) -> Result<bool> {
+    pub(crate) fn check_responsive(&self) -> Result<bool> {
         let replies = map_parallel(&self.all, PARALLEL, |target, _| {
             match Connection::open(&target.shard.primary, self.access) {
                 Err(Error::Interrupted(_)) if target.interruption.get().is_none() => Ok(false),
@@ -232,12 +232,12 @@ impl Target {
     }
 }
 
-/// Summarizes a load from `source`. `left_out` is an optional warning about skipped data.
-pub(crate) fn summary_of(source: String, shards: &[LoadedShard], left_out: Option<String>) -> Loaded {
+/// Summarizes a load from `source`. `skipped` is an optional warning about skipped data.
+pub(crate) fn summary_of(source: String, shards: &[LoadedShard], skipped: Option<String>) -> Loaded {
     let evicted: u64 = shards.iter().map(|shard| shard.evicted).sum();
     let eviction =
         (evicted > 0).then(|| format!("{evicted} keys were evicted while the data was being loaded"));
-    let warning = eviction.into_iter().chain(left_out).reduce(|first, second| format!("{first}; {second}"));
+    let warning = eviction.into_iter().chain(skipped).reduce(|first, second| format!("{first}; {second}"));
     Loaded {
         source,
         keys: shards.iter().map(|shard| shard.keys).sum(),
@@ -259,7 +259,7 @@ pub(super) fn wait_for_free_memory(node: &mut Connection) -> Result<()> {
 /// Waits until all online replicas have acknowledged this connection's writes.
 pub(super) fn wait_for_replicas(node: &mut Connection) -> Result<()> {
     let began = Instant::now();
-    while began.elapsed() < CONFIRMATION {
+    while began.elapsed() < REPLICA_ACK_TIMEOUT {
         let online = node.info(&["replication"])?.replication()?.online_replicas().len();
         // The node rejects `WAIT` if it has been demoted to a replica.
         let confirmed = node
@@ -275,8 +275,8 @@ pub(super) fn wait_for_replicas(node: &mut Connection) -> Result<()> {
 
 /// Rejects data from a newer minor version. For example, Valkey 8.1 accepts some streams from 9.1 and
 /// then crashes when they are read.
-fn check_version(own: Version, of_data: Option<Version>) -> Result<()> {
-    match of_data.filter(|newer| newer.line() > own.line()) {
+fn check_version(own: Version, data_version: Option<Version>) -> Result<()> {
+    match data_version.filter(|newer| newer.line() > own.line()) {
         Some(newer @ Version { major, minor, .. }) => Err(Error::Refused(format!(
             "the data is from Valkey {newer} and cannot be loaded by Valkey {own}; set spec.image to \
              {major}.{minor} or newer"
@@ -306,14 +306,14 @@ pub(super) fn missing_database(number: u64) -> Error {
 
 fn check_value_size(node: &mut Connection, largest: u64) -> Result<()> {
     /// Allowance in bytes for the parts of a command other than its key and value.
-    const AROUND: u64 = 1024;
+    const COMMAND_OVERHEAD: u64 = 1024;
     for setting in ["proto-max-bulk-len", "client-query-buffer-limit"] {
-        let most = node
+        let max = node
             .call(&["CONFIG", "GET", setting])?
             .items()
             .last()
             .and_then(|value| value.text().parse::<u64>().ok());
-        if most.is_some_and(|most| most < largest.saturating_add(AROUND)) {
+        if max.is_some_and(|max| max < largest.saturating_add(COMMAND_OVERHEAD)) {
             let needed = (largest >> 20) + 2;
             return Err(Error::Refused(format!(
                 "the largest value is {largest} bytes; set {setting} in spec.config to {needed}mb or more"

@@ -9,16 +9,16 @@ use crate::error::{Error, Result};
 use crate::node::{Connection, Value, error_replies, read_command, write_command};
 
 /// Total batch size across all primaries, in bytes.
-const ALL_BATCHES: usize = 4 << 20;
+const TOTAL_BATCH_BYTES: usize = 4 << 20;
 /// Bounds for one primary's batch size, in bytes. The node processes a batch while the next is being
 /// sent.
 const BATCH: std::ops::RangeInclusive<usize> = (8 << 10)..=(128 << 10);
 /// Maximum replica lag in bytes. Nodes with a memory limit may get a lower bound.
-const UNCONFIRMED: u64 = 64 << 20;
+const MAX_UNCONFIRMED_BYTES: u64 = 64 << 20;
 /// Size in bytes at which a command may block a node long enough to miss pings.
 const LARGE: usize = 16 << 20;
 /// Interval between keepalive commands.
-const IDLE: Duration = Duration::from_millis(500);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One stream's connections to the primaries.
 ///
@@ -44,10 +44,11 @@ impl<'a> Writer<'a> {
     /// Creates one of `streams` concurrent writers. With `is_import_source`, its connections use
     /// `CLIENT IMPORT-SOURCE`, which lets them access expired keys.
     pub(crate) fn new(targets: &'a Targets<'a>, streams: usize, is_import_source: bool) -> Self {
-        let behind =
-            targets.memory.map_or(UNCONFIRMED, |memory| (memory.replica_buffer / 2).min(UNCONFIRMED));
+        let behind = targets
+            .memory
+            .map_or(MAX_UNCONFIRMED_BYTES, |memory| (memory.replica_buffer / 2).min(MAX_UNCONFIRMED_BYTES));
         let sizes = Sizes {
-            batch: (ALL_BATCHES / targets.all.len().max(1)).clamp(*BATCH.start(), *BATCH.end()),
+            batch: (TOTAL_BATCH_BYTES / targets.all.len().max(1)).clamp(*BATCH.start(), *BATCH.end()),
             unconfirmed: behind / streams.max(1) as u64,
         };
         let pipes = targets.all.iter().map(|_| None).collect();
@@ -81,7 +82,7 @@ impl<'a> Writer<'a> {
     /// connections. Long idle periods are normal: snapshots are ordered by slot, and a source may have
     /// no writes for hours.
     pub(crate) fn keep_alive(&mut self) -> Result<()> {
-        if self.kept_alive.elapsed() < IDLE {
+        if self.kept_alive.elapsed() < KEEP_ALIVE_INTERVAL {
             return Ok(());
         }
         self.kept_alive = Instant::now();

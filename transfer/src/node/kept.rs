@@ -24,13 +24,13 @@ impl<'a> KeptConnection<'a> {
     ///
     /// # Errors
     /// Fails if the query fails on a new connection.
-    pub(crate) fn ask<T>(&mut self, question: impl Fn(&mut Connection) -> Result<T>) -> Result<T> {
-        if let Some(Ok(answer)) = self.open.as_mut().map(&question) {
+    pub(crate) fn ask<T>(&mut self, query: impl Fn(&mut Connection) -> Result<T>) -> Result<T> {
+        if let Some(Ok(answer)) = self.open.as_mut().map(&query) {
             return Ok(answer);
         }
         self.open = None;
         let mut connection = Connection::open_with_limit(self.address, self.access, self.limit)?;
-        let answer = question(&mut connection);
+        let answer = query(&mut connection);
         // After any other error, a late reply could be mistaken for the next query's reply.
         if matches!(answer, Ok(_) | Err(Error::Refused(_))) {
             self.open = Some(connection);

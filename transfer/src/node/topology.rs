@@ -33,11 +33,12 @@ pub(crate) fn find_shards(seeds: &[SocketAddr], access: &Access, slots: &Slots) 
 pub(crate) fn shards_listed_by(node: &mut Connection, slots: &Slots) -> Result<Vec<ShardNodes>> {
     let lines = read_lines(node)?;
     let address = |line: &NodeLine| address_of(line, node);
-    let is_fit = |line: &&NodeLine| {
+    let is_eligible = |line: &&NodeLine| {
         ![Flag::Suspected, Flag::Failed, Flag::NoFailover].iter().any(|flag| line.has_flag(*flag))
     };
     let shard = |owner: &NodeLine| {
-        let replicas = lines.iter().filter(|line| line.primary.as_ref() == Some(&owner.id)).filter(is_fit);
+        let replicas =
+            lines.iter().filter(|line| line.primary.as_ref() == Some(&owner.id)).filter(is_eligible);
         let replicas = replicas.filter_map(address).collect();
         Some(ShardNodes {
             id: owner.id.clone(),
@@ -71,9 +72,9 @@ pub(crate) fn find_shard_without_slots(lister: &mut Connection, id: &NodeId) -> 
 /// Returns the address of a node listed by `lister`. A node that has never met a peer does not know its
 /// own IP, so this falls back to the connection's address.
 pub(crate) fn address_of(line: &NodeLine, lister: &Connection) -> Option<String> {
-    let asked_at = lister.address().rsplit(':').next().and_then(|port| port.parse().ok());
+    let connected_port = lister.address().rsplit(':').next().and_then(|port| port.parse().ok());
     match line.ip {
-        Some(ip) => Some(SocketAddr::new(ip, line.port_at_address(asked_at)).to_string()),
+        Some(ip) => Some(SocketAddr::new(ip, line.port_at_address(connected_port)).to_string()),
         None => line.has_flag(Flag::Myself).then(|| lister.address().to_owned()),
     }
 }

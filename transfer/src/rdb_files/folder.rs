@@ -17,34 +17,35 @@ const BUFFER: usize = 64 << 10;
 /// The gzip magic number (RFC 1952).
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 /// Maximum number of file names to suggest when a pattern has no match.
-const SUGGESTED: usize = 5;
+const MAX_SUGGESTIONS: usize = 5;
 
 /// Returns the files that match the patterns, without duplicates.
 ///
 /// # Errors
 /// Fails if a pattern has no match, so that a typo is not mistaken for an empty export.
-pub(super) fn find_files(storage: &ObjectStorage, wanted: &RdbFiles) -> Result<Vec<LargeFile>> {
+pub(super) fn find_files(storage: &ObjectStorage, requested: &RdbFiles) -> Result<Vec<LargeFile>> {
     let (mut listings, mut found) = (BTreeMap::new(), BTreeMap::new());
-    for entry in &wanted.patterns {
+    for entry in &requested.patterns {
         let (folder, pattern) = entry.rsplit_once('/').unwrap_or(("", entry));
         if !listings.contains_key(folder) {
             listings.insert(folder, storage.large_files_in(folder)?);
         }
         let files = listings.get(folder).map(Vec::as_slice).unwrap_or_default();
-        let is_wanted = |file: &&LargeFile| {
+        let is_match = |file: &&LargeFile| {
             let name = file.path.filename().unwrap_or_default();
             name == pattern || matches_pattern(pattern.as_bytes(), name.as_bytes())
         };
-        if !files.iter().any(|file| is_wanted(&file)) {
-            let others: Vec<&str> = files.iter().take(SUGGESTED).map(|file| file.path.as_ref()).collect();
+        if !files.iter().any(|file| is_match(&file)) {
+            let others: Vec<&str> =
+                files.iter().take(MAX_SUGGESTIONS).map(|file| file.path.as_ref()).collect();
             let others =
                 if others.is_empty() { String::new() } else { format!(" (it has {})", others.join(", ")) };
             return Err(Error::Refused(format!(
                 "{} has no file that matches {entry:?}{others}; correct spec.restore.rdb.files or storage.path",
-                wanted.storage
+                requested.storage
             )));
         }
-        found.extend(files.iter().filter(is_wanted).map(|file| (file.path.clone(), file.clone())));
+        found.extend(files.iter().filter(is_match).map(|file| (file.path.clone(), file.clone())));
     }
     Ok(found.into_values().collect())
 }
@@ -67,13 +68,13 @@ pub(super) fn read_file<T>(
                 "it is {kind}; extract the RDB file, and upload that as it is or compressed with gzip"
             )));
         }
-        let stream: &mut dyn BufRead = &mut bytes.by_ref().chain(BufReader::new(EarlyEnd));
+        let stream: &mut dyn BufRead = &mut bytes.by_ref().chain(BufReader::new(TruncationError));
         let mut reader = Reader::new(stream, io::sink())?;
         let result = read(&mut reader)?;
         if reader.properties().is_base_of_aof {
             return Err(part_of_aof());
         }
-        check_rest(&mut bytes)?;
+        check_trailing_data(&mut bytes)?;
         Ok(result)
     };
     read_all().map_err(|error: Error| error.within(&file.path))
@@ -100,7 +101,7 @@ fn archive_kind(start: &[u8]) -> Option<&'static str> {
 /// Rejects trailing commands or a second snapshot, which must not be dropped silently. Like a server,
 /// ignores other trailing data, such as an Azure page blob's zero padding or a diskless sync's EOF
 /// marker.
-fn check_rest(rest: &mut impl BufRead) -> Result<()> {
+fn check_trailing_data(rest: &mut impl BufRead) -> Result<()> {
     let mut start = Vec::new();
     rest.take(6).read_to_end(&mut start)?;
     if start.starts_with(b"*") || start.starts_with(b"#") {
@@ -124,9 +125,9 @@ fn part_of_aof() -> Error {
 
 /// Turns a read past the end of the file into a permanent error. Unlike an interrupted snapshot from a
 /// server, a truncated file is not worth retrying.
-struct EarlyEnd;
+struct TruncationError;
 
-impl Read for EarlyEnd {
+impl Read for TruncationError {
     fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
         Err(io::Error::other(Error::Refused("the file is truncated; copy or export it again".to_owned())))
     }

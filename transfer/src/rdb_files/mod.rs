@@ -7,7 +7,7 @@ use valkey_cluster_core::model::transfer::{Loaded, RdbFiles, Task, TransferPhase
 
 use self::folder::{find_files, read_file};
 use self::survey::{Survey, needs_of};
-use crate::error::{Result, with_attempts};
+use crate::error::{Result, with_retries};
 use crate::load::{
     Screen, Selection, SourceModules, Targets, Writer, count_streams, load_snapshot, summary_of,
 };
@@ -26,15 +26,15 @@ use crate::storage::LargeFile;
 pub fn load_rdb_files(
     task: &Task,
     access: &Access,
-    (mounts, wanted): (&Mounts, &RdbFiles),
+    (mounts, requested): (&Mounts, &RdbFiles),
     progress: &Progress,
 ) -> Result<Loaded> {
-    let (storage, modules) = (mounts.folder(&wanted.storage)?, SourceModules::default());
-    let files = find_files(&storage, wanted)?;
-    let targets = with_attempts(|| Targets::find(task, access, &task.slots))?;
+    let (storage, modules) = (mounts.folder(&requested.storage)?, SourceModules::default());
+    let files = find_files(&storage, requested)?;
+    let targets = with_retries(|| Targets::find(task, access, &task.slots))?;
 
     progress.begin(TransferPhase::Verifying, 0);
-    let screen = Screen::new(&wanted.filter, &modules);
+    let screen = Screen::new(&requested.filter, &modules);
     // Scan one file at a time, because each reader buffers a whole value and the largest size is not
     // known yet.
     let surveys = map_parallel(&files, 1, |file, stop| {
@@ -44,12 +44,12 @@ pub fn load_rdb_files(
     let needs = needs_of(&surveys);
 
     let streams = count_streams(files.len(), needs.data.largest_value);
-    with_attempts(|| {
+    with_retries(|| {
         let targets = Targets::find(task, access, &task.slots)?;
         targets.check(task, &needs)?;
         targets.empty(true)?;
         progress.begin(TransferPhase::Copying, surveys.iter().map(|survey| survey.keys).sum());
-        let screen = Screen::new(&wanted.filter, &modules);
+        let screen = Screen::new(&requested.filter, &modules);
         let selection = Selection {
             slots: &task.slots,
             libraries: true,

@@ -15,10 +15,10 @@ use crate::parallel::Stop;
 use crate::progress::Progress;
 
 /// Minimum memory overhead per key, in bytes.
-const PER_KEY: u64 = 32;
+const KEY_OVERHEAD: u64 = 32;
 /// Upper bound on the ratio of memory usage to file size. The usage recorded in the file includes the
 /// server's buffers and backlog, which can far exceed its dataset.
-const MOST_EXPANSION: u64 = 10;
+const MAX_EXPANSION: u64 = 10;
 
 /// Statistics about the keys to load from one file.
 pub(super) struct Survey {
@@ -47,16 +47,16 @@ impl Survey {
             let start = reader.position();
             let Some(database) = screen.admit(&key, reader, &mut payload, targets)? else { continue };
             if let Some(size) = sizes.get_mut(usize::from(slot_of(&key.name))) {
-                *size += PER_KEY + key.name.len() as u64 + (reader.position() - start);
+                *size += KEY_OVERHEAD + key.name.len() as u64 + (reader.position() - start);
             }
             this.keys += 1;
             this.databases = this.databases.max(database.saturating_add(1));
             this.largest_value = this.largest_value.max(payload.len() as u64);
         }
-        let least = reader.position() + all_keys * PER_KEY;
-        let memory = reader.properties().used_memory.unwrap_or(0).clamp(least, least * MOST_EXPANSION);
+        let minimum = reader.position() + all_keys * KEY_OVERHEAD;
+        let memory = reader.properties().used_memory.unwrap_or(0).clamp(minimum, minimum * MAX_EXPANSION);
         let used_slots = (0..).zip(sizes).filter(|(_, size)| *size > 0);
-        this.memory = used_slots.map(|(slot, size)| (slot, part_of(memory, size, least))).collect();
+        this.memory = used_slots.map(|(slot, size)| (slot, part_of(memory, size, minimum))).collect();
         this.version = reader.properties().valkey_version;
         Ok(this)
     }

@@ -20,7 +20,7 @@ use crate::node::Access;
 use crate::progress::Progress;
 
 /// Maximum number of names to suggest when a backup is not found.
-const SUGGESTED: usize = 5;
+const MAX_SUGGESTIONS: usize = 5;
 
 /// Replaces the keys in the task's slots from a backup and its journal. Nothing is loaded until both
 /// have been verified and the backup is known to fit.
@@ -72,7 +72,7 @@ fn load_named(shards: ClosedShards<'_>, sources: Sources<'_>, name: &str) -> Res
     }
     let Some(backup) = catalog.find(name) else {
         let all = catalog.newest_first().map(|backup| &backup.name).chain(catalog.unreadable().keys());
-        let others: Vec<&str> = all.take(SUGGESTED).map(String::as_str).collect();
+        let others: Vec<&str> = all.take(MAX_SUGGESTIONS).map(String::as_str).collect();
         if others.is_empty() {
             return Ok(None);
         }
@@ -102,7 +102,7 @@ fn load_latest(
         None => shards.load(&source),
     };
     match loaded {
-        Ok(loaded) => Ok(Some(lacking(loaded, source.gap()))),
+        Ok(loaded) => Ok(Some(incomplete_if(loaded, source.gap()))),
         Err(Error::Damaged(why)) => Err(sources.refusal(backup, &BackupChoice::Latest, &why)),
         Err(error) => Err(error),
     }
@@ -115,11 +115,11 @@ fn load_time(
     among: &BackupChoice,
 ) -> Result<Loaded> {
     let (loaded, warning) = sources.read_at(time, among, &|source| shards.load(source))?;
-    Ok(lacking(loaded, warning))
+    Ok(incomplete_if(loaded, warning))
 }
 
 /// Marks a load as incomplete if `why` is set.
-fn lacking(mut loaded: Loaded, why: Option<String>) -> Loaded {
+fn incomplete_if(mut loaded: Loaded, why: Option<String>) -> Loaded {
     if let Some(why) = why {
         loaded.mark_incomplete(&why);
     }
@@ -144,7 +144,7 @@ fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a B
     let unjournaled = (task.journal.is_some() && (!is_own || source.scan.is_none())).then(|| {
         format!("the writes after backup {} are lost because the journal had no base backup", backup.name)
     });
-    Ok(lacking(shards.load(&source)?, unjournaled.or(damage).or_else(|| source.gap())))
+    Ok(incomplete_if(shards.load(&source)?, unjournaled.or(damage).or_else(|| source.gap())))
 }
 
 /// Loads the cluster's newest intact backup. Only falls back to an older backup on damage, because a
@@ -162,7 +162,7 @@ fn refill(shards: ClosedShards<'_>, sources: Sources<'_>) -> Result<Option<Loade
         )));
     }
     let is_newer_own = |name: &str| {
-        BackupName::parse(name).is_some_and(|name| name.is_of(&cluster.uid))
+        BackupName::parse(name).is_some_and(|name| name.belongs_to(&cluster.uid))
             && candidates.first().is_none_or(|best| name > best.name.as_str())
     };
     let unreadable = catalog.unreadable().iter().rfind(|(name, _)| is_newer_own(name));

@@ -9,7 +9,7 @@ use super::source::{Extent, Source, Sources, how_to_choose_time};
 use crate::error::{Error, Result};
 
 /// Maximum number of backups to try.
-const TRIED: usize = 3;
+const MAX_CANDIDATES: usize = 3;
 
 impl<'a> Sources<'a> {
     /// Calls `read` with the source for this time, and returns its result, plus a warning if an earlier
@@ -21,7 +21,7 @@ impl<'a> Sources<'a> {
         read: &impl Fn(&Source<'a>) -> Result<T>,
     ) -> Result<(T, Option<String>)> {
         let mut first_damage = None;
-        for backup in self.backups_at(time, among)?.into_iter().take(TRIED) {
+        for backup in self.backups_at(time, among)?.into_iter().take(MAX_CANDIDATES) {
             match self.read_from(backup, time, among, read) {
                 Err(Error::Damaged(why)) => first_damage = first_damage.or(Some((backup, why))),
                 result => return result,
@@ -83,13 +83,13 @@ impl<'a> Sources<'a> {
     fn newest_intact(self, newest: &Backup) -> (Option<&'a str>, Option<Moment>) {
         let candidates = self.catalog.made_by(&newest.cluster).skip_while(|other| other.name != newest.name);
         let mut name = None;
-        for backup in candidates.take(TRIED) {
+        for backup in candidates.take(MAX_CANDIDATES) {
             let Ok(source) = self.best_from(backup, Extent::LastWrite) else { break };
             if self.verify(&source).is_err() {
                 continue;
             }
             name = name.or(Some(source.backup.name.as_str()));
-            let time = source.last_whole_time().filter(|_| source.gap().is_none());
+            let time = source.last_restorable_time().filter(|_| source.gap().is_none());
             if time.is_some() || source.scan.is_none() {
                 return (name, time);
             }

@@ -36,7 +36,7 @@ pub(super) fn replay(
     }
     progress.begin(TransferPhase::Replaying, scan.segments());
     let mut writer = Writer::new(targets, 1, true);
-    journal.read_all(&scan.stretches, Journal::read, |segment| {
+    journal.read_all(&scan.segment_ranges, Journal::read, |segment| {
         for (chunk, bytes) in segment.chunks() {
             players.iter_mut().try_for_each(|player| player.take(chunk, bytes, targets, &mut writer))?;
         }
@@ -78,22 +78,22 @@ impl<'a> Player<'a> {
             return Ok(());
         }
         let until = piece.until.min(chunk.end());
-        let place = |offset: u64| usize::try_from(offset - chunk.from).unwrap_or(usize::MAX);
-        let mut rest = bytes.get(place(self.next)..place(until)).unwrap_or_default();
+        let index = |offset: u64| usize::try_from(offset - chunk.from).unwrap_or(usize::MAX);
+        let mut rest = bytes.get(index(self.next)..index(until)).unwrap_or_default();
         // Complete the partial command from the previous chunk. Append in doubling steps to avoid
         // copying the whole chunk.
         while !self.unfinished.is_empty() && !rest.is_empty() {
             let mut input = std::mem::take(&mut self.unfinished);
             let (more, later) = rest.split_at(rest.len().min(input.len().max(4096)));
             input.extend_from_slice(more);
-            let left = self.repeat_all(&input, until - later.len() as u64, targets, writer)?;
+            let left = self.apply_all(&input, until - later.len() as u64, targets, writer)?;
             if left <= more.len() {
                 rest = rest.get(more.len() - left..).unwrap_or_default();
             } else {
                 (self.unfinished, rest) = (input, later);
             }
         }
-        let left = self.repeat_all(rest, until, targets, writer)?;
+        let left = self.apply_all(rest, until, targets, writer)?;
         self.unfinished.extend_from_slice(rest.get(rest.len() - left..).unwrap_or_default());
         self.next = until;
         Ok(())
@@ -101,7 +101,7 @@ impl<'a> Player<'a> {
 
     /// Replays the complete commands in `rest`, which ends at stream offset `end`. Returns the number
     /// of leftover bytes.
-    fn repeat_all(
+    fn apply_all(
         &mut self,
         mut rest: &[u8],
         end: u64,
@@ -115,14 +115,14 @@ impl<'a> Player<'a> {
             name.clear();
             name.extend(words.first().into_iter().flat_map(|word| word.iter().map(u8::to_ascii_uppercase)));
             if end - rest.len() as u64 >= self.leg.since || name == b"SELECT" {
-                self.repeat(&name, &words, targets, writer)?;
+                self.apply_command(&name, &words, targets, writer)?;
             }
             rest = rest.get(size..).unwrap_or_default();
         }
         Ok(rest.len())
     }
 
-    fn repeat(
+    fn apply_command(
         &mut self,
         name: &[u8],
         words: &[&[u8]],

@@ -6,7 +6,7 @@ use valkey_cluster_core::model::transfer::{BackupChoice, Task};
 use super::run::{check_modules, needs_of};
 use super::source::{Extent, Source, Sources};
 use crate::archive::Archive;
-use crate::error::{Error, Result, with_attempts};
+use crate::error::{Error, Result, with_retries};
 use crate::load::Targets;
 use crate::node::Access;
 use crate::progress::Progress;
@@ -25,7 +25,7 @@ pub fn check_rewind(
     let catalog = archive.catalog()?;
     let sources = Sources { task, archive, catalog: &catalog, progress };
     let (verified, _) = sources.read_at(to, &BackupChoice::LatestOwn, &|source| {
-        with_attempts(|| check_fit(task, access, source))?;
+        with_retries(|| check_fit(task, access, source))?;
         sources.verify(source)?;
         Ok(source.backup.name.clone())
     })?;
@@ -47,7 +47,7 @@ fn check_undo(sources: Sources<'_>, access: &Access, verified: &str) -> Result<(
     if let Some(why) = source.damage(stored_until).or_else(|| source.gap()) {
         return Err(Error::Damaged(why));
     }
-    with_attempts(|| check_fit(sources.task, access, &source))?;
+    with_retries(|| check_fit(sources.task, access, &source))?;
     if newest.name == verified { Ok(()) } else { sources.verify(&source) }
 }
 

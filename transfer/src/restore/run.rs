@@ -12,7 +12,7 @@ use valkey_cluster_core::protocol::rdb::{self, Reader};
 use super::replay::{Player, replay};
 use super::source::Source;
 use crate::archive::{Archive, Manifest, Scan, ShardFile, Window, sum_by_slot};
-use crate::error::{Error, Result, with_attempts};
+use crate::error::{Error, Result, with_retries};
 use crate::load::{
     LoadedShard, Needs, Router, Selection, SourceModules, Targets, Writer, count_streams, load_snapshot,
     summary_of,
@@ -38,10 +38,10 @@ impl ClosedShards<'_> {
         let (manifest, scan) = (&source.manifest, source.scan.as_ref());
         let modules = SourceModules::named(manifest.shards.iter().flat_map(|file| file.modules.clone()));
         let run = Run { task, access, archive, name, manifest, scan, modules, progress };
-        with_attempts(|| run.check_fit())?;
+        with_retries(|| run.check_fit())?;
         archive.verify(name, manifest, &run.files_with(&task.slots), progress)?;
         let (mut loaded, mut keyless) = (Vec::<LoadedShard>::new(), BTreeSet::new());
-        with_attempts(|| {
+        with_retries(|| {
             let left = loaded.iter().fold(task.slots.clone(), |left, shard| left.minus(&shard.slots));
             let (shards, failure) =
                 run.load(&left, &mut keyless).map_err(|error| run.with_module_settings(error))?;
@@ -64,7 +64,7 @@ impl ClosedShards<'_> {
 
     /// Flushes the shards when there is no backup to load.
     pub(super) fn start_empty(self) -> Result<Loaded> {
-        let shards = with_attempts(|| {
+        let shards = with_retries(|| {
             let targets = Targets::find(self.task, self.access, &self.task.slots)?;
             targets.empty(self.task.slots.is_all())?;
             let (shards, failure) = targets.loaded_shards()?;
@@ -124,11 +124,11 @@ impl Run<'_> {
         keyless: &mut BTreeSet<String>,
     ) -> Result<(Vec<LoadedShard>, Option<Error>)> {
         let (targets, files) = (Targets::find(self.task, self.access, slots)?, self.files_with(slots));
-        targets.empty(self.takes_libraries())?;
+        targets.empty(self.loads_libraries())?;
         self.progress.begin(TransferPhase::Copying, ShardFile::count_keys(&files));
         if let Some(scan) = self.scan {
             targets.suspend_expiry()?;
-            let owners = self.selection(slots, self.takes_libraries());
+            let owners = self.selection(slots, self.loads_libraries());
             keyless.extend(self.load_legs(&targets, (scan, &scan.replay.owners), owners)?);
             // In a partially migrated slot, the owner's copy of a key wins, as it does for clients.
             let open =
@@ -153,7 +153,7 @@ impl Run<'_> {
     ) -> Result<()> {
         let parts: Vec<Slots> = files.iter().map(|file| part_of(file)).collect();
         let all = files.iter().zip(&parts).filter(|(_, part)| !part.is_empty());
-        let all = all.map(|(file, part)| (*file, self.selection(part, self.takes_libraries())));
+        let all = all.map(|(file, part)| (*file, self.selection(part, self.loads_libraries())));
         self.load_files(targets, &all.collect::<Vec<_>>()).map(drop)
     }
 
@@ -231,7 +231,7 @@ impl Run<'_> {
 
     /// Whether to load function libraries. In a refill, the operator copies the current libraries from
     /// other shards instead.
-    fn takes_libraries(&self) -> bool {
+    fn loads_libraries(&self) -> bool {
         self.task.slots.is_all()
     }
 }
@@ -256,7 +256,7 @@ pub(super) fn needs_of(files: &[&ShardFile], scan: Option<&Scan>, slots: &Slots)
 pub(super) fn check_modules(files: &[&ShardFile], targets: &Targets<'_>) -> Result<()> {
     let modules = SourceModules::named(files.iter().flat_map(|file| file.modules.clone()));
     for name in files.iter().flat_map(|file| &file.module_types) {
-        if let Some(why) = modules.obstacle_to(targets, name)? {
+        if let Some(why) = modules.unsupported_reason(targets, name)? {
             return Err(Error::Refused(format!("the data has keys of {why}")));
         }
     }

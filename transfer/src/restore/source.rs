@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::progress::Progress;
 
 /// Maximum number of recovery windows to list when a time is rejected.
-const NAMED: usize = 8;
+const MAX_LISTED_WINDOWS: usize = 8;
 
 /// How much of the journal a restore replays.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -129,18 +129,19 @@ impl<'a> Sources<'a> {
                 names.join(", ")
             )));
         }
-        found
-            .pop()
-            .ok_or_else(|| unreadable.unwrap_or_else(|| self.outside_of(&Span::union(windows), time, among)))
+        found.pop().ok_or_else(|| {
+            unreadable.unwrap_or_else(|| self.outside_windows_error(&Span::union(windows), time, among))
+        })
     }
 
-    fn outside_of(self, windows: &[Span], time: Moment, among: &BackupChoice) -> Error {
+    fn outside_windows_error(self, windows: &[Span], time: Moment, among: &BackupChoice) -> Error {
         let (time, folder) = (time.rfc_3339(), &self.archive.folder);
         let subject = match among {
             BackupChoice::Named(name) => format!("backup {name} in {folder}"),
             _ => folder.clone(),
         };
-        let newest: Vec<String> = windows.iter().rev().take(NAMED).rev().map(Span::to_string).collect();
+        let newest: Vec<String> =
+            windows.iter().rev().take(MAX_LISTED_WINDOWS).rev().map(Span::to_string).collect();
         Error::Refused(if newest.is_empty() {
             format!(
                 "{time} cannot be restored, because {subject} has no continuous backup of this cluster; correct the name \
@@ -169,9 +170,9 @@ impl Source<'_> {
     /// time that the journal is known to have reached.
     pub(super) fn damage(&self, stored_until: Option<Moment>) -> Option<String> {
         let scan = self.scan.as_ref()?;
-        let wanted = if let Extent::Until(time) = self.extent { Some(time) } else { stored_until };
+        let required = if let Extent::Until(time) = self.extent { Some(time) } else { stored_until };
         let reached = scan.complete_until().max(Some(self.backup.finished_at));
-        let is_short = wanted.filter(|wanted| reached < Some(*wanted));
+        let is_short = required.filter(|required| reached < Some(*required));
         scan.damage
             .clone()
             .or(is_short.map(|time| format!("the last segments before {} are missing", time.rfc_3339())))
@@ -181,9 +182,11 @@ impl Source<'_> {
     pub(super) fn missing(&self, stored: &SegmentId) -> Option<String> {
         let (scan, start) = (self.scan.as_ref()?, self.manifest.journal.as_ref()?);
         let is_needed = self.extent == Extent::LastWrite && *stored > start.bookmark.segment;
-        let is_there =
-            scan.stretches.iter().any(|(run, range)| *run == stored.run && range.contains(&stored.sequence));
-        (is_needed && !is_there).then(|| format!("{stored} is missing"))
+        let exists = scan
+            .segment_ranges
+            .iter()
+            .any(|(run, range)| *run == stored.run && range.contains(&stored.sequence));
+        (is_needed && !exists).then(|| format!("{stored} is missing"))
     }
 
     /// Returns the period around this time in which some primary was not observed. Uses the first
@@ -211,7 +214,7 @@ impl Source<'_> {
     }
 
     /// Returns the last time that can be restored completely.
-    pub(super) fn last_whole_time(&self) -> Option<Moment> {
+    pub(super) fn last_restorable_time(&self) -> Option<Moment> {
         let (start, timeline) =
             (self.manifest.journal.as_ref()?, &self.scan.as_ref()?.last.as_ref()?.timeline);
         // Subtract 1 ms, because a replay needs a segment that is strictly later than its target time.

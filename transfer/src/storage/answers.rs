@@ -62,14 +62,14 @@ struct Client {
 impl HttpService for Client {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
-        let is_of_storage = request.uri().to_string().starts_with(&self.storage.base_url);
+        let is_from_storage = request.uri().to_string().starts_with(&self.storage.base_url);
         let mut response = match self.client.execute(request).await {
             Ok(response) => response,
             Err(source) => return Err(HttpError::new(source.kind(), NoAnswer { host, source })),
         };
         let status = response.status();
         if status.is_success() {
-            if is_of_storage {
+            if is_from_storage {
                 self.storage.contact.establish();
             }
             // `rclone serve s3` 1.73 answers range requests with status 200, which `object_store` would
@@ -85,12 +85,12 @@ impl HttpService for Client {
         let ErrorBody { code, message, .. } = ErrorBody::parse(&String::from_utf8_lossy(&body));
         // Any web server can return 503, but an error code such as SlowDown or ServerBusy identifies an
         // object store.
-        if is_of_storage && !code.is_empty() {
+        if is_from_storage && !code.is_empty() {
             self.storage.contact.establish();
         }
         Err(HttpError::new(
             HttpErrorKind::Unknown,
-            Refusal { host, is_of_storage, status, code, message, region },
+            Refusal { host, is_from_storage, status, code, message, region },
         ))
     }
 }

@@ -27,7 +27,7 @@ use crate::secret::Secret;
 
 /// Request timeout. It exceeds the 20 s after which a node drops a stalled reader, so a temporary
 /// storage hang only restarts the snapshot.
-const REQUEST: Duration = Duration::from_mins(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(2);
 /// Token services that are local to the worker, and must bypass the proxy.
 const LOCAL_HOSTS: &str = "169.254.0.0/16,fd00:ec2::23,metadata.google.internal";
 
@@ -113,7 +113,7 @@ fn no_retries() -> RetryConfig {
 /// bundle.
 fn client_options(proxy: Option<&Proxy>, logins: &Logins<'_>) -> Result<ClientOptions> {
     let own = logins.authority.as_ref().map(Secret::authorities).transpose()?.unwrap_or_default();
-    let mut options = ClientOptions::new().with_no_system_certificates(true).with_timeout(REQUEST);
+    let mut options = ClientOptions::new().with_no_system_certificates(true).with_timeout(REQUEST_TIMEOUT);
     for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().chain(&own) {
         let root = Certificate::from_der(root)
             .map_err(|error| Failure::of(&error).into_error("read", "a CA", &[]))?;
@@ -315,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_token_service_is_that_of_the_region_of_the_pod() {
+    fn sts_endpoint_uses_pod_region() {
         let variables = [("AWS_WEB_IDENTITY_TOKEN_FILE", "token"), ("AWS_ROLE_ARN", "role")];
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let logins = Logins { storage: None, authority: None, proxy: None, variables: &variables };

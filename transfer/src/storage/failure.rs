@@ -6,10 +6,10 @@ use std::io;
 use object_store::client::HttpError;
 use reqwest::StatusCode;
 
-use crate::error::{Error, without_number};
+use crate::error::{Error, without_os_code};
 
 /// Maximum number of characters to quote from the storage's error message.
-const QUOTED: usize = 160;
+const MAX_QUOTED_CHARS: usize = 160;
 
 const API_ADVICE: &str = "check that the endpoint uses the scheme and port of the API, not of a web console";
 
@@ -20,7 +20,7 @@ pub(super) struct Refusal {
     /// The host that responded.
     pub(super) host: String,
     /// Whether the host is the storage rather than a token service.
-    pub(super) is_of_storage: bool,
+    pub(super) is_from_storage: bool,
     pub(super) status: StatusCode,
     /// The error code, such as `NoSuchBucket`, or empty if the body has none.
     pub(super) code: String,
@@ -44,7 +44,7 @@ pub(super) enum Failure {
     /// The storage or its token service returned an error.
     Refused(Box<Refusal>),
     /// The host did not send a complete response.
-    NoAnswer { host: String, cause: String, is_of_tls: bool },
+    NoAnswer { host: String, cause: String, is_tls_error: bool },
     /// The host does not speak TLS.
     NoTls { host: String },
     /// The response was successful but is not storage API XML. It may be a web page, for example.
@@ -74,7 +74,7 @@ impl Failure {
             return Self::Missing;
         }
         let (io_error, cause) = (find_cause::<io::Error>(error), causes(error).last());
-        let cause = cause.map(without_number).unwrap_or_default();
+        let cause = cause.map(without_os_code).unwrap_or_default();
         if find_cause::<HttpError>(error).is_some() {
             let host =
                 find_cause::<NoAnswer>(error).map_or("the storage", |request| &request.host).to_owned();
@@ -82,7 +82,7 @@ impl Failure {
                 Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
                     Self::NoTls { host }
                 }
-                of_tls => Self::NoAnswer { host, cause, is_of_tls: of_tls.is_some() },
+                tls => Self::NoAnswer { host, cause, is_tls_error: tls.is_some() },
             };
         }
         if find_cause::<quick_xml::DeError>(error).is_some() {
@@ -92,17 +92,21 @@ impl Failure {
     }
 
     pub(super) fn on_volume(error: &io::Error) -> Self {
-        Self::OnVolume { kind: error.kind(), cause: without_number(error) }
+        Self::OnVolume { kind: error.kind(), cause: without_os_code(error) }
     }
 
     /// Returns the failure for a request that timed out without a response or an error.
-    pub(super) fn silence() -> Self {
-        Self::NoAnswer { host: "the storage".to_owned(), cause: "no response".to_owned(), is_of_tls: false }
+    pub(super) fn no_response() -> Self {
+        Self::NoAnswer {
+            host: "the storage".to_owned(),
+            cause: "no response".to_owned(),
+            is_tls_error: false,
+        }
     }
 
     /// Whether a retry may succeed. A TLS failure is permanent if the storage has never responded,
     /// because it indicates a wrong CA.
-    pub(super) fn may_pass(&self, has_answered: bool) -> bool {
+    pub(super) fn is_transient(&self, has_answered: bool) -> bool {
         match self {
             Self::Refused(refusal) => {
                 matches!(refusal.status.as_u16(), 408 | 429 | 500 | 502..=599)
@@ -111,7 +115,7 @@ impl Failure {
                         "RequestTimeout" | "OperationAborted" | "IncompleteBody"
                     )
             }
-            Self::NoAnswer { is_of_tls, .. } => has_answered || !is_of_tls,
+            Self::NoAnswer { is_tls_error, .. } => has_answered || !is_tls_error,
             Self::NoTls { .. } => has_answered,
             Self::Missing | Self::OnVolume { .. } | Self::OtherApi | Self::Other(_) => false,
         }
@@ -121,16 +125,16 @@ impl Failure {
     pub(super) fn is_missing_file(&self) -> bool {
         match self {
             Self::Refused(refusal) => {
-                refusal.is_of_storage && refusal.status == 404 && !is_without_bucket(refusal)
+                refusal.is_from_storage && refusal.status == 404 && !is_missing_bucket(refusal)
             }
             other => matches!(other, Self::Missing),
         }
     }
 
     /// Whether the error definitely comes from the storage, rather than from a gateway in front of it.
-    pub(super) fn is_of_storage(&self) -> bool {
+    pub(super) fn is_from_storage(&self) -> bool {
         match self {
-            Self::Refused(refusal) => refusal.is_of_storage && !refusal.code.is_empty(),
+            Self::Refused(refusal) => refusal.is_from_storage && !refusal.code.is_empty(),
             Self::Missing | Self::OnVolume { .. } => true,
             Self::NoAnswer { .. } | Self::NoTls { .. } | Self::OtherApi | Self::Other(_) => false,
         }
@@ -164,14 +168,14 @@ impl Failure {
                 .trim()
                 .trim_end_matches('.')
                 .chars()
-                .take(QUOTED)
+                .take(MAX_QUOTED_CHARS)
                 .collect::<String>()
         };
         let sentence = match &self {
             Self::Refused(refusal) => {
                 let words = [refusal.status.to_string(), quoted(&refusal.code), quoted(&refusal.message)];
                 let words: Vec<String> = words.into_iter().filter(|words| !words.is_empty()).collect();
-                let subject = if refusal.is_of_storage {
+                let subject = if refusal.is_from_storage {
                     format!("to {verb} {what}")
                 } else {
                     "for a token".to_owned()
@@ -183,7 +187,7 @@ impl Failure {
                     advice_for(refusal, verb)
                 )
             }
-            Self::NoAnswer { host, cause, is_of_tls: true } => format!(
+            Self::NoAnswer { host, cause, is_tls_error: true } => format!(
                 "the TLS connection to {host} failed ({}); check the endpoint and the CA in caSecretName",
                 quoted(cause)
             ),
@@ -209,8 +213,8 @@ impl Failure {
                 format!("the Pod cannot {verb} {what} ({}); check the endpoint and the Secret", quoted(cause))
             }
         };
-        let is_of_gateway = self.is_missing_file() && !self.is_of_storage();
-        if self.may_pass(false) || is_of_gateway {
+        let is_from_gateway = self.is_missing_file() && !self.is_from_storage();
+        if self.is_transient(false) || is_from_gateway {
             Error::Unreachable(sentence)
         } else {
             Error::Refused(sentence)
@@ -224,15 +228,15 @@ fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
     inner.downcast_ref().or_else(|| tls_error(inner.downcast_ref()?))
 }
 
-fn is_without_bucket(refusal: &Refusal) -> bool {
+fn is_missing_bucket(refusal: &Refusal) -> bool {
     matches!(refusal.code.as_str(), "NoSuchBucket" | "ContainerNotFound")
 }
 
 fn advice_for(refusal: &Refusal, verb: &str) -> String {
     let advice = match (refusal.status.as_u16(), refusal.code.as_str(), &refusal.region) {
         (407, ..) => "check the credentials in storage.proxy.secretName",
-        _ if !refusal.is_of_storage => "check the ServiceAccount and the identity that it is bound to",
-        _ if is_without_bucket(refusal) => "create the bucket or container, or correct its name",
+        _ if !refusal.is_from_storage => "check the ServiceAccount and the identity that it is bound to",
+        _ if is_missing_bucket(refusal) => "create the bucket or container, or correct its name",
         (301 | 400, _, Some(region)) => return format!("set storage.s3.region to {region}"),
         (301, ..) | (_, "AuthorizationHeaderMalformed", _) => "check storage.s3.region",
         (_, "RequestTimeTooSkewed", _) => "correct the clock on the worker or the storage",

@@ -106,7 +106,7 @@ impl ObjectStorage {
     /// Blocks on a request and retries transient errors.
     fn run<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> std::result::Result<T, Failure> {
         let attempt = async || request().await.map_err(|error| Failure::of(&error));
-        self.runtime.block_on(self.contact.repeat(attempt))
+        self.runtime.block_on(self.contact.retry(attempt))
     }
 
     /// Uploads with a checksum if the storage supports it. Amazon S3 requires a checksum for buckets
@@ -182,7 +182,7 @@ impl Storage for ObjectStorage {
         match read {
             Ok(file) => Ok(Some(file)),
             Err(failure)
-                if failure.is_missing_file() && (failure.is_of_storage() || !self.is_listed(path)?) =>
+                if failure.is_missing_file() && (failure.is_from_storage() || !self.is_listed(path)?) =>
             {
                 Ok(None)
             }

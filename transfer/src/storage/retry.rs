@@ -9,13 +9,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::failure::Failure;
 
 /// Timeout for the first response. Including Pod startup, a wrong endpoint is reported within 15 s.
-const FIRST_CONTACT: Duration = Duration::from_secs(9);
+const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(9);
 /// How long to retry a request once the storage has responded.
-const PATIENCE: Duration = Duration::from_mins(5);
+const RETRY_TIMEOUT: Duration = Duration::from_mins(5);
 /// Initial backoff, which doubles after each failure.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 /// Maximum backoff. It is short because a node drops a stalled snapshot reader after 20 s.
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Tracks whether the storage has responded, which determines how long to retry.
 #[derive(Debug, Default)]
@@ -35,36 +35,33 @@ impl Contact {
     }
 
     /// Retries a request until it succeeds, fails permanently or times out.
-    pub(super) async fn repeat<T>(
-        &self,
-        request: impl AsyncFn() -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
-        let (began, mut pause, mut last) = (Instant::now(), FIRST_PAUSE, Failure::silence());
+    pub(super) async fn retry<T>(&self, request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+        let (began, mut pause, mut last) = (Instant::now(), INITIAL_BACKOFF, Failure::no_response());
         loop {
             let failure = tokio::select! {
                 biased;
-                () = self.miss(began + FIRST_CONTACT) => return Err(last),
+                () = self.first_contact_timeout(began + FIRST_CONTACT_TIMEOUT) => return Err(last),
                 result = request() => match result {
                     Ok(result) => return Ok(result),
                     Err(failure) => failure,
                 },
             };
-            if !failure.may_pass(self.is_established()) {
+            if !failure.is_transient(self.is_established()) {
                 return Err(failure);
             }
-            if began.elapsed() >= PATIENCE {
+            if began.elapsed() >= RETRY_TIMEOUT {
                 // Revert to the short timeout, so that the cleanup requests fail fast.
                 self.0.store(false, Relaxed);
                 return Err(failure);
             }
             tracing::warn!(failure = failure.summary(), ?pause, "retrying a storage request");
             sleep(pause).await;
-            (pause, last) = (LONGEST_PAUSE.min(pause * 2), failure);
+            (pause, last) = (MAX_BACKOFF.min(pause * 2), failure);
         }
     }
 
     /// Completes at `deadline` if the storage has not responded by then, and otherwise stays pending.
-    async fn miss(&self, deadline: Instant) {
+    async fn first_contact_timeout(&self, deadline: Instant) {
         sleep_until(deadline).await;
         if self.is_established() {
             std::future::pending::<()>().await;
@@ -76,27 +73,27 @@ impl Contact {
 mod tests {
     use super::*;
 
-    /// Retries a request that has a latency of `takes` and fails until `fails_for` has elapsed. Returns
+    /// Retries a request that has a latency of `latency` and fails until `fails_for` has elapsed. Returns
     /// whether it succeeded, and the elapsed seconds.
-    async fn outcome(contact: &Contact, takes: Duration, fails_for: Duration) -> (bool, u64) {
+    async fn outcome(contact: &Contact, latency: Duration, fails_for: Duration) -> (bool, u64) {
         let began = Instant::now();
         let request = async || {
             let fails = began.elapsed() < fails_for;
-            sleep(takes).await;
-            if fails { Err(Failure::silence()) } else { Ok(()) }
+            sleep(latency).await;
+            if fails { Err(Failure::no_response()) } else { Ok(()) }
         };
-        (contact.repeat(request).await.is_ok(), began.elapsed().as_secs())
+        (contact.retry(request).await.is_ok(), began.elapsed().as_secs())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_wrong_address_is_given_up_within_seconds_even_if_it_hangs() {
-        for takes in [Duration::ZERO, Duration::from_mins(2)] {
-            assert_eq!(outcome(&Contact::default(), takes, Duration::MAX).await, (false, 9));
+    async fn wrong_endpoint_fails_fast() {
+        for latency in [Duration::ZERO, Duration::from_mins(2)] {
+            assert_eq!(outcome(&Contact::default(), latency, Duration::MAX).await, (false, 9));
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_storage_that_has_answered_may_fail_for_minutes_and_slowly() {
+    async fn retries_for_minutes_after_first_response() {
         let contact = Contact::established();
         assert_eq!(outcome(&contact, Duration::ZERO, Duration::from_mins(4)).await, (true, 241));
         assert_eq!(outcome(&contact, Duration::from_secs(6), Duration::from_secs(1)).await, (true, 12));
