@@ -1,4 +1,4 @@
-//! Whatever happens during a backup, it is complete or does not exist.
+//! Tests that a backup is either complete or absent, whatever fails while it runs.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -12,7 +12,7 @@ use crate::support::{
     fill_parts, restore, valkey, wait_until,
 };
 
-/// The snapshot of the first shard has begun, and most of it is still to come.
+/// Fault injection point: the first shard's snapshot has started, and most of it is still unread.
 const FIRST_PART: (usize, &str) = (1, "/0/000000.zst");
 
 /// Backs up two shards with replicas, runs `fault` in the middle, and restores the backup.
@@ -24,7 +24,7 @@ fn survives(consistency: Consistency, fault: impl FnOnce(&mut Cluster)) {
     source.wait_until_whole();
     let (task, folder) = (source.task(), Folder::new());
     let interrupt = || {
-        // Only a snapshot that is read again has this write.
+        // This write only reaches the backup if the snapshot is retaken.
         source.client().run("INCR {b}later");
         fault(&mut source);
     };
@@ -92,7 +92,8 @@ fn a_backup_that_fails_leaves_nothing_and_deletes_nothing() {
     assert_refused(back_up(&task, &folder.plain(), Consistency::Shard), "slots are moving");
     call(&source.primaries[0], "CLUSTER SETSLOT 0 STABLE");
     assert_clean();
-    // The first shard is read again, and no snapshot would have the slot that it has given away.
+    // The first shard's snapshot is retaken after it has lost a slot, which would then be in no
+    // snapshot.
     let move_slot = || {
         for primary in source.primaries.iter().rev() {
             call(primary, &format!("CLUSTER SETSLOT 0 NODE {to}"));
@@ -141,7 +142,8 @@ fn a_backup_of_a_primary_gives_way_to_a_new_replica() {
     fill_parts(&source);
     let (task, folder) = (source.task(), Folder::new());
     let sync = || {
-        // Replicas are told apart by their addresses, and this one would have that of the backup.
+        // Announce a different IP, because replicas are identified by address and the backup also
+        // connects from this host.
         let mut replica = TcpStream::connect(source.primaries[0].addr()).unwrap();
         replica.write_all(b"REPLCONF capa eof ip-address 127.0.0.2\r\n").unwrap();
         let mut lines = BufReader::new(replica.try_clone().unwrap()).lines().map(Result::unwrap);

@@ -1,6 +1,6 @@
-//! Compares a backup with `valkey-cli --rdb`, and a restore with prepared `RESTORE` commands through
-//! `valkey-cli --pipe`, on three shards. Also compares both in a slow and failing bucket with the same
-//! bucket without faults. `just bench-transfer` runs it.
+//! Benchmarks a three-shard backup against `valkey-cli --rdb`, and a restore against prepared `RESTORE`
+//! commands sent through `valkey-cli --pipe`. Also compares a slow, flaky bucket with a healthy one.
+//! Run with `just bench-transfer`.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Write};
@@ -23,9 +23,9 @@ use valkey_cluster_transfer::archive::Archive;
 use crate::support::bucket::{Bucket, Fault, s3_bucket, s3_login, s3_storage};
 use crate::support::{Cluster, back_up, clusters, on_volume, restore, valkey};
 
-/// The test, which runs each transfer in a process of its own to measure its memory.
+/// The name of the test, which re-executes itself for each transfer to measure memory usage.
 const NAME: &str = "benchmark::by_hand_transfers_are_compared_with_valkey_cli";
-/// The numbers of keys, and the bytes of each value.
+/// Pairs of key count and value size in bytes.
 const DATA: [(usize, usize); 3] = [(1_000_000, 100), (75_000, 4000), (750_000, 4000)];
 
 #[test]
@@ -107,7 +107,7 @@ fn assert_has_keys(cluster: &Cluster, keys: usize) {
     assert_eq!(usize::try_from(count), Ok(keys));
 }
 
-/// Runs one `valkey-cli` for each shard at the same time, and returns the seconds.
+/// Runs one `valkey-cli` per shard concurrently, and returns the elapsed seconds.
 pub(crate) fn run_clients(cluster: &Cluster, prepare: impl Fn(usize, &mut Command) -> &mut Command) -> f64 {
     let (program, began) =
         (std::env::var("VALKEY_CLI").expect("VALKEY_CLI must name a valkey-cli"), Instant::now());
@@ -121,8 +121,8 @@ pub(crate) fn run_clients(cluster: &Cluster, prepare: impl Fn(usize, &mut Comman
     began.elapsed().as_secs_f64()
 }
 
-/// Returns the seconds of a transfer, and its peak of resident memory in MiB. `place` is a directory, or
-/// the URL of a bucket.
+/// Runs a transfer in a child process. Returns its duration in seconds and its peak RSS in MiB. `place`
+/// is a directory or a bucket URL.
 pub(crate) fn transfer_in_child(kind: &str, task: &Task, place: &str) -> (f64, u64) {
     let mut child = Command::new(std::env::current_exe().unwrap());
     child.envs([RETURN_BUFFERS]);
@@ -150,7 +150,7 @@ fn transfer_and_report(order: &str) {
     eprintln!("[{}, {}]", began.elapsed().as_secs_f64(), peak.parse::<u64>().unwrap() >> 10);
 }
 
-/// Writes the commands that fill a shard with random hexadecimal digits, which compress to a half.
+/// Writes commands that fill a shard with random hex digits, which compress to half their size.
 pub(crate) fn write_sets(shard: u16, keys: usize, size: usize, path: &Path) {
     let mut random = vec![0; 8 << 20];
     SystemRandom::new().fill(&mut random).unwrap();

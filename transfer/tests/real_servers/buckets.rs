@@ -1,4 +1,4 @@
-//! Buckets as they really are: slow, failing now and then, and with rules of their own.
+//! Tests realistic buckets, with latency, intermittent failures and provider quirks.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -34,7 +34,7 @@ pub(crate) fn assert_usable(archive: &Archive) {
     assert_eq!(storage.get("a/0/file").unwrap(), None);
 }
 
-/// Returns a bucket without faults, and the requests that it has had.
+/// Returns a healthy bucket and a log of its requests.
 fn recording() -> (Bucket, Arc<Mutex<Vec<Request>>>) {
     let requests = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&requests);
@@ -150,7 +150,7 @@ fn uploads_request_the_server_side_encryption_of_the_spec() {
     }
 }
 
-/// Only the proxy, which is on loopback, is given the host name.
+/// The hostname is only passed to the loopback proxy, and is never resolved.
 #[test]
 fn a_virtual_hosted_bucket_is_reached_through_a_proxy_with_a_login() {
     let (proxy, requests) = recording();

@@ -1,5 +1,5 @@
-//! Backups in the emulators of Azure Blob Storage and Google Cloud Storage. `just emulators` installs
-//! them and runs these tests.
+//! Tests backups against the Azure Blob Storage and Google Cloud Storage emulators. `just emulators`
+//! installs them and runs these tests.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -28,7 +28,7 @@ container.create().then(() => container.generateSasUrl(terms)).then(url => conso
 struct Emulator(Child);
 
 impl Emulator {
-    /// Starts a program of the directory `EMULATORS` with the arguments for a free port. Also returns its URL.
+    /// Starts a binary from the `EMULATORS` directory on a free port, and returns it with its URL.
     fn start(program: &str, prepare: impl FnOnce(&mut Command, u16) -> &mut Command) -> (Self, String) {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut command = Command::new(format!("{}/{program}", installed()));
@@ -46,8 +46,9 @@ impl Drop for Emulator {
     }
 }
 
-/// Returns the URL of a relay to fake-gcs-server. That emulator takes an upload by the XML API only from a
-/// signed URL, and answers it without an `ETag`. The relay adds both, and changes nothing else.
+/// Starts a proxy for fake-gcs-server and returns its URL. The emulator only accepts XML API uploads
+/// with a signed URL, and omits the `ETag` from its response. The proxy adds both and changes nothing
+/// else.
 fn relay_to(emulator: &str) -> String {
     let (listener, host) = (TcpListener::bind("127.0.0.1:0").unwrap(), emulator.replace("http://", ""));
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -92,7 +93,7 @@ fn output_of(command: &mut Command) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Makes three backups, of which one expires, and restores the newest.
+/// Takes three backups, so that one expires, and restores the newest.
 fn assert_round_trip(archive: &Archive) {
     assert_usable(archive);
     let [source, target] = clusters([2, 1].map(|shards| Cluster::start(&valkey("9."), (shards, 0), "")));
@@ -165,7 +166,7 @@ fn by_hand_emulator_of_google() {
         ]);
         command.args(["-public-host", &format!("127.0.0.1:{port}"), "-data"]).arg(data.path())
     });
-    // The client signs its own token with this key, and asks no token service.
+    // The client signs its own token with this key, so it does not contact a token service.
     let private_key = output_of(Command::new("openssl").args(["genpkey", "-algorithm", "RSA"]));
     let key = serde_json::json!({ "private_key": private_key, "private_key_id": "id", "client_email": "me@example.com" });
     let place = GcsBucket {

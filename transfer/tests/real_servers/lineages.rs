@@ -1,5 +1,5 @@
-//! Which backup is deleted, which is restored, and which is called intact. The property test of the
-//! catalog has the long histories.
+//! Tests which backups are deleted, restored and reported as intact. The catalog's property test covers
+//! long histories.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::support::{
     Cluster, Folder, KEY, assert_refused, back_up_keeping, clusters, restore_choosing, valkey,
 };
 
-/// One shard, and the directory of its backups.
+/// A single-shard cluster and its backup directory.
 struct Shop {
     cluster: Cluster,
     folder: Folder,
@@ -33,7 +33,7 @@ impl Shop {
         Self { cluster, folder: Folder::new(), task, keep: Retention::new(1, 0) }
     }
 
-    /// Sets the key `order`, and makes a backup.
+    /// Sets the key `order` and takes a backup.
     fn back_up(&self, order: &str) -> BackedUp {
         self.cluster.wait_for_forks();
         self.cluster.client().run(&format!("SET order {order}"));
@@ -44,13 +44,13 @@ impl Shop {
         self.back_up(order).recent.remove(0).name
     }
 
-    /// Returns the key `order` after the restore, and its result.
+    /// Restores a backup. Returns the value of the key `order` and the restore's result.
     fn restore(&self, choice: &BackupChoice) -> Result<(String, Loaded)> {
         let loaded = restore_choosing(&self.task, &self.folder.plain(), (choice, true))?;
         Ok((self.cluster.client().run("GET order").text(), loaded))
     }
 
-    /// Stands for a cluster that is created again, with this origin.
+    /// Simulates recreating the cluster with this origin.
     fn recreate(&mut self, uid: &str, cause: LineageCause, source: Option<&str>) {
         uid.clone_into(&mut self.task.cluster.uid);
         let (mark, source) = (Fingerprint::new(uid), source.map(str::to_owned));
@@ -220,7 +220,8 @@ fn verify_finds_a_damage_and_a_refill_then_takes_an_older_backup() {
     assert_refused(shop.restore(&BackupChoice::LatestOwn), "set spec.backup.onShardLoss to StartEmpty");
 }
 
-/// A release without lineages has written this backup, of a cluster with the UID of these tests.
+/// The fixture was written by a release that predates lineages, with the same cluster UID as these
+/// tests.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn a_backup_without_a_lineage_expires_as_usual_unless_a_loss_has_followed() {

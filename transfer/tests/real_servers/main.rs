@@ -1,7 +1,7 @@
-//! Tests backups, restores and imports on real servers, with a directory or a small server as the storage.
+//! Tests backups, restores and imports on real servers, using a directory or a fake bucket as storage.
 //!
-//! `VALKEY_SERVERS=… REDIS_7=… REDIS_8=… cargo test --workspace --test real_servers -- --ignored --skip by_hand` runs
-//! what continuous integration runs. `just emulators` and `just bench-transfer` run the rest.
+//! `VALKEY_SERVERS=… REDIS_7=… REDIS_8=… cargo test --workspace --test real_servers -- --ignored --skip
+//! by_hand` runs the same tests as CI. `just emulators` and `just bench-transfer` run the rest.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

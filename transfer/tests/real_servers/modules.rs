@@ -1,4 +1,5 @@
-//! Keys of modules are backed up, restored and imported, or refused with the name of their module.
+//! Tests that module keys are backed up, restored and imported, or rejected with an error that names
+//! the module.
 
 use tempfile::TempDir;
 use testkit::valkey::compile_note_module;
@@ -15,7 +16,7 @@ const LACKS_NOTE: &str = "keys of the type note-text, which requires a module th
                           have (only the source has the module note); add it to spec.modules";
 const LEFT_OUT: &str = "affected types: Vk-Search (the source has the modules note, search)";
 
-/// The files of the test module, and the lines of `valkey.conf` that load them.
+/// The compiled test modules, and the `valkey.conf` lines that load them.
 struct Modules {
     note: String,
     search: String,
@@ -56,7 +57,7 @@ fn import_from(source: &Cluster, target: &Cluster, meanwhile: Option<&dyn Fn()>)
 fn a_restore_brings_module_keys_into_another_number_of_shards() {
     let modules = Modules::compile();
     for (from, to) in [("8.0", "8.1"), ("8.1", "9."), ("9.", "9.")] {
-        // The target needs no module of which the backup has nothing.
+        // The target does not need a module that has no data in the backup.
         let source = Cluster::start(&valkey(from), (2, 1), &modules.both);
         let [source, mut target] = clusters([source, Cluster::start(&valkey(to), (3, 1), &modules.note)]);
         fill(&source);
@@ -117,7 +118,7 @@ fn a_backup_does_not_read_a_replica_that_lacks_a_module() {
     let [source, target] = clusters([source, Cluster::start(&valkey("9."), (1, 0), &modules.note)]);
     call(&source.primaries[0], modules.note.replace("loadmodule", "MODULE LOAD").trim_end());
     write_notes(&source, 0..20);
-    // The replica confirms writes that it could not apply.
+    // The replica acknowledges writes that it could not apply.
     source.client().run("SET plain 1; WAIT 1 0");
     assert!(call(&source.replicas[0], "INFO keyspace").text().contains("keys=1,"));
     let folder = Folder::new();

@@ -1,4 +1,4 @@
-//! A backup of one moment never has a write without the writes before it.
+//! Tests that a cluster-wide snapshot never contains a write without all earlier writes.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use valkey_cluster_core::model::transfer::Consistency;
 
 use crate::support::{Cluster, Folder, back_up_pausing, beside, clusters, restore, valkey, wait_until};
 
-/// One key in each of three shards, in their order.
+/// One key for each of three shards, in shard order.
 const COUNTERS: [&str; 3] = ["b", "c", "a"];
 
 #[test]

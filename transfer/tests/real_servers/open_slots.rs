@@ -1,4 +1,4 @@
-//! A backup has all keys of a slot that is partly migrated.
+//! Tests that a backup contains all keys in a partially migrated slot.
 
 use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::transfer::{Consistency, Task};
@@ -10,7 +10,7 @@ use crate::support::{
 /// The slot of the hash tag `{b}`. It belongs to the first of two shards.
 const SLOT: u16 = 3300;
 
-/// Opens the slot towards the second shard, with a key on each end and one on both.
+/// Starts migrating the slot to the second shard, with one key on each side and one key on both.
 pub(crate) fn open_slot(cluster: &Cluster) {
     let [source, target] = [0, 1].map(|shard| &cluster.primaries[shard]);
     let [from, to] = [source, target].map(|primary| call(primary, "CLUSTER MYID").text());

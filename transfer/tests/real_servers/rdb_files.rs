@@ -1,4 +1,4 @@
-//! Loads RDB files that servers have written for the test.
+//! Tests loading RDB files written by real servers.
 
 use std::fs;
 use std::io::Write as _;
@@ -37,7 +37,7 @@ impl Volume {
     }
 }
 
-/// Returns the snapshot with which a server has begun its append-only file.
+/// Returns the base RDB of a server's append-only file.
 fn base_of_aof(cluster: &Cluster) -> Vec<u8> {
     fs::read(cluster.primaries[0].dir().join("appendonlydir/appendonly.aof.1.base.rdb")).unwrap()
 }
@@ -154,7 +154,8 @@ fn a_large_file_in_a_bucket_is_read_in_ranges_that_may_fail() {
     assert_equal(&target, &contents(&source));
 }
 
-/// No server here writes these formats any more, so the bytes are written by hand, and Redis loads them too.
+/// None of the test servers writes these old encodings, so the file is hand-written and Redis serves as
+/// the reference.
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
 fn an_old_file_is_loaded_as_a_server_loads_it() {
@@ -174,7 +175,8 @@ fn an_old_file_is_loaded_as_a_server_loads_it() {
     }
 }
 
-/// Loads each file below the directory `RDB_FILES`, and compares it with what a server of its age loads.
+/// Loads each file under `RDB_FILES`, and compares the result with a server that supports the file's
+/// version.
 #[test]
 #[ignore = "needs VALKEY_SERVERS, REDIS_7, REDIS_8 and RDB_FILES"]
 fn by_hand_other_files_equal_what_a_server_loads() {
@@ -192,7 +194,7 @@ fn by_hand_other_files_equal_what_a_server_loads() {
                 continue;
             }
         };
-        // A server without the module does not load its data.
+        // Skip the comparison, because the reference server lacks the module.
         if let Some(warning) = loaded.warning {
             println!("loaded {} with {} keys: {warning}", file.display(), loaded.keys);
             continue;
@@ -205,7 +207,8 @@ fn by_hand_other_files_equal_what_a_server_loads() {
         fs::write(reference.primaries[0].dir().join("dump.rdb"), bytes).unwrap();
         reference.primaries[0].restart_keeping_id();
         let (mut found, mut expected) = (contents(&target), contents(&reference));
-        // The server keeps the wrong length of a stream, and the load corrects it.
+        // If a stream's stored length is wrong, the reference server keeps it, whereas the loader
+        // corrects it.
         let mut corrected = String::new();
         for key in reference.client().run("KEYS *").items().iter().map(Value::text) {
             let ask = |cluster: &Cluster, words: &[&str]| cluster.client().call(words);

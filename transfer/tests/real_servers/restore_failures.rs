@@ -1,4 +1,5 @@
-//! A restore brings all keys or fails, and what can be known is refused before the first key.
+//! Tests that a restore either loads all keys or fails, and that predictable failures are reported
+//! before anything is loaded.
 
 use std::fs;
 
@@ -13,7 +14,7 @@ use crate::support::{
     fill_parts, restore, valkey,
 };
 
-/// The backup is verified, and its first part is loaded.
+/// Fault injection point: the backup has been verified, and its first part has been loaded.
 const THIRD_PART: (usize, &str) = (2, "/0/000002.zst");
 
 /// Returns a filled cluster of two shards, and an empty one.

@@ -1,4 +1,4 @@
-//! A restore asks for a slot layout in which the backup fits, and loads every key into it.
+//! Tests that a restore requests a slot layout that fits the backup, and then loads every key.
 
 use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::transfer::Consistency::Shard;
@@ -13,7 +13,7 @@ use crate::support::{
 /// Hash tags whose slots all belong to the first of two shards.
 const TENANTS: [&str; 4] = ["b", "c", "f", "g"];
 
-/// Returns the layout that a restore asks for, after which the shards must be empty.
+/// Returns the layout that a restore requests, and asserts that it left the shards empty.
 fn wanted_layout(target: &Cluster, task: &Task, folder: &Folder) -> Vec<Slots> {
     target.client().run("SET left-over 1");
     let result = restore(task, &folder.plain());
@@ -22,7 +22,7 @@ fn wanted_layout(target: &Cluster, task: &Task, folder: &Folder) -> Vec<Slots> {
     division.parts(&task.slots).unwrap()
 }
 
-/// Gives empty primaries these slots, in place of the operator.
+/// Assigns these slots to empty primaries, as the operator would.
 fn assign_slots(target: &Cluster, layout: &[Slots]) {
     target.call_all("CLUSTER RESET SOFT");
     for (primary, slots) in target.primaries.iter().zip(layout) {

@@ -1,4 +1,4 @@
-//! What is backed up comes back: in any shape, on later versions, and with later releases.
+//! Tests backup and restore across shard counts, Valkey versions and operator releases.
 
 use std::fs;
 use std::path::Path;
@@ -68,7 +68,7 @@ fn a_backup_is_restored_by_later_versions_and_refused_by_earlier_ones() {
 fn a_refill_touches_only_its_shard_and_what_has_expired_stays_away() {
     let [cluster] = clusters([Cluster::start(&valkey("9."), (2, 0), "maxmemory-policy allkeys-lfu")]);
     let (mut client, folder) = (cluster.client(), Folder::new());
-    // The tag b is in the first shard, and a in the second.
+    // The hash tag `{b}` maps to the first shard, and `{a}` to the second.
     client.run("SET {a} old; SET {b} old; HSET {b}some x 1 y 2; HSET {b}all x 1");
     client.run("SET {b}brief 1 PX 1000; HPEXPIRE {b}some 1000 FIELDS 1 x; HPEXPIRE {b}all 1000 FIELDS 1 x");
     back_up(&cluster.task(), &folder.plain(), Shard).unwrap();
@@ -123,7 +123,8 @@ fn retention_deletes_only_old_backups_and_leftovers_of_its_own_cluster() {
     assert_eq!(load(&other, BackupChoice::LatestOwn, true).unwrap(), "");
 }
 
-/// The directories in `tests/kept_backups` never change. `KEEP_BACKUP=NAME` adds one, for a new format.
+/// The fixtures in `tests/kept_backups` must never change. Run with `KEEP_BACKUP=NAME` to add a fixture
+/// for a new format.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn the_backups_of_earlier_releases_are_restored() {

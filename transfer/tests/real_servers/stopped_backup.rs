@@ -1,4 +1,4 @@
-//! The process of a backup freezes or is killed while it paces the writers of a full node.
+//! Tests freezing or killing the backup process while it throttles writes to a nearly full node.
 
 use std::process::{Child, Command};
 use std::time::Instant;
@@ -8,10 +8,10 @@ use valkey_cluster_core::model::transfer::{Consistency, NodeMemory, Task};
 
 use crate::support::{Cluster, Folder, back_up, beside, call, clusters, count, fill_parts, wait_until};
 
-/// The variable that makes this test the process of a backup, with this task.
+/// If this environment variable holds a task, the test acts as the backup child process.
 const TASK: &str = "STOPPED_BACKUP_TASK";
 
-/// The process of a backup. It is killed when this is dropped.
+/// The backup child process, which is killed on drop.
 struct Process(Child);
 
 impl Drop for Process {
@@ -64,7 +64,7 @@ fn survives(program: &str, replicas: u16, signal: &str) {
         let process = Process(command.spawn().unwrap());
         wait_until("the node forks", is_forked);
         let (forks, at_fork) = (count(node, "total_forks"), writes());
-        // For longer than the fuse of the switch, which the guard has to renew.
+        // This outlasts the dead man's switch, so the guard must have renewed it.
         wait_until("the copy has run for 5 s", || {
             is_forked() && count(node, "rdb_current_bgsave_time_sec") >= 5
         });
@@ -77,7 +77,8 @@ fn survives(program: &str, replicas: u16, signal: &str) {
                 .success()
         );
         let (stopped, at_fault) = (Instant::now(), writes());
-        // An admission lasts for 50 ms at most. The child of a killed reader ends with its next key.
+        // Allow a few more writes, because the guard admits writers for up to 50 ms at a time. If the
+        // reader is killed, the fork exits when it writes its next key.
         wait_until("the fork ends", || {
             let (writes, has_reader) = (writes(), count(node, "connected_slaves") > 0);
             assert!(

@@ -1,7 +1,8 @@
-//! Sends generated commands from the whole command table of a source through an import. Each arrives with the
-//! same effect or is refused, and none is misplaced: reading a key on a node that lacks its slot fails.
+//! Sends generated variants of every write command through an import. Each must either have the same
+//! effect on the target or be rejected. Misrouted keys are caught too, because reading a key fails on a
+//! node that does not own its slot.
 //!
-//! `SEED=7 VARIANTS=200` tries others.
+//! Set `SEED=7 VARIANTS=200` to try other variants.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use super::grammar::{Command, Generator, write_commands};
 use crate::support::import::{Import, follow, source_at, start_target};
 use crate::support::{Client, Cluster, clusters, connect, contents, contents_at, redis, valkey, wait_until};
 
-/// How many generated commands may be invalid or without an effect, for each one that is wanted.
+/// Maximum number of attempts to generate a variant that is valid and has an effect.
 const ATTEMPTS: u64 = 60;
 
 /// How many variants of each command have to reach the import.
@@ -27,14 +28,15 @@ struct Trial<'a> {
     /// Receives the keys of `MIGRATE`.
     other: &'a Cluster,
     client: Client,
-    /// The random numbers of the current variant.
+    /// The random number generator for the current variant.
     rng: StdRng,
     /// The command that was sent last.
     last: String,
 }
 
 impl Trial<'_> {
-    /// Replaces all keys with two that a command can work on, and returns their names and that of a third.
+    /// Flushes the source and creates two keys of the type that the command needs. Returns their names
+    /// and a third, unused name.
     fn prepare(&mut self, command: &Command) -> Vec<String> {
         let tag = if self.rng.random_bool(0.5) { "{tag}" } else { "" };
         let keys = ["a", "b", "c"].map(|name| format!("{tag}{name}")).to_vec();
@@ -80,7 +82,7 @@ impl Trial<'_> {
         self.client.0[0].info(&["replication"]).unwrap().count("master_repl_offset")
     }
 
-    /// Sends a variant of a command. Returns whether the source has passed it on.
+    /// Sends a variant of a command. Returns whether the source replicated it.
     fn send(&mut self, command: &Command, keys: &[String]) -> bool {
         let dump = if command.group == "scripting" {
             "FUNCTION DUMP".to_owned()
@@ -100,17 +102,18 @@ impl Trial<'_> {
             ("vector", 1.5_f32.to_le_bytes().into()),
         ];
         let words = Generator { rng: &mut self.rng, keys, given: &given, announced: None }.generate(command);
-        // It would wait for a new entry.
+        // The command would block waiting for a new entry.
         if words.iter().any(|word| word.eq_ignore_ascii_case(b"BLOCK")) {
             return false;
         }
         self.last = words.join(&b' ').escape_ascii().to_string();
         let before = self.offset();
-        // A `PING` to the replicas has 14 bytes.
+        // Allow for a replication `PING`, which is 14 bytes.
         self.client.0[0].call(&words).is_ok() && self.offset() > before + 14
     }
 
-    /// Waits until the import has applied all writes, or has ended. One mark shows only that one shard has.
+    /// Waits until the import has applied all writes or has ended. Uses two markers, because the first
+    /// only proves that its own shard has caught up.
     fn wait_for(&mut self, import: &Import) {
         let mut reader = self.target.client();
         for mark in [self.rng.random::<u64>(), self.rng.random()] {
@@ -121,7 +124,7 @@ impl Trial<'_> {
         }
     }
 
-    /// Tries one variant that the source passes on. Returns `false` if it finds none.
+    /// Tests one variant that the source replicates. Returns `false` if no such variant was generated.
     fn try_variant(&mut self, command: &Command, seed: u64, import: &Import) -> bool {
         self.rng = StdRng::seed_from_u64(seed);
         let keys = self.prepare(command);
@@ -135,8 +138,8 @@ impl Trial<'_> {
         true
     }
 
-    /// A source does not pass on all that happens to a consumer group, such as a consumer that has got nothing.
-    /// The import then has to equal a real replica.
+    /// Asserts that the target matches the source, or else a real replica of it. Some consumer group
+    /// changes are not replicated, such as a new consumer that received no entries.
     fn assert_arrived(&mut self) {
         let found = contents(self.target);
         if found != contents(self.source) {
@@ -147,8 +150,8 @@ impl Trial<'_> {
     }
 }
 
-/// Returns the variants to try, each with a seed of its own. How many numbers a variant draws depends on the
-/// replies of the server, and that must not change the variants after it.
+/// Returns the variants to try, each with its own seed. A variant's use of random numbers depends on
+/// the server's replies, which must not affect later variants.
 fn seeded_variants<'a>(commands: &'a [Command], rng: &mut StdRng) -> Vec<(&'a Command, u64)> {
     let mut all = Vec::new();
     for command in commands {
@@ -159,7 +162,8 @@ fn seeded_variants<'a>(commands: &'a [Command], rng: &mut StdRng) -> Vec<(&'a Co
     all
 }
 
-/// Returns the commands of which a variant was refused, and those that never had an effect at the source.
+/// Returns the commands that had a rejected variant, and the commands that never had an effect on the
+/// source.
 fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
     let (source, other) = (Cluster::standalone(program, 1), Cluster::standalone(program, 0));
     let [source, other, target] = clusters([source, other, target]);
@@ -184,7 +188,7 @@ fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
                 current = &command.name;
                 tried.extend(trial.try_variant(command, seed, import).then_some(current));
                 if import.report().last_restart.is_some() {
-                    // Each further variant would cost the pause before a new copy.
+                    // Skip this command's other variants, because each restart adds a retry delay.
                     left.retain(|(other, _)| other.name != current);
                 }
                 if import.has_ended() || import.report().last_restart.is_some() {
@@ -222,7 +226,7 @@ fn every_write_command_of_redis_8_arrives_or_is_refused() {
     let types = "ardel ardelrange arinsert armset arring arseek arset vadd vrem vsetattr";
     let options = "bitop sort xadd xnack xtrim zinterstore zunionstore";
     assert_among(&refused, &format!("{types} {options}"));
-    // They need a cluster, or a key that would have ended the import.
+    // These commands need a cluster, or a key type that would already have failed the import.
     assert_among(&without_effect, "trimslots ardel ardelrange arseek vrem vsetattr");
 }
 

@@ -1,4 +1,4 @@
-//! Imports servers and clusters while they are written to.
+//! Tests importing servers and clusters under write load.
 
 use std::io::Read as _;
 use std::net::TcpStream;
@@ -17,11 +17,11 @@ use crate::support::{
     valkey, wait_until,
 };
 
-/// The key has expired before its later commands reach the target.
+/// A script whose key would expire on the target before the later commands arrive.
 const SCRIPT: &str = "redis.call('SET', KEYS[1], 1, 'PX', 1) redis.call('INCR', KEYS[1]) \
                       redis.call('PERSIST', KEYS[1]) redis.call('RPUSH', KEYS[2], redis.call('TIME')[2])";
 
-/// Writes with commands of which most must be applied exactly once.
+/// Runs a round of writes, most of which are not idempotent.
 fn write_round(client: &mut Client, round: u64) {
     let tag = format!("{{{}}}", round % 7);
     client.run(&format!(
@@ -36,7 +36,7 @@ fn write_round(client: &mut Client, round: u64) {
     client.call(&["EVAL", SCRIPT, "2", &format!("{tag}saved{}", round % 50), &format!("{tag}times")]);
     let Value::Text(payload) = client.run(&format!("DUMP {tag}zset")) else { panic!("no payload") };
     client.call(&[&b"RESTORE"[..], b"copy", b"9999000", &payload, b"REPLACE"]);
-    // The tag b is in the first of up to four shards.
+    // The hash tag `{b}` maps to the first shard in clusters of up to four shards.
     for command in ["MULTI", "INCR {b}first", "INCRBY {b}second 2", "EXEC"] {
         client.0[0].call(&command.split(' ').collect::<Vec<_>>()).unwrap();
     }

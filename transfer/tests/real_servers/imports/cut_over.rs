@@ -1,4 +1,4 @@
-//! The checks of a cutover, and what an import does when its source stops or fails over.
+//! Tests the cutover checks, and imports whose source stops or fails over.
 
 use std::process::Command;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use crate::support::{
     valkey, wait_until,
 };
 
-/// Longer than any pause of a writer in these tests, however busy the machine is.
+/// An idle time that exceeds any gap between writes in these tests, even on a busy machine.
 const IDLE: Duration = Duration::from_secs(3);
 
 fn redis_and_target(replicas: u16) -> [Cluster; 2] {
     clusters([Cluster::standalone(&redis(7), replicas), start_target("9.", (1, 0))])
 }
 
-/// Runs `foreground` while jobs are pushed.
+/// Runs `foreground` while a background writer pushes jobs.
 fn with_writer(source: &Cluster, foreground: impl FnOnce()) {
     let write = |goes_on: &dyn Fn() -> bool| {
         let mut client = source.client();
@@ -42,7 +42,7 @@ fn a_forgotten_writer_holds_up_the_cut_over_and_expiring_keys_do_not() {
     let meanwhile = |import: &Import| {
         with_writer(&source, || {
             import.expect_refusal("still being written to");
-            // One expires every 100 ms, for longer than the test waits.
+            // A key expires every 100 ms, for longer than the test's timeout.
             let script = "for at = 1, 900 do redis.call('SET', 'brief:' .. at, 1, 'PX', at * 100) end";
             source.client().call(&["EVAL", script, "0"]);
         });
@@ -112,7 +112,8 @@ fn a_source_whose_replica_was_promoted_is_not_cut_over() {
         source.client().run("SWAPDB 0 1");
         wait_until("it has begun again", || import.report().last_restart.is_some());
         import.expect_refusal("has lost a replica");
-        // Frozen, so that the former primary keeps its data and the import its place.
+        // Freeze the new primary, so that the old primary keeps its data and the import keeps its
+        // offset.
         source.replicas[0].signal("STOP");
         call(&source.primaries[0], &format!("REPLICAOF {} {PORT}", source.replicas[0].ip));
         import.expect_refusal("has become a replica");
@@ -164,7 +165,7 @@ fn a_source_shuts_down_without_waiting_and_wait_never_counts_the_import() {
         let [mut source, target] = clusters([Cluster::standalone(&program, 0), start_target("9.", (1, 0))]);
         let imported = source_at(&source.primaries[0]);
         let stop = |import: &Import| {
-            // Without this, the test would pass after ten seconds.
+            // The default timeout of 10 s would let the test pass even if the source waited.
             source.client().run("CONFIG SET shutdown-timeout 3600");
             assert_eq!(source.client().run("SET last 1; WAIT 1 500"), Value::Number(0));
             source.primaries[0].signal("TERM");
@@ -184,7 +185,8 @@ fn a_missing_key_and_another_value_each_hold_up_the_cut_over() {
     let tamper = |import: &Import| {
         target.client().run("SET extra 1");
         import.expect_refusal("2 keys at the source, 3 in the cluster");
-        // A comparison that spans both changes could see neither fault.
+        // Add the second difference before removing the first, or a concurrent comparison could miss
+        // both.
         target.client().run("HSET h f 2");
         import.expect_refusal("1 of the sampled keys differ, such as \"h\"");
         target.client().run("DEL extra");
@@ -198,7 +200,7 @@ fn a_missing_key_and_another_value_each_hold_up_the_cut_over() {
     );
 }
 
-/// Starts a Sentinel beside the primary, which it monitors as `m`.
+/// Starts a Sentinel on the primary's IP that monitors it as `m`.
 fn start_sentinel(primary: &Server) -> Server {
     let mut command = Command::new(redis(7));
     command.args(["sentinel.conf", "--sentinel"]);
@@ -217,7 +219,7 @@ fn a_sentinel_leads_to_the_primary_also_after_a_failover() {
     let sentinel = start_sentinel(&source.primaries[0]);
     let fail_over = |_: &Import| {
         wait_until("it fails over", || connect(sentinel.addr()).call(&["SENTINEL", "FAILOVER", "m"]).is_ok());
-        // The promotion disconnects the clients of the replica, so the test asks the former primary.
+        // Poll the old primary, because the promotion disconnects the replica's clients.
         wait_until("it is promoted", || {
             !call(&source.primaries[0], "INFO replication")
                 .text()

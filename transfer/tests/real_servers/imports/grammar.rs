@@ -1,4 +1,4 @@
-//! Generates commands from what a server says about their arguments in `COMMAND DOCS`.
+//! Generates random commands from a server's `COMMAND DOCS`.
 
 use rand::Rng as _;
 use rand::rngs::StdRng;
@@ -8,7 +8,7 @@ use valkey_cluster_transfer::{Connection, Value};
 pub(super) struct Command {
     /// Its name in lower case, such as `xgroup|create`.
     pub(super) name: String,
-    /// The type that it is about, such as `sorted-set`.
+    /// The command group, such as `sorted-set`.
     pub(super) group: String,
     arguments: Value,
 }
@@ -31,14 +31,14 @@ pub(super) fn write_commands(server: &mut Connection) -> Vec<Command> {
     all
 }
 
-/// Makes up one command.
+/// Generates one random command.
 pub(super) struct Generator<'a> {
     pub(super) rng: &'a mut StdRng,
     /// The keys to choose from.
     pub(super) keys: &'a [String],
-    /// The values of the arguments that cannot be made up, by their names.
+    /// Fixed values for arguments that cannot be random, keyed by argument name.
     pub(super) given: &'a [(&'a str, Vec<u8>)],
-    /// The number of items that an argument such as `numkeys` has announced.
+    /// The item count declared by an argument such as `numkeys`.
     pub(super) announced: Option<usize>,
 }
 
@@ -91,7 +91,7 @@ impl Generator<'_> {
         }
         let choices: &[&str] = match (name, kind) {
             (_, "key") => return self.keys[self.rng.random_range(0..self.keys.len())].clone().into(),
-            // Nothing expires while it is compared.
+            // Use distant expiry times, so that nothing expires during the comparison.
             (_, "unix-time") => &["4102444800", "4102444800000"],
             ("seconds" | "milliseconds" | "ttl", _) => &["9000000"],
             ("id" | "last-id" | "lastid" | "start" | "max-deleted-id" | "stream-id", "string") => {
@@ -99,7 +99,7 @@ impl Generator<'_> {
             }
             ("group" | "groupname", _) => &["g", "h", "new"],
             ("operation", _) => &["AND", "XOR", "NOT"],
-            // Redis 8.8 replies twice to a malformed one.
+            // Redis 8.8 replies twice to a malformed digest.
             ("ifdeq-digest" | "ifdne-digest", _) => &["0000000000000000"],
             ("encoding", _) => &["u8", "i5"],
             ("subcommand", _) => &["TODENSE"],

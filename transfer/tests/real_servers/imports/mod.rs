@@ -1,4 +1,4 @@
-//! Imports of running servers.
+//! Tests imports from running servers.
 
 mod command_table;
 mod copies;

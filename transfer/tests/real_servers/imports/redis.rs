@@ -1,4 +1,4 @@
-//! What Redis 8 stores or sends differently than Valkey.
+//! Tests data types and commands that differ between Redis 8 and Valkey.
 
 use valkey_cluster_transfer::Value;
 

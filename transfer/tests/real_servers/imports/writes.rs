@@ -1,4 +1,4 @@
-//! Writes that a cluster does not take as they are, and keys that the spec leaves out.
+//! Tests writes that must be translated for a cluster, and keys that the spec excludes.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -130,8 +130,8 @@ fn a_consumer_group_of_redis_7_keeps_its_lag() {
     assert_eq!(groups, client.run("XINFO GROUPS jobs"));
 }
 
-/// Returns the address of a relay to a server, at which `PSYNC` is called `OTHER`. With `rename-command`, a
-/// server would take the new name for `SYNC`.
+/// Starts a proxy that renames `PSYNC` to `OTHER`, and returns its address. `rename-command` does not
+/// work here, because the server would treat the renamed command as `SYNC`.
 fn renaming_relay(server: SocketAddr) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();

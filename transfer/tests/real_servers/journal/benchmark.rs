@@ -1,5 +1,5 @@
-//! Compares the journal with a second replica, `WAITAOF` with one write to the storage, and a replay with
-//! `valkey-cli --pipe`. `just bench-transfer` runs it.
+//! Benchmarks the journal against a second replica, `WAITAOF` against a single storage write, and a
+//! replay against `valkey-cli --pipe`. Run with `just bench-transfer`.
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
@@ -16,11 +16,11 @@ use crate::support::bucket::{Bucket, s3_bucket, s3_login, s3_storage};
 use crate::support::journal::{JournalPod, with_journal};
 use crate::support::{Cluster, back_up, call, clusters, connect, on_volume, valkey, wait_until};
 
-/// The test, which runs the Pod in a process of its own to measure its memory.
+/// The name of the test, which re-executes itself as the journal Pod to measure memory usage.
 const NAME: &str = "journal::benchmark::by_hand_the_journal_is_compared_with_a_replica_and_with_a_pipe";
 /// The settings of a member with a memory limit of about 4Gi.
 const SETTINGS: &str = "rdbcompression no\nhz 10\nclient-output-buffer-limit replica 512mb 0 0";
-/// The numbers of writes, and the bytes of each value.
+/// Pairs of write count and value size in bytes.
 const DATA: [(usize, usize); 2] = [(1_000_000, 100), (100_000, 4000)];
 
 fn median(mut all: Vec<f64>) -> f64 {
@@ -32,7 +32,7 @@ fn archive_in(folder: &str) -> Archive {
     Archive { memory_limit: 1 << 30, ..on_volume(folder.as_ref(), "backups") }
 }
 
-/// The Pod of the journal as a process.
+/// The journal Pod, running as a child process.
 struct Process(Child);
 
 impl Process {

@@ -1,4 +1,5 @@
-//! What `WAITAOF` confirms survives, and the reader never stands in for a replica or slows a client.
+//! Tests that writes confirmed by `WAITAOF` survive, and that the journal reader never counts as a
+//! replica or slows clients down.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -16,10 +17,10 @@ use crate::support::{
     restore_choosing, valkey, wait_until,
 };
 
-/// Longer than any test, so that only `WAITAOF` makes the journal store a write.
+/// A segment interval longer than any test, so that only `WAITAOF` makes the journal store a write.
 const NEVER: Duration = Duration::from_hours(1);
 
-/// Increments a counter, and returns its value if the journal confirms it within so many milliseconds.
+/// Increments a counter, and returns its value if the journal confirms the write within `limit_ms`.
 pub(super) fn durable_increment(node: &mut Connection, key: &str, limit_ms: &str) -> Option<i64> {
     let Value::Number(value) = node.call(&["INCR", key]).ok()? else { return None };
     let confirmed = node.call(&["WAITAOF", "0", "1", limit_ms]).ok()?;
@@ -66,7 +67,7 @@ fn a_write_that_no_replica_has_is_not_confirmed_and_is_cut_off_by_a_failover() {
     let pod = JournalPod::recording(&source, Archive { memory_limit: 1 << 30, ..folder.plain() });
     assert!(is_confirmed(&source.primaries[0], "30000"));
     source.replicas[0].signal("STOP");
-    // More than the sockets hold, so that the replica never gets the rest.
+    // Overflow the socket buffers, so that the replica never receives the whole write.
     source.client().run(&format!("SET {{b}}lost {}", "x".repeat(48 << 20)));
     assert!(!is_confirmed(&source.primaries[0], "300"));
     pod.wait_until_stored();

@@ -1,4 +1,4 @@
-//! A journal that is damaged, trimmed or old never gives less than was asked for without saying so.
+//! Tests that a damaged, trimmed or old journal never causes a silently incomplete restore.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use crate::support::{
     fill_newer, on_volume, restore, restore_choosing, valkey,
 };
 
-/// Returns all segments below a directory, in their order.
+/// Returns all segment files under a directory, sorted.
 pub(super) fn segments_in(folder: &Path) -> Vec<PathBuf> {
     let mut all = Vec::new();
     for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
@@ -30,7 +30,7 @@ pub(super) fn segments_in(folder: &Path) -> Vec<PathBuf> {
     all
 }
 
-/// Stores so many increments, each in a segment of its own.
+/// Stores `count` increments, each in its own segment.
 pub(super) fn write_segments(source: &Cluster, count: usize) {
     let mut node = connect(source.primaries[0].addr());
     for _ in 0..count {
@@ -121,7 +121,8 @@ fn retention_keeps_the_segments_of_kept_backups_and_deletes_the_others() {
     assert_eq!(segments_in(&folder.path()), [] as [PathBuf; 0], "the journal was switched off");
 }
 
-/// The directories in `tests/kept_journals` never change. `KEEP_JOURNAL=NAME` adds one, for a new format.
+/// The fixtures in `tests/kept_journals` must never change. Run with `KEEP_JOURNAL=NAME` to add a
+/// fixture for a new format.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn the_journals_of_earlier_releases_are_replayed() {

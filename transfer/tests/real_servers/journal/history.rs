@@ -1,4 +1,5 @@
-//! A restore to any time of a long history equals a plain server that has had the same commands until then.
+//! Tests point-in-time restores across a long history, against a standalone reference server that
+//! receives the same commands.
 
 use std::collections::BTreeMap;
 use std::thread::sleep;
@@ -17,26 +18,26 @@ use crate::support::{
     Cluster, Folder, KEY, assert_equal, call, clusters, connect, contents, fill, restore, valkey, wait_until,
 };
 
-/// The first day of 2100, in milliseconds since 1970.
+/// 2100-01-01 in Unix milliseconds.
 const LATE: i64 = 4_102_444_800_000;
-/// Hash tags whose slots belong to the first, the first and the second of two shards.
+/// With two shards, the hash tags `b` and `c` map to the first shard, and `a` to the second.
 const TAGS: [&str; 3] = ["b", "c", "a"];
 
-/// A cluster with a journal, and the plain server that is its model.
+/// A cluster with a journal, and a standalone server as the reference model.
 struct History {
     source: Cluster,
     model: Cluster,
     folder: Folder,
     pod: JournalPod,
-    /// Whether the servers have several databases, expiring fields and atomic migrations.
+    /// Whether the servers support multiple databases, hash field expiry and atomic slot migration.
     is_newer: bool,
     step: i64,
-    /// Periods without writes, and the data in each.
+    /// Periods without writes, each with the expected data.
     states: Vec<(Moment, Moment, BTreeMap<String, String>)>,
 }
 
 impl History {
-    /// Sends commands that are separated by semicolons to the node that has the key, and to the model.
+    /// Sends semicolon-separated commands to the node that has the key, and to the model.
     fn run(&self, key: &str, commands: &str) {
         let asked = |server: &Server| {
             let mut node = connect(server.addr());
@@ -84,7 +85,8 @@ impl History {
                     "HSET @fields f{n} 1; HPEXPIREAT @fields {soon} FIELDS 1 f{n}; HPEXPIREAT @fields {LATE} FIELDS 1 f{n}"
                 ));
             }
-            // Only after the atomic migration, which the operator does not use with several databases.
+            // Wait until after the atomic migration, because the operator does not use it with multiple
+            // databases.
             if self.is_newer && n > 2 {
                 run(format!("SELECT 3; RPUSH @third {n}"));
             }
@@ -109,7 +111,8 @@ impl History {
         }
     }
 
-    /// Notes the present data. The period begins once the journal has seen the last write.
+    /// Records the expected data for a short idle period, which starts once the journal has stored the
+    /// last write.
     fn rest(&mut self) {
         self.pod.wait_until_stored();
         let (from, data) = (now(), contents(&self.model));
@@ -123,13 +126,14 @@ impl History {
         call(&self.source.primaries[shard], "CLUSTER MYID").text()
     }
 
-    /// Moves the slot of a tag key by key, and rests while only some of its keys have moved.
+    /// Migrates a hash tag's slot key by key, and records a checkpoint halfway through.
     fn move_by_key(&mut self, tag: &str, (from, to): (usize, usize)) {
         let (slot, ids) = (slot_of(tag.as_bytes()), [self.id_of(from), self.id_of(to)]);
         call(&self.source.primaries[to], &format!("CLUSTER SETSLOT {slot} IMPORTING {}", ids[0]));
         call(&self.source.primaries[from], &format!("CLUSTER SETSLOT {slot} MIGRATING {}", ids[1]));
         self.migrate(slot, (from, to), |key| key.ends_with("count") || key.ends_with("list"), &[]);
-        // A migration that has timed out leaves a copy, while the owner's key goes on counting.
+        // Simulate a timed-out `MIGRATE`, which leaves a copy on the target while the owner's key stays
+        // authoritative.
         self.migrate(slot, (from, to), |key| key.ends_with("text"), &["COPY"]);
         for (key, command) in
             [("count", "INCR @"), ("text", "APPEND @ +"), ("fresh", "INCR @"), ("list", "DEL @")]
@@ -154,7 +158,7 @@ impl History {
             };
             self.source.primaries.iter().all(knows)
         });
-        // A primary that has given away its last slot is a replica by now, and refuses this.
+        // Ignore errors, because a primary that has lost its last slot is a replica by now.
         drop(connect(self.source.primaries[from].addr()).call(&[
             "CLUSTER",
             "SETSLOT",
@@ -180,7 +184,7 @@ impl History {
                 let expiry = node.call(&["PEXPIRETIME", &key]).unwrap();
                 node.call(&[&["MIGRATE", &ip, &port, &key, &database, "60000", "REPLACE"], options].concat())
                     .unwrap();
-                // `MIGRATE` sends the time that is left, so that the expiry can shift by a millisecond.
+                // `MIGRATE` sends a relative TTL, which can shift the expiry by a millisecond.
                 if let Value::Number(time @ 1..) = expiry {
                     let mut target = connect(self.source.primaries[to].addr());
                     target
@@ -192,7 +196,7 @@ impl History {
         }
     }
 
-    /// Moves the slot of a tag as the operator would on this version.
+    /// Migrates a hash tag's slot as the operator would on this version.
     fn move_slot(&mut self, tag: &str, (from, to): (usize, usize)) {
         if !self.is_newer {
             return self.move_by_key(tag, (from, to));
@@ -242,7 +246,7 @@ fn record_and_restore(line: &str) {
     std::mem::replace(&mut history.pod, next).join().unwrap();
     history.write_every_type();
 
-    // Back to a shard whose stream has deleted these keys before.
+    // Migrate back to a shard whose stream has already deleted these keys once.
     history.move_by_key("b", (2, 0));
     history.move_by_key("a", (2, 0));
     history.write_every_type();

@@ -1,4 +1,4 @@
-//! Restores from a replica of the storage that has received only some of the newest objects.
+//! Tests restores from a replicated bucket that is missing some of the newest objects.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,8 @@ fn copy_without(original: &Folder, missing: &[PathBuf]) -> Folder {
     copy
 }
 
-/// Follows the manual: restores `latest`, or else what the refusal suggests. Returns the time that was restored.
+/// Follows the documented recovery procedure: restores `latest`, or else the time that the error
+/// suggests. Returns the restored time.
 fn recover(target: &Cluster, copy: &Folder) -> Moment {
     let loaded = restore(&target.task(), &copy.plain()).or_else(|refusal| {
         let text = refusal.to_string();

@@ -1,4 +1,4 @@
-//! The continuous backup: what it records, what it confirms, and what a restore makes of it.
+//! Tests continuous backup: recording, write confirmation and restores.
 
 mod benchmark;
 mod confirmations;

@@ -1,4 +1,5 @@
-//! Nothing is confirmed unless every recovery can include it, and a restore gives a state that existed.
+//! Tests that a write is only confirmed if every recovery path includes it, and that a restore yields a
+//! state that really existed.
 
 use std::time::Duration;
 
@@ -37,7 +38,7 @@ fn a_stale_primary_confirms_nothing_and_both_branches_can_be_restored() {
     set_terms(&source.primaries[0], &Terms::default());
     assert!(is_confirmed(&source.primaries[0], "30000"));
 
-    // The next Pod knows only what the storage has.
+    // Restart the journal, so that the next Pod has to recover its state from storage.
     drop(pod);
     source.primaries[0].kill();
     call(&source.replicas[0], "CLUSTER FAILOVER TAKEOVER");
@@ -125,7 +126,7 @@ fn a_restore_into_a_stall_goes_back_to_the_last_complete_round() {
     let pod = JournalPod::recording(&source, folder.plain());
     pod.wait_until_stored();
     let (stalling, other) = (&source.primaries[0], &source.primaries[1]);
-    // Without INFO, the journal misses the first shard's rounds as it would in a slow command.
+    // Denying `INFO` makes the first shard miss the journal's rounds, as a slow command would.
     call(stalling, "ACL SETUSER _journal -info");
     wait_until("a round is missed", || count(stalling, "acl_access_denied_cmd") > 0);
     call(stalling, "INCR b");

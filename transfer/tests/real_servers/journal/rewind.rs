@@ -1,4 +1,4 @@
-//! The check before a rewind refuses what could not be loaded or undone, and changes nothing.
+//! Tests that the rewind check is read-only, and rejects a rewind that could not be loaded or undone.
 
 use std::fs;
 

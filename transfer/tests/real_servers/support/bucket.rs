@@ -1,5 +1,6 @@
-//! A bucket in memory, behind the part of the XML API that S3 and Google Cloud Storage share. It also
-//! acts as its own HTTP proxy. A rule of the test sees each request, and may make it fail.
+//! An in-memory bucket that implements the XML API subset shared by S3 and Google Cloud Storage. It
+//! also acts as its own HTTP proxy. Tests supply a callback that sees each request and can inject a
+//! fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -17,7 +18,7 @@ use super::Secrets;
 
 /// The name of the bucket.
 pub(crate) const BUCKET: &str = "backups";
-/// The secret of the access key.
+/// The secret access key.
 pub(crate) const SECRET_KEY: &str = "secret-of-the-test";
 
 /// A request without its body.
@@ -25,7 +26,7 @@ pub(crate) const SECRET_KEY: &str = "secret-of-the-test";
 pub(crate) struct Request {
     pub(crate) method: String,
     pub(crate) url: Url,
-    /// By their names in lower case.
+    /// Headers, keyed by lowercase name.
     pub(crate) headers: BTreeMap<String, String>,
 }
 
@@ -40,21 +41,21 @@ impl Request {
     }
 }
 
-/// What happens to a request instead of the usual.
+/// A fault to inject into a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Fault {
-    /// This status with this body.
+    /// The server responds with this status and body.
     Reply(u16, String),
     /// The connection is closed without a response.
     Reset,
     /// The connection is closed in the middle of the response.
     BrokenBody,
-    /// An upload is stored with one other byte.
+    /// The upload is stored with one corrupted byte.
     ChangedByte,
 }
 
 impl Fault {
-    /// Returns an error as S3 sends it.
+    /// Returns an S3-style error response.
     pub(crate) fn error(status: u16, code: &str) -> Self {
         Self::Reply(
             status,
@@ -89,7 +90,7 @@ impl Bucket {
         this
     }
 
-    /// Opens its directory as a Pod with the default memory does.
+    /// Opens the archive as a Pod with the default memory limit would.
     pub(crate) fn archive(&self) -> Archive {
         s3_login().open(&s3_storage(s3_bucket(&self.endpoint))).unwrap()
     }
@@ -139,7 +140,7 @@ fn serve(stream: TcpStream, objects: &Mutex<Objects>, rule: &Rule) -> io::Result
         };
         let (status, content_range, body) = match wanted_range(&request).filter(|_| status == 200) {
             Some((first, last)) => {
-                // Some storages send a range with the status 200.
+                // Some object stores answer range requests with status 200.
                 let status = if first == 0 { 200 } else { 206 };
                 (
                     status,
@@ -161,7 +162,7 @@ fn serve(stream: TcpStream, objects: &Mutex<Objects>, rule: &Rule) -> io::Result
     }
 }
 
-/// Returns the first and the last byte that a request asks for, if it does not want all.
+/// Returns the first and last byte offset in the `Range` header, if there is one.
 fn wanted_range(request: &Request) -> Option<(usize, usize)> {
     let (first, last) = request.headers.get("range")?.strip_prefix("bytes=")?.split_once('-')?;
     first.parse().ok().zip(last.parse().ok())
@@ -187,7 +188,7 @@ pub(crate) fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(Req
     Ok((Request { method: parsed.method.unwrap().to_owned(), url, headers }, body))
 }
 
-/// Returns the status, the body, and the time of the object.
+/// Handles a request. Returns the status, the body and the object's modification time.
 fn answer(request: &Request, body: Vec<u8>, objects: &mut Objects) -> (u16, Arc<Vec<u8>>, Timestamp) {
     let (key, now) = (request.key(), Timestamp::now());
     match request.method.as_str() {

@@ -1,4 +1,4 @@
-//! Forms clusters without an operator. A transfer logs in with the permissions that it has in a Pod.
+//! Forms clusters without an operator. Transfers authenticate with the same permissions as in a Pod.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,18 +15,19 @@ use valkey_cluster_transfer::{Access, Connection, Login, Value};
 use super::wait_until;
 
 const PASSWORD: &str = "password";
-/// No node fails over by itself, however busy the machine is. A primary follows the node that takes
-/// its last slot, even if it has not learned yet that both are in one shard (seen on Valkey 9.1.2).
+/// The long node timeout prevents spontaneous failovers on a busy machine. Replica migration makes a
+/// primary follow the node that takes its last slot, even before it has learned that they share a shard
+/// (seen on Valkey 9.1.2).
 const SETTINGS: &str =
     "cluster-node-timeout 60000\nhz 100\nrepl-backlog-size 64mb\ncluster-allow-replica-migration yes";
 
-/// Returns the server of a line of releases, such as "8.1".
+/// Returns the Valkey binary for a version prefix such as "8.1".
 pub(crate) fn valkey(line: &str) -> String {
     let mut all = programs_by_version().into_iter();
     all.find(|(version, _)| version.to_string().starts_with(line)).expect("a server of each line").1
 }
 
-/// Returns the server of a major release of Redis.
+/// Returns the Redis binary for a major version.
 pub(crate) fn redis(major: u8) -> String {
     std::env::var(format!("REDIS_{major}")).expect("REDIS_7 and REDIS_8 must each name a redis-server")
 }
@@ -35,24 +36,25 @@ pub(crate) fn connect(address: SocketAddr) -> Connection {
     Connection::open(&address.to_string(), &Access::default()).unwrap()
 }
 
-/// Sends a command whose words are separated by spaces.
+/// Sends a command with space-separated arguments.
 #[track_caller]
 pub(crate) fn call(server: &Server, command: &str) -> Value {
     connect(server.addr()).call(&command.split(' ').collect::<Vec<_>>()).unwrap()
 }
 
-/// Returns the RDB file that a server writes.
+/// Runs `SAVE` and returns the RDB file.
 pub(crate) fn saved(server: &Server) -> Vec<u8> {
     call(server, "SAVE");
     std::fs::read(server.dir().join("dump.rdb")).unwrap()
 }
 
-/// Returns a number of `INFO`.
+/// Returns a numeric `INFO` field.
 pub(crate) fn count(server: &Server, name: &str) -> u64 {
     connect(server.addr()).info(&["default"]).unwrap().count(name)
 }
 
-/// Waits for clusters together, since each new primary refuses keys for 2 s.
+/// Waits for several started clusters to be ready. Starting them together saves time, because a new
+/// primary rejects keys for 2 s.
 pub(crate) fn clusters<const N: usize>(all: [Cluster; N]) -> [Cluster; N] {
     all.iter().for_each(Cluster::wait_until_whole);
     all
@@ -61,7 +63,7 @@ pub(crate) fn clusters<const N: usize>(all: [Cluster; N]) -> [Cluster; N] {
 /// A cluster, or one standalone server.
 pub(crate) struct Cluster {
     pub(crate) primaries: Vec<Server>,
-    /// None, or one for each primary.
+    /// Either empty, or one replica per primary.
     pub(crate) replicas: Vec<Server>,
     is_standalone: bool,
     program: String,
@@ -70,7 +72,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts so many shards with 0 or 1 replica each; see [`clusters`].
+    /// Starts a cluster with 0 or 1 replica per shard. Use [`clusters`] to wait until it is ready.
     pub(crate) fn start(program: &str, (shards, replicas): (u16, u16), lines: &str) -> Self {
         let this = Self::start_servers(program, (shards, replicas), lines, false);
         let slots = (0..shards).map(|shard| Slots::share(shard, shards).ranges()[0]);
@@ -79,7 +81,7 @@ impl Cluster {
         this
     }
 
-    /// Starts a server that is no part of a cluster, with 0 or 1 replica.
+    /// Starts a standalone server with 0 or 1 replica.
     pub(crate) fn standalone(program: &str, replicas: u16) -> Self {
         let this = Self::start_servers(program, (1, replicas), "cluster-enabled no", true);
         for replica in &this.replicas {
@@ -97,7 +99,8 @@ impl Cluster {
         let mut config = Config::default().with_lines(SETTINGS).with_lines(lines);
         let has_modules = lines.contains("loadmodule");
         if has_modules {
-            // The test module cannot be loaded beside former data.
+            // The test module does not support loading a snapshot while the old dataset is still in
+            // memory.
             config = config.with_lines("repl-diskless-load on-empty-db");
         }
         for user in [BACKUP_USER, RESTORE_USER, JOURNAL_USER] {
@@ -150,14 +153,14 @@ impl Cluster {
         self.wait_for_forks();
     }
 
-    /// Waits until no node has a child, which would make a backup wait for a second.
+    /// Waits until no node has a fork running, which would delay a backup by a second.
     pub(crate) fn wait_for_forks(&self) {
         for server in self.servers().filter(|server| !server.has_ended()) {
             wait_until("the fork has ended", || count(server, "rdb_bgsave_in_progress") == 0);
         }
     }
 
-    /// Exchanges the roles in a shard, and waits until the former primary knows it.
+    /// Forces a failover in a shard, and waits until the old primary has become a replica.
     pub(crate) fn fail_over(&mut self, shard: usize) {
         call(&self.replicas[shard], "CLUSTER FAILOVER TAKEOVER");
         std::mem::swap(&mut self.primaries[shard], &mut self.replicas[shard]);
@@ -175,7 +178,7 @@ impl Cluster {
         });
     }
 
-    /// Returns a task for all slots. The functions under test do not read its work.
+    /// Returns a task for all slots. The functions under test ignore its `work` field.
     pub(crate) fn task(&self) -> Task {
         let uid = "0123abcd-0000".to_owned();
         Task {
@@ -212,14 +215,14 @@ impl Cluster {
 pub(crate) struct Client(pub(crate) Vec<Connection>);
 
 impl Client {
-    /// Sends a command to one primary after the other, until it is that of its key.
+    /// Tries a command on each primary until one does not reply `MOVED`.
     pub(crate) fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Value {
         let mut replies = self.0.iter_mut().map(|primary| primary.call(words));
         let reply = replies.find(|reply| !reply.as_ref().is_err_and(|e| e.to_string().contains(": MOVED ")));
         reply.unwrap().unwrap_or_else(|error| panic!("{}: {error}", words[0].as_ref().escape_ascii()))
     }
 
-    /// Sends commands that are separated by semicolons, and returns the last reply.
+    /// Sends semicolon-separated commands, and returns the last reply.
     pub(crate) fn run(&mut self, commands: &str) -> Value {
         let mut reply = Value::Nil;
         for command in commands.split(';') {

@@ -7,10 +7,10 @@ use valkey_cluster_transfer::{Connection, Value};
 
 use super::{Client, Cluster};
 
-/// The first day of 2100, in milliseconds since 1970.
+/// 2100-01-01 in Unix milliseconds.
 const LATE: u64 = 4_102_444_800_000;
 
-/// Writes each type of value in each of its encodings, with commands that Redis 7.0 has.
+/// Writes every value type in every encoding, using only commands that Redis 7.0 supports.
 pub(crate) fn fill(cluster: &Cluster) {
     let mut client = cluster.client();
     let many = |item: fn(u32) -> String| (0..600).map(item).collect::<Vec<_>>().join(" ");
@@ -46,7 +46,7 @@ pub(crate) fn fill(cluster: &Cluster) {
     client.call_all(&["FUNCTION", "LOAD", library]);
 }
 
-/// Writes what needs Valkey 9: expiring fields, and keys in database 3.
+/// Writes data that requires Valkey 9: expiring hash fields, and keys in database 3.
 pub(crate) fn fill_newer(cluster: &Cluster) {
     let mut client = cluster.client();
     client.run(&format!("HSET fields a 1 b 2 c 3; HPEXPIREAT fields {LATE} FIELDS 2 a c"));
@@ -54,7 +54,7 @@ pub(crate) fn fill_newer(cluster: &Cluster) {
     client.run(&format!("SET text other; SADD third a b; SET key:1 third PXAT {LATE}"));
 }
 
-/// Writes 48 MiB into the first shard: more than two parts and the buffers of a socket hold.
+/// Writes 48 MiB to the first shard, which is more than fits into two parts plus the socket buffers.
 pub(crate) fn fill_parts(cluster: &Cluster) {
     let mut client = cluster.client();
     for at in 0..48 {
@@ -62,12 +62,12 @@ pub(crate) fn fill_parts(cluster: &Cluster) {
     }
 }
 
-/// Describes each key and the libraries of the primaries.
+/// Returns a comparable summary of every key and of the function libraries.
 pub(crate) fn contents(cluster: &Cluster) -> BTreeMap<String, String> {
     contents_at(cluster.client())
 }
 
-/// Like [`contents`], for the servers of a client.
+/// Like [`contents`], for the servers that `client` is connected to.
 pub(crate) fn contents_at(client: Client) -> BTreeMap<String, String> {
     let (mut all, mut libraries) = (BTreeMap::new(), BTreeSet::new());
     for mut node in client.0 {
@@ -95,7 +95,8 @@ pub(crate) fn assert_equal(cluster: &Cluster, expected: &BTreeMap<String, String
     assert!(different.is_empty(), "key, expected and found: {different:#?}");
 }
 
-/// Returns the type, the expiry and a digest of the content. `DUMP` differs for equal values.
+/// Returns a key's type, expiry and content digest. `DUMP` is unsuitable because it can differ for
+/// equal values.
 fn describe(node: &mut Connection, key: &[u8]) -> String {
     let mut ask = |before: &str, after: &[&[u8]]| {
         let command = before.split(' ').map(str::as_bytes).chain([key]).chain(after.iter().copied());

@@ -1,4 +1,4 @@
-//! A directory with backups, whose requests a test can refuse or hold.
+//! A backup directory that lets tests fail or block storage requests.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use super::Cluster;
 /// An encryption key.
 pub(crate) const KEY: &[u8] = b"a key that is only used by these tests";
 
-/// Makes a backup, and keeps two.
+/// Takes a backup, retaining the last two.
 pub(crate) fn back_up(task: &Task, archive: &Archive, consistency: Consistency) -> Result<BackedUp> {
     back_up_keeping(task, archive, (&Retention::new(2, 0), consistency))
 }
@@ -34,7 +34,7 @@ pub(crate) fn back_up_keeping(
     Ok(valkey_cluster_transfer::back_up(task, &access, archive, settings, &Progress::default())?.0)
 }
 
-/// Makes a backup, and also returns for how long writes were paused.
+/// Takes a backup, and also returns how long writes were paused.
 pub(crate) fn back_up_pausing(
     task: &Task,
     archive: &Archive,
@@ -63,7 +63,7 @@ pub(crate) fn restore_choosing(
     )
 }
 
-/// The files and variables that a Pod is given.
+/// A Pod's mounted files and environment variables.
 pub(crate) struct Secrets {
     mounts: Mounts,
     _directory: TempDir,
@@ -87,7 +87,7 @@ impl Secrets {
         self
     }
 
-    /// Adds the memory limit that a Pod has by default.
+    /// Sets the default Pod memory limit.
     pub(crate) fn with_default_memory(self) -> Self {
         self.with_file(folders::TASK, folders::MEMORY_FILE, "1073741824")
     }
@@ -113,7 +113,7 @@ impl Secrets {
     }
 }
 
-/// Opens a directory below `root`, in which nothing is deleted.
+/// Opens an archive under `root`. The directory is not cleaned up after the test.
 pub(crate) fn on_volume(root: &Path, path: &str) -> Archive {
     let pod = Secrets::new();
     std::os::unix::fs::symlink(root, pod.path(folders::BACKUPS)).unwrap();
@@ -150,14 +150,15 @@ impl Folder {
         Archive { keys: Some(Keys::new(key, former).unwrap()), ..self.plain() }
     }
 
-    /// Calls `hook` before each request with a text such as "put NAME/0/000000.zst".
+    /// Calls `hook` before each request, with a description such as "put NAME/0/000000.zst".
     pub(crate) fn with_hook(&self, hook: impl Fn(&str) -> Result<()> + Send + Sync + 'static) -> Archive {
-        // Without a memory limit it has one part in flight, so that a held request holds its snapshot.
+        // Without a memory limit, only one part is in flight, so blocking a request stalls the whole
+        // snapshot.
         let archive = self.0.open(&transfer::Storage::on_volume("backups", "shop/cache")).unwrap();
         Archive { storage: Box::new(Hooked { files: archive.storage, hook }), ..archive }
     }
 
-    /// Runs `transfer`, and holds the `nth` request for a file with this end while `fault` runs.
+    /// Runs `transfer`, and blocks the `nth` request whose path ends with `end` while `fault` runs.
     pub(crate) fn interrupt<T: Send>(
         &self,
         (nth, end): (usize, &'static str),

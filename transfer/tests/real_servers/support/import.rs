@@ -1,4 +1,4 @@
-//! Runs an import beside a test, which steers it as the operator does.
+//! Runs an import in the background, with the test acting as the operator.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -13,7 +13,7 @@ use valkey_cluster_transfer::{Following, ImportedServer, Progress, Result, impor
 
 use super::{Cluster, beside, valkey, wait_until};
 
-/// How long a source has to be without a write, in tests that are not about that.
+/// A short cutover idle time, for tests that do not exercise the idle check.
 const IDLE: Duration = Duration::from_millis(50);
 
 /// Starts a cluster with the settings that it has during an import.
@@ -22,13 +22,14 @@ pub(crate) fn start_target(line: &str, shape: (u16, u16)) -> Cluster {
     Cluster::start(&valkey(line), shape, &format!("import-mode yes\n{databases}"))
 }
 
-/// Returns a source without a login.
+/// Returns a source without credentials.
 pub(crate) fn source_at(server: &Server) -> ImportedServer {
     let settings = transfer::Server { address: server.addr().to_string(), ..transfer::Server::default() };
     ImportedServer { settings, ..ImportedServer::default() }
 }
 
-/// Returns a filter that leaves out these patterns, and takes only these databases if there are any.
+/// Returns a filter that excludes these patterns and selects these databases, or all databases if the
+/// list is empty.
 pub(crate) fn filter(excluded: &[&str], databases: &[u64]) -> KeyFilter {
     KeyFilter {
         excluded: excluded.iter().map(|pattern| (*pattern).to_owned()).collect(),
@@ -41,7 +42,7 @@ pub(crate) fn import_once(task: &Task, source: &ImportedServer) -> Result<Loaded
     import(task, &Cluster::access(RESTORE_USER), source, None, &Progress::default())
 }
 
-/// Runs `meanwhile` once the import follows, and then cuts over.
+/// Runs `meanwhile` once the import is following its source, and then cuts over.
 pub(crate) fn follow(
     task: &Task,
     source: &ImportedServer,
@@ -59,7 +60,7 @@ pub(crate) fn follow_with_idle_time(
     let running =
         Import { progress: Progress::default(), follow: Mutex::new(Follow::On), has_ended: false.into() };
     let run = |goes_on: &dyn Fn() -> bool| {
-        // Only a test that has failed gets as far as that.
+        // Force the cutover if the test has panicked, so that this thread exits.
         let follow = || if goes_on() { *running.follow.lock().unwrap() } else { Follow::ForcedOff };
         let following = Following::new(&follow, Findings::default()).with_idle_time(idle);
         let result =
@@ -80,7 +81,7 @@ pub(crate) fn follow_with_idle_time(
     beside(run, steer).0
 }
 
-/// An import that is to follow its source.
+/// A running import in follow mode.
 pub(crate) struct Import {
     pub(crate) progress: Progress,
     follow: Mutex<Follow>,
@@ -106,7 +107,7 @@ impl Import {
         });
     }
 
-    /// Asks for the cutover, and waits until it is refused with these words.
+    /// Requests the cutover, and waits until it is rejected with a message that contains `words`.
     #[track_caller]
     pub(crate) fn expect_refusal(&self, words: &str) {
         self.tell(Follow::Off);

@@ -1,4 +1,4 @@
-//! Runs the Pod of the journal as a thread, and plays the operator's part.
+//! Runs the journal Pod as a thread, with the test acting as the operator.
 
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
@@ -17,12 +17,12 @@ pub(crate) fn now() -> Moment {
     Moment(jiff::Timestamp::now().as_millisecond())
 }
 
-/// Returns the task of a cluster that has a journal.
+/// Enables the journal in a task.
 pub(crate) fn with_journal(task: Task) -> Task {
     Task { journal: Some(JournalLink::default()), ..task }
 }
 
-/// Restores the data of a time.
+/// Restores to a point in time.
 pub(crate) fn restore_at(target: &Cluster, archive: &Archive, time: Moment) -> Result<Loaded> {
     restore_choosing(
         &target.task(),
@@ -50,7 +50,7 @@ impl Surroundings for Fixed {
     }
 }
 
-/// A Pod of the journal. Dropping it is a crash: it stores nothing more.
+/// A simulated journal Pod. Dropping it simulates a crash, so nothing more is stored.
 pub(crate) struct JournalPod {
     task: Task,
     surroundings: Arc<Fixed>,
@@ -72,7 +72,7 @@ impl JournalPod {
         Self { task, surroundings, progress, thread: Some(thread) }
     }
 
-    /// Starts the first Pod with the default interval, and makes the backup that it asks for.
+    /// Starts the first Pod with the default interval, and takes the base backup that it requests.
     pub(crate) fn recording(cluster: &Cluster, archive: Archive) -> Self {
         let this = Self::start(cluster, archive, Duration::from_secs(1));
         this.back_up_on_request();
@@ -83,7 +83,8 @@ impl JournalPod {
         self.progress.journal()
     }
 
-    /// Waits until it asks for a backup, makes one, and waits until the journal is whole.
+    /// Waits for the journal to request a backup, takes it, and waits until the journal covers all
+    /// slots.
     pub(crate) fn back_up_on_request(&self) {
         wait_until("the journal asks for a backup", || self.report().wants_backup.is_some());
         let settings = (&Retention::new(9, 0), Consistency::Shard);
@@ -103,12 +104,12 @@ impl JournalPod {
         });
     }
 
-    /// Deletes the Pod with a long grace period.
+    /// Simulates deleting the Pod with a long grace period.
     pub(crate) fn terminate(&self) {
         self.surroundings.deadline.get_or_init(|| Instant::now() + Duration::from_mins(10));
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits for the Pod to exit.
     pub(crate) fn join(mut self) -> Result<()> {
         let thread = self.thread.take().unwrap();
         wait_until("the Pod has ended", || thread.is_finished());

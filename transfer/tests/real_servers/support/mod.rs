@@ -1,4 +1,4 @@
-//! Clusters, their data, and a storage with faults.
+//! Test helpers: clusters, test data, and storage with fault injection.
 
 pub(crate) mod bucket;
 mod cluster;
@@ -18,7 +18,7 @@ pub(crate) use folder::{
     Folder, KEY, Secrets, back_up, back_up_keeping, back_up_pausing, on_volume, restore, restore_choosing,
 };
 
-/// Limit for every wait, whatever else the machine does.
+/// Timeout for every wait, generous enough for a busy machine.
 const LIMIT: Duration = Duration::from_mins(1);
 
 #[track_caller]
@@ -36,7 +36,8 @@ pub(crate) fn assert_refused<T: std::fmt::Debug>(result: Result<T>, words: &str)
     assert!(error.contains(words), "{words:?} is not in: {error}");
 }
 
-/// Runs `background` until `foreground` has ended, also by a panic. It has to ask whether to go on.
+/// Runs `background` on a thread until `foreground` returns or panics. `background` must poll the
+/// callback that it is given, and stop when that returns `false`.
 pub(crate) fn beside<B: Send, F>(
     background: impl FnOnce(&dyn Fn() -> bool) -> B + Send,
     foreground: impl FnOnce() -> F,
