@@ -8,8 +8,8 @@ use valkey_cluster_core::model::valkey_config::{SYNC_DELAY, SYNCS_WAIT};
 use valkey_cluster_transfer::Error;
 
 use crate::support::{
-    Cluster, Folder, assert_equal, assert_refused, back_up, beside, call, clusters, contents, count, fill,
-    fill_parts, restore, valkey, wait_until,
+    Cluster, Folder, assert_equal, assert_refused, back_up, call, clusters, contents, count, fill,
+    fill_parts, restore, valkey, wait_until, with_background,
 };
 
 /// Fault injection point: the first shard's snapshot has started, and most of it is still unread.
@@ -36,13 +36,13 @@ fn survives(consistency: Consistency, fault: impl FnOnce(&mut Cluster)) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_shard_is_read_again_if_its_source_dies() {
+fn retries_shard_when_source_dies() {
     survives(Consistency::Shard, |source| source.replicas[0].kill());
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn all_shards_of_one_moment_are_read_again_if_a_source_is_promoted() {
+fn retries_cluster_wide_snapshot_after_failover() {
     survives(Consistency::Cluster, |source| {
         source.client().run("INCR {a}later; WAIT 1 0");
         source.fail_over(0);
@@ -51,7 +51,7 @@ fn all_shards_of_one_moment_are_read_again_if_a_source_is_promoted() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_shard_is_read_again_if_the_storage_hangs_until_the_node_gives_up() {
+fn retries_shard_after_storage_hang() {
     survives(Consistency::Shard, |source| {
         let replica = &source.replicas[0];
         call(&source.primaries[0], "CONFIG SET repl-ping-replica-period 1");
@@ -63,7 +63,7 @@ fn a_shard_is_read_again_if_the_storage_hangs_until_the_node_gives_up() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_backup_that_fails_leaves_nothing_and_deletes_nothing() {
+fn failed_backup_leaves_storage_unchanged() {
     let [source] = clusters([Cluster::start(&valkey("9."), (2, 0), "")]);
     fill_parts(&source);
     let (task, folder) = (source.task(), Folder::new());
@@ -107,7 +107,7 @@ fn a_backup_that_fails_leaves_nothing_and_deletes_nothing() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn there_is_no_backup_while_a_shard_has_no_primary() {
+fn fails_when_shard_has_no_primary() {
     let [mut source] = clusters([Cluster::start(&valkey("9."), (2, 0), "")]);
     source.primaries[1].kill();
     let folder = Folder::new();
@@ -118,7 +118,7 @@ fn there_is_no_backup_while_a_shard_has_no_primary() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn under_a_memory_limit_the_backup_allows_only_its_own_fork() {
+fn blocks_other_forks_under_memory_limit() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 1), "")]);
     fill_parts(&source);
     source.wait_until_whole();
@@ -137,7 +137,7 @@ fn under_a_memory_limit_the_backup_allows_only_its_own_fork() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_backup_of_a_primary_gives_way_to_a_new_replica() {
+fn primary_backup_yields_to_full_sync() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
     fill_parts(&source);
     let (task, folder) = (source.task(), Folder::new());
@@ -158,7 +158,7 @@ fn a_backup_of_a_primary_gives_way_to_a_new_replica() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn writers_are_paused_while_the_fork_has_little_room_and_there_is_no_fork_without_room() {
+fn low_memory_throttles_writers_or_prevents_fork() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 1), "")]);
     fill_parts(&source);
     source.wait_until_whole();
@@ -172,15 +172,16 @@ fn writers_are_paused_while_the_fork_has_little_room_and_there_is_no_fork_withou
     assert_refused(back_up(&task(0), &folder.plain(), Consistency::Shard), "memory");
     assert_eq!(count(replica, "total_forks"), forks);
     let is_paused = || call(primary, "INFO clients").text().contains("paused_reason:client_pause");
-    let write = |goes_on: &dyn Fn() -> bool| {
+    let write = |keep_running: &dyn Fn() -> bool| {
         let mut client = source.client();
-        while goes_on() {
+        while keep_running() {
             client.run("INCR count");
         }
     };
     let task = task(256 << 20);
     let wait = || wait_until("the writers are paused", is_paused);
-    let ((), made) =
-        beside(write, || folder.interrupt(FIRST_PART, |to| back_up(&task, to, Consistency::Shard), wait));
+    let ((), made) = with_background(write, || {
+        folder.interrupt(FIRST_PART, |to| back_up(&task, to, Consistency::Shard), wait)
+    });
     assert!(made.unwrap().recent[0].keys >= 48 && !is_paused());
 }

@@ -24,13 +24,13 @@ use crate::support::bucket::{Bucket, Fault, s3_bucket, s3_login, s3_storage};
 use crate::support::{Cluster, back_up, clusters, on_volume, restore, valkey};
 
 /// The name of the test, which re-executes itself for each transfer to measure memory usage.
-const NAME: &str = "benchmark::by_hand_transfers_are_compared_with_valkey_cli";
+const NAME: &str = "benchmark::by_hand_transfers_vs_valkey_cli";
 /// Pairs of key count and value size in bytes.
 const DATA: [(usize, usize); 3] = [(1_000_000, 100), (75_000, 4000), (750_000, 4000)];
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and VALKEY_CLI"]
-fn by_hand_transfers_are_compared_with_valkey_cli() {
+fn by_hand_transfers_vs_valkey_cli() {
     if let Ok(order) = std::env::var("TRANSFER") {
         return transfer_and_report(&order);
     }
@@ -45,30 +45,32 @@ fn by_hand_transfers_are_compared_with_valkey_cli() {
                 cli.arg("--pipe").stdin(File::open(file(shard, "in")).unwrap())
             })
         };
-        let compare = |kind: &str, bar: f64| {
+        let compare = |kind: &str, baseline: f64| {
             let (seconds, peak) = transfer_in_child(kind, &cluster.task(), folder.path().to_str().unwrap());
-            let share = bar / seconds;
-            println!("| {keys} × {size} B | {kind} | {seconds:.2} | {bar:.2} | {share:.2} | {peak} MiB |");
+            let share = baseline / seconds;
+            println!(
+                "| {keys} × {size} B | {kind} | {seconds:.2} | {baseline:.2} | {share:.2} | {peak} MiB |"
+            );
             assert_has_keys(&cluster, keys);
         };
         (0..3).for_each(|shard| write_sets(shard, keys, size, &file(shard.into(), "in")));
         pipe();
-        let bar = run_clients(&cluster, |shard, cli| cli.arg("--rdb").arg(file(shard, "rdb")));
+        let baseline = run_clients(&cluster, |shard, cli| cli.arg("--rdb").arg(file(shard, "rdb")));
         cluster.wait_for_forks();
-        compare("backup", bar);
+        compare("backup", baseline);
         (0..3).for_each(|shard| write_restores(&file(shard, "rdb"), &file(shard, "in")));
-        let bar = pipe();
+        let baseline = pipe();
         cluster.call_all("FLUSHALL SYNC");
-        compare("restore", bar);
+        compare("restore", baseline);
     }
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and VALKEY_CLI"]
-fn by_hand_a_slow_and_failing_bucket_is_compared_with_a_perfect_one() {
+fn by_hand_flaky_vs_healthy_bucket() {
     let [cluster] = clusters([Cluster::start(&valkey("9."), (3, 0), "rdbcompression no\nhz 10")]);
-    let (perfect, random) = (Bucket::start(|_| None), Mutex::new(StdRng::seed_from_u64(1)));
-    let poor = Bucket::start(move |_| {
+    let (healthy, random) = (Bucket::start(|_| None), Mutex::new(StdRng::seed_from_u64(1)));
+    let flaky = Bucket::start(move |_| {
         std::thread::sleep(Duration::from_millis(100));
         let percent = random.lock().unwrap().random_range(0..100);
         [Fault::error(503, "SlowDown"), Fault::Reset].into_iter().nth(percent)
@@ -81,7 +83,7 @@ fn by_hand_a_slow_and_failing_bucket_is_compared_with_a_perfect_one() {
         cluster.call_all("FLUSHALL SYNC");
         run_clients(&cluster, |shard, cli| cli.arg("--pipe").stdin(File::open(file(shard)).unwrap()));
         for kind in ["backup", "restore"] {
-            let [(bar, _), (seconds, peak)] = [&perfect, &poor].map(|bucket| {
+            let [(baseline, _), (seconds, peak)] = [&healthy, &flaky].map(|bucket| {
                 cluster.wait_for_forks();
                 if kind == "restore" {
                     cluster.call_all("FLUSHALL SYNC");
@@ -91,12 +93,12 @@ fn by_hand_a_slow_and_failing_bucket_is_compared_with_a_perfect_one() {
                 figures
             });
             println!(
-                "| {keys} × {size} B | {kind} | {seconds:.2} | {bar:.2} | {:.2} | {peak} MiB |",
-                bar / seconds
+                "| {keys} × {size} B | {kind} | {seconds:.2} | {baseline:.2} | {:.2} | {peak} MiB |",
+                baseline / seconds
             );
         }
-        perfect.clear();
-        poor.clear();
+        healthy.clear();
+        flaky.clear();
     }
 }
 
@@ -121,23 +123,23 @@ pub(crate) fn run_clients(cluster: &Cluster, prepare: impl Fn(usize, &mut Comman
     began.elapsed().as_secs_f64()
 }
 
-/// Runs a transfer in a child process. Returns its duration in seconds and its peak RSS in MiB. `place`
+/// Runs a transfer in a child process. Returns its duration in seconds and its peak RSS in MiB. `location`
 /// is a directory or a bucket URL.
-pub(crate) fn transfer_in_child(kind: &str, task: &Task, place: &str) -> (f64, u64) {
+pub(crate) fn transfer_in_child(kind: &str, task: &Task, location: &str) -> (f64, u64) {
     let mut child = Command::new(std::env::current_exe().unwrap());
     child.envs([RETURN_BUFFERS]);
-    child.env("TRANSFER", serde_json::to_string(&(kind, task, place)).unwrap());
+    child.env("TRANSFER", serde_json::to_string(&(kind, task, location)).unwrap());
     let output = child.args([NAME, "--ignored", "--nocapture"]).output().unwrap();
     let report = String::from_utf8_lossy(&output.stderr);
     serde_json::from_str(&report).unwrap_or_else(|_| panic!("{report}"))
 }
 
 fn transfer_and_report(order: &str) {
-    let (kind, task, place): (String, Task, String) = serde_json::from_str(order).unwrap();
-    let archive = if place.starts_with("http://") {
-        s3_login().open(&s3_storage(s3_bucket(&place))).unwrap()
+    let (kind, task, location): (String, Task, String) = serde_json::from_str(order).unwrap();
+    let archive = if location.starts_with("http://") {
+        s3_login().open(&s3_storage(s3_bucket(&location))).unwrap()
     } else {
-        Archive { memory_limit: 1 << 30, ..on_volume(Path::new(&place), "backups") }
+        Archive { memory_limit: 1 << 30, ..on_volume(Path::new(&location), "backups") }
     };
     let began = Instant::now();
     if kind == "backup" {

@@ -47,7 +47,7 @@ fn recording() -> (Bucket, Arc<Mutex<Vec<Request>>>) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_backup_and_a_restore_outlast_a_failure_of_each_request() {
+fn survives_one_failure_per_request() {
     let [source, target] = clusters([2, 1].map(|shards| Cluster::start(&valkey("9."), (shards, 0), "")));
     fill_parts(&source);
     let (attempts, failures) = (Mutex::new(BTreeMap::new()), AtomicUsize::new(0));
@@ -72,17 +72,17 @@ fn a_backup_and_a_restore_outlast_a_failure_of_each_request() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn later_parts_do_not_wait_for_a_slow_one() {
+fn slow_part_does_not_block_others() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
     fill_parts(&source);
     let (is_uploaded, is_downloaded) = (AtomicBool::new(false), AtomicBool::new(false));
     let bucket = Bucket::start(move |request| {
-        for (method, later, has_come) in
+        for (method, later, was_requested) in
             [("PUT", "000005.zst", &is_uploaded), ("GET", "000003.zst", &is_downloaded)]
         {
-            has_come.fetch_or(request.is(method, later), SeqCst);
+            was_requested.fetch_or(request.is(method, later), SeqCst);
             if request.is(method, "000000.zst") {
-                wait_until("a later part is requested", || has_come.load(SeqCst));
+                wait_until("a later part is requested", || was_requested.load(SeqCst));
             }
         }
         None
@@ -92,12 +92,12 @@ fn later_parts_do_not_wait_for_a_slow_one() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_storage_that_changes_a_byte_fails_the_backup_and_loses_no_older_one() {
+fn corrupt_upload_fails_and_keeps_older_backups() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
     let changed = Arc::new(Mutex::new("nothing"));
-    let of_rule = Arc::clone(&changed);
+    let changed_file = Arc::clone(&changed);
     let bucket = Bucket::start(move |request| {
-        request.is("PUT", *of_rule.lock().unwrap()).then_some(Fault::ChangedByte)
+        request.is("PUT", *changed_file.lock().unwrap()).then_some(Fault::ChangedByte)
     });
     let make = || {
         source.wait_for_forks();
@@ -114,7 +114,7 @@ fn a_storage_that_changes_a_byte_fails_the_backup_and_loses_no_older_one() {
 }
 
 #[test]
-fn uploads_have_a_checksum_for_object_lock_unless_the_storage_rejects_it() {
+fn uploads_send_checksum_unless_rejected() {
     let has_checksum = |request: &Request| request.headers.contains_key("x-amz-checksum-sha256");
     let locked = Bucket::start(move |r| {
         (r.method == "PUT" && !has_checksum(r)).then(|| Fault::error(400, "InvalidRequest"))
@@ -134,7 +134,7 @@ fn uploads_have_a_checksum_for_object_lock_unless_the_storage_rejects_it() {
 }
 
 #[test]
-fn uploads_request_the_server_side_encryption_of_the_spec() {
+fn uploads_request_server_side_encryption() {
     for (encryption, algorithm, key) in [
         (ServerSideEncryption::Kms(Some("alias/backups".to_owned())), "aws:kms", Some("alias/backups")),
         (ServerSideEncryption::Kms(None), "aws:kms", None),
@@ -152,7 +152,7 @@ fn uploads_request_the_server_side_encryption_of_the_spec() {
 
 /// The hostname is only passed to the loopback proxy, and is never resolved.
 #[test]
-fn a_virtual_hosted_bucket_is_reached_through_a_proxy_with_a_login() {
+fn virtual_hosted_bucket_uses_authenticated_proxy() {
     let (proxy, requests) = recording();
     let bucket = transfer::Bucket { is_virtual_hosted: true, ..s3_bucket("http://s3.localhost:9") };
     let proxy = Some(Proxy { url: proxy.endpoint.clone(), secret: Some("proxy".to_owned()) });
@@ -165,14 +165,14 @@ fn a_virtual_hosted_bucket_is_reached_through_a_proxy_with_a_login() {
 }
 
 #[test]
-fn a_missing_secret_is_named_with_all_its_keys() {
+fn missing_secret_error_lists_required_keys() {
     let (server, _) = recording();
     let opened = Secrets::new().open(&s3_storage(s3_bucket(&server.endpoint)));
     assert_refused(opened.map(drop), "create it with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
 }
 
 #[test]
-fn a_bucket_of_google_is_used_with_a_key_file() {
+fn gcs_authenticates_with_key_file() {
     let (server, _) = recording();
     let key = r#"{"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": true}"#;
     let (name, endpoint, secret) = (BUCKET.to_owned(), Some(server.endpoint), Some("key".to_owned()));
@@ -187,7 +187,7 @@ fn a_bucket_of_google_is_used_with_a_key_file() {
 }
 
 #[test]
-fn a_container_of_azure_is_used_with_the_token_of_the_service_account() {
+fn azure_authenticates_with_workload_identity() {
     let server = Bucket::start(|request| {
         if request.is("POST", "/tenant/oauth2/v2.0/token") {
             return Some(Fault::Reply(200, r#"{"access_token": "granted", "expires_in": 3600}"#.to_owned()));
@@ -211,7 +211,7 @@ fn a_container_of_azure_is_used_with_the_token_of_the_service_account() {
 }
 
 #[test]
-fn each_refusal_is_one_sentence_with_a_remedy_and_without_a_secret() {
+fn errors_suggest_fix_and_redact_secrets() {
     let echo = format!(
         "<Error><Code>SignatureDoesNotMatch</Code><Message>No {SECRET_KEY}\nhere</Message><Body>x</Body></Error>"
     );
@@ -245,7 +245,7 @@ fn each_refusal_is_one_sentence_with_a_remedy_and_without_a_secret() {
 }
 
 #[test]
-fn an_endpoint_with_another_protocol_is_named_without_the_words_of_a_library() {
+fn reports_wrong_endpoint_protocol() {
     let page = "<!doctype html><html><head><meta charset=\"utf-8\"></head></html>";
     let console = Bucket::start(move |_| Some(Fault::Reply(200, page.to_owned())));
     assert_refused(
@@ -266,7 +266,7 @@ fn an_endpoint_with_another_protocol_is_named_without_the_words_of_a_library() {
 }
 
 #[test]
-fn the_404_of_a_gateway_is_no_missing_file() {
+fn distinguishes_gateway_404_from_missing_file() {
     let bucket = Bucket::start(|request| {
         request.is("GET", "/file").then(|| Fault::Reply(404, "no backend".to_owned()))
     });
@@ -277,7 +277,7 @@ fn the_404_of_a_gateway_is_no_missing_file() {
 }
 
 #[test]
-fn a_name_or_a_secret_that_cannot_be_sent_is_refused_before_any_request() {
+fn rejects_invalid_settings_before_any_request() {
     let (server, requests) = recording();
     let usual = || s3_bucket(&server.endpoint);
     for (bucket, words) in [

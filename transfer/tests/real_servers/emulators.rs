@@ -52,7 +52,7 @@ impl Drop for Emulator {
 fn relay_to(emulator: &str) -> String {
     let (listener, host) = (TcpListener::bind("127.0.0.1:0").unwrap(), emulator.replace("http://", ""));
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let pass_on = move |client: TcpStream| -> io::Result<u64> {
+    let forward = move |client: TcpStream| -> io::Result<u64> {
         let mut client = BufReader::new(client);
         let (mut request, body) = read_request(&mut client)?;
         if request.method == "PUT" {
@@ -79,7 +79,7 @@ fn relay_to(emulator: &str) -> String {
         write!(client.get_mut(), "{status}{tag}")?;
         io::copy(&mut server, client.get_mut())
     };
-    std::thread::spawn(move || listener.incoming().flatten().for_each(|client| drop(pass_on(client))));
+    std::thread::spawn(move || listener.incoming().flatten().for_each(|client| drop(forward(client))));
     url
 }
 
@@ -111,7 +111,7 @@ fn assert_round_trip(archive: &Archive) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and EMULATORS"]
-fn by_hand_emulator_of_azure() {
+fn by_hand_emulator_azure() {
     let key = "YSBrZXkgb2YgdGhlc2UgdGVzdHM=";
     let (_azurite, url) = Emulator::start("node_modules/.bin/azurite-blob", |command, port| {
         command.env("AZURITE_ACCOUNTS", format!("account:{key}"));
@@ -121,10 +121,10 @@ fn by_hand_emulator_of_azure() {
     let endpoint = format!("{url}/account");
     let open = |container: &str, entry, value: &str| {
         let (account, name, secret) = ("account".to_owned(), container.to_owned(), Some("key".to_owned()));
-        let place =
+        let location =
             AzureContainer { account, name, endpoint: Some(endpoint.clone()), secret, ca_secret: None };
         let pod = Secrets::new().with_default_memory().with_file(folders::LOGIN, entry, value);
-        pod.open(&storage_in(Place::Azure(place))).unwrap()
+        pod.open(&storage_in(Place::Azure(location))).unwrap()
     };
     let prepare = |container| {
         output_of(Command::new("node").current_dir(installed()).args([
@@ -150,7 +150,7 @@ fn by_hand_emulator_of_azure() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and EMULATORS"]
-fn by_hand_emulator_of_google() {
+fn by_hand_emulator_gcs() {
     let data = tempfile::tempdir().unwrap();
     std::fs::create_dir(data.path().join(BUCKET)).unwrap();
     let (_server, url) = Emulator::start("fake-gcs-server", |command, port| {
@@ -169,7 +169,7 @@ fn by_hand_emulator_of_google() {
     // The client signs its own token with this key, so it does not contact a token service.
     let private_key = output_of(Command::new("openssl").args(["genpkey", "-algorithm", "RSA"]));
     let key = serde_json::json!({ "private_key": private_key, "private_key_id": "id", "client_email": "me@example.com" });
-    let place = GcsBucket {
+    let location = GcsBucket {
         name: BUCKET.to_owned(),
         endpoint: Some(relay_to(&url)),
         secret: Some("key".to_owned()),
@@ -180,5 +180,5 @@ fn by_hand_emulator_of_google() {
         secret_keys::GCS_KEY_FILE,
         &key.to_string(),
     );
-    assert_round_trip(&pod.open(&storage_in(Place::Gcs(place))).unwrap());
+    assert_round_trip(&pod.open(&storage_in(Place::Gcs(location))).unwrap());
 }

@@ -18,14 +18,14 @@ use crate::support::{
 };
 
 /// A single-shard cluster and its backup directory.
-struct Shop {
+struct Fixture {
     cluster: Cluster,
     folder: Folder,
     task: Task,
     keep: Retention,
 }
 
-impl Shop {
+impl Fixture {
     fn new() -> Self {
         let [cluster] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
         let mut task = cluster.task();
@@ -40,7 +40,7 @@ impl Shop {
         back_up_keeping(&self.task, &self.folder.plain(), (&self.keep, Shard)).unwrap()
     }
 
-    fn name_of_backup(&self, order: &str) -> String {
+    fn back_up_and_get_name(&self, order: &str) -> String {
         self.back_up(order).recent.remove(0).name
     }
 
@@ -65,38 +65,38 @@ fn copy_folder(from: &Path, to: &Path) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn the_backup_before_a_loss_stays_and_stops_latest_until_it_is_released() {
-    let mut shop = Shop::new();
-    let good = shop.name_of_backup("paid");
+fn holds_pre_loss_backup_until_released() {
+    let mut fixture = Fixture::new();
+    let good = fixture.back_up_and_get_name("paid");
     let (mark, last_good) = (Fingerprint::new("loss"), Some(good.clone()));
-    shop.task.origin = Origin { mark, cause: LineageCause::ShardLost, last_good, ..Origin::default() };
-    let (_, after) = (shop.back_up("lost"), shop.back_up("lost"));
-    assert_eq!(shop.folder.names(), [&*good, &after.recent[0].name]);
+    fixture.task.origin = Origin { mark, cause: LineageCause::ShardLost, last_good, ..Origin::default() };
+    let (_, after) = (fixture.back_up("lost"), fixture.back_up("lost"));
+    assert_eq!(fixture.folder.names(), [&*good, &after.recent[0].name]);
     assert_eq!(
         (&after.held[0].backup.name, after.held[0].reason),
         (&good, HoldReason::Before(LineageCause::ShardLost))
     );
     assert_refused(
-        shop.restore(&BackupChoice::Latest),
+        fixture.restore(&BackupChoice::Latest),
         &format!("{good} (1 keys, the last before the loss of a shard)"),
     );
-    shop.keep.released.insert(good);
-    assert_eq!(shop.back_up("new").held, []);
-    assert_eq!(shop.folder.names().len(), 1);
-    assert_eq!(shop.restore(&BackupChoice::Latest).unwrap().0, "new");
+    fixture.keep.released.insert(good);
+    assert_eq!(fixture.back_up("new").held, []);
+    assert_eq!(fixture.folder.names().len(), 1);
+    assert_eq!(fixture.restore(&BackupChoice::Latest).unwrap().0, "new");
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_flush_that_the_operator_does_not_know_of_begins_a_lineage() {
-    let shop = Shop::new();
-    let mut client = shop.cluster.client();
+fn unobserved_flush_starts_new_lineage() {
+    let fixture = Fixture::new();
+    let mut client = fixture.cluster.client();
     for at in 0..100 {
         client.run(&format!("SET key:{at} value"));
     }
-    let good = shop.name_of_backup("paid");
+    let good = fixture.back_up_and_get_name("paid");
     client.run("FLUSHALL");
-    let (_, after) = (shop.back_up("flushed"), shop.back_up("flushed"));
+    let (_, after) = (fixture.back_up("flushed"), fixture.back_up("flushed"));
     assert_eq!(
         (&after.held[0].backup.name, after.held[0].reason),
         (&good, HoldReason::Before(LineageCause::KeysVanished))
@@ -105,49 +105,49 @@ fn a_flush_that_the_operator_does_not_know_of_begins_a_lineage() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn only_a_complete_restore_of_the_newest_backup_continues_its_lineage() {
-    let mut shop = Shop::new();
-    shop.keep.last = 9;
-    let (old, newest) = (shop.name_of_backup("old"), shop.name_of_backup("newest"));
-    shop.recreate("bbbbbbbb", LineageCause::Restored, Some(&newest));
+fn only_complete_latest_restore_continues_lineage() {
+    let mut fixture = Fixture::new();
+    fixture.keep.last = 9;
+    let (old, newest) = (fixture.back_up_and_get_name("old"), fixture.back_up_and_get_name("newest"));
+    fixture.recreate("bbbbbbbb", LineageCause::Restored, Some(&newest));
     assert_eq!(
-        shop.restore(&BackupChoice::LatestOwn).unwrap().0,
+        fixture.restore(&BackupChoice::LatestOwn).unwrap().0,
         "newest",
         "a refill before its first backup"
     );
-    let later = shop.name_of_backup("later");
-    assert_eq!(shop.restore(&BackupChoice::Latest).unwrap().0, "later");
-    let (order, loaded) = shop.restore(&BackupChoice::Named(old.clone())).unwrap();
+    let later = fixture.back_up_and_get_name("later");
+    assert_eq!(fixture.restore(&BackupChoice::Latest).unwrap().0, "later");
+    let (order, loaded) = fixture.restore(&BackupChoice::Named(old.clone())).unwrap();
     assert!(order == "old" && loaded.is_complete && loaded.warning.unwrap().contains(&later));
     for (uid, cause, source) in [
         ("cccccccc", LineageCause::Restored, Some(&*old)),
         ("dddddddd", LineageCause::RestoreIncomplete, Some(&later)),
         ("eeeeeeee", LineageCause::StartedEmpty, None),
     ] {
-        shop.recreate(uid, cause, source);
-        let made = shop.back_up("damaged");
+        fixture.recreate(uid, cause, source);
+        let made = fixture.back_up("damaged");
         assert_eq!(made.held.iter().map(|held| &held.backup.name).collect::<Vec<_>>(), [&later], "{cause}");
-        assert_refused(shop.restore(&BackupChoice::Latest), &later);
-        fs::remove_dir_all(shop.folder.path().join(&made.recent[0].name)).unwrap();
+        assert_refused(fixture.restore(&BackupChoice::Latest), &later);
+        fs::remove_dir_all(fixture.folder.path().join(&made.recent[0].name)).unwrap();
     }
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn two_clusters_in_one_folder_notice_each_other_and_latest_takes_neither() {
-    let mut shop = Shop::new();
-    let (production, own) = (shop.task.clone(), shop.name_of_backup("paid"));
-    shop.recreate("bbbbbbbb", LineageCause::Restored, Some(&own));
-    "rehearsal".clone_into(&mut shop.task.cluster.name);
+fn shared_folder_makes_latest_ambiguous() {
+    let mut fixture = Fixture::new();
+    let (production, own) = (fixture.task.clone(), fixture.back_up_and_get_name("paid"));
+    fixture.recreate("bbbbbbbb", LineageCause::Restored, Some(&own));
+    "rehearsal".clone_into(&mut fixture.task.cluster.name);
     assert_refused(
-        shop.restore(&BackupChoice::Latest),
+        fixture.restore(&BackupChoice::Latest),
         &format!("{own} (1 keys, the newest, from shop/cache)"),
     );
-    assert_eq!(shop.restore(&BackupChoice::LatestOfAny).unwrap().1.cluster.as_deref(), Some("shop/cache"));
-    assert_eq!(shop.back_up("TEST").held[0].reason, HoldReason::OtherCluster);
-    shop.task = production;
-    assert_refused(shop.restore(&BackupChoice::Latest), "from shop/rehearsal");
-    let made = shop.back_up("paid");
+    assert_eq!(fixture.restore(&BackupChoice::LatestOfAny).unwrap().1.cluster.as_deref(), Some("shop/cache"));
+    assert_eq!(fixture.back_up("TEST").held[0].reason, HoldReason::OtherCluster);
+    fixture.task = production;
+    assert_refused(fixture.restore(&BackupChoice::Latest), "from shop/rehearsal");
+    let made = fixture.back_up("paid");
     assert_eq!(
         (made.held[0].reason, made.recent[1].cluster.as_deref()),
         (HoldReason::OtherCluster, Some("shop/rehearsal"))
@@ -156,30 +156,31 @@ fn two_clusters_in_one_folder_notice_each_other_and_latest_takes_neither() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_name_from_the_future_is_reported_and_deletes_nothing() {
-    let mut shop = Shop::new();
-    shop.keep = Retention::new(1, 14);
-    let (_, newest) = (shop.back_up("first"), shop.name_of_backup("second"));
+fn reports_future_timestamp_without_deleting_backups() {
+    let mut fixture = Fixture::new();
+    fixture.keep = Retention::new(1, 14);
+    let (_, newest) = (fixture.back_up("first"), fixture.back_up_and_get_name("second"));
     let future = format!("2999{}", &newest[4..]);
-    copy_folder(&shop.folder.path().join(&newest), &shop.folder.path().join(&future));
-    let made = shop.back_up("third");
+    copy_folder(&fixture.folder.path().join(&newest), &fixture.folder.path().join(&future));
+    let made = fixture.back_up("third");
     assert!(
         made.findings[0].starts_with(&format!("backup {future} has a future timestamp in its name")),
         "{made:?}"
     );
-    assert!(shop.folder.names().len() == 4 && made.recent[0].name < future && made.held.is_empty());
-    assert_eq!(shop.restore(&BackupChoice::Latest).unwrap().0, "third");
+    assert!(fixture.folder.names().len() == 4 && made.recent[0].name < future && made.held.is_empty());
+    assert_eq!(fixture.restore(&BackupChoice::Latest).unwrap().0, "third");
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_pinned_backup_stays_and_what_is_wrong_in_the_folder_is_reported() {
-    let mut shop = Shop::new();
-    let encrypted = shop.folder.encrypted(KEY, &[]);
-    let pinned = back_up_keeping(&shop.task, &encrypted, (&shop.keep, Shard)).unwrap().recent.remove(0).name;
-    shop.keep.pinned = [pinned.clone(), "20200101T000000Z-00000000".to_owned()].into();
-    let (_, made) = (shop.back_up("first"), shop.back_up("second"));
-    assert_eq!(shop.folder.names(), [&*pinned, &made.recent[0].name]);
+fn keeps_pinned_backup_and_reports_problems() {
+    let mut fixture = Fixture::new();
+    let encrypted = fixture.folder.encrypted(KEY, &[]);
+    let pinned =
+        back_up_keeping(&fixture.task, &encrypted, (&fixture.keep, Shard)).unwrap().recent.remove(0).name;
+    fixture.keep.pinned = [pinned.clone(), "20200101T000000Z-00000000".to_owned()].into();
+    let (_, made) = (fixture.back_up("first"), fixture.back_up("second"));
+    assert_eq!(fixture.folder.names(), [&*pinned, &made.recent[0].name]);
     assert!(
         made.findings[0].starts_with("the pinned backup 20200101T000000Z-00000000 is not in"),
         "{made:?}"
@@ -192,12 +193,13 @@ fn a_pinned_backup_stays_and_what_is_wrong_in_the_folder_is_reported() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn verify_finds_a_damage_and_a_refill_then_takes_an_older_backup() {
-    let mut shop = Shop::new();
-    shop.keep.last = 9;
-    let [first, older, newest] = ["first", "older", "newest"].map(|order| shop.name_of_backup(order));
-    let check = |name: &str| verify(&shop.folder.plain(), name, &Progress::default());
-    let file = |backup: &str, name: &str| shop.folder.path().join(backup).join(name);
+fn verify_detects_damage_and_refill_falls_back() {
+    let mut fixture = Fixture::new();
+    fixture.keep.last = 9;
+    let [first, older, newest] =
+        ["first", "older", "newest"].map(|order| fixture.back_up_and_get_name(order));
+    let check = |name: &str| verify(&fixture.folder.plain(), name, &Progress::default());
+    let file = |backup: &str, name: &str| fixture.folder.path().join(backup).join(name);
     assert_eq!(
         check(LATEST).map(|verified| (verified.name, verified.keys, verified.damage)),
         Ok((newest.clone(), 1, None))
@@ -205,7 +207,7 @@ fn verify_finds_a_damage_and_a_refill_then_takes_an_older_backup() {
     assert_refused(check("../cache"), "has no complete backup with this name");
     fs::remove_file(file(&newest, "0/000000.zst")).unwrap();
     assert!(check(&newest).unwrap().damage.unwrap().ends_with("0/000000.zst is missing"));
-    let (value, loaded) = shop.restore(&BackupChoice::LatestOwn).unwrap();
+    let (value, loaded) = fixture.restore(&BackupChoice::LatestOwn).unwrap();
     let warning = loaded.warning.unwrap();
     assert!(
         value == "older" && !loaded.is_complete && warning.contains(&older) && warning.contains(&newest),
@@ -215,23 +217,23 @@ fn verify_finds_a_damage_and_a_refill_then_takes_an_older_backup() {
         fs::write(file(damaged, "manifest.json"), "{").unwrap();
     }
     assert!(check(LATEST).unwrap().damage.unwrap().contains("manifest is damaged"));
-    assert_eq!(shop.restore(&BackupChoice::LatestOwn).unwrap().0, "first");
+    assert_eq!(fixture.restore(&BackupChoice::LatestOwn).unwrap().0, "first");
     fs::write(file(&first, "0/000000.zst"), "other").unwrap();
-    assert_refused(shop.restore(&BackupChoice::LatestOwn), "set spec.backup.onShardLoss to StartEmpty");
+    assert_refused(fixture.restore(&BackupChoice::LatestOwn), "set spec.backup.onShardLoss to StartEmpty");
 }
 
 /// The fixture was written by a release that predates lineages, with the same cluster UID as these
 /// tests.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_backup_without_a_lineage_expires_as_usual_unless_a_loss_has_followed() {
+fn legacy_backup_expires_unless_data_was_lost() {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_backups/format-1/plain");
-    let mut shop = Shop::new();
+    let mut fixture = Fixture::new();
     for (lost_at, remaining) in [(None, 1), (Some(Moment(i64::MAX)), 2)] {
-        shop.folder = Folder::new();
-        copy_folder(&kept, &shop.folder.path());
-        shop.task.origin.lost_at = lost_at;
-        let (_, made) = (shop.back_up("first"), shop.back_up("second"));
-        assert_eq!((shop.folder.names().len(), made.held.len()), (remaining, remaining - 1));
+        fixture.folder = Folder::new();
+        copy_folder(&kept, &fixture.folder.path());
+        fixture.task.origin.lost_at = lost_at;
+        let (_, made) = (fixture.back_up("first"), fixture.back_up("second"));
+        assert_eq!((fixture.folder.names().len(), made.held.len()), (remaining, remaining - 1));
     }
 }

@@ -54,7 +54,7 @@ fn import_from(source: &Cluster, target: &Cluster, meanwhile: Option<&dyn Fn()>)
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_restore_brings_module_keys_into_another_number_of_shards() {
+fn restores_module_keys_across_shard_counts() {
     let modules = Modules::compile();
     for (from, to) in [("8.0", "8.1"), ("8.1", "9."), ("9.", "9.")] {
         // The target does not need a module that has no data in the backup.
@@ -74,7 +74,7 @@ fn a_restore_brings_module_keys_into_another_number_of_shards() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_restore_without_the_module_is_refused_before_the_first_key() {
+fn restore_fails_early_without_module() {
     let modules = Modules::compile();
     for line in ["8.0", "8.1", "9."] {
         let start = |lines: &str| Cluster::start(&valkey(line), (1, 0), lines);
@@ -93,7 +93,7 @@ fn a_restore_without_the_module_is_refused_before_the_first_key() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn indexes_are_named_as_not_loaded() {
+fn warns_about_skipped_indexes() {
     let modules = Modules::compile();
     let start = || Cluster::start(&valkey("9."), (2, 0), &modules.both);
     let [source, target] = clusters([start(), start()]);
@@ -112,7 +112,7 @@ fn indexes_are_named_as_not_loaded() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_backup_does_not_read_a_replica_that_lacks_a_module() {
+fn backup_skips_replica_without_module() {
     let modules = Modules::compile();
     let source = Cluster::start(&valkey("9."), (1, 1), "enable-module-command yes");
     let [source, target] = clusters([source, Cluster::start(&valkey("9."), (1, 0), &modules.note)]);
@@ -129,7 +129,7 @@ fn a_backup_does_not_read_a_replica_that_lacks_a_module() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn an_import_follows_the_commands_of_a_module() {
+fn import_replays_module_commands() {
     let modules = Modules::compile();
     for line in ["8.1", "9."] {
         let source = Cluster::start(&valkey("8.0"), (1, 0), &modules.note);
@@ -144,7 +144,7 @@ fn an_import_follows_the_commands_of_a_module() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn an_import_without_the_module_is_refused_at_its_first_write_or_key() {
+fn import_fails_without_module() {
     let modules = Modules::compile();
     let source = Cluster::start(&valkey("9."), (1, 0), &modules.note);
     let [source, target] = clusters([source, Cluster::start(&valkey("9."), (1, 0), "import-mode yes")]);
@@ -157,7 +157,7 @@ fn an_import_without_the_module_is_refused_at_its_first_write_or_key() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_value_beyond_the_limit_of_its_module_names_the_setting_of_the_backup() {
+fn module_limit_error_names_backup_setting() {
     let (modules, folder) = (Modules::compile(), Folder::new());
     let [cluster] =
         clusters([Cluster::start(&valkey("9."), (1, 0), &format!("{} --limit-loads", modules.note))]);

@@ -5,19 +5,21 @@ use std::time::Duration;
 use testkit::suite::is_full_suite;
 use valkey_cluster_core::model::transfer::Consistency;
 
-use crate::support::{Cluster, Folder, back_up_pausing, beside, clusters, restore, valkey, wait_until};
+use crate::support::{
+    Cluster, Folder, back_up_pausing, clusters, restore, valkey, wait_until, with_background,
+};
 
 /// One key for each of three shards, in shard order.
 const COUNTERS: [&str; 3] = ["b", "c", "a"];
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_chain_of_counters_holds_in_every_backup() {
+fn preserves_write_order_across_shards() {
     let [source, target] = clusters([(3, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let (folder, mut reader) = (Folder::new(), target.client());
-    let write = |goes_on: &dyn Fn() -> bool| {
+    let write = |keep_running: &dyn Fn() -> bool| {
         let mut client = source.client();
-        while goes_on() {
+        while keep_running() {
             for (primary, counter) in client.0.iter_mut().zip(COUNTERS) {
                 primary.call(&["INCR", counter]).unwrap();
             }
@@ -34,7 +36,7 @@ fn a_chain_of_counters_holds_in_every_backup() {
         last = c;
         pause.unwrap()
     };
-    let ((), mut pauses) = beside(write, || (0..50).map(check).collect::<Vec<_>>());
+    let ((), mut pauses) = with_background(write, || (0..50).map(check).collect::<Vec<_>>());
     pauses.sort();
     let (median, longest) = (pauses[25], pauses[49]);
     println!("| pause of writes in 50 backups | median {median:.1?} | longest {longest:.1?} |");

@@ -33,7 +33,7 @@ fn assert_slot_is_whole(cluster: &Cluster) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_restore_and_a_refill_get_the_keys_of_both_ends() {
+fn restores_keys_from_source_and_target() {
     let [source, target] = clusters([(2, 1), (2, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
     let folder = Folder::new();
     open_slot(&source);
@@ -48,7 +48,7 @@ fn a_restore_and_a_refill_get_the_keys_of_both_ends() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_target_that_owns_no_slot_yet_is_read_too() {
+fn backs_up_target_without_slots() {
     let [source, target] = clusters([(2, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     source.call_all("CONFIG SET cluster-allow-replica-migration no");
     source.call_all("CLUSTER DELSLOTSRANGE 8192 16383");

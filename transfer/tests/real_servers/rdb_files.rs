@@ -50,7 +50,7 @@ fn gzipped(bytes: &[u8]) -> Vec<u8> {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn the_files_of_an_export_are_loaded_into_any_shape() {
+fn loads_export_into_any_shard_count() {
     let [source, one, more] = clusters([
         Cluster::start(&redis(7), (3, 0), "rdbcompression no"),
         Cluster::start(&valkey("8.0"), (1, 0), ""),
@@ -76,7 +76,7 @@ fn the_files_of_an_export_are_loaded_into_any_shape() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_file_that_cannot_be_loaded_is_named_before_the_first_key() {
+fn rejects_invalid_file_before_loading() {
     let [source, target] =
         clusters([Cluster::standalone(&valkey("8.1"), 0), Cluster::start(&valkey("8.1"), (2, 0), "")]);
     fill(&source);
@@ -117,7 +117,7 @@ fn a_file_that_cannot_be_loaded_is_named_before_the_first_key() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_key_in_two_files_is_an_error_unless_it_is_left_out() {
+fn rejects_duplicate_key_unless_excluded() {
     let [source, target] =
         clusters([Cluster::standalone(&valkey("8.1"), 0), Cluster::start(&valkey("8.1"), (2, 0), "")]);
     let volume = Volume::new();
@@ -138,7 +138,7 @@ fn a_key_in_two_files_is_an_error_unless_it_is_left_out() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_large_file_in_a_bucket_is_read_in_ranges_that_may_fail() {
+fn retries_failed_range_requests() {
     let source = Cluster::standalone(&valkey("8.1"), 0);
     let [target] = clusters([Cluster::start(&valkey("8.1"), (2, 0), "")]);
     source.client().run("CONFIG SET rdbcompression no");
@@ -158,7 +158,7 @@ fn a_large_file_in_a_bucket_is_read_in_ranges_that_may_fail() {
 /// the reference.
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn an_old_file_is_loaded_as_a_server_loads_it() {
+fn loads_legacy_encodings() {
     let zipmap = b"\x09\x01h\x07\x01\x01f\x01\0v\xff";
     let ziplist = b"\x0a\x01l\x0e\x0e\0\0\0\x0a\0\0\0\x01\0\0\x01x\xff";
     let (scores_as_text, empty_set) = (b"\x03\x01z\x02\x01a\x031.5\x01b\xfe", b"\x02\x05empty\0");
@@ -179,7 +179,7 @@ fn an_old_file_is_loaded_as_a_server_loads_it() {
 /// version.
 #[test]
 #[ignore = "needs VALKEY_SERVERS, REDIS_7, REDIS_8 and RDB_FILES"]
-fn by_hand_other_files_equal_what_a_server_loads() {
+fn by_hand_other_files_match_reference_server() {
     let [target] = clusters([Cluster::start(&valkey("9."), (3, 0), "cluster-databases 16")]);
     let (volume, mut files) = (Volume::new(), Vec::new());
     find_files(Path::new(&std::env::var("RDB_FILES").unwrap()), &mut files);
@@ -211,14 +211,14 @@ fn by_hand_other_files_equal_what_a_server_loads() {
         // corrects it.
         let mut corrected = String::new();
         for key in reference.client().run("KEYS *").items().iter().map(Value::text) {
-            let ask = |cluster: &Cluster, words: &[&str]| cluster.client().call(words);
-            if ask(&reference, &["TYPE", &key]).text() == "stream"
-                && ask(&reference, &["XLEN", &key]) != ask(&target, &["XLEN", &key])
+            let query = |cluster: &Cluster, words: &[&str]| cluster.client().call(words);
+            if query(&reference, &["TYPE", &key]).text() == "stream"
+                && query(&reference, &["XLEN", &key]) != query(&target, &["XLEN", &key])
             {
-                let entries = ask(&reference, &["XRANGE", &key, "-", "+"]);
-                assert_eq!(entries, ask(&target, &["XRANGE", &key, "-", "+"]));
+                let entries = query(&reference, &["XRANGE", &key, "-", "+"]);
+                assert_eq!(entries, query(&target, &["XRANGE", &key, "-", "+"]));
                 assert_eq!(
-                    ask(&target, &["XLEN", &key]),
+                    query(&target, &["XLEN", &key]),
                     Value::Number(entries.items().len().try_into().unwrap())
                 );
                 assert!(

@@ -27,7 +27,7 @@ fn source_and_target(shape: (u16, u16)) -> [Cluster; 2] {
 }
 
 #[track_caller]
-fn assert_refused_at_once(target: &Cluster, task: &Task, archive: &Archive, words: &str) {
+fn assert_refused_before_loading(target: &Cluster, task: &Task, archive: &Archive, words: &str) {
     target.client().run("SET untouched 1");
     let before = contents(target);
     assert_refused(restore(task, archive), words);
@@ -36,7 +36,7 @@ fn assert_refused_at_once(target: &Cluster, task: &Task, archive: &Archive, word
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_damaged_backup_is_refused_before_the_first_key_and_no_older_one_is_taken() {
+fn rejects_damaged_backup_without_fallback() {
     let [source, target] = source_and_target((1, 0));
     let folder = Folder::new();
     for archive in [folder.plain(), folder.encrypted(KEY, &[])] {
@@ -47,21 +47,21 @@ fn a_damaged_backup_is_refused_before_the_first_key_and_no_older_one_is_taken() 
             let (path, aside) = (backup.join(file), backup.join("aside"));
             fs::rename(&path, &aside).unwrap();
             change(fs::read(&aside).unwrap()).inspect(|bytes| fs::write(&path, bytes).unwrap());
-            assert_refused_at_once(&target, &target.task(), &archive, words);
+            assert_refused_before_loading(&target, &target.task(), &archive, words);
             fs::rename(aside, path).unwrap();
         };
         let flip = |mut bytes: Vec<u8>| {
             bytes[20] ^= 1;
             Some(bytes)
         };
-        let cut = |bytes: Vec<u8>| Some(bytes[..bytes.len() - 1].to_vec());
+        let truncate = |bytes: Vec<u8>| Some(bytes[..bytes.len() - 1].to_vec());
         for part in ["0/000003.zst", "0/000006.zst", "1/000000.zst"].map(|part| format!("{part}{suffix}")) {
             refuses(&part, &|_| None, "is missing");
             refuses(&part, &flip, "is damaged");
-            refuses(&part, &cut, "is damaged");
+            refuses(&part, &truncate, "is damaged");
             refuses(&part, &|_| fs::read(backup.join(format!("0/000000.zst{suffix}"))).ok(), "is damaged");
         }
-        refuses("manifest.json", &cut, "manifest is damaged");
+        refuses("manifest.json", &truncate, "manifest is damaged");
         let salt = archive.keys.as_ref().map(|_| ("\"salt\":\"", "\"salt\":\"0", "is damaged"));
         let edits = [
             ("\"format\":1", "\"format\":3", "upgrade the operator"),
@@ -83,7 +83,7 @@ fn a_damaged_backup_is_refused_before_the_first_key_and_no_older_one_is_taken() 
         (folder.plain(), "is encrypted; set storage.encryption"),
         (folder.encrypted(other, &[]), "an unknown key"),
     ] {
-        assert_refused_at_once(&target, &target.task(), &archive, words);
+        assert_refused_before_loading(&target, &target.task(), &archive, words);
     }
     restore(&target.task(), &folder.encrypted(other, &[[KEY, b"\n"].concat()])).unwrap();
     assert_equal(&target, &contents(&source));
@@ -91,13 +91,18 @@ fn a_damaged_backup_is_refused_before_the_first_key_and_no_older_one_is_taken() 
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn what_does_not_fit_is_refused_with_the_remedy() {
+fn rejects_oversized_data_with_advice() {
     let [source, target] = source_and_target((1, 0));
     let (folder, task, node) = (Folder::new(), target.task(), &target.primaries[0]);
-    assert_refused_at_once(&target, &task, &folder.plain(), "shop/cache on the volume backups has no backup");
+    assert_refused_before_loading(
+        &target,
+        &task,
+        &folder.plain(),
+        "shop/cache on the volume backups has no backup",
+    );
     back_up(&source.task(), &folder.plain(), Shard).unwrap();
     let memory = Some(NodeMemory { limit: 64 << 20, data: 32 << 20, replica_buffer: 8 << 20 });
-    assert_refused_at_once(
+    assert_refused_before_loading(
         &target,
         &Task { memory, ..target.task() },
         &folder.plain(),
@@ -105,7 +110,7 @@ fn what_does_not_fit_is_refused_with_the_remedy() {
     );
     for (setting, small, large) in [("maxmemory", "30mb", "0"), ("proto-max-bulk-len", "1mb", "512mb")] {
         call(node, &format!("CONFIG SET {setting} {small}"));
-        assert_refused_at_once(&target, &task, &folder.plain(), setting);
+        assert_refused_before_loading(&target, &task, &folder.plain(), setting);
         call(node, &format!("CONFIG SET {setting} {large}"));
     }
     let fails = |command, words| {
@@ -117,7 +122,12 @@ fn what_does_not_fit_is_refused_with_the_remedy() {
     fails("ACL SETUSER _restore -restore", "RESTORE \"");
     fill_newer(&source);
     back_up(&source.task(), &folder.plain(), Shard).unwrap();
-    assert_refused_at_once(&target, &task, &folder.plain(), "set cluster-databases in spec.config to 4");
+    assert_refused_before_loading(
+        &target,
+        &task,
+        &folder.plain(),
+        "set cluster-databases in spec.config to 4",
+    );
 }
 
 fn survives(shape: (u16, u16), fault: impl FnOnce(&mut Cluster)) {
@@ -132,13 +142,13 @@ fn survives(shape: (u16, u16), fault: impl FnOnce(&mut Cluster)) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_shard_that_fails_over_is_loaded_again() {
+fn reloads_shard_after_failover() {
     survives((2, 1), |target| target.fail_over(0));
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_node_that_restarts_is_loaded_again() {
+fn reloads_node_after_restart() {
     survives((2, 0), |target| {
         target.primaries.iter_mut().for_each(testkit::valkey::Server::restart_keeping_id);
     });
@@ -146,7 +156,7 @@ fn a_node_that_restarts_is_loaded_again() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn an_earlier_pod_that_still_runs_is_disconnected() {
+fn disconnects_previous_restore_pod() {
     let [cluster] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
     let (folder, address) = (Folder::new(), cluster.primaries[0].addr().to_string());
     back_up(&cluster.task(), &folder.plain(), Shard).unwrap();

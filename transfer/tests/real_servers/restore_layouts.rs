@@ -14,7 +14,7 @@ use crate::support::{
 const TENANTS: [&str; 4] = ["b", "c", "f", "g"];
 
 /// Returns the layout that a restore requests, and asserts that it left the shards empty.
-fn wanted_layout(target: &Cluster, task: &Task, folder: &Folder) -> Vec<Slots> {
+fn requested_layout(target: &Cluster, task: &Task, folder: &Folder) -> Vec<Slots> {
     target.client().run("SET left-over 1");
     let result = restore(task, &folder.plain());
     let Err(Error::NeedsLayout(division)) = result else { panic!("{result:?}") };
@@ -40,7 +40,7 @@ fn assign_slots(target: &Cluster, layout: &[Slots]) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn tenants_that_overfill_one_shard_are_loaded_in_another_layout() {
+fn skewed_data_gets_new_layout() {
     for line in ["8.0", "9."] {
         let start = |shards, lines| Cluster::start(&valkey(line), (shards, 0), lines);
         let [source, target] = clusters([start(1, ""), start(2, "maxmemory 32mb")]);
@@ -51,8 +51,8 @@ fn tenants_that_overfill_one_shard_are_loaded_in_another_layout() {
         back_up(&source.task(), &folder.plain(), Shard).unwrap();
 
         let three = Task { reshard_to: Some(3), ..target.task() };
-        assert_eq!(wanted_layout(&target, &three, &folder).len(), 3);
-        assign_slots(&target, &wanted_layout(&target, &target.task(), &folder));
+        assert_eq!(requested_layout(&target, &three, &folder).len(), 3);
+        assign_slots(&target, &requested_layout(&target, &target.task(), &folder));
         assert_eq!(restore(&target.task(), &folder.plain()).unwrap().keys, 400);
         assert_equal(&target, &contents(&source));
 

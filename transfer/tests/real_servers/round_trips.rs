@@ -20,7 +20,7 @@ const DATABASES: &str = "cluster-databases 4";
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn every_kind_of_data_comes_back_in_more_and_in_fewer_shards() {
+fn restores_all_types_across_shard_counts() {
     let program = valkey("9.");
     let [source, five, two] =
         clusters([(3, 1), (5, 1), (2, 0)].map(|shape| Cluster::start(&program, shape, DATABASES)));
@@ -48,7 +48,7 @@ fn every_kind_of_data_comes_back_in_more_and_in_fewer_shards() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_backup_is_restored_by_later_versions_and_refused_by_earlier_ones() {
+fn restores_only_on_same_or_newer_valkey() {
     let shapes = [("8.0", 3), ("8.0", 2), ("8.1", 1), ("9.", 2)];
     let [source, targets @ ..] = clusters(shapes.map(|(line, n)| Cluster::start(&valkey(line), (n, 0), "")));
     fill(&source);
@@ -65,7 +65,7 @@ fn a_backup_is_restored_by_later_versions_and_refused_by_earlier_ones() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_refill_touches_only_its_shard_and_what_has_expired_stays_away() {
+fn refill_skips_other_shards_and_expired_keys() {
     let [cluster] = clusters([Cluster::start(&valkey("9."), (2, 0), "maxmemory-policy allkeys-lfu")]);
     let (mut client, folder) = (cluster.client(), Folder::new());
     // The hash tag `{b}` maps to the first shard, and `{a}` to the second.
@@ -85,7 +85,7 @@ fn a_refill_touches_only_its_shard_and_what_has_expired_stays_away() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn retention_deletes_only_old_backups_and_leftovers_of_its_own_cluster() {
+fn retention_spares_other_clusters() {
     let [cluster] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
     let (folder, mut other) = (Folder::new(), cluster.task());
     other.cluster.uid = "ffffffff-0000".to_owned();
@@ -127,7 +127,7 @@ fn retention_deletes_only_old_backups_and_leftovers_of_its_own_cluster() {
 /// for a new format.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn the_backups_of_earlier_releases_are_restored() {
+fn restores_backups_from_older_releases() {
     let [cluster] = clusters([Cluster::start(&valkey("9."), (2, 0), DATABASES)]);
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_backups");
     let archives = |folder: &Path| {

@@ -6,7 +6,9 @@ use std::time::Instant;
 use testkit::valkey::real_programs;
 use valkey_cluster_core::model::transfer::{Consistency, NodeMemory, Task};
 
-use crate::support::{Cluster, Folder, back_up, beside, call, clusters, count, fill_parts, wait_until};
+use crate::support::{
+    Cluster, Folder, back_up, call, clusters, count, fill_parts, wait_until, with_background,
+};
 
 /// If this environment variable holds a task, the test acts as the backup child process.
 const TASK: &str = "STOPPED_BACKUP_TASK";
@@ -23,7 +25,7 @@ impl Drop for Process {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn the_fork_ends_before_the_writers_are_free() {
+fn fork_exits_before_writes_resume() {
     if let Ok(task) = std::env::var(TASK) {
         back_up(&serde_json::from_str(&task).unwrap(), &Folder::new().plain(), Consistency::Shard).unwrap();
         return;
@@ -48,16 +50,16 @@ fn survives(program: &str, replicas: u16, signal: &str) {
     let used = count(node, "used_memory_rss").max(count(node, "used_memory"));
     let memory = Some(NodeMemory { limit: used * 3 / 2, data: used, replica_buffer: 1 << 30 });
     let task = serde_json::to_string(&Task { memory, ..source.task() }).unwrap();
-    let write = |goes_on: &dyn Fn() -> bool| {
+    let write = |keep_running: &dyn Fn() -> bool| {
         let mut client = source.client();
-        while goes_on() {
+        while keep_running() {
             client.run("INCR count");
             std::thread::sleep(std::time::Duration::from_millis(5));
         }
     };
     let writes = || count(&source.primaries[0], "rdb_changes_since_last_save");
     let is_forked = || count(node, "rdb_bgsave_in_progress") == 1;
-    beside(write, || {
+    with_background(write, || {
         let (folder, mut command) =
             (tempfile::tempdir().unwrap(), Command::new(std::env::current_exe().unwrap()));
         command.args(["--ignored", "stopped_backup::"]).env(TASK, task).env("TMPDIR", folder.path());

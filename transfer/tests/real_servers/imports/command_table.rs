@@ -221,7 +221,7 @@ fn assert_among(found: &str, expected: &str) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_8"]
-fn every_write_command_of_redis_8_arrives_or_is_refused() {
+fn replays_or_rejects_all_redis_8_writes() {
     let [refused, without_effect] = try_all_commands(&redis(8), start_target("9.", (3, 0)));
     let types = "ardel ardelrange arinsert armset arring arseek arset vadd vrem vsetattr";
     let options = "bitop sort xadd xnack xtrim zinterstore zunionstore";
@@ -232,7 +232,7 @@ fn every_write_command_of_redis_8_arrives_or_is_refused() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn every_write_command_of_redis_7_arrives_or_is_refused() {
+fn replays_or_rejects_all_redis_7_writes() {
     let [refused, without_effect] = try_all_commands(&redis(7), start_target("8.1", (3, 0)));
     // Valkey 8.1 has only database 0.
     assert_among(&refused, "copy move sort swapdb");
@@ -241,7 +241,7 @@ fn every_write_command_of_redis_7_arrives_or_is_refused() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn every_write_command_of_valkey_arrives_or_is_refused() {
+fn replays_or_rejects_all_valkey_writes() {
     let [refused, without_effect] = try_all_commands(&valkey("9."), start_target("9.", (3, 0)));
     assert_among(&refused, "sort");
     assert_among(&without_effect, "cluster|flushslot");

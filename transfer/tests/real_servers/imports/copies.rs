@@ -13,8 +13,8 @@ use valkey_cluster_transfer::{Access, ImportedServer, Login, Tls, Value};
 
 use crate::support::import::{Import, follow, import_once, source_at, start_target};
 use crate::support::{
-    Client, Cluster, assert_equal, assert_refused, beside, call, clusters, contents, count, fill, redis,
-    valkey, wait_until,
+    Client, Cluster, assert_equal, assert_refused, call, clusters, contents, count, fill, redis, valkey,
+    wait_until, with_background,
 };
 
 /// A script whose key would expire on the target before the later commands arrive.
@@ -55,9 +55,9 @@ fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
     fill(&source);
     let (rounds, task) = (AtomicU64::new(0), target.task());
     let (is_writing, has_stopped) = (AtomicBool::new(true), AtomicBool::new(false));
-    let write = |goes_on: &dyn Fn() -> bool| {
+    let write = |keep_running: &dyn Fn() -> bool| {
         let mut client = source.client();
-        while goes_on() && is_writing.load(SeqCst) {
+        while keep_running() && is_writing.load(SeqCst) {
             write_round(&mut client, rounds.fetch_add(1, SeqCst));
         }
         has_stopped.store(true, SeqCst);
@@ -67,23 +67,23 @@ fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
         let before = rounds.load(SeqCst);
         wait_until("more is written", || rounds.load(SeqCst) > before + 20);
     };
-    let cut_twice = || {
-        for cuts in 1..=2 {
+    let disconnect_twice = || {
+        for disconnects in 1..=2 {
             wait_for_writes();
             source.call_all("CLIENT KILL TYPE replica");
-            let continues = |primary| count(primary, "sync_partial_ok") == cuts;
+            let continues = |primary| count(primary, "sync_partial_ok") == disconnects;
             wait_until("the import continues", || source.primaries.iter().all(continues));
         }
         wait_for_writes();
     };
     let run = || {
         follow(&task, &source_at(&source.primaries[0]), |_| {
-            cut_twice();
+            disconnect_twice();
             is_writing.store(false, SeqCst);
             wait_until("the last round is written", || has_stopped.load(SeqCst));
         })
     };
-    let (last_write, loaded) = beside(write, run);
+    let (last_write, loaded) = with_background(write, run);
     println!("| import from {name} | {:.2} s without writes |", last_write.elapsed().as_secs_f64());
     let loaded = loaded.unwrap();
     assert!(loaded.warning.is_none() && source.primaries.iter().all(|p| count(p, "sync_full") == 1));
@@ -97,33 +97,33 @@ fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_standalone_valkey_is_equal_at_the_cut_over() {
+fn imports_standalone_valkey() {
     imports_under_writes("Valkey 8.1", Cluster::standalone(&valkey("8.1"), 0), start_target("9.", (3, 1)));
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_cluster_of_valkey_is_equal_at_the_cut_over() {
+fn imports_valkey_cluster() {
     let source = Cluster::start(&valkey("8.1"), (3, 0), "");
     imports_under_writes("a cluster of Valkey 8.1", source, start_target("8.1", (2, 0)));
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn a_cluster_of_redis_7_is_equal_at_the_cut_over() {
+fn imports_redis_7_cluster() {
     let source = Cluster::start(&redis(7), (3, 0), "repl-diskless-sync no");
     imports_under_writes("a cluster of Redis 7.0", source, start_target("9.", (2, 0)));
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_8"]
-fn a_standalone_redis_8_is_equal_at_the_cut_over() {
+fn imports_standalone_redis_8() {
     imports_under_writes("Redis 8", Cluster::standalone(&redis(8), 0), start_target("8.1", (3, 0)));
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_replica_is_refused_as_the_source_because_it_may_lack_the_last_writes() {
+fn rejects_replica_as_source() {
     let [source, target] = clusters([Cluster::standalone(&valkey("9."), 1), start_target("9.", (2, 0))]);
     let imported = follow(&target.task(), &source_at(&source.replicas[0]), |_| {});
     assert_refused(imported, "set spec.restore.server.address to its primary");
@@ -131,7 +131,7 @@ fn a_replica_is_refused_as_the_source_because_it_may_lack_the_last_writes() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn an_import_outlasts_a_target_that_closes_idle_connections() {
+fn survives_target_idle_timeout() {
     let [source, target] = clusters([Cluster::standalone(&valkey("8.1"), 0), start_target("9.", (1, 0))]);
     target.call_all("CONFIG SET timeout 2");
     let rest = |_: &Import| {
@@ -148,7 +148,7 @@ fn an_import_outlasts_a_target_that_closes_idle_connections() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn an_import_begins_again_after_a_swap_and_after_a_gap_in_the_backlog() {
+fn restarts_after_swapdb_or_backlog_overflow() {
     let [source, target] = clusters([Cluster::standalone(&valkey("8.0"), 0), start_target("9.", (2, 0))]);
     let (server, mut client) = (&source.primaries[0], source.client());
     client.run("SET swapped 1; CONFIG SET repl-backlog-size 16384");
@@ -169,7 +169,7 @@ fn an_import_begins_again_after_a_swap_and_after_a_gap_in_the_backlog() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn an_import_begins_again_if_the_target_fails_over_or_the_source_moves_a_slot() {
+fn restarts_after_failover_or_slot_migration() {
     let [source, mut target] =
         clusters([Cluster::start(&valkey("8.1"), (2, 0), ""), start_target("9.", (1, 1))]);
     let (first, second, mut client) = (&source.primaries[0], &source.primaries[1], source.client());
@@ -197,7 +197,7 @@ fn an_import_begins_again_if_the_target_fails_over_or_the_source_moves_a_slot() 
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn what_a_cluster_cannot_take_ends_an_import_with_the_remedy() {
+fn unsupported_import_fails_with_advice() {
     let old = Cluster::start(&valkey("8.0"), (1, 0), "");
     let [source, target, old] =
         clusters([Cluster::standalone(&valkey("8.0"), 0), start_target("8.1", (2, 0)), old]);
@@ -216,7 +216,7 @@ fn what_a_cluster_cannot_take_ends_an_import_with_the_remedy() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_source_is_followed_over_tls_with_a_login() {
+fn follows_source_with_tls_and_auth() {
     let [source, target] = clusters([Cluster::standalone(&valkey("8.1"), 0), start_target("9.", (1, 0))]);
     let (server, mut client) = (&source.primaries[0], source.client());
     let authority = certificates::Ca::new("test").unwrap();

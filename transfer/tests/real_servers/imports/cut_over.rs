@@ -9,8 +9,8 @@ use valkey_cluster_transfer::Value;
 
 use crate::support::import::{Import, follow, follow_with_idle_time, import_once, source_at, start_target};
 use crate::support::{
-    Cluster, assert_equal, assert_refused, beside, call, clusters, connect, contents, count, fill, redis,
-    valkey, wait_until,
+    Cluster, assert_equal, assert_refused, call, clusters, connect, contents, count, fill, redis, valkey,
+    wait_until, with_background,
 };
 
 /// An idle time that exceeds any gap between writes in these tests, even on a busy machine.
@@ -22,14 +22,14 @@ fn redis_and_target(replicas: u16) -> [Cluster; 2] {
 
 /// Runs `foreground` while a background writer pushes jobs.
 fn with_writer(source: &Cluster, foreground: impl FnOnce()) {
-    let write = |goes_on: &dyn Fn() -> bool| {
+    let write = |keep_running: &dyn Fn() -> bool| {
         let mut client = source.client();
-        while goes_on() {
+        while keep_running() {
             client.run("RPUSH jobs j");
             std::thread::sleep(Duration::from_millis(20));
         }
     };
-    beside(write, || {
+    with_background(write, || {
         wait_until("it writes", || source.client().run("EXISTS jobs") == Value::Number(1));
         foreground();
     });
@@ -37,7 +37,7 @@ fn with_writer(source: &Cluster, foreground: impl FnOnce()) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn a_forgotten_writer_holds_up_the_cut_over_and_expiring_keys_do_not() {
+fn cutover_waits_for_writers_but_ignores_expiry() {
     let [source, target] = redis_and_target(0);
     let meanwhile = |import: &Import| {
         with_writer(&source, || {
@@ -63,11 +63,11 @@ fn a_forgotten_writer_holds_up_the_cut_over_and_expiring_keys_do_not() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn a_forced_cut_over_says_what_it_has_ignored() {
+fn forced_cutover_reports_failed_check() {
     let [source, target] = redis_and_target(0);
     let force = |import: &Import| {
         source.client().run("RPUSH jobs j");
-        import.tell(Follow::ForcedOff);
+        import.set_follow(Follow::ForcedOff);
     };
     let (imported, idle) = (source_at(&source.primaries[0]), Duration::from_hours(1));
     let loaded = follow_with_idle_time(&target.task(), &imported, idle, force).unwrap();
@@ -77,7 +77,7 @@ fn a_forced_cut_over_says_what_it_has_ignored() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn hashes_whose_last_field_expires_are_no_writer() {
+fn cutover_ignores_hash_field_expiry() {
     let [source, target] = clusters([Cluster::standalone(&valkey("9."), 0), start_target("9.", (1, 0))]);
     let script = "for at = 1, 900 do redis.call('HSETEX', at, 'PX', at * 100, 'FIELDS', 1, 'f', 1) end";
     source.client().call(&["EVAL", script, "0"]);
@@ -88,7 +88,7 @@ fn hashes_whose_last_field_expires_are_no_writer() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn a_paused_source_with_only_expired_keys_outlives_the_cut_over() {
+fn cutover_does_not_hang_paused_source() {
     let [source, target] = redis_and_target(0);
     let mut client = source.client();
     let pause = |_: &Import| {
@@ -101,14 +101,14 @@ fn a_paused_source_with_only_expired_keys_outlives_the_cut_over() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn a_source_whose_replica_was_promoted_is_not_cut_over() {
+fn source_failover_blocks_cutover() {
     let [source, target] = redis_and_target(1);
     let promote = |import: &Import| {
         call(&source.replicas[0], "REPLICAOF NO ONE");
         call(&source.replicas[0], "SET order:3 paid");
         wait_until("it is known", || import.report().source_problem.is_some());
         import.expect_refusal("has lost a replica, which may have taken over");
-        import.tell(Follow::On);
+        import.set_follow(Follow::On);
         source.client().run("SWAPDB 0 1");
         wait_until("it has begun again", || import.report().last_restart.is_some());
         import.expect_refusal("has lost a replica");
@@ -117,7 +117,7 @@ fn a_source_whose_replica_was_promoted_is_not_cut_over() {
         source.replicas[0].signal("STOP");
         call(&source.primaries[0], &format!("REPLICAOF {} {PORT}", source.replicas[0].ip));
         import.expect_refusal("has become a replica");
-        import.tell(Follow::ForcedOff);
+        import.set_follow(Follow::ForcedOff);
     };
     let loaded = follow(&target.task(), &source_at(&source.primaries[0]), promote).unwrap();
     assert!(loaded.warning.unwrap().contains("has become a replica"));
@@ -125,7 +125,7 @@ fn a_source_whose_replica_was_promoted_is_not_cut_over() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn a_silent_source_has_no_lag_and_is_cut_over_only_by_force() {
+fn unresponsive_source_requires_forced_cutover() {
     let [source, target] = redis_and_target(0);
     source.client().run("SET kept 1");
     let freeze = |import: &Import| {
@@ -133,7 +133,7 @@ fn a_silent_source_has_no_lag_and_is_cut_over_only_by_force() {
         source.primaries[0].signal("STOP");
         import.expect_refusal("the source is not responding");
         assert_eq!(import.progress.current().lag_bytes, None);
-        import.tell(Follow::ForcedOff);
+        import.set_follow(Follow::ForcedOff);
     };
     let loaded = follow(&target.task(), &source_at(&source.primaries[0]), freeze).unwrap();
     assert_eq!((loaded.keys, loaded.comparison), (1, None));
@@ -142,7 +142,7 @@ fn a_silent_source_has_no_lag_and_is_cut_over_only_by_force() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn a_source_that_loads_its_data_after_a_restart_has_no_lag() {
+fn lag_is_unknown_while_source_loads() {
     let slow = "key-load-delay 100000\nloading-process-events-interval-bytes 1024\nrdbcompression no";
     let [mut source, target] =
         clusters([Cluster::start(&redis(7), (1, 0), slow), start_target("9.", (1, 0))]);
@@ -153,14 +153,14 @@ fn a_source_that_loads_its_data_after_a_restart_has_no_lag() {
         source.primaries[0].start_again();
         import.expect_refusal("is loading its data");
         assert_eq!(import.progress.current().lag_bytes, None);
-        import.tell(Follow::ForcedOff);
+        import.set_follow(Follow::ForcedOff);
     };
     assert_eq!(follow(&target.task(), &imported, restart).unwrap().keys, 900);
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn a_source_shuts_down_without_waiting_and_wait_never_counts_the_import() {
+fn import_neither_delays_shutdown_nor_satisfies_wait() {
     for program in [redis(7), valkey("9.")] {
         let [mut source, target] = clusters([Cluster::standalone(&program, 0), start_target("9.", (1, 0))]);
         let imported = source_at(&source.primaries[0]);
@@ -171,7 +171,7 @@ fn a_source_shuts_down_without_waiting_and_wait_never_counts_the_import() {
             source.primaries[0].signal("TERM");
             wait_until("the source has ended", || source.primaries[0].poll_exit().is_some());
             import.expect_refusal("the source is not responding");
-            import.tell(Follow::ForcedOff);
+            import.set_follow(Follow::ForcedOff);
         };
         assert_eq!(follow(&target.task(), &imported, stop).unwrap().keys, 1);
     }
@@ -179,7 +179,7 @@ fn a_source_shuts_down_without_waiting_and_wait_never_counts_the_import() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn a_missing_key_and_another_value_each_hold_up_the_cut_over() {
+fn data_mismatch_blocks_cutover() {
     let [source, target] = redis_and_target(0);
     source.client().run("SET a 1; HSET h f 1");
     let tamper = |import: &Import| {
@@ -213,7 +213,7 @@ fn start_sentinel(primary: &Server) -> Server {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn a_sentinel_leads_to_the_primary_also_after_a_failover() {
+fn follows_sentinel_failover() {
     let [mut source, target] = redis_and_target(1);
     fill(&source);
     let sentinel = start_sentinel(&source.primaries[0]);

@@ -7,7 +7,7 @@ use crate::support::{Cluster, assert_equal, assert_refused, clusters, contents, 
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_8"]
-fn streams_and_expiring_fields_of_redis_8_are_converted() {
+fn converts_redis_8_streams_and_expiring_fields() {
     let [source, target, old] = clusters([
         Cluster::standalone(&redis(8), 0),
         start_target("9.", (2, 1)),
@@ -49,7 +49,7 @@ fn streams_and_expiring_fields_of_redis_8_are_converted() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_8"]
-fn all_keys_of_redis_8_that_valkey_lacks_are_named_at_once_and_can_be_left_out() {
+fn lists_and_excludes_unsupported_redis_8_keys() {
     let [source, target] = clusters([Cluster::standalone(&redis(8), 0), start_target("9.", (2, 0))]);
     let (mut client, mut imported) = (source.client(), source_at(&source.primaries[0]));
     client.run(
@@ -78,7 +78,7 @@ fn all_keys_of_redis_8_that_valkey_lacks_are_named_at_once_and_can_be_left_out()
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_8"]
-fn commands_that_only_redis_8_has_arrive_and_are_counted() {
+fn translates_and_counts_redis_8_commands() {
     let [source, target] = clusters([Cluster::standalone(&redis(8), 0), start_target("9.", (2, 0))]);
     let write = |import: &Import| {
         source.client().run(

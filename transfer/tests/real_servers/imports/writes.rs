@@ -15,7 +15,7 @@ use crate::support::{
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn writes_across_slots_arrive_and_are_counted_without_their_values() {
+fn replays_and_counts_cross_slot_writes() {
     let [source, target] = clusters([Cluster::standalone(&valkey("9."), 0), start_target("9.", (2, 0))]);
     let write = |import: &Import| {
         source.client().run(
@@ -39,7 +39,7 @@ fn writes_across_slots_arrive_and_are_counted_without_their_values() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn a_flush_is_repeated_without_a_new_copy() {
+fn replays_flush_without_full_sync() {
     let cluster = Cluster::start(&redis(7), (3, 0), "");
     let [single, cluster, target] =
         clusters([Cluster::standalone(&redis(7), 0), cluster, start_target("9.", (2, 0))]);
@@ -63,7 +63,7 @@ fn a_flush_is_repeated_without_a_new_copy() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn one_database_of_a_shared_server_becomes_database_0() {
+fn maps_selected_database_to_0() {
     let [source, target] = clusters([Cluster::standalone(&redis(7), 0), start_target("8.1", (2, 0))]);
     source.client().run("SET a other; SELECT 2; SET a mine; SET tmp:1 x; SELECT 5; SET c other");
     let mut imported = source_at(&source.primaries[0]);
@@ -88,7 +88,7 @@ fn one_database_of_a_shared_server_becomes_database_0() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn patterns_match_the_keys_that_a_server_lists() {
+fn pattern_matching_agrees_with_keys_command() {
     let (server, mut rng) = (Cluster::standalone(&valkey("9."), 0), StdRng::seed_from_u64(1));
     let mut text = |alphabet: &[u8], longest| -> Vec<u8> {
         (0..rng.random_range(1..=longest)).map(|_| alphabet[rng.random_range(0..alphabet.len())]).collect()
@@ -114,7 +114,7 @@ fn patterns_match_the_keys_that_a_server_lists() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
-fn a_consumer_group_of_redis_7_keeps_its_lag() {
+fn preserves_redis_7_consumer_group_lag() {
     let [source, target] = clusters([Cluster::standalone(&redis(7), 0), start_target("9.", (1, 0))]);
     let mut client = source.client();
     client.run("XADD jobs * a 1; XGROUP CREATE jobs workers 0; XREADGROUP GROUP workers ann STREAMS jobs >");
@@ -154,7 +154,7 @@ fn renaming_relay(server: SocketAddr) -> String {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_renamed_psync_is_used_and_a_blocked_one_points_to_rdb_files() {
+fn handles_renamed_or_blocked_psync() {
     let [source, target] = clusters([Cluster::standalone(&valkey("8.1"), 0), start_target("9.", (1, 0))]);
     source.client().run("SET a 1");
     let mut imported = source_at(&source.primaries[0]);

@@ -17,7 +17,7 @@ use crate::support::journal::{JournalPod, with_journal};
 use crate::support::{Cluster, back_up, call, clusters, connect, on_volume, valkey, wait_until};
 
 /// The name of the test, which re-executes itself as the journal Pod to measure memory usage.
-const NAME: &str = "journal::benchmark::by_hand_the_journal_is_compared_with_a_replica_and_with_a_pipe";
+const NAME: &str = "journal::benchmark::by_hand_journal_vs_replica_and_pipe";
 /// The settings of a member with a memory limit of about 4Gi.
 const SETTINGS: &str = "rdbcompression no\nhz 10\nclient-output-buffer-limit replica 512mb 0 0";
 /// Pairs of write count and value size in bytes.
@@ -71,10 +71,10 @@ fn wait_until_stored(cluster: &Cluster) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and VALKEY_CLI"]
-fn by_hand_the_journal_is_compared_with_a_replica_and_with_a_pipe() {
+fn by_hand_journal_vs_replica_and_pipe() {
     if let Ok(order) = std::env::var("JOURNAL") {
         let (task, folder): (Task, String) = serde_json::from_str(&order).unwrap();
-        let pod = JournalPod::of_task(task, archive_in(&folder), Duration::from_secs(1));
+        let pod = JournalPod::from_task(task, archive_in(&folder), Duration::from_secs(1));
         wait_until("it asks for a backup", || pod.report().wants_backup.is_some());
         eprintln!("ready");
         loop {
@@ -101,30 +101,30 @@ fn by_hand_the_journal_is_compared_with_a_replica_and_with_a_pipe() {
             replicated.replicas.push(new);
         }
         let folder = tempfile::tempdir().unwrap();
-        let (place, file) =
+        let (location, file) =
             (folder.path().to_str().unwrap(), |shard: usize| folder.path().join(shard.to_string()));
         (0..3).for_each(|shard| write_sets(shard, writes, size, &file(shard.into())));
         let pipe = |cluster: &Cluster| {
             run_clients(cluster, |shard, cli| cli.arg("--pipe").stdin(File::open(file(shard)).unwrap()))
         };
-        let pod = Process::recording(&journaled, place);
+        let pod = Process::recording(&journaled, location);
         wait_until_stored(&journaled);
-        let (mut own, mut bars, mut peaks) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut own, mut baselines, mut peaks) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..5 {
             own.push(pipe(&journaled));
             wait_until_stored(&journaled);
             peaks.push(pod.peak_mib());
-            bars.push(pipe(&replicated));
+            baselines.push(pipe(&replicated));
             replicated.client().run("INCR b; WAIT 2 0");
         }
         drop((pod, journaled, replicated));
         let piped: f64 = (0..5).map(|_| pipe(&target)).sum();
         target.call_all("FLUSHALL SYNC");
-        let (replayed, replay_peak) = transfer_in_child("restore", &target.task(), place);
-        let (own, bar) = (median(own), median(bars));
+        let (replayed, replay_peak) = transfer_in_child("restore", &target.task(), location);
+        let (own, baseline) = (median(own), median(baselines));
         println!(
-            "| {writes} × {size} B | {own:.2}, {bar:.2}, {:.2} | {replayed:.2}, {piped:.2}, {:.2} ({replay_peak} MiB) | {} and {} MiB |",
-            bar / own,
+            "| {writes} × {size} B | {own:.2}, {baseline:.2}, {:.2} | {replayed:.2}, {piped:.2}, {:.2} ({replay_peak} MiB) | {} and {} MiB |",
+            baseline / own,
             piped / replayed,
             peaks[0],
             peaks[4]
@@ -134,7 +134,7 @@ fn by_hand_the_journal_is_compared_with_a_replica_and_with_a_pipe() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn by_hand_waitaof_is_compared_with_one_write_to_the_storage() {
+fn by_hand_waitaof_vs_storage_write() {
     println!("| latency of the bucket | clients | WAITAOF | one write | ratio |");
     for delay_ms in [0, 20] {
         let [cluster] = clusters([Cluster::start(&valkey("9."), (3, 1), SETTINGS)]);
@@ -152,7 +152,7 @@ fn by_hand_waitaof_is_compared_with_one_write_to_the_storage() {
             };
             median((0..200).map(timed).collect())
         };
-        let bar = milliseconds(Box::new(|| archive.storage.put("probe", vec![0; 1000]).unwrap()));
+        let baseline = milliseconds(Box::new(|| archive.storage.put("probe", vec![0; 1000]).unwrap()));
         for clients in [1, 16] {
             let client = || {
                 let mut node = connect(cluster.primaries[0].addr());
@@ -162,7 +162,10 @@ fn by_hand_waitaof_is_compared_with_one_write_to_the_storage() {
                 let threads: Vec<_> = (0..clients).map(|_| scope.spawn(client)).collect();
                 median(threads.into_iter().map(|thread| thread.join().unwrap()).collect())
             });
-            println!("| {delay_ms} ms | {clients} | {own:.1} ms | {bar:.1} ms | {:.2} |", own / bar);
+            println!(
+                "| {delay_ms} ms | {clients} | {own:.1} ms | {baseline:.1} ms | {:.2} |",
+                own / baseline
+            );
         }
     }
 }

@@ -13,8 +13,8 @@ use valkey_cluster_transfer::{Connection, Error, Value};
 
 use crate::support::journal::{JournalPod, now, restore_at, with_journal};
 use crate::support::{
-    Cluster, Folder, assert_equal, assert_refused, beside, call, clusters, connect, contents, count, restore,
-    restore_choosing, valkey, wait_until,
+    Cluster, Folder, assert_equal, assert_refused, call, clusters, connect, contents, count, restore,
+    restore_choosing, valkey, wait_until, with_background,
 };
 
 /// A segment interval longer than any test, so that only `WAITAOF` makes the journal store a write.
@@ -33,7 +33,7 @@ pub(super) fn is_confirmed(primary: &Server, limit_ms: &str) -> bool {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn confirmed_writes_survive_the_loss_of_all_nodes_and_of_the_pod() {
+fn confirmed_writes_survive_total_loss() {
     let [mut source, target] =
         clusters([(2, 1), (3, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = Folder::new();
@@ -49,7 +49,7 @@ fn confirmed_writes_survive_the_loss_of_all_nodes_and_of_the_pod() {
             })
             .last()
     };
-    let (confirmed, ()) = beside(write, || {
+    let (confirmed, ()) = with_background(write, || {
         wait_until("writes are confirmed", || seen.load(SeqCst) > 50);
         drop(pod);
         source.primaries.iter_mut().chain(&mut source.replicas).for_each(Server::kill);
@@ -60,7 +60,7 @@ fn confirmed_writes_survive_the_loss_of_all_nodes_and_of_the_pod() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_write_that_no_replica_has_is_not_confirmed_and_is_cut_off_by_a_failover() {
+fn failover_discards_unreplicated_unconfirmed_write() {
     let [mut source, target] =
         clusters([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
     let folder = Folder::new();
@@ -86,7 +86,7 @@ fn a_write_that_no_replica_has_is_not_confirmed_and_is_cut_off_by_a_failover() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn the_reader_is_no_replica_for_wait_for_min_replicas_or_for_a_shutdown() {
+fn reader_never_counts_as_replica() {
     let [mut source] = clusters([Cluster::start(&valkey("9."), (1, 1), "shutdown-timeout 600")]);
     let folder = Folder::new();
     let pod = JournalPod::recording(&source, folder.plain());
@@ -112,7 +112,7 @@ fn the_reader_is_no_replica_for_wait_for_min_replicas_or_for_a_shutdown() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn an_absent_storage_leaves_a_gap_that_a_backup_closes() {
+fn storage_outage_leaves_gap_until_next_backup() {
     let small = "repl-backlog-size 1mb";
     let [source, target] =
         clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, small)));
@@ -159,7 +159,7 @@ fn an_absent_storage_leaves_a_gap_that_a_backup_closes() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_planned_replacement_needs_no_backlog_and_a_crash_continues_from_it() {
+fn resumes_after_pod_replacement_or_crash() {
     let [source, target] = clusters(
         [(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "repl-backlog-size 16kb")),
     );
@@ -185,7 +185,7 @@ fn a_planned_replacement_needs_no_backlog_and_a_crash_continues_from_it() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_lost_shard_is_refilled_while_the_others_are_still_recorded() {
+fn refills_lost_shard_while_recording_others() {
     let [mut source, target] =
         clusters([(2, 0), (2, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
     let folder = Folder::new();

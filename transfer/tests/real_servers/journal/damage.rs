@@ -40,7 +40,7 @@ pub(super) fn write_segments(source: &Cluster, count: usize) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_missing_or_changed_segment_stops_a_restore_and_is_named_by_a_refill() {
+fn damaged_segment_fails_restore_and_warns_on_refill() {
     let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = Folder::new();
     let pod = JournalPod::recording(&source, folder.plain());
@@ -90,7 +90,7 @@ fn a_missing_or_changed_segment_stops_a_restore_and_is_named_by_a_refill() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn retention_keeps_the_segments_of_kept_backups_and_deletes_the_others() {
+fn retention_deletes_only_unneeded_segments() {
     let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = Folder::new();
     let pod = JournalPod::recording(&source, folder.plain());
@@ -125,7 +125,7 @@ fn retention_keeps_the_segments_of_kept_backups_and_deletes_the_others() {
 /// fixture for a new format.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn the_journals_of_earlier_releases_are_replayed() {
+fn replays_journals_from_older_releases() {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_journals");
     let archives = |folder: &Path| {
         [("plain", None), ("encrypted", Keys::new(KEY, &[]).ok())]
@@ -167,7 +167,7 @@ fn the_journals_of_earlier_releases_are_replayed() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_pod_whose_nodes_are_gone_ends_so_that_the_next_gets_new_addresses() {
+fn pod_exits_when_all_nodes_are_unreachable() {
     let mut source = Cluster::start(&valkey("9."), (1, 0), "");
     source.primaries[0].kill();
     let folder = Folder::new();
@@ -179,7 +179,7 @@ fn a_pod_whose_nodes_are_gone_ends_so_that_the_next_gets_new_addresses() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_pod_that_finds_a_damaged_segment_asks_for_a_backup_before_it_confirms() {
+fn damaged_segment_triggers_new_backup() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
     let folder = Folder::new();
     drop(JournalPod::recording(&source, folder.plain()));

@@ -19,7 +19,7 @@ use crate::support::{
 };
 
 /// 2100-01-01 in Unix milliseconds.
-const LATE: i64 = 4_102_444_800_000;
+const FAR_FUTURE_MS: i64 = 4_102_444_800_000;
 /// With two shards, the hash tags `b` and `c` map to the first shard, and `a` to the second.
 const TAGS: [&str; 3] = ["b", "c", "a"];
 
@@ -70,7 +70,7 @@ impl History {
             run(format!("MULTI; DECRBY @from {n}; INCRBY @to {n}; SET @old {n}; RENAME @old @new; EXEC"));
             run(format!(
                 "SET @session:{n} open PXAT {soon}; PEXPIREAT @session:{n} {}; DEL @session:{}",
-                LATE + n,
+                FAR_FUTURE_MS + n,
                 n - 2
             ));
             if n == 1 {
@@ -82,7 +82,7 @@ impl History {
             run(format!("XACK @events workers {n}-1; FCALL bump 1 @called"));
             if self.is_newer {
                 run(format!(
-                    "HSET @fields f{n} 1; HPEXPIREAT @fields {soon} FIELDS 1 f{n}; HPEXPIREAT @fields {LATE} FIELDS 1 f{n}"
+                    "HSET @fields f{n} 1; HPEXPIREAT @fields {soon} FIELDS 1 f{n}; HPEXPIREAT @fields {FAR_FUTURE_MS} FIELDS 1 f{n}"
                 ));
             }
             // Wait until after the atomic migration, because the operator does not use it with multiple
@@ -92,7 +92,7 @@ impl History {
             }
         }
         self.load_library(n);
-        self.rest();
+        self.checkpoint();
     }
 
     fn load_library(&self, step: i64) {
@@ -113,7 +113,7 @@ impl History {
 
     /// Records the expected data for a short idle period, which starts once the journal has stored the
     /// last write.
-    fn rest(&mut self) {
+    fn checkpoint(&mut self) {
         self.pod.wait_until_stored();
         let (from, data) = (now(), contents(&self.model));
         sleep(Duration::from_millis(20));
@@ -145,7 +145,7 @@ impl History {
             node.call(&["ASKING"]).and_then(|_| node.call(&command.split(' ').collect::<Vec<_>>())).unwrap();
             call(&self.model.primaries[0], &command);
         }
-        self.rest();
+        self.checkpoint();
         self.migrate(slot, (from, to), |_| true, &[]);
         call(&self.source.primaries[to], &format!("CLUSTER SETSLOT {slot} NODE {}", ids[1]));
         wait_until("all primaries know the new owner", || {
@@ -270,19 +270,19 @@ fn record_and_restore(line: &str) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn every_time_of_a_history_is_restored_on_8_1() {
+fn restores_every_checkpoint_on_8_1() {
     record_and_restore("8.1");
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn every_time_of_a_history_is_restored_on_9() {
+fn restores_every_checkpoint_on_9() {
     record_and_restore("9.");
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_flush_is_listed_with_the_time_before_it_and_concerns_only_its_shard() {
+fn restores_before_and_after_single_shard_flush() {
     let [source, target] = clusters([(2, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = Folder::new();
     fill(&source);
@@ -305,14 +305,14 @@ fn a_flush_is_listed_with_the_time_before_it_and_concerns_only_its_shard() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_key_whose_time_was_extended_survives_although_its_first_time_has_passed() {
+fn key_with_extended_ttl_survives_replay() {
     let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
     let folder = Folder::new();
     let pod = JournalPod::recording(&source, folder.plain());
     let soon = now().0 + 50;
-    source
-        .client()
-        .run(&format!("MULTI; SET {{a}}1 x PXAT {soon}; APPEND {{a}}1 y; PEXPIREAT {{a}}1 {LATE}; EXEC"));
+    source.client().run(&format!(
+        "MULTI; SET {{a}}1 x PXAT {soon}; APPEND {{a}}1 y; PEXPIREAT {{a}}1 {FAR_FUTURE_MS}; EXEC"
+    ));
     wait_until("its first time has passed", || now().0 > soon);
     pod.wait_until_stored();
     restore(&target.task(), &folder.plain()).unwrap();
@@ -322,7 +322,7 @@ fn a_key_whose_time_was_extended_survives_although_its_first_time_has_passed() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_replay_begins_in_the_database_that_the_stream_had_selected_before_the_snapshot() {
+fn replay_starts_in_selected_database() {
     let [source, target] =
         clusters([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "cluster-databases 4")));
     let (folder, mut client) = (Folder::new(), source.client());
@@ -336,7 +336,7 @@ fn a_replay_begins_in_the_database_that_the_stream_had_selected_before_the_snaps
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn commands_that_span_several_segments_are_replayed_once() {
+fn replays_multi_segment_commands_once() {
     let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = Folder::new();
     let pod = JournalPod::recording(&source, Archive { memory_limit: 1 << 30, ..folder.plain() });

@@ -45,7 +45,7 @@ fn recover(target: &Cluster, copy: &Folder) -> Moment {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn restores_a_state_that_existed() {
+fn restores_consistent_state() {
     let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = Folder::new();
     // When each increment was sent, and when it was confirmed.
@@ -107,7 +107,7 @@ fn recreated_cluster_lists_earlier_windows() {
     drop(pod);
     let mut task = new.task();
     "0badcafe-recreated".clone_into(&mut task.cluster.uid);
-    let pod = JournalPod::of_task(task, folder.plain(), Duration::from_secs(1));
+    let pod = JournalPod::from_task(task, folder.plain(), Duration::from_secs(1));
     pod.back_up_on_request();
     let [window] = pod.report().earlier_windows[..] else { panic!("{:?}", pod.report()) };
     drop(pod);

@@ -22,7 +22,7 @@ fn set_terms(node: &Server, terms: &Terms) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_stale_primary_confirms_nothing_and_both_branches_can_be_restored() {
+fn stale_primary_never_hides_confirmed_writes() {
     let [mut source, target] =
         clusters([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = Folder::new();
@@ -80,7 +80,7 @@ fn a_stale_primary_confirms_nothing_and_both_branches_can_be_restored() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn another_storage_a_lower_limit_and_a_replaced_key_stop_confirmations() {
+fn storage_memory_or_key_change_stops_confirmations() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "maxmemory 200mb")]);
     let (folder, primary) = (Folder::new(), &source.primaries[0]);
     let [first, second] = [b"1", b"2"].map(|digit| digit.repeat(32));
@@ -112,7 +112,7 @@ fn another_storage_a_lower_limit_and_a_replaced_key_stop_confirmations() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_refill_does_not_start_empty_if_a_backup_is_known() {
+fn refill_fails_when_expected_backup_is_missing() {
     let [target] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
     let refill = restore_choosing(&target.task(), &Folder::new().plain(), (&BackupChoice::LatestOwn, false));
     assert_refused(refill, "no longer has a backup of this cluster");
@@ -120,7 +120,7 @@ fn a_refill_does_not_start_empty_if_a_backup_is_known() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn a_restore_into_a_stall_goes_back_to_the_last_complete_round() {
+fn restore_into_stall_uses_last_complete_round() {
     let [source, target] = clusters([(2, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = Folder::new();
     let pod = JournalPod::recording(&source, folder.plain());

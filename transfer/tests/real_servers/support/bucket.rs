@@ -113,8 +113,8 @@ pub(crate) fn s3_storage(bucket: transfer::Bucket) -> Storage {
     storage_in(Place::S3(bucket))
 }
 
-pub(crate) fn storage_in(place: Place) -> Storage {
-    Storage { place, path: "shop/cache".to_owned(), key_secret: None, proxy: None }
+pub(crate) fn storage_in(location: Place) -> Storage {
+    Storage { location, path: "shop/cache".to_owned(), key_secret: None, proxy: None }
 }
 
 pub(crate) fn s3_login() -> Secrets {
@@ -138,7 +138,7 @@ fn serve(stream: TcpStream, objects: &Mutex<Objects>, rule: &Rule) -> io::Result
             }
             _ => answer(&request, body, &mut objects.lock().unwrap()),
         };
-        let (status, content_range, body) = match wanted_range(&request).filter(|_| status == 200) {
+        let (status, content_range, body) = match requested_range(&request).filter(|_| status == 200) {
             Some((first, last)) => {
                 // Some object stores answer range requests with status 200.
                 let status = if first == 0 { 200 } else { 206 };
@@ -163,7 +163,7 @@ fn serve(stream: TcpStream, objects: &Mutex<Objects>, rule: &Rule) -> io::Result
 }
 
 /// Returns the first and last byte offset in the `Range` header, if there is one.
-fn wanted_range(request: &Request) -> Option<(usize, usize)> {
+fn requested_range(request: &Request) -> Option<(usize, usize)> {
     let (first, last) = request.headers.get("range")?.strip_prefix("bytes=")?.split_once('-')?;
     first.parse().ok().zip(last.parse().ok())
 }

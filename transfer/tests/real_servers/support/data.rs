@@ -8,7 +8,7 @@ use valkey_cluster_transfer::{Connection, Value};
 use super::{Client, Cluster};
 
 /// 2100-01-01 in Unix milliseconds.
-const LATE: u64 = 4_102_444_800_000;
+const FAR_FUTURE_MS: u64 = 4_102_444_800_000;
 
 /// Writes every value type in every encoding, using only commands that Redis 7.0 supports.
 pub(crate) fn fill(cluster: &Cluster) {
@@ -17,8 +17,8 @@ pub(crate) fn fill(cluster: &Cluster) {
     let long = "long".repeat(5000);
     client.run(&format!(
         "SET text value; SET 7 7; SET -300 -300; SET 70000 70000; SET huge 9223372036854775807;
-         SET {} {long}; SET expiring value PXAT {LATE}; SETBIT bits 1000 1; PFADD sparse a b;
-         RPUSH list:small a 1 b; RPUSH list:large {} {long} z; PEXPIREAT list:large {LATE};
+         SET {} {long}; SET expiring value PXAT {FAR_FUTURE_MS}; SETBIT bits 1000 1; PFADD sparse a b;
+         RPUSH list:small a 1 b; RPUSH list:large {} {long} z; PEXPIREAT list:large {FAR_FUTURE_MS};
          SADD set:numbers 1 -2 70000; SADD set:small a b; SADD set:large {};
          ZADD zset:small 0.1 a -inf b inf c; ZADD zset:large {}; GEOADD places 13.4 52.5 berlin;
          HSET hash:small a 1 b c; HSET hash:large {}; SET {{tag}}a 1; SET {{}}b 2",
@@ -49,9 +49,9 @@ pub(crate) fn fill(cluster: &Cluster) {
 /// Writes data that requires Valkey 9: expiring hash fields, and keys in database 3.
 pub(crate) fn fill_newer(cluster: &Cluster) {
     let mut client = cluster.client();
-    client.run(&format!("HSET fields a 1 b 2 c 3; HPEXPIREAT fields {LATE} FIELDS 2 a c"));
+    client.run(&format!("HSET fields a 1 b 2 c 3; HPEXPIREAT fields {FAR_FUTURE_MS} FIELDS 2 a c"));
     client.call_all(&["SELECT", "3"]);
-    client.run(&format!("SET text other; SADD third a b; SET key:1 third PXAT {LATE}"));
+    client.run(&format!("SET text other; SADD third a b; SET key:1 third PXAT {FAR_FUTURE_MS}"));
 }
 
 /// Writes 48 MiB to the first shard, which is more than fits into two parts plus the socket buffers.
@@ -98,44 +98,44 @@ pub(crate) fn assert_equal(cluster: &Cluster, expected: &BTreeMap<String, String
 /// Returns a key's type, expiry and content digest. `DUMP` is unsuitable because it can differ for
 /// equal values.
 fn describe(node: &mut Connection, key: &[u8]) -> String {
-    let mut ask = |before: &str, after: &[&[u8]]| {
+    let mut query = |before: &str, after: &[&[u8]]| {
         let command = before.split(' ').map(str::as_bytes).chain([key]).chain(after.iter().copied());
         node.call(&command.collect::<Vec<_>>())
     };
-    let (kind, expiry) = (ask("TYPE", &[]).unwrap().text(), ask("PEXPIRETIME", &[]).unwrap());
+    let (kind, expiry) = (query("TYPE", &[]).unwrap().text(), query("PEXPIRETIME", &[]).unwrap());
     let sorted = |reply: Value| Vec::from_iter(BTreeSet::from_iter(words(&reply)));
     let mut content = Vec::new();
     match kind.as_str() {
-        "string" => content = words(&ask("GET", &[]).unwrap()),
-        "list" => content = words(&ask("LRANGE", &[b"0", b"-1"]).unwrap()),
-        "set" => content = sorted(ask("SMEMBERS", &[]).unwrap()),
+        "string" => content = words(&query("GET", &[]).unwrap()),
+        "list" => content = words(&query("LRANGE", &[b"0", b"-1"]).unwrap()),
+        "set" => content = sorted(query("SMEMBERS", &[]).unwrap()),
         "zset" => {
-            for pair in ask("ZRANGE", &[b"0", b"-1", b"WITHSCORES"]).unwrap().items().chunks(2) {
+            for pair in query("ZRANGE", &[b"0", b"-1", b"WITHSCORES"]).unwrap().items().chunks(2) {
                 content.push(format!("{} {}", pair[0].text(), pair[1].text().parse::<f64>().unwrap()).into());
             }
         }
         "hash" => {
-            let fields = sorted(ask("HKEYS", &[]).unwrap());
+            let fields = sorted(query("HKEYS", &[]).unwrap());
             let (count, names) = (fields.len().to_string(), fields.iter().map(Vec::as_slice));
             let listed: Vec<&[u8]> = [b"FIELDS", count.as_bytes()].into_iter().chain(names).collect();
             // Fields do not expire on a server without this command.
             let times =
-                ask("HPEXPIRETIME", &listed).map_or(vec![b"-1".to_vec(); fields.len()], |t| words(&t));
-            content = [words(&ask("HMGET", &listed[2..]).unwrap()), times, fields.clone()].concat();
+                query("HPEXPIRETIME", &listed).map_or(vec![b"-1".to_vec(); fields.len()], |t| words(&t));
+            content = [words(&query("HMGET", &listed[2..]).unwrap()), times, fields.clone()].concat();
         }
         "stream" => {
-            content = words(&ask("XRANGE", &[b"-", b"+"]).unwrap());
-            let info = words(&ask("XINFO STREAM", &[]).unwrap());
+            content = words(&query("XRANGE", &[b"-", b"+"]).unwrap());
+            let info = words(&query("XINFO STREAM", &[]).unwrap());
             content.extend(info.into_iter().skip_while(|word| word != b"last-generated-id").take(6));
-            for group in ask("XINFO GROUPS", &[]).unwrap().items() {
+            for group in query("XINFO GROUPS", &[]).unwrap().items() {
                 content.extend(words(group).into_iter().take(8));
                 let name = group.items()[1].text();
-                for entry in ask("XPENDING", &[name.as_bytes(), b"-", b"+", b"1000000"]).unwrap().items() {
+                for entry in query("XPENDING", &[name.as_bytes(), b"-", b"+", b"1000000"]).unwrap().items() {
                     content.extend([0, 1, 3].iter().flat_map(|at| words(&entry.items()[*at])));
                 }
             }
         }
-        "note-text" => content = words(&ask("NOTE.GET", &[]).unwrap()),
+        "note-text" => content = words(&query("NOTE.GET", &[]).unwrap()),
         other => panic!("{} has the type {other}", key.escape_ascii()),
     }
     format!("{kind} {} {}", words(&expiry)[0].escape_ascii(), digest(&content))

@@ -11,7 +11,7 @@ use valkey_cluster_core::model::transfer::{
 use valkey_cluster_core::resources::system_users::RESTORE_USER;
 use valkey_cluster_transfer::{Following, ImportedServer, Progress, Result, import};
 
-use super::{Cluster, beside, valkey, wait_until};
+use super::{Cluster, valkey, wait_until, with_background};
 
 /// A short cutover idle time, for tests that do not exercise the idle check.
 const IDLE: Duration = Duration::from_millis(50);
@@ -59,9 +59,9 @@ pub(crate) fn follow_with_idle_time(
 ) -> Result<Loaded> {
     let running =
         Import { progress: Progress::default(), follow: Mutex::new(Follow::On), has_ended: false.into() };
-    let run = |goes_on: &dyn Fn() -> bool| {
+    let run = |keep_running: &dyn Fn() -> bool| {
         // Force the cutover if the test has panicked, so that this thread exits.
-        let follow = || if goes_on() { *running.follow.lock().unwrap() } else { Follow::ForcedOff };
+        let follow = || if keep_running() { *running.follow.lock().unwrap() } else { Follow::ForcedOff };
         let following = Following::new(&follow, Findings::default()).with_idle_time(idle);
         let result =
             import(task, &Cluster::access(RESTORE_USER), source, Some(&following), &running.progress);
@@ -74,11 +74,11 @@ pub(crate) fn follow_with_idle_time(
             meanwhile(&running);
         }
         if *running.follow.lock().unwrap() == Follow::On {
-            running.tell(Follow::Off);
+            running.set_follow(Follow::Off);
         }
         running.wait_for_end();
     };
-    beside(run, steer).0
+    with_background(run, steer).0
 }
 
 /// A running import in follow mode.
@@ -89,7 +89,7 @@ pub(crate) struct Import {
 }
 
 impl Import {
-    pub(crate) fn tell(&self, follow: Follow) {
+    pub(crate) fn set_follow(&self, follow: Follow) {
         *self.follow.lock().unwrap() = follow;
     }
 
@@ -110,7 +110,7 @@ impl Import {
     /// Requests the cutover, and waits until it is rejected with a message that contains `words`.
     #[track_caller]
     pub(crate) fn expect_refusal(&self, words: &str) {
-        self.tell(Follow::Off);
+        self.set_follow(Follow::Off);
         wait_until(words, || {
             assert!(!self.has_ended(), "the cut-over was not refused");
             self.report().refusal.is_some_and(|why| why.contains(words))

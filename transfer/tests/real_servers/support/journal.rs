@@ -31,12 +31,12 @@ pub(crate) fn restore_at(target: &Cluster, archive: &Archive, time: Moment) -> R
     )
 }
 
-struct Fixed {
+struct TestEnvironment {
     archive: Arc<Archive>,
     deadline: OnceLock<Instant>,
 }
 
-impl Surroundings for Fixed {
+impl Surroundings for TestEnvironment {
     fn access(&self) -> Result<Access> {
         Ok(Cluster::access(JOURNAL_USER))
     }
@@ -53,18 +53,19 @@ impl Surroundings for Fixed {
 /// A simulated journal Pod. Dropping it simulates a crash, so nothing more is stored.
 pub(crate) struct JournalPod {
     task: Task,
-    surroundings: Arc<Fixed>,
+    surroundings: Arc<TestEnvironment>,
     progress: Arc<Progress>,
     thread: Option<JoinHandle<Result<()>>>,
 }
 
 impl JournalPod {
     pub(crate) fn start(cluster: &Cluster, archive: Archive, interval: Duration) -> Self {
-        Self::of_task(cluster.task(), archive, interval)
+        Self::from_task(cluster.task(), archive, interval)
     }
 
-    pub(crate) fn of_task(task: Task, archive: Archive, interval: Duration) -> Self {
-        let surroundings = Arc::new(Fixed { archive: Arc::new(archive), deadline: OnceLock::new() });
+    pub(crate) fn from_task(task: Task, archive: Archive, interval: Duration) -> Self {
+        let surroundings =
+            Arc::new(TestEnvironment { archive: Arc::new(archive), deadline: OnceLock::new() });
         let (task, progress) = (with_journal(task), Arc::new(Progress::default()));
         let (own_task, own, shown) =
             (task.clone(), Arc::clone(&surroundings) as Arc<dyn Surroundings>, Arc::clone(&progress));

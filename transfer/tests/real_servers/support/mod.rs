@@ -19,13 +19,13 @@ pub(crate) use folder::{
 };
 
 /// Timeout for every wait, generous enough for a busy machine.
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 #[track_caller]
 pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < LIMIT, "waited in vain until {what}");
+        assert!(began.elapsed() < TIMEOUT, "waited in vain until {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -38,22 +38,22 @@ pub(crate) fn assert_refused<T: std::fmt::Debug>(result: Result<T>, words: &str)
 
 /// Runs `background` on a thread until `foreground` returns or panics. `background` must poll the
 /// callback that it is given, and stop when that returns `false`.
-pub(crate) fn beside<B: Send, F>(
+pub(crate) fn with_background<B: Send, F>(
     background: impl FnOnce(&dyn Fn() -> bool) -> B + Send,
     foreground: impl FnOnce() -> F,
 ) -> (B, F) {
-    struct Ends<'a>(&'a AtomicBool);
-    impl Drop for Ends<'_> {
+    struct StopOnDrop<'a>(&'a AtomicBool);
+    impl Drop for StopOnDrop<'_> {
         fn drop(&mut self) {
             self.0.store(false, SeqCst);
         }
     }
-    let goes_on = AtomicBool::new(true);
+    let keep_running = AtomicBool::new(true);
     std::thread::scope(|scope| {
-        let thread = scope.spawn(|| background(&|| goes_on.load(SeqCst)));
-        let ends = Ends(&goes_on);
+        let thread = scope.spawn(|| background(&|| keep_running.load(SeqCst)));
+        let stop_guard = StopOnDrop(&keep_running);
         let result = foreground();
-        drop(ends);
+        drop(stop_guard);
         (thread.join().unwrap(), result)
     })
 }
