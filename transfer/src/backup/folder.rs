@@ -132,8 +132,9 @@ impl<'a> Folder<'a> {
 
     fn name_from_future(&self) -> Option<String> {
         let names = self.archive.names().ok()?;
-        let present = self.now.pod.min(self.now.storage);
-        let is_ahead = |name: &&BackupName| Moment(name.time().as_millisecond()).since(present) > FUTURE_MS;
+        let current_time = self.now.pod.min(self.now.storage);
+        let is_ahead =
+            |name: &&BackupName| Moment(name.time().as_millisecond()).since(current_time) > FUTURE_MS;
         let name = names.last().filter(is_ahead)?;
         Some(format!(
             "backup {name} has a future timestamp in its name; check the clocks on the workers and the \

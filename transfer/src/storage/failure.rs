@@ -171,7 +171,7 @@ impl Failure {
                 .take(MAX_QUOTED_CHARS)
                 .collect::<String>()
         };
-        let sentence = match &self {
+        let description = match &self {
             Self::Refused(refusal) => {
                 let words = [refusal.status.to_string(), quoted(&refusal.code), quoted(&refusal.message)];
                 let words: Vec<String> = words.into_iter().filter(|words| !words.is_empty()).collect();
@@ -215,9 +215,9 @@ impl Failure {
         };
         let is_from_gateway = self.is_missing_file() && !self.is_from_storage();
         if self.is_transient(false) || is_from_gateway {
-            Error::Unreachable(sentence)
+            Error::Unreachable(description)
         } else {
-            Error::Refused(sentence)
+            Error::Refused(description)
         }
     }
 }

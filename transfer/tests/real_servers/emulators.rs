@@ -121,10 +121,10 @@ fn by_hand_emulator_azure() {
     let endpoint = format!("{url}/account");
     let open = |container: &str, entry, value: &str| {
         let (account, name, secret) = ("account".to_owned(), container.to_owned(), Some("key".to_owned()));
-        let location =
+        let place =
             AzureContainer { account, name, endpoint: Some(endpoint.clone()), secret, ca_secret: None };
         let pod = Secrets::new().with_default_memory().with_file(folders::LOGIN, entry, value);
-        pod.open(&storage_in(Place::Azure(location))).unwrap()
+        pod.open(&storage_in(Place::Azure(place))).unwrap()
     };
     let prepare = |container| {
         output_of(Command::new("node").current_dir(installed()).args([
@@ -169,7 +169,7 @@ fn by_hand_emulator_gcs() {
     // The client signs its own token with this key, so it does not contact a token service.
     let private_key = output_of(Command::new("openssl").args(["genpkey", "-algorithm", "RSA"]));
     let key = serde_json::json!({ "private_key": private_key, "private_key_id": "id", "client_email": "me@example.com" });
-    let location = GcsBucket {
+    let place = GcsBucket {
         name: BUCKET.to_owned(),
         endpoint: Some(relay_to(&url)),
         secret: Some("key".to_owned()),
@@ -180,5 +180,5 @@ fn by_hand_emulator_gcs() {
         secret_keys::GCS_KEY_FILE,
         &key.to_string(),
     );
-    assert_round_trip(&pod.open(&storage_in(Place::Gcs(location))).unwrap());
+    assert_round_trip(&pod.open(&storage_in(Place::Gcs(place))).unwrap());
 }

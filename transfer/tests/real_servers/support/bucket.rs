@@ -113,8 +113,8 @@ pub(crate) fn s3_storage(bucket: transfer::Bucket) -> Storage {
     storage_in(Place::S3(bucket))
 }
 
-pub(crate) fn storage_in(location: Place) -> Storage {
-    Storage { location, path: "shop/cache".to_owned(), key_secret: None, proxy: None }
+pub(crate) fn storage_in(place: Place) -> Storage {
+    Storage { place, path: "shop/cache".to_owned(), key_secret: None, proxy: None }
 }
 
 pub(crate) fn s3_login() -> Secrets {
