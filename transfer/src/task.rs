@@ -14,7 +14,7 @@ use crate::archive::Archive;
 use crate::backup::back_up;
 use crate::error::{Error, Result};
 use crate::import::{Following, import};
-use crate::journal::{Surroundings, record_journal};
+use crate::journal::{Environment, record_journal};
 use crate::mounts::Mounts;
 use crate::node::{Access, Login, Tls};
 use crate::parallel::locked;
@@ -75,7 +75,7 @@ pub fn run_task(
         }
         Work::Journal { storage, interval_ms, .. } => {
             let (mounts, storage, opened) = (mounts.clone(), storage.clone(), Mutex::new(None));
-            let pod: Arc<dyn Surroundings> =
+            let pod: Arc<dyn Environment> =
                 Arc::new(JournalPod { mounts, process, has_tls: task.tls, storage, opened });
             record_journal(task, &pod, Duration::from_millis((*interval_ms).into()), progress)?;
             Ok(TransferResult::Stopped)
@@ -100,7 +100,7 @@ struct OpenArchive {
     compared_at: Instant,
 }
 
-impl Surroundings for JournalPod {
+impl Environment for JournalPod {
     fn access(&self) -> Result<Access> {
         members_access(&self.mounts, JOURNAL_USER, self.has_tls.then_some(&*self.process))
     }

@@ -262,7 +262,7 @@ impl Follower {
             self.link = Some(Link::start(address, after, Arc::clone(intake)));
             self.retry_at = Instant::now() + RETRY_DELAY;
         } else {
-            create_backlog(address, Arc::clone(&intake.surroundings));
+            create_backlog(address, Arc::clone(&intake.environment));
             self.retry_at = Instant::now() + BACKLOG_RETRY;
         }
     }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::ClusterKey;
 use valkey_cluster_core::model::transfer::journal::Base;
 
-use super::surroundings::{BackupSummary, Event, Surroundings};
+use super::surroundings::{BackupSummary, Environment, Event};
 use crate::archive::{Archive, BackupName};
 use crate::error::Result;
 
@@ -38,7 +38,7 @@ pub(super) struct StorageWatcher {
     pub(super) cluster: ClusterKey,
     /// The name of this Pod's run.
     pub(super) run: String,
-    pub(super) surroundings: Arc<dyn Surroundings>,
+    pub(super) environment: Arc<dyn Environment>,
     pub(super) expectations: Arc<Expectations>,
     pub(super) events: Sender<Event>,
 }
@@ -96,7 +96,7 @@ impl StorageWatcher {
 
     /// Runs one poll and forwards its event. Returns whether it succeeded.
     fn attempt(&self, poll: impl FnOnce(&Archive) -> Result<Option<Event>>) -> bool {
-        match self.surroundings.archive().and_then(|archive| poll(&archive)) {
+        match self.environment.archive().and_then(|archive| poll(&archive)) {
             Ok(event) => event.is_none_or(|event| self.events.send(event).is_ok()),
             Err(error) => {
                 tracing::warn!(%error, "failed to inspect the storage");

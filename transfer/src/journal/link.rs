@@ -11,7 +11,7 @@ use std::time::Duration;
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::protocol::replication_stream::{Kind, Scanner};
 
-use super::surroundings::{Event, Surroundings};
+use super::surroundings::{Environment, Event};
 use crate::archive::MAX_SEGMENT_BYTES;
 use crate::error::{Error, Result};
 use crate::node::{Connection, PSYNC, continue_stream, request_snapshot};
@@ -54,7 +54,7 @@ impl Piece {
 
 /// The channels and memory budget that all readers share.
 pub(super) struct Intake {
-    pub(super) surroundings: Arc<dyn Surroundings>,
+    pub(super) environment: Arc<dyn Environment>,
     pub(super) pieces: Sender<Piece>,
     pub(super) events: Sender<Event>,
     /// Memory used by pieces that are not stored yet, in bytes.
@@ -135,7 +135,7 @@ impl Shared {
     }
 
     fn read(&self, address: &str, after: &StreamPosition, intake: &Intake) -> Result<()> {
-        let (mut server, mut position) = (connect_as_replica(address, &*intake.surroundings)?, after.clone());
+        let (mut server, mut position) = (connect_as_replica(address, &*intake.environment)?, after.clone());
         if !continue_stream(&mut server, PSYNC, &mut position)? || position != *after {
             return Err(Error::Interrupted(
                 "the primary no longer has the writes needed to resume".to_owned(),
@@ -197,17 +197,17 @@ fn next_bytes(connection: &Mutex<Connection>, socket: &TcpStream) -> Result<Opti
 
 /// Connects as a replica without announcing a version, because `CLUSTER SETSLOT` waits for every
 /// replica that announces one.
-fn connect_as_replica(address: &str, surroundings: &dyn Surroundings) -> Result<Connection> {
-    let mut server = Connection::open(address, &surroundings.access()?)?;
+fn connect_as_replica(address: &str, environment: &dyn Environment) -> Result<Connection> {
+    let mut server = Connection::open(address, &environment.access()?)?;
     server.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
     Ok(server)
 }
 
 /// Makes a primary that has never had a replica create its backlog, which only a full sync request
 /// does. Disconnects immediately, so that any fork exits before copying data.
-pub(super) fn create_backlog(address: String, surroundings: Arc<dyn Surroundings>) {
+pub(super) fn create_backlog(address: String, environment: Arc<dyn Environment>) {
     std::thread::spawn(move || {
-        if let Err(error) = connect_as_replica(&address, &*surroundings)
+        if let Err(error) = connect_as_replica(&address, &*environment)
             .and_then(|mut server| request_snapshot(&mut server, PSYNC))
         {
             tracing::warn!(address, %error, "failed to make the primary keep a backlog");

@@ -32,8 +32,8 @@ use self::nodes::Nodes;
 use self::outbox::Outbox;
 use self::sighting::ObservedPrimary;
 use self::standing::StatusTracker;
+pub use self::surroundings::Environment;
 use self::surroundings::Event;
-pub use self::surroundings::Surroundings;
 use crate::archive::Journal;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
@@ -80,11 +80,11 @@ const BUFFER: (u64, u64) = (8 << 20, 4 << 30);
 /// Fails if the storage is unreadable at startup, or if all nodes become unresponsive.
 pub fn record_journal(
     task: &Task,
-    surroundings: &Arc<dyn Surroundings>,
+    environment: &Arc<dyn Environment>,
     interval: Duration,
     progress: &Progress,
 ) -> Result<()> {
-    let mut pod = Pod::start(task, surroundings, interval)?;
+    let mut pod = Pod::start(task, environment, interval)?;
     let mut reported_at = None;
     loop {
         pod.wait();
@@ -99,7 +99,7 @@ pub fn record_journal(
 }
 
 struct Pod {
-    surroundings: Arc<dyn Surroundings>,
+    environment: Arc<dyn Environment>,
     interval: Duration,
     events: Receiver<Event>,
     pieces: Receiver<Piece>,
@@ -138,15 +138,15 @@ struct Shutdown {
 }
 
 impl Pod {
-    fn start(task: &Task, surroundings: &Arc<dyn Surroundings>, interval: Duration) -> Result<Self> {
-        let (archive, cluster) = (surroundings.archive()?, task.cluster.clone());
+    fn start(task: &Task, environment: &Arc<dyn Environment>, interval: Duration) -> Result<Self> {
+        let (archive, cluster) = (environment.archive()?, task.cluster.clone());
         let journal = archive.journal_of(&cluster);
         let runs = journal.runs()?;
         let (run, last) = (Journal::run_after(&runs)?, journal.header_to_continue(&runs)?);
         tracing::info!(run, "recording the journal");
         let ((event_sender, events), (piece_sender, pieces)) = (channel(), channel());
         let intake = Arc::new(Intake {
-            surroundings: Arc::clone(surroundings),
+            environment: Arc::clone(environment),
             pieces: piece_sender,
             events: event_sender.clone(),
             waiting: AtomicUsize::new(0),
@@ -156,7 +156,7 @@ impl Pod {
         let watcher = StorageWatcher {
             cluster: cluster.clone(),
             run: run.clone(),
-            surroundings: Arc::clone(surroundings),
+            environment: Arc::clone(environment),
             expectations: Arc::clone(&expectations),
             events: event_sender.clone(),
         };
@@ -166,14 +166,14 @@ impl Pod {
         let started_at = clock.now();
         let (first, start) = (Bookmark { segment: SegmentId { run, sequence: 0 }, ..totals }, Instant::now());
         Ok(Self {
-            surroundings: Arc::clone(surroundings),
+            environment: Arc::clone(environment),
             interval,
             events,
             pieces,
             expectations,
             clock,
             recorder: Recorder::after(last.as_ref(), started_at),
-            nodes: Nodes::new(task, Arc::clone(surroundings), event_sender),
+            nodes: Nodes::new(task, Arc::clone(environment), event_sender),
             followers: Followers::new(Arc::clone(&intake)),
             outbox: Outbox::new(cluster.clone(), first, intake),
             status: StatusTracker {
@@ -276,7 +276,7 @@ impl Pod {
     /// Runs a round and closes a segment if they are due. Returns the final result once the shutdown is
     /// complete.
     fn step(&mut self) -> Option<Result<()>> {
-        let deadline = self.surroundings.deadline();
+        let deadline = self.environment.deadline();
         self.check_for_end(deadline);
         let is_idle = self.outbox.upload.is_none();
         let is_drained = is_idle && self.outbox.first_queued_write().is_none();
@@ -407,7 +407,7 @@ impl Pod {
     /// Tells the recorder which encryption keys the Secret currently holds. An unusable Secret is
     /// reported when the segment is stored.
     fn check_keys(&mut self, at: Moment) {
-        let Ok(archive) = self.surroundings.archive() else { return };
+        let Ok(archive) = self.environment.archive() else { return };
         if let Some(current) = archive.keys.as_ref().and_then(|keys| keys.encryption().ok()) {
             self.recorder.note_key_use(&current.key_id, at);
         }

@@ -10,7 +10,7 @@ use valkey_cluster_core::model::transfer::Task;
 use valkey_cluster_core::model::{Fingerprint, NodeId};
 
 use super::sighting::{ObservedPrimary, read_reply, send_queries};
-use super::surroundings::{Event, Surroundings};
+use super::surroundings::{Environment, Event};
 use crate::error::{Error, Result};
 use crate::node::Connection;
 
@@ -25,7 +25,7 @@ const REPLICA_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The cluster's nodes, keyed by address.
 pub(super) struct Nodes {
-    surroundings: Arc<dyn Surroundings>,
+    environment: Arc<dyn Environment>,
     events: Sender<Event>,
     all: BTreeMap<String, Node>,
     /// The fingerprint of this Pod's storage location.
@@ -50,11 +50,11 @@ enum State {
 }
 
 impl Nodes {
-    pub(super) fn new(task: &Task, surroundings: Arc<dyn Surroundings>, events: Sender<Event>) -> Self {
+    pub(super) fn new(task: &Task, environment: Arc<dyn Environment>, events: Sender<Event>) -> Self {
         let now = Instant::now();
         let all = task.seeds.iter().map(|address| (address.to_string(), Node::listed(now))).collect();
         let storage = task.journal.as_ref().map(|link| link.storage.clone()).unwrap_or_default();
-        Self { surroundings, events, all, storage, last_reply_at: now, last_error: None }
+        Self { environment, events, all, storage, last_reply_at: now, last_error: None }
     }
 
     /// Records the result of a connection attempt.
@@ -143,10 +143,10 @@ impl Nodes {
                 continue;
             }
             node.state = State::Dialing;
-            let (address, surroundings, events) =
-                (address.clone(), Arc::clone(&self.surroundings), self.events.clone());
+            let (address, environment, events) =
+                (address.clone(), Arc::clone(&self.environment), self.events.clone());
             std::thread::spawn(move || {
-                let connection = surroundings.access().and_then(|access| Connection::open(&address, &access));
+                let connection = environment.access().and_then(|access| Connection::open(&address, &access));
                 drop(events.send(Event::Dialed(address, connection)));
             });
         }

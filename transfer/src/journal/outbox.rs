@@ -127,7 +127,7 @@ impl Outbox {
 }
 
 fn store(intake: &Intake, cluster: &ClusterKey, header: &Header, chunks: &[Vec<u8>]) -> Result<()> {
-    let archive = intake.surroundings.archive()?;
+    let archive = intake.environment.archive()?;
     let journal = archive.journal_of(cluster);
     journal.write(&header.bookmark.segment, journal.pack(header, chunks)?)
 }

@@ -12,7 +12,7 @@ use crate::node::{Access, Connection};
 
 /// Provides credentials, keys and certificates on demand, because they may be rotated during the months
 /// that the Pod runs.
-pub trait Surroundings: Send + Sync {
+pub trait Environment: Send + Sync {
     /// Returns the current connection settings for the members.
     fn access(&self) -> Result<Access>;
     /// Returns the storage, with its current credentials and keys.

@@ -9,7 +9,7 @@ use valkey_cluster_core::model::transfer::journal::JournalReport;
 use valkey_cluster_core::model::transfer::{BackupChoice, Consistency, JournalLink, Loaded, Retention, Task};
 use valkey_cluster_core::resources::system_users::JOURNAL_USER;
 use valkey_cluster_transfer::archive::Archive;
-use valkey_cluster_transfer::{Access, Progress, Result, Surroundings, record_journal};
+use valkey_cluster_transfer::{Access, Environment, Progress, Result, record_journal};
 
 use super::{Cluster, back_up_keeping, restore_choosing, wait_until};
 
@@ -36,7 +36,7 @@ struct TestEnvironment {
     deadline: OnceLock<Instant>,
 }
 
-impl Surroundings for TestEnvironment {
+impl Environment for TestEnvironment {
     fn access(&self) -> Result<Access> {
         Ok(Cluster::access(JOURNAL_USER))
     }
@@ -53,7 +53,7 @@ impl Surroundings for TestEnvironment {
 /// A simulated journal Pod. Dropping it simulates a crash, so nothing more is stored.
 pub(crate) struct JournalPod {
     task: Task,
-    surroundings: Arc<TestEnvironment>,
+    environment: Arc<TestEnvironment>,
     progress: Arc<Progress>,
     thread: Option<JoinHandle<Result<()>>>,
 }
@@ -64,13 +64,12 @@ impl JournalPod {
     }
 
     pub(crate) fn from_task(task: Task, archive: Archive, interval: Duration) -> Self {
-        let surroundings =
-            Arc::new(TestEnvironment { archive: Arc::new(archive), deadline: OnceLock::new() });
+        let environment = Arc::new(TestEnvironment { archive: Arc::new(archive), deadline: OnceLock::new() });
         let (task, progress) = (with_journal(task), Arc::new(Progress::default()));
         let (own_task, own, shown) =
-            (task.clone(), Arc::clone(&surroundings) as Arc<dyn Surroundings>, Arc::clone(&progress));
+            (task.clone(), Arc::clone(&environment) as Arc<dyn Environment>, Arc::clone(&progress));
         let thread = std::thread::spawn(move || record_journal(&own_task, &own, interval, &shown));
-        Self { task, surroundings, progress, thread: Some(thread) }
+        Self { task, environment, progress, thread: Some(thread) }
     }
 
     /// Starts the first Pod with the default interval, and takes the base backup that it requests.
@@ -89,7 +88,7 @@ impl JournalPod {
     pub(crate) fn back_up_on_request(&self) {
         wait_until("the journal asks for a backup", || self.report().wants_backup.is_some());
         let settings = (&Retention::new(9, 0), Consistency::Shard);
-        back_up_keeping(&self.task, &self.surroundings.archive, settings).unwrap();
+        back_up_keeping(&self.task, &self.environment.archive, settings).unwrap();
         self.wait_until_whole();
     }
 
@@ -107,7 +106,7 @@ impl JournalPod {
 
     /// Simulates deleting the Pod with a long grace period.
     pub(crate) fn terminate(&self) {
-        self.surroundings.deadline.get_or_init(|| Instant::now() + Duration::from_mins(10));
+        self.environment.deadline.get_or_init(|| Instant::now() + Duration::from_mins(10));
     }
 
     /// Waits for the Pod to exit.
@@ -120,7 +119,7 @@ impl JournalPod {
 
 impl Drop for JournalPod {
     fn drop(&mut self) {
-        let is_killed = self.surroundings.deadline.set(Instant::now()).is_ok();
+        let is_killed = self.environment.deadline.set(Instant::now()).is_ok();
         if let Some(thread) = self.thread.take().filter(|_| is_killed) {
             drop(thread.join());
         }
