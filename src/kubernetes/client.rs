@@ -32,8 +32,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Server-side timeout for each watch request, after which the watch resumes where it left off. It
 /// limits how long a dead connection goes unnoticed (kube's default is 295 s).
-pub const WATCH_ROUND: Duration = Duration::from_mins(1);
-/// Extra time after [`WATCH_ROUND`] before the client drops an idle watch connection.
+pub const WATCH_TIMEOUT: Duration = Duration::from_mins(1);
+/// Extra time after [`WATCH_TIMEOUT`] before the client drops an idle watch connection.
 const WATCH_GRACE: Duration = Duration::from_secs(15);
 /// Maximum total `Retry-After` delay per request. The API server usually asks for 1 s. Beyond this
 /// budget the error is returned, so that a pass does not stall.
@@ -112,7 +112,7 @@ pub fn create_clients(config: Config, qps: NonZeroU32, timeouts: Timeouts) -> an
     let config = with_user_agent(config)?;
     let mut watch = config.clone();
     watch.connect_timeout = Some(timeouts.connect);
-    watch.read_timeout = Some(WATCH_ROUND + WATCH_GRACE);
+    watch.read_timeout = Some(WATCH_TIMEOUT + WATCH_GRACE);
     watch.reset_reader_on_write = true;
     let mut calls = config;
     calls.default_retry = false;

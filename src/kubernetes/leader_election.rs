@@ -142,14 +142,14 @@ pub enum Ended {
         /// Name of the other process.
         holder: String,
     },
-    /// The API server has rejected this process's credentials for [`REFUSED_FOR_GOOD`].
+    /// The API server has rejected this process's credentials for [`UNAUTHORIZED_TIMEOUT`].
     Unauthorized,
 }
 
 /// How long the API server must keep returning 401 before the credentials are considered permanently
 /// invalid. A Pod's token stays invalid after its `ServiceAccount` is deleted, even if the account is
 /// recreated.
-pub const REFUSED_FOR_GOOD: Duration = Duration::from_secs(30);
+pub const UNAUTHORIZED_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Result of one attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -198,7 +198,7 @@ impl Election {
             let attempt = timeout(self.settings.retry * 2, self.attempt()).await;
             let is_refused = matches!(&attempt, Ok(Err(kube::Error::Api(status))) if status.code == 401);
             refused_since = is_refused.then(|| refused_since.unwrap_or(began));
-            if refused_since.is_some_and(|since| began - since >= REFUSED_FOR_GOOD) {
+            if refused_since.is_some_and(|since| began - since >= UNAUTHORIZED_TIMEOUT) {
                 return Ended::Unauthorized;
             }
             match attempt {

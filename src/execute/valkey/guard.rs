@@ -337,7 +337,7 @@ pub fn check_configure(facts: &NodeFacts, only_empty: bool) -> Result<(), String
 
 /// Checks that a node may redirect clients to hostnames. It must know the hostname of every node,
 /// including itself, because it replies with `?` for an unknown hostname.
-pub fn check_refer_to_names(facts: &NodeFacts) -> Result<(), String> {
+pub fn check_hostname_redirects(facts: &NodeFacts) -> Result<(), String> {
     let listed = facts.known().filter(|node| !node.has_flag(Flag::Failed)).chain([&facts.own]);
     match listed.into_iter().find(|node| node.hostname.is_none()) {
         Some(other) => Err(format!("it does not know the hostname of {} yet", other.id)),

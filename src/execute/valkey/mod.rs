@@ -97,7 +97,7 @@ type SharedConnection = tokio::sync::Mutex<Option<Arc<dyn Connection>>>;
 type Lanes = tokio::sync::Mutex<Vec<Box<dyn Connection>>>;
 
 /// A connection to a node with a verified identity, and the node's current state.
-pub(super) type Asked = Result<(Arc<dyn Connection>, NodeFacts), StepError>;
+pub(super) type QueriedNode = Result<(Arc<dyn Connection>, NodeFacts), StepError>;
 
 impl ValkeyExecutor {
     /// Creates an executor for one pass.
@@ -247,8 +247,8 @@ impl ValkeyExecutor {
     }
 
     /// Queries several nodes concurrently.
-    pub(super) async fn facts_of<'t>(&self, targets: &'t [Target]) -> Vec<(&'t Target, Asked)> {
-        let mut reads: Vec<BoxFuture<'_, Asked>> = Vec::with_capacity(targets.len());
+    pub(super) async fn facts_of<'t>(&self, targets: &'t [Target]) -> Vec<(&'t Target, QueriedNode)> {
+        let mut reads: Vec<BoxFuture<'_, QueriedNode>> = Vec::with_capacity(targets.len());
         for target in targets {
             reads.push(self.facts(target).boxed());
         }
@@ -274,7 +274,7 @@ impl ValkeyExecutor {
         }
     }
 
-    pub(super) async fn facts(&self, on: &Target) -> Asked {
+    pub(super) async fn facts(&self, on: &Target) -> QueriedNode {
         let node = self.node(on.ip).await.map_err(|e| unreachable_error(on, &e))?;
         let facts = self.read_facts(node.as_ref()).await.map_err(|e| unreachable_error(on, &e))?;
         guard::check_identity(&facts, on).map_err(StepError::Stale)?;
@@ -293,7 +293,7 @@ impl ValkeyExecutor {
     async fn identified(&self, on: &Target) -> Result<Arc<dyn Connection>, StepError> {
         let node = self.node(on.ip).await.map_err(|e| unreachable_error(on, &e))?;
         let id = commands::my_id(node.as_ref()).await.map_err(|e| unreachable_error(on, &e))?;
-        is_itself(on, &id).map(|()| node)
+        check_node_id(on, &id).map(|()| node)
     }
 
     /// Returns this pass's connection to an address. Connects lazily, and reconnects after a failure.
@@ -314,7 +314,7 @@ impl ValkeyExecutor {
 }
 
 /// Checks that `id` is the node that the step targets.
-fn is_itself(on: &Target, id: &NodeId) -> Done {
+fn check_node_id(on: &Target, id: &NodeId) -> Done {
     if *id == on.node {
         return Ok(());
     }

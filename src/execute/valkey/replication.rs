@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
-use super::{RETIRED, ValkeyExecutor, guard, is_itself};
+use super::{RETIRED, ValkeyExecutor, check_node_id, guard};
 use crate::model::node::{PRIMARY_USER, STALE_USER};
 use crate::model::valkey_config::{SERVE_STALE_DATA, SLOT_MIGRATION_SINCE};
 use crate::model::{NodeId, Target, Version};
@@ -69,7 +69,7 @@ impl ValkeyExecutor {
             let access = ConnectOptions { limits, ..self.access.clone() };
             let addr = SocketAddr::new(on.ip, self.ports.client);
             let node = self.connector.connect(addr, &access).await.map_err(|e| unreachable_error(on, &e))?;
-            is_itself(on, &commands::my_id(node.as_ref()).await.map_err(|e| unreachable_error(on, &e))?)?;
+            check_node_id(on, &commands::my_id(node.as_ref()).await.map_err(|e| unreachable_error(on, &e))?)?;
             let primary = Primary { node, connector: Arc::clone(&self.connector), addr, access };
             accepted = self.guards.start(on, primary, order).await;
         }

@@ -22,7 +22,7 @@ impl ValkeyExecutor {
         let (node, facts) = self.facts(on).await?;
         guard::check_configure(&facts, only_empty).map_err(|why| stale_error(on, &why))?;
         if settings.get(ENDPOINT_TYPE).is_some_and(|kind| kind == BY_NAME) {
-            guard::check_refer_to_names(&facts).map_err(|why| stale_error(on, &why))?;
+            guard::check_hostname_redirects(&facts).map_err(|why| stale_error(on, &why))?;
         }
         if let Err(error) = commands::config_set(node.as_ref(), settings).await {
             if let (ValkeyError::Server(why), 1) = (&error, settings.len()) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::outcome::{Done, refusal_error};
-use super::{Asked, PARALLEL, ValkeyExecutor};
+use super::{PARALLEL, QueriedNode, ValkeyExecutor};
 use crate::model::{Target, TlsMode};
 use crate::util::parallel;
 use crate::valkey::commands;
@@ -14,7 +14,8 @@ use crate::valkey::connection::Connection;
 
 impl ValkeyExecutor {
     pub(super) async fn switch_tls_mode(&self, on: &[Target], to: TlsMode) -> Done {
-        let queried: Vec<Asked> = self.facts_of(on).await.into_iter().map(|(_, queried)| queried).collect();
+        let queried: Vec<QueriedNode> =
+            self.facts_of(on).await.into_iter().map(|(_, queried)| queried).collect();
         let mut nodes: Vec<(&Target, Arc<dyn Connection>)> = Vec::with_capacity(on.len());
         for (target, queried) in on.iter().zip(queried) {
             nodes.push((target, queried?.0));

@@ -28,7 +28,7 @@ use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
-use super::client::WATCH_ROUND;
+use super::client::WATCH_TIMEOUT;
 use crate::api::{Salvage, ValkeyCluster};
 use crate::resources::addresses::name_slices;
 use crate::resources::labels;
@@ -180,7 +180,7 @@ pub fn start_watches(
 
 fn watcher_config() -> watcher::Config {
     // The timeout is far below `u32::MAX`, so the conversion cannot fail.
-    watcher::Config::default().timeout(u32::try_from(WATCH_ROUND.as_secs()).unwrap_or(u32::MAX))
+    watcher::Config::default().timeout(u32::try_from(WATCH_TIMEOUT.as_secs()).unwrap_or(u32::MAX))
 }
 
 /// Source of the watched objects.

@@ -12,7 +12,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 
 use crate::execute::valkey::outcome::{StepError, refusal_error};
-use crate::execute::valkey::{Target, ValkeyExecutor, is_itself};
+use crate::execute::valkey::{Target, ValkeyExecutor, check_node_id};
 use crate::util::mutex::lock;
 use crate::util::parallel;
 use crate::valkey::commands::{self, SlotState};
@@ -71,7 +71,7 @@ impl ValkeyExecutor {
             queries.push(commands::my_id(lane.as_ref()));
         }
         for id in join_all(queries).await {
-            is_itself(at, &id.map_err(|e| refusal_error(at, &e))?)?;
+            check_node_id(at, &id.map_err(|e| refusal_error(at, &e))?)?;
         }
         Ok(lanes)
     }

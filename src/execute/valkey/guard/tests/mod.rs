@@ -106,11 +106,11 @@ fn meet_accepts_new_nodes_and_shared_peers() {
 
 #[test]
 fn meet_resumes_interrupted_formation() {
-    let here = facts(0, &["a1 master 0-9", "b2 master"]);
-    let there = facts(0, &["c3 master 10-19", "d4 slave:c"]);
-    assert_eq!(check_meet(&here, &there, &no_ips()), Ok(Some(())));
+    let first_part = facts(0, &["a1 master 0-9", "b2 master"]);
+    let second_part = facts(0, &["c3 master 10-19", "d4 slave:c"]);
+    assert_eq!(check_meet(&first_part, &second_part, &no_ips()), Ok(Some(())));
     for other in [facts(1, &["c3 master 10-19", "d4 master"]), facts(0, &["c3 master", "d4 master 5-19"])] {
-        let error = check_meet(&here, &other, &no_ips()).unwrap_err();
+        let error = check_meet(&first_part, &other, &no_ips()).unwrap_err();
         assert!(error.contains("could merge two clusters"), "{error}");
     }
 }

@@ -292,9 +292,9 @@ fn computes_replication_lag() {
 #[test]
 fn hostname_redirects_require_all_hostnames() {
     let mut node = facts(5, &["a1 master 0-9", "b2 master 10-19", "c3 master,fail", "d4 handshake"]);
-    assert_rejected(check_refer_to_names(&node), &format!("hostname of {}", id('b')));
+    assert_rejected(check_hostname_redirects(&node), &format!("hostname of {}", id('b')));
     node.others[0].hostname = Some("b.svc".to_owned());
-    assert_rejected(check_refer_to_names(&node), &format!("hostname of {}", id('a')));
+    assert_rejected(check_hostname_redirects(&node), &format!("hostname of {}", id('a')));
     node.own.hostname = Some("a.svc".to_owned());
-    assert_eq!(check_refer_to_names(&node), Ok(()));
+    assert_eq!(check_hostname_redirects(&node), Ok(()));
 }
