@@ -285,7 +285,7 @@ mod tests {
             let refusal = Response::builder().status(429).header(RETRY_AFTER, after).body(()).unwrap();
             policy.retry(&mut Request::new(Body::empty()), &mut Ok(refusal)).is_some()
         };
-        assert!(!retries("6") && !retries("soon"), "longer than a pass may wait, and no number");
+        assert!(!retries("6") && !retries("soon"), "over budget, or not a number");
         assert!(retries("3") && retries("0") && retries("1"), "5 s in total");
         assert!(!retries("1"));
     }
@@ -315,6 +315,6 @@ mod tests {
             *by_second.entry(began.elapsed().as_secs()).or_default() += 1;
         }
         assert!(by_second.values().all(|n| *n <= 50), "{by_second:?}");
-        assert!(began.elapsed() <= Duration::from_secs(4), "no slower than asked: {:?}", began.elapsed());
+        assert!(began.elapsed() <= Duration::from_secs(4), "throttled too much: {:?}", began.elapsed());
     }
 }

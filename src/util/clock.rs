@@ -84,7 +84,7 @@ mod tests {
                 assert!((500..=1500).contains(&step), "{step} ms in a second");
             }
             assert_eq!(readings[5], if off > 0 { 5500 } else { 4500 });
-            assert_eq!(*readings.last().unwrap(), 10_000_000 + off, "in two hours it is there");
+            assert_eq!(*readings.last().unwrap(), 10_000_000 + off, "converges within two hours");
         }
     }
 

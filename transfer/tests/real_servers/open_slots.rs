@@ -38,7 +38,7 @@ fn restores_keys_from_source_and_target() {
     let folder = Folder::new();
     open_slot(&source);
     let (_, pause) = back_up_pausing(&source.task(), &folder.plain(), Consistency::Shard);
-    assert!(pause.is_some(), "the snapshots are not of one moment");
+    assert!(pause.is_some(), "expected a cluster-wide snapshot");
     for slots in [Slots::all(), Slots::share(0, 2)] {
         target.call_all("FLUSHALL");
         restore(&Task { slots, ..target.task() }, &folder.plain()).unwrap();

@@ -85,12 +85,12 @@ fn survives(program: &str, replicas: u16, signal: &str) {
             let (writes, has_reader) = (writes(), count(node, "connected_slaves") > 0);
             assert!(
                 !has_reader || writes <= at_fault + 20,
-                "{program}, {signal}: writers are free in the fork"
+                "{program}, {signal}: writes resumed during the fork"
             );
             !is_forked()
         });
         let (fork_ended, at_end) = (stopped.elapsed(), writes());
-        wait_until("the writers go on", || writes() > at_end + 10);
+        wait_until("writes resume", || writes() > at_end + 10);
         let free = stopped.elapsed();
         println!(
             "{program}, {replicas} replicas, {signal}: fork ended after {fork_ended:.1?}, writes after {free:.1?}"

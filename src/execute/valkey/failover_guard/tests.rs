@@ -215,7 +215,7 @@ fn orphaned_slots_are_reassigned() {
     assert_eq!(
         check_reassign_lost_slots(&facts(3, &["f6 master"]), &slots("0-9")),
         Ok(slots("0-9")),
-        "all that is left of them"
+        "its keys are the only remaining data"
     );
     assert!(check_reassign_lost_slots(&facts(0, &["f6 slave:d", "d4 master"]), &slots("0-9")).is_err());
     assert!(check_reassign_lost_slots(&fresh, &slots("0-10")).unwrap_err().contains("lists slots 10"));

@@ -46,13 +46,13 @@ async fn call_function(w: &World, i: usize, key: &str) -> String {
 async fn add_empty_server(w: &mut World, known: &[usize]) -> usize {
     w.add(1);
     let new = w.servers.len() - 1;
-    let nodes = w.until("the new one answers", |_| true).await;
+    let nodes = w.until("the new node responds", |_| true).await;
     w.ids.push(nodes.iter().find(|n| !w.ids.contains(&n.id)).unwrap().id.clone());
     w.done(NodeStep::EnableReplication { on: w.on(new) }).await;
     w.done(NodeStep::Meet { on: w.on(new), with: known.iter().map(|i| w.on(*i)).collect() }).await;
     let all = known.len();
     let met = |n: &crate::model::NodeReport| n.peers.len() == all && n.peers.values().all(|p| !p.handshake);
-    w.until("all know it", |n| n.iter().all(met)).await;
+    w.until("all nodes know the new node", |n| n.iter().all(met)).await;
     new
 }
 
@@ -62,7 +62,7 @@ async fn functions_load_before_slots_on_real_servers() {
     for program in real_programs() {
         let mut w = World::new(&program);
         w.add(2);
-        let nodes = w.until("two answer", |n| n.len() == 2).await;
+        let nodes = w.until("two nodes respond", |n| n.len() == 2).await;
         w.ids = nodes.iter().map(|n| n.id.clone()).collect();
         w.until("all are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
         form(&w, 1).await;
@@ -86,7 +86,7 @@ async fn functions_load_before_slots_on_real_servers() {
         w.until("the slot has moved", |n| !n[new].slots().is_empty() && n[0].slots().len() == 16383).await;
         assert_eq!(call_function(&w, new, KEYS[0]).await, "one", "{program}");
         let left = functions::list_libraries(client(&w, new).await.as_ref()).await.unwrap();
-        assert_eq!(left.into_keys().collect::<Vec<_>>(), ["lib"], "it has what the others have, and no more");
+        assert_eq!(left.into_keys().collect::<Vec<_>>(), ["lib"], "extra libraries are deleted");
 
         check_changed_library(&w, new).await;
         check_lost_shard(&mut w, new).await;
@@ -112,7 +112,7 @@ async fn check_changed_library(w: &World, new: usize) {
 /// Kills all copies of a shard and reassigns its slots to an empty server.
 async fn check_lost_shard(w: &mut World, left: usize) {
     let dead: Vec<NodeId> = w.ids[..2].to_vec();
-    let slots = w.until("all answer", |n| n.len() == 3).await[0].slots().clone();
+    let slots = w.until("all nodes respond", |n| n.len() == 3).await[0].slots().clone();
     w.servers[0].kill();
     w.servers[1].kill();
     let at = [w.servers[0].ip, w.servers[1].ip];

@@ -96,7 +96,7 @@ mod tests {
         let sizes = [60, BURST_BYTES + 1, 60, BURST_BYTES / 2, BURST_BYTES * 3 / 4, 60];
         let first = vec![vec![key("a"), key("b")], vec![key("half")]];
         assert_eq!(into_bursts(slots, &sizes), [first, vec![vec![key("most")], vec![key("c")]]]);
-        assert!(into_bursts(vec![vec![key("a")]], &[BURST_BYTES + 1]).is_empty(), "it goes alone");
+        assert!(into_bursts(vec![vec![key("a")]], &[BURST_BYTES + 1]).is_empty(), "too large to batch");
         assert_eq!(into_bursts(vec![vec![key("a")]], &[BURST_BYTES]), [[[key("a")]]], "it just fits");
     }
 

@@ -53,7 +53,7 @@ async fn slots_move_on_real_servers() {
 async fn check_dead_source(w: &mut World) {
     let access = ConnectOptions { username: None, password: None, ..ConnectOptions::default() };
     let target_node = FredConnector.connect(w.servers[1].addr(), &access).await.unwrap();
-    let owned = w.until("all answer", |n| n.len() == 4).await[0].slots().clone();
+    let owned = w.until("all nodes respond", |n| n.len() == 4).await[0].slots().clone();
     let (slot, key) = key_in(target_node.as_ref(), &owned).await;
     let open = ["CLUSTER", "SETSLOT", &slot.to_string(), "IMPORTING", w.ids[0].as_str()];
     target_node.call(&open).await.unwrap().ok().unwrap();
@@ -106,7 +106,7 @@ async fn check_slot_open_on_replica(w: &World) {
     let (reply, ()) = timeout(Duration::from_secs(20), both).await.expect("it waits for its replica");
     assert_eq!(reply, Err(ValkeyError::Reset));
     w.servers[3].signal("CONT");
-    let seen = w.until("the replica says so", |n| n.len() == 4 && !n[3].open_slots.is_empty()).await;
+    let seen = w.until("the replica opens the slot", |n| n.len() == 4 && !n[3].open_slots.is_empty()).await;
     assert!(seen[1].open_slots.is_empty(), "{seen:#?}");
     let slots: Slots = "200".parse().unwrap();
     match w.executor.run(&NodeStep::ClearMigrationState { on: w.on(3), slots: slots.clone() }).await {
@@ -114,7 +114,7 @@ async fn check_slot_open_on_replica(w: &World) {
         other => panic!("{other:?}"),
     }
     w.done(NodeStep::ClearMigrationState { on: w.on(1), slots }).await;
-    w.until("it says so no more", |n| n.len() == 4 && n[3].open_slots.is_empty()).await;
+    w.until("the replica closes the slot", |n| n.len() == 4 && n[3].open_slots.is_empty()).await;
 }
 
 fn total() -> u64 {
@@ -174,15 +174,15 @@ async fn move_all(w: &World, slots: &Slots, is_atomic: bool) {
     let target_node = FredConnector.connect(w.servers[1].addr(), &w.executor.access).await.unwrap();
     let open = ["CLUSTER", "SETSLOT", "3300", "IMPORTING", w.ids[0].as_str()];
     target_node.call(&open).await.unwrap().ok().unwrap();
-    let seen = w.until("the target says so", |n| !n[1].open_slots.is_empty()).await;
+    let seen = w.until("the target opens the slot", |n| !n[1].open_slots.is_empty()).await;
     assert_eq!(seen[1].open_slots.incoming[&w.ids[0]].to_string(), "3300");
     for _ in 0..100 {
         w.done(step(w, slots, false)).await;
-        if w.until("both answer", |n| n.len() == 4).await[0].slots().and(slots).is_empty() {
+        if w.until("all nodes respond", |n| n.len() == 4).await[0].slots().and(slots).is_empty() {
             return;
         }
     }
-    panic!("the slots have not moved after 100 stretches of work");
+    panic!("the slots have not moved after 100 steps");
 }
 
 async fn check_rejections(w: &World, is_atomic: bool) {
@@ -198,7 +198,7 @@ async fn check_rejections(w: &World, is_atomic: bool) {
         };
         match w.executor.run(&step).await {
             Outcome::Stale(why) if why.contains(because) => {}
-            other => panic!("{text}: {other:?} and not stale because {because:?}"),
+            other => panic!("{text}: expected Stale with {because:?}, got {other:?}"),
         }
     }
 }

@@ -47,7 +47,7 @@ async fn setting_comparison_matches_real_servers() {
     for program in real_programs() {
         let mut w = World::new(&program);
         w.add(1);
-        w.ids = w.until("it answers", |n| n.len() == 1).await.iter().map(|n| n.id.clone()).collect();
+        w.ids = w.until("the node responds", |n| n.len() == 1).await.iter().map(|n| n.id.clone()).collect();
         for (key, value) in ACCEPTED.iter().flat_map(|(key, values)| values.iter().map(move |v| (*key, *v))) {
             assert_eq!(set(&w, key, value).await, Outcome::Done, "{key} {value:?}");
             let node = report_with(&w, &[key]).await;

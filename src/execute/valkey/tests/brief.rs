@@ -45,7 +45,7 @@ pub(super) async fn assert_sampled_matches_full(w: &World) {
     loop {
         let seen = observe_sampled(&probes, &mut sampler, &context, &options).await;
         let brief: Vec<NodeReport> = seen.into_values().filter_map(|s| s.reported().cloned()).collect();
-        let full = w.until("all answer", |n| n.len() == probes.len()).await;
+        let full = w.until("all nodes respond", |n| n.len() == probes.len()).await;
         let inferred = brief.iter().filter(|n| n.peers.is_inferred()).count();
         let same = brief.iter().map(comparable).eq(full.iter().map(comparable));
         if inferred + 1 == probes.len() && same {

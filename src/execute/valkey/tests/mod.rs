@@ -63,7 +63,7 @@ impl World {
     pub(in crate::execute) async fn formed(program: &str, settings: &[&str]) -> (Self, Version) {
         let mut w = Self::new(program);
         w.add_with(4, settings);
-        let nodes = w.until("four answer", |n| n.len() == 4).await;
+        let nodes = w.until("four nodes respond", |n| n.len() == 4).await;
         w.ids = nodes.iter().map(|n| n.id.clone()).collect();
         w.until("all are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
         form(&w, 2).await;
@@ -110,7 +110,7 @@ impl World {
             if now.len() == self.servers.iter().filter(|s| !s.has_ended()).count() && condition(&now) {
                 return now;
             }
-            assert!(begun.elapsed() < Duration::from_secs(20), "{what} is not so after 20 s: {seen:#?}");
+            assert!(begun.elapsed() < Duration::from_secs(20), "timed out waiting until {what}: {seen:#?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -133,7 +133,7 @@ impl World {
     async fn stale(&self, step: NodeStep, because: &str) {
         match self.executor.run(&step).await {
             Outcome::Stale(why) if why.contains(because) => {}
-            other => panic!("{step}: {other:?} and not stale because {because:?}"),
+            other => panic!("{step}: expected Stale with {because:?}, got {other:?}"),
         }
     }
 
@@ -158,7 +158,7 @@ async fn cluster_lifecycle_on_real_servers() {
     for program in real_programs() {
         let mut w = World::new(&program);
         w.add(4);
-        let nodes = w.until("four answer", |n| n.len() == 4).await;
+        let nodes = w.until("four nodes respond", |n| n.len() == 4).await;
         w.ids = nodes.iter().map(|n| n.id.clone()).collect();
         assert!(nodes.iter().all(|n| !n.replication_enabled && n.is_isolated() && n.keys == 0));
         // A primary never reports the cluster as ok during its first 2 s (hard-coded in Valkey).
@@ -188,7 +188,7 @@ pub(in crate::execute) async fn form(w: &World, primaries: usize) {
         let meet = |i: usize| NodeStep::Meet { on: w.on(i), with: (i + 1..all).map(|j| w.on(j)).collect() };
         join_all((0..all - 1).map(|i| w.done(meet(i)))).await;
     }
-    w.until("all know all", |n| {
+    w.until("all nodes know each other", |n| {
         n.iter().all(|n| n.peers.len() == all - 1 && n.peers.values().all(|p| !p.handshake))
     })
     .await;
@@ -218,7 +218,9 @@ pub(in crate::execute) async fn form(w: &World, primaries: usize) {
     assert_eq!(nodes.iter().fold(Slots::none(), |all, n| all.or(n.slots())), Slots::all());
     join_all((0..all).map(|i| w.done(w.timeout(i, "2000")))).await;
     let nodes = w
-        .until("the real time-out is back", |n| n.iter().all(|n| n.config["cluster-node-timeout"] == "2000"))
+        .until("the node timeout is restored", |n| {
+            n.iter().all(|n| n.config["cluster-node-timeout"] == "2000")
+        })
         .await;
     assert!(nodes.iter().all(|n| n.replication_enabled));
     let shown =
@@ -268,7 +270,7 @@ async fn check_rejects_unsafe_steps(w: &mut World) {
 
     // Simulate a node from another cluster, which owns slots and holds a key.
     w.add(1);
-    let nodes = w.until("five answer", |n| n.len() == 5).await;
+    let nodes = w.until("five nodes respond", |n| n.len() == 5).await;
     w.ids.push(nodes[4].id.clone());
     assert_eq!(w.executor.check_removable(w.servers[4].ip, DeletionPrecondition::Unused).await, Ok(()));
     w.done(NodeStep::AssignSlots { on: w.on(4), slots: Slots::all() }).await;
@@ -277,7 +279,7 @@ async fn check_rejects_unsafe_steps(w: &mut World) {
     w.until("it serves alone", |n| n[4].state_ok).await;
     w.write(4, 1).await;
     w.stale(NodeStep::Meet { on: w.on(4), with: vec![w.on(0)] }, "could merge two clusters").await;
-    let nodes = w.until("five answer", |n| n.len() == 5).await;
+    let nodes = w.until("five nodes respond", |n| n.len() == 5).await;
     assert!(nodes[4].is_isolated() && nodes.iter().take(4).all(|n| n.peers.len() == 3));
     assert!(w.executor.check_removable(w.servers[4].ip, DeletionPrecondition::Unused).await.is_err());
     w.servers.pop();
@@ -290,13 +292,13 @@ async fn check_replica_loss(w: &mut World) {
     };
     assert!(retired(w).await.unwrap_err().contains("is not retired"));
     w.done(NodeStep::Retire { on: w.on(2) }).await;
-    w.until("the retirement shows", |n| n[2].is_retiring()).await;
+    w.until("the node is retired", |n| n[2].is_retiring()).await;
     assert_eq!(retired(w).await, Ok(()));
     let others =
         w.executor.check_removable(w.servers[2].ip, DeletionPrecondition::Retired { others: 1 }).await;
     assert!(others.unwrap_err().contains("1 must remain"));
     w.done(NodeStep::CancelRetirement { on: w.on(2) }).await;
-    w.until("it is taken back", |n| !n[2].is_retiring()).await;
+    w.until("the retirement is cancelled", |n| !n[2].is_retiring()).await;
 
     // Run a planned failover, and then kill the old primary.
     let node = w.executor.node(w.servers[2].ip).await.unwrap();
@@ -321,6 +323,6 @@ async fn check_replica_loss(w: &mut World) {
     w.stale(NodeStep::EnableReplication { on: w.on(0) }, "could not be queried").await;
     let outcome = w.executor.run(&NodeStep::Forget { id: gone, on: [w.on(0), w.on(1)].into() }).await;
     assert!(matches!(&outcome, Outcome::Failed(why) if why.contains("pod-0")), "{outcome:?}");
-    let nodes = w.until("three answer", |n| n.len() == 3).await;
+    let nodes = w.until("three nodes respond", |n| n.len() == 3).await;
     assert_eq!(nodes.iter().map(|n| n.keys).max(), Some(10));
 }

@@ -206,7 +206,7 @@ fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
     }
     let without_effect =
         commands.iter().map(|command| command.name.as_str()).filter(|name| !tried.contains(name));
-    println!("{} of {} write commands were passed on", tried.len(), commands.len());
+    println!("{} of {} write commands were replicated", tried.len(), commands.len());
     let lists = [Vec::from_iter(refused).join(" "), without_effect.collect::<Vec<_>>().join(" ")];
     println!("refused, and without an effect: {lists:?}");
     lists

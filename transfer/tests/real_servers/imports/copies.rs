@@ -154,14 +154,14 @@ fn restarts_after_swapdb_or_backlog_overflow() {
     client.run("SET swapped 1; CONFIG SET repl-backlog-size 16384");
     let faults = |import: &Import| {
         client.run("SWAPDB 0 1; SET deleted 1");
-        wait_until("it begins again", || target.client().run("EXISTS deleted") == Value::Number(1));
+        wait_until("the import restarts", || target.client().run("EXISTS deleted") == Value::Number(1));
         import.wait_until_following();
         assert_eq!(count(server, "sync_full"), 2);
         assert!(import.report().last_restart.unwrap().contains("ran SWAPDB"));
         client.run("MULTI; CLIENT KILL TYPE replica; DEL deleted");
         (0..8).for_each(|at| drop(client.call(&["SET", &at.to_string(), &"x".repeat(100_000)])));
         client.run("EXEC");
-        wait_until("it begins again", || count(server, "sync_full") > 2);
+        wait_until("the import restarts", || count(server, "sync_full") > 2);
     };
     follow(&target.task(), &source_at(server), faults).unwrap();
     assert_equal(&target, &contents(&source));
@@ -178,7 +178,7 @@ fn restarts_after_failover_or_slot_migration() {
     let faults = |import: &Import| {
         target.fail_over(0);
         client.run("INCR count; SET {b}later 1");
-        wait_until("it begins again", || count(first, "sync_full") > 1);
+        wait_until("the import restarts", || count(first, "sync_full") > 1);
         wait_until("it has the write", || target.client().run("EXISTS {b}later") == Value::Number(1));
         import.wait_until_following();
         let [from, to] = [first, second].map(|server| call(server, "CLUSTER MYID").text());

@@ -106,11 +106,11 @@ fn source_failover_blocks_cutover() {
     let promote = |import: &Import| {
         call(&source.replicas[0], "REPLICAOF NO ONE");
         call(&source.replicas[0], "SET order:3 paid");
-        wait_until("it is known", || import.report().source_problem.is_some());
+        wait_until("the problem is reported", || import.report().source_problem.is_some());
         import.expect_refusal("has lost a replica, which may have taken over");
         import.set_follow(Follow::On);
         source.client().run("SWAPDB 0 1");
-        wait_until("it has begun again", || import.report().last_restart.is_some());
+        wait_until("the import restarts", || import.report().last_restart.is_some());
         import.expect_refusal("has lost a replica");
         // Freeze the new primary, so that the old primary keeps its data and the import keeps its
         // offset.

@@ -85,7 +85,9 @@ fn translates_and_counts_redis_8_commands() {
             "MSETEX 2 a 1 b 2 EX 5000; SET a 3 IFNE 2; XGROUP CREATE jobs g 0 MKSTREAM; XADD jobs 1-1 a 1;
              XADD jobs IDMPAUTO producer * a 2; XREADGROUP GROUP g ann STREAMS jobs >; XACKDEL jobs g IDS 1 1-1",
         );
-        wait_until("all is counted", || import.report().findings.readiness.unsupported_commands == 3);
+        wait_until("all commands are counted", || {
+            import.report().findings.readiness.unsupported_commands == 3
+        });
         assert!(
             import
                 .report()

@@ -24,7 +24,9 @@ fn replays_and_counts_cross_slot_writes() {
              MULTI; DECRBY acct:1 5; INCRBY acct:2 5; EXEC; MULTI; INCR {t}1; INCR {t}2; EXEC",
         );
         source.client().call(&["EVAL", "redis.call('INCR', 'acct:1') redis.call('INCR', 'acct:2')", "0"]);
-        wait_until("all is counted", || import.report().findings.readiness.cross_slot_transactions == 2);
+        wait_until("all commands are counted", || {
+            import.report().findings.readiness.cross_slot_transactions == 2
+        });
         let readiness = import.report().findings.readiness;
         assert_eq!((readiness.cross_slot_commands, readiness.unsupported_commands), (3, 0));
         assert_eq!(readiness.examples[1], r#"LMOVE "queue:default" "queue:working" (CROSSSLOT)"#);

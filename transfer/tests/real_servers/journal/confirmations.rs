@@ -119,7 +119,7 @@ fn storage_outage_leaves_gap_until_next_backup() {
     let (folder, is_absent) = (Folder::new(), Arc::new(AtomicBool::new(false)));
     let seen = Arc::clone(&is_absent);
     let storage = folder.with_hook(move |_| {
-        if seen.load(SeqCst) { Err(Error::Unreachable("it is away".into())) } else { Ok(()) }
+        if seen.load(SeqCst) { Err(Error::Unreachable("storage outage".into())) } else { Ok(()) }
     });
     let pod = JournalPod::recording(&source, storage);
     source.client().run("SET {b}early 1");
@@ -136,14 +136,14 @@ fn storage_outage_leaves_gap_until_next_backup() {
         source.client().call(&["SET", "{b}large", &value]);
     }
     let missed = now();
-    wait_until("the reason is reported", || pod.report().problem.as_deref() == Some("it is away"));
+    wait_until("the reason is reported", || pod.report().problem.as_deref() == Some("storage outage"));
     is_absent.store(false, SeqCst);
     wait_until("the gap is reported", || {
         pod.report().wants_backup.as_deref() == Some("the journal has a gap")
     });
     let lacking = restore(&target.task(), &folder.plain()).unwrap();
     assert!(!lacking.is_complete && lacking.warning.unwrap().contains("has a gap"));
-    assert!(!is_confirmed(&source.primaries[0], "300"), "no snapshot leads to this write");
+    assert!(!is_confirmed(&source.primaries[0], "300"), "no backup covers this write");
 
     pod.back_up_on_request();
     assert!(is_confirmed(&source.primaries[0], "30000"));

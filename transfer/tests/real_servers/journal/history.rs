@@ -313,7 +313,7 @@ fn key_with_extended_ttl_survives_replay() {
     source.client().run(&format!(
         "MULTI; SET {{a}}1 x PXAT {soon}; APPEND {{a}}1 y; PEXPIREAT {{a}}1 {FAR_FUTURE_MS}; EXEC"
     ));
-    wait_until("its first time has passed", || now().0 > soon);
+    wait_until("the original TTL has expired", || now().0 > soon);
     pod.wait_until_stored();
     restore(&target.task(), &folder.plain()).unwrap();
     assert_equal(&target, &contents(&source));

@@ -103,7 +103,9 @@ fn storage_memory_or_key_change_stops_confirmations() {
 
     drop(pod);
     let pod = JournalPod::start(&source, folder.encrypted(&second, &[]), SECOND);
-    wait_until("the key is missed", || pod.report().wants_backup.is_some_and(|why| why.contains("key")));
+    wait_until("the missing key is reported", || {
+        pod.report().wants_backup.is_some_and(|why| why.contains("key"))
+    });
     assert!(!is_confirmed(primary, "300") && pod.report().windows.is_empty());
     source.wait_for_forks();
     pod.back_up_on_request();

@@ -24,7 +24,7 @@ const SETTINGS: &str =
 /// Returns the Valkey binary for a version prefix such as "8.1".
 pub(crate) fn valkey(line: &str) -> String {
     let mut all = programs_by_version().into_iter();
-    all.find(|(version, _)| version.to_string().starts_with(line)).expect("a server of each line").1
+    all.find(|(version, _)| version.to_string().starts_with(line)).expect("a binary for each version").1
 }
 
 /// Returns the Redis binary for a major version.

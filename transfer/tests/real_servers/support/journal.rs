@@ -93,7 +93,7 @@ impl JournalPod {
     }
 
     pub(crate) fn wait_until_whole(&self) {
-        wait_until("the journal is whole", || self.report().is_whole);
+        wait_until("the journal covers all slots", || self.report().is_whole);
     }
 
     /// Waits until everything that has happened so far can be restored.

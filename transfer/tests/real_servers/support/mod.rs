@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < TIMEOUT, "waited in vain until {what}");
+        assert!(began.elapsed() < TIMEOUT, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -10,7 +10,7 @@ use crate::model::{ReplicationLink, Revision, Shard};
 #[track_caller]
 fn assert_rejected<T: Debug>(outcome: Result<T, String>, because: &str) {
     let why = outcome.expect_err(because);
-    assert!(why.contains(because), "{why:?} and not {because:?}");
+    assert!(why.contains(because), "expected {because:?} in {why:?}");
 }
 
 fn source() -> NodeFacts {
@@ -123,7 +123,7 @@ fn claims_only_importing_slots() {
     assert_eq!(
         check(&facts(5, &["b2 master 6 10-19 [5-<-a]", "a1 master,fail 0-5"])),
         Ok(slots("5")),
-        "done in part"
+        "partially claimed"
     );
     for other in ["b2 master [5-<-a]", "b2 master [5-<-a] [6-<-c]", "b2 master [5-<-a] [6->-a]"] {
         assert_rejected(check(&facts(5, &[other, "a1 master 0-9"])), "it is not importing slot 6");

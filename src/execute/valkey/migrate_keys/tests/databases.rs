@@ -59,7 +59,7 @@ async fn migrates_all_databases_on_real_servers() {
         let arrived = |n: &[crate::model::NodeReport]| slots.is_subset(n[1].slots());
         for _ in 0..20 {
             w.done(NodeStep::MigrateSlotsByKey { on: w.on(0), to: w.on(1), slots: slots.clone() }).await;
-            if arrived(&w.until("four answer", |n| n.len() == 4).await) {
+            if arrived(&w.until("four nodes respond", |n| n.len() == 4).await) {
                 break;
             }
         }
@@ -68,7 +68,7 @@ async fn migrates_all_databases_on_real_servers() {
         // several databases have keys.
         for _ in 0..20 {
             w.done(NodeStep::MigrateSlots { on: w.on(1), to: w.on(0), slots: slots.clone() }).await;
-            if slots.is_subset(w.until("four answer", |n| n.len() == 4).await[0].slots()) {
+            if slots.is_subset(w.until("four nodes respond", |n| n.len() == 4).await[0].slots()) {
                 break;
             }
             w.done(NodeStep::MigrateSlotsByKey { on: w.on(1), to: w.on(0), slots: slots.clone() }).await;
@@ -119,7 +119,7 @@ async fn migrates_during_pfcount_on_real_servers() {
             "{:?}",
             nodes[0].slot_migrations
         );
-        assert!(counted > 1, "no client has counted meanwhile");
+        assert!(counted > 1, "no PFCOUNT ran during the migration");
     }
 }
 

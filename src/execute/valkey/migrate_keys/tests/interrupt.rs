@@ -46,7 +46,7 @@ async fn interrupt_ends_replica_wait_on_real_servers() {
         assert!(was_interrupted || !was_waiting, "{outcome:?}");
 
         for _ in 0..100 {
-            if !slots.is_subset(w.until("all answer", |n| n.len() == 4).await[1].slots()) {
+            if !slots.is_subset(w.until("all nodes respond", |n| n.len() == 4).await[1].slots()) {
                 w.executor.run(&step).await;
             }
         }

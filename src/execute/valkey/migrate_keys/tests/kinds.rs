@@ -212,7 +212,7 @@ async fn check_clients(w: &World, sizes: &Sizes, is_atomic: bool) {
     assert_eq!(within("the subscriber to be notified", sharded.next()).await, "sunsubscribe {b}news 0");
     stop.store(true, Ordering::Relaxed);
     let (published, received) = (published.await.unwrap(), received.await.unwrap());
-    assert_eq!(received, published, "messages that were heard at one node, of those spoken at the other");
+    assert_eq!(received, published, "every published message must be received");
 
     let mut node = RawClient::open(target).await;
     let left: i64 = node.call(&["PTTL", "{b}ttl"]).await.parse().unwrap();
@@ -229,7 +229,11 @@ async fn check_clients(w: &World, sizes: &Sizes, is_atomic: bool) {
         eprintln!("  {what}: {count} times, {longest:?} at most, received {errors:?}");
         assert!(count > 0);
         for key in keys {
-            assert_eq!(node.call(&["GET", key]).await, count.to_string(), "{key}: each was done once");
+            assert_eq!(
+                node.call(&["GET", key]).await,
+                count.to_string(),
+                "{key}: each increment must apply once"
+            );
         }
         let known =
             if is_atomic { &["MOVED", "EXECABORT"][..] } else { &["MOVED", "ASK", "TRYAGAIN", "EXECABORT"] };
@@ -343,9 +347,9 @@ async fn move_all(w: &World, sizes: &Sizes, is_atomic: bool) {
     set_node_timeout(w, (blocking_time * 4).max(Duration::from_secs(2))).await;
     for _ in 0..3000 {
         w.done(step.clone()).await;
-        if w.until("all answer", |n| n.len() == 4).await[0].slots().and(&slots).is_empty() {
+        if w.until("all nodes respond", |n| n.len() == 4).await[0].slots().and(&slots).is_empty() {
             return;
         }
     }
-    panic!("the slot has not moved after 3000 stretches of work");
+    panic!("the slot has not moved after 3000 steps");
 }

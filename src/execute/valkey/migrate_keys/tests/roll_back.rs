@@ -105,7 +105,7 @@ async fn rolls_back_busy_slot_on_real_servers() {
             w.until("clients write", |n| n[1].keys > MOVED + 100).await;
             w.done(roll_back(&w, 64 << 20)).await;
             let returned = w.until("the slot is closed", |n| n[0].open_slots.is_empty()).await[0].keys;
-            w.until("clients go on", |n| n[0].keys > returned + 100).await;
+            w.until("clients keep writing", |n| n[0].keys > returned + 100).await;
             stops.store(true, Relaxed);
         };
         let (rounds, ()) = tokio::join!(join_all((0..4).map(|name| use_keys(&w, name, &stops))), operator);
