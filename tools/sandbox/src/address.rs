@@ -1,21 +1,21 @@
-//! All IP addresses of the sandbox.
+//! The sandbox's IP address plan.
 //!
-//! They exist only inside network namespaces of the sandbox. Two sandboxes can therefore use the
-//! same addresses, and none outside is affected.
+//! The addresses exist only inside the sandbox's network namespaces, so they cannot conflict with the
+//! host or another sandbox.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of workers. Their addresses end with 11 to 60.
+/// The maximum number of workers. Their IPv4 addresses end in 11 to 60.
 pub const MOST_WORKERS: u8 = 50;
 /// The port of the API server inside the sandbox.
 pub const API_PORT: u16 = 6443;
 
-/// The address of clients outside Kubernetes, in the network of the workers.
+/// The address of clients outside Kubernetes, on the workers' subnet.
 pub const OUTSIDE: Ipv4Addr = Ipv4Addr::new(10, 200, 0, 250);
-/// The network of 256 addresses that scenarios give to Services of the type `LoadBalancer`.
+/// The /24 subnet from which scenarios assign `LoadBalancer` Service addresses.
 pub const BALANCERS: Ipv4Addr = Ipv4Addr::new(10, 203, 0, 0);
 
 /// The address families of a sandbox.
@@ -46,7 +46,7 @@ impl IpFamily {
         if self == Self::Ipv6 { &IPV6 } else { &IPV4 }
     }
 
-    /// Returns an address of each family, as the flags of Kubernetes list them.
+    /// Returns one address per family, comma-separated as Kubernetes flags expect.
     pub fn listed<T: ToString>(self, address: impl Fn(&Addresses) -> T) -> String {
         let all: Vec<String> = self.all().iter().map(|one| address(one).to_string()).collect();
         all.join(",")
@@ -68,19 +68,19 @@ impl fmt::Display for IpFamily {
 pub struct Addresses {
     /// The control plane: runs the API server and routes between the workers.
     pub control: IpAddr,
-    /// The length of the prefix that the control plane and the workers share.
+    /// The prefix length of the subnet shared by the control plane and the workers.
     pub prefix: u8,
-    /// All Pods.
+    /// The Pod CIDR.
     pub pods: &'static str,
-    /// All Services.
+    /// The Service CIDR.
     pub services: &'static str,
-    /// The Service of the API server: the first address of `services`.
+    /// The API server's Service IP, which is the first address in `services`.
     pub api_service: IpAddr,
-    /// The Service of the DNS server.
+    /// The DNS Service IP.
     pub dns_service: IpAddr,
     /// The destination of a default route.
     pub any: &'static str,
-    /// The kernel settings of a machine, below `/proc/sys/net`.
+    /// Sysctls for each machine, relative to `/proc/sys/net`.
     pub(crate) settings: &'static [(&'static str, &'static str)],
 }
 
@@ -103,7 +103,7 @@ const IPV6: Addresses = Addresses {
     api_service: IpAddr::V6(Ipv6Addr::new(0xfd00, 0x202, 0, 0, 0, 0, 0, 1)),
     dns_service: IpAddr::V6(Ipv6Addr::new(0xfd00, 0x202, 0, 0, 0, 0, 0, 10)),
     any: "::/0",
-    // Without the search for duplicates, which makes an address unusable for its first second.
+    // Disable duplicate address detection, which makes a new address unusable for a second.
     settings: &[("ipv6/conf/all/forwarding", "1"), ("ipv6/conf/default/accept_dad", "0")],
 };
 
@@ -122,7 +122,7 @@ impl Addresses {
         }
     }
 
-    /// Returns the address range of the Pods of a worker.
+    /// Returns a worker's Pod CIDR.
     pub fn pods_of(&self, worker: Worker) -> String {
         match self.control {
             IpAddr::V4(_) => format!("10.201.{}.0/24", worker.number()),
@@ -131,7 +131,7 @@ impl Addresses {
     }
 }
 
-/// A worker, counted from 1. It is named `w1`, `w2`, … everywhere.
+/// A worker, numbered from 1 and named `w1`, `w2` and so on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Worker(u8);
 
@@ -146,17 +146,17 @@ impl Worker {
         (1..=count.min(MOST_WORKERS)).map(Self)
     }
 
-    /// Returns its number, from 1.
+    /// Returns the worker's 1-based number.
     pub fn number(self) -> u8 {
         self.0
     }
 
-    /// Returns the name of its network interface in the control plane.
+    /// Returns the name of the control plane's end of the worker's veth pair.
     pub fn cable(self) -> String {
         format!("v{}", self.0)
     }
 
-    /// Returns its zone (`z1`, `z2`, …) if the workers are assigned to `zones` zones in turn.
+    /// Returns the worker's zone (`z1`, `z2`, …), assigned round-robin across `zones` zones.
     pub fn zone(self, zones: u8) -> String {
         format!("z{}", (self.0 - 1) % zones.max(1) + 1)
     }

@@ -1,5 +1,4 @@
-//! Runs other programs with a time-out, after which they are killed. Errors contain the end of
-//! their output.
+//! Runs external commands and kills them on timeout. Errors include the tail of their output.
 
 use std::ffi::OsStr;
 use std::fmt::Write as _;
@@ -15,32 +14,33 @@ use nix::unistd::Pid;
 
 use crate::progress::Step;
 
-/// How long to read the output after the end of a program. Another process may keep the pipe open.
+/// How long to keep reading output after a command exits. A background child may hold the pipe open.
 const LEFT_BEHIND: Duration = Duration::from_secs(5);
-/// How many of the last lines of the output an error contains.
+/// Number of output lines included in an error.
 const TAIL: usize = 15;
 
-/// Returns a command for the cargo that runs this program, in the root of the repository.
+/// Returns a `cargo` command that runs in the repository root, using the cargo that launched this
+/// process.
 pub fn cargo_command<A: AsRef<OsStr>>(arguments: impl IntoIterator<Item = A>) -> Command {
     let mut command = start::cargo();
     command.args(arguments);
     command
 }
 
-/// Runs a program to its end and returns its standard output.
+/// Runs a command to completion and returns its stdout.
 ///
 /// # Errors
-/// If the program cannot be started, fails, or takes longer than `limit`, after which it is killed.
-/// The error contains the command line and the end of the output.
+/// If the command cannot be started, fails, or exceeds `limit`, in which case it is killed. The error
+/// includes the command line and the tail of the output.
 pub fn run_for_stdout(command: &mut Command, limit: Duration) -> Result<String> {
     let output = run_for_output(command, limit, None)?;
     stdout_of_success(command, &output)
 }
 
-/// As [`run_for_stdout`], and updates `step` every second.
+/// Like [`run_for_stdout`], but also updates `step` every second.
 ///
 /// # Errors
-/// As [`run_for_stdout`].
+/// See [`run_for_stdout`].
 pub fn run_shown(command: &mut Command, limit: Duration, step: &Step) -> Result<String> {
     let output = run_for_output(command, limit, Some(step))?;
     stdout_of_success(command, &output)
@@ -68,7 +68,7 @@ pub fn run_for_output(command: &mut Command, limit: Duration, step: Option<&Step
     let (stdout, stderr) = (Stream::of(child.stdout.take()), Stream::of(child.stderr.take()));
     let (sender, receiver) = channel();
     std::thread::spawn(move || {
-        // The receiver is gone only after the time-out. The result is not needed then.
+        // The receiver is only dropped after a timeout, when the result is no longer needed.
         let _ = sender.send(child.wait());
     });
     loop {
@@ -80,7 +80,7 @@ pub fn run_for_output(command: &mut Command, limit: Duration, step: Option<&Step
             }
             Err(RecvTimeoutError::Disconnected) => bail!("lost the process of `{line}`"),
             Err(RecvTimeoutError::Timeout) if begun.elapsed() >= limit => {
-                // The process may have just ended. Then there is nothing to kill.
+                // Ignore the error: the process may have just exited.
                 let _ = kill(pid, Signal::SIGKILL);
                 bail!("`{line}` timed out after {} s and was killed", limit.as_secs());
             }
@@ -93,7 +93,7 @@ pub fn run_for_output(command: &mut Command, limit: Duration, step: Option<&Step
     }
 }
 
-/// Collects the output of a program. Another process that the program has started may keep the pipe
+/// Collects a command's output on a background thread, because a child of the command may hold the pipe
 /// open forever.
 struct Stream {
     text: Arc<Mutex<Vec<u8>>>,
@@ -117,9 +117,9 @@ impl Stream {
         Self { text, over }
     }
 
-    /// Returns the whole output after the program has ended.
+    /// Returns the collected output. Call this after the command has exited.
     fn end(self) -> Vec<u8> {
-        // Dropping the sender signals the end of the output. A time-out is handled in the same way.
+        // Wait until the reader drops the sender at EOF, or until the timeout.
         let _ = self.over.recv_timeout(LEFT_BEHIND);
         std::mem::take(&mut *self.text.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -142,7 +142,7 @@ pub fn stdout_of_success(command: &Command, output: &Output) -> Result<String> {
     bail!(message)
 }
 
-/// Returns the last `count` lines of a text.
+/// Returns the last `count` lines of `text`.
 pub fn last_lines(text: &str, count: usize) -> Vec<&str> {
     let lines: Vec<&str> = text.lines().collect();
     lines.into_iter().rev().take(count).rev().collect()

@@ -28,7 +28,7 @@ impl Sandbox {
         network::set_cable(&self.instance, self.known(worker)?, true)
     }
 
-    /// Stops a worker as a power failure does: it becomes unreachable, and all its processes end.
+    /// Simulates a power failure: the worker becomes unreachable, and all its processes are killed.
     ///
     /// # Errors
     /// If there is no such worker, or a process survives SIGKILL.
@@ -57,7 +57,7 @@ impl Sandbox {
         self.signal_running(&self.find(container).await?, signal)
     }
 
-    /// Finds a container, for signals at a time when the API server may be unavailable.
+    /// Looks up a container, so that it can be signalled later even if the API server is unavailable.
     ///
     /// # Errors
     /// If the container is not running.
@@ -65,7 +65,7 @@ impl Sandbox {
         fault::find_container(self.client().await?, container).await
     }
 
-    /// As [`Sandbox::signal`], for a container that was found before.
+    /// Like [`Sandbox::signal`], for a container returned by [`Sandbox::find`].
     ///
     /// # Errors
     /// If the container is no longer running.
@@ -73,11 +73,11 @@ impl Sandbox {
         fault::signal_container(container, signal)
     }
 
-    /// Suspends a component of the control plane (`kube-apiserver`, `etcd`, …): it accepts
-    /// connections but does not answer.
+    /// Suspends a control plane component, such as `kube-apiserver` or `etcd`. It still accepts
+    /// connections but does not respond.
     ///
     /// # Errors
-    /// If no such component runs.
+    /// If the component is not running.
     pub fn hang(&self, component: &str) -> Result<()> {
         fault::set_suspended(&self.instance, component, true)
     }
@@ -85,13 +85,13 @@ impl Sandbox {
     /// Resumes a suspended component.
     ///
     /// # Errors
-    /// If no such component runs.
+    /// If the component is not running.
     pub fn go_on(&self, component: &str) -> Result<()> {
         fault::set_suspended(&self.instance, component, false)
     }
 
-    /// Drops all packets from and to a Pod. It keeps running and its kubelet reports it, but no
-    /// other Pod can reach it.
+    /// Drops all packets to and from a Pod. The kubelet still reports it as running, but no other Pod
+    /// can reach it.
     ///
     /// # Errors
     /// If there is no such worker.
@@ -99,7 +99,7 @@ impl Sandbox {
         fault::set_isolated(&self.instance, self.known(worker)?, (pod, None), true)
     }
 
-    /// Allows the packets of an isolated Pod again.
+    /// Restores an isolated Pod's connectivity.
     ///
     /// # Errors
     /// If it is not isolated.
@@ -107,8 +107,8 @@ impl Sandbox {
         fault::set_isolated(&self.instance, self.known(worker)?, (pod, None), false)
     }
 
-    /// Drops packets from the Pod to this port of others, and from others to this port of the Pod.
-    /// With `drops` = false, allows them again.
+    /// Drops the Pod's inbound and outbound packets with this destination port. Pass `drops = false` to
+    /// undo.
     ///
     /// # Errors
     /// If there is no such worker, or no rule to remove.
@@ -116,8 +116,8 @@ impl Sandbox {
         fault::set_isolated(&self.instance, self.known(worker)?, (pod, Some(port)), drops)
     }
 
-    /// Answers with TCP resets on these ports, between the Pods of a worker and all other machines.
-    /// With `rejects` = false, allows the connections again.
+    /// Resets TCP connections on these ports between a worker's Pods and all other machines. Pass
+    /// `rejects = false` to undo.
     ///
     /// # Errors
     /// If there is no such worker, or no rule to remove.
@@ -125,15 +125,15 @@ impl Sandbox {
         fault::set_rejecting(&self.instance, self.known(worker)?, ports, rejects)
     }
 
-    /// Mounts an empty file system of this many bytes on a directory, as seen by one worker.
+    /// Mounts a tmpfs of the given size on a directory in one worker's mount namespace.
     ///
     /// # Errors
-    /// If the worker does not run, or the directory does not exist.
+    /// If the worker is not running, or the directory does not exist.
     pub fn mount_small_disk(&self, worker: Worker, folder: &std::path::Path, bytes: u64) -> Result<()> {
         fault::mount_small_disk(&self.instance, worker, folder, bytes)
     }
 
-    /// Sends a signal to the kube-proxy of a worker.
+    /// Sends a signal to a worker's kube-proxy.
     ///
     /// # Errors
     /// If it is not running.

@@ -1,7 +1,7 @@
-//! Removes a sandbox completely, whatever state it is in. Finds its parts through the kernel rather
-//! than through recorded state.
+//! Removes a sandbox completely, whatever state it is in. Its resources are discovered from the kernel
+//! rather than from recorded state.
 //!
-//! Kills all processes that have the mark of the sandbox or are in one of its network namespaces or
+//! Kills every process that has the sandbox's marker variable or is in one of its network namespaces or
 //! cgroups. Then removes its namespaces, mounts, cgroups and directory.
 
 use std::fs;
@@ -15,13 +15,13 @@ use crate::host::{cgroup, network, procfs, sysctl};
 use crate::instance::Instance;
 use crate::progress::Progress;
 
-/// The time-out for the end of all processes after SIGKILL. Only the kernel itself can delay it.
+/// Timeout for all processes to exit after SIGKILL. Only the kernel can delay this.
 const END: Duration = Duration::from_secs(30);
 
 /// Removes the sandbox. Returns whether there was anything to remove.
 ///
 /// # Errors
-/// If a part cannot be removed, or still exists afterwards. The error contains its name.
+/// If a resource cannot be removed or still exists afterwards. The error identifies it.
 pub(crate) fn remove_sandbox(instance: &Instance, progress: &Progress) -> Result<bool> {
     let _lock = instance.lock()?;
     let before = list_leftovers(instance);
@@ -53,7 +53,7 @@ pub(crate) fn remove_sandbox(instance: &Instance, progress: &Progress) -> Result
     Ok(true)
 }
 
-/// Returns everything that the kernel still has of a sandbox, as short phrases.
+/// Describes each of the sandbox's remaining kernel resources.
 pub(crate) fn list_leftovers(instance: &Instance) -> Vec<String> {
     let mut left: Vec<String> = processes(instance).iter().map(|pid| format!("process {pid}")).collect();
     left.extend(
@@ -64,8 +64,8 @@ pub(crate) fn list_leftovers(instance: &Instance) -> Vec<String> {
     left
 }
 
-/// Returns the processes to kill next: first the init process of each machine, with which the
-/// kernel ends the whole machine. Then all others with the mark. Finally, other processes in its
+/// Returns the next group of processes to kill. Init processes come first, since killing one takes down
+/// its whole machine. Next come other marked processes, and finally anything left in the sandbox's
 /// network namespaces and cgroups.
 fn processes(instance: &Instance) -> Vec<i32> {
     let marked = procfs::marked_processes(&instance.mark(""));
@@ -82,8 +82,8 @@ fn processes(instance: &Instance) -> Vec<i32> {
     found
 }
 
-/// Returns the mounts below the directory of the sandbox, the innermost first. The mounts of its
-/// machines are in their own namespaces and end with them.
+/// Returns the mounts under the sandbox directory, innermost first. The machines' own mounts disappear
+/// with their mount namespaces.
 fn mounts(instance: &Instance) -> Vec<PathBuf> {
     let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let mut found: Vec<PathBuf> = table

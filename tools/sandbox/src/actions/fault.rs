@@ -1,5 +1,4 @@
-//! Causes faults on purpose: stops workers, sends signals to processes, and drops the packets of
-//! Pods.
+//! Injects faults: powers off workers, signals processes and drops Pod traffic.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
@@ -21,12 +20,12 @@ use crate::instance::{Instance, Machine};
 use crate::progress::Step;
 use crate::wait;
 
-/// containerd forwards a signal at once.
+/// Timeout for `iptables` and `mount` commands.
 const SIGNAL: Duration = Duration::from_secs(10);
 /// How long the kernel may take to clean up the killed containers.
 const FREE: Duration = Duration::from_secs(20);
 
-/// A container of a pod.
+/// Identifies a container in a Pod.
 #[derive(Debug, Clone, Copy)]
 pub struct Container<'a> {
     /// The pod's namespace.
@@ -37,8 +36,8 @@ pub struct Container<'a> {
     pub name: &'a str,
 }
 
-/// Stops a worker as a power failure does: disconnects it first and then kills everything on it. In
-/// the other order, the kernel would close the connections to all peers.
+/// Simulates a power failure by disconnecting a worker and then killing its processes. In the opposite
+/// order, peers would see their connections close.
 ///
 /// # Errors
 /// If there is no such worker, or a process survives SIGKILL.
@@ -60,11 +59,11 @@ pub(crate) fn power_on(instance: &Instance, worker: Worker, family: IpFamily, st
         .map_err(|error| crate::actions::logs::with_tail(instance, &error, &format!("{worker}-kubelet")))
 }
 
-/// Assigns this address to the next Pod of the worker, if it is free. The allocator continues from
-/// the last assigned address.
+/// Makes the worker assign this address to its next Pod, if it is free. This works by rewinding the IP
+/// allocator's last reserved address.
 ///
 /// # Errors
-/// If the file of the allocator cannot be written.
+/// If the allocator's state file cannot be written.
 pub(crate) fn give_next(instance: &Instance, worker: Worker, address: IpAddr) -> Result<()> {
     let before: IpAddr = match address {
         IpAddr::V4(ip) => Ipv4Addr::from(u32::from(ip).saturating_sub(1)).into(),
@@ -74,14 +73,14 @@ pub(crate) fn give_next(instance: &Instance, worker: Worker, address: IpAddr) ->
     std::fs::write(&file, before.to_string()).with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// A running container, by its id in containerd.
+/// A running container, identified by its containerd ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Running {
     id: String,
 }
 
 impl Running {
-    /// Returns the resident memory of its init process in KiB.
+    /// Returns the resident memory of the container's init process, in KiB.
     ///
     /// # Errors
     /// If the container is no longer running.
@@ -113,8 +112,8 @@ pub(crate) async fn find_container(client: Client, container: &Container<'_>) ->
     Ok(Running { id: id.trim_start_matches("containerd://").to_owned() })
 }
 
-/// Sends a signal to the init process of a container. It uses neither the API server nor
-/// containerd, which are slow on a busy machine.
+/// Signals a container's init process directly, because the API server and containerd are slow on a
+/// busy host.
 ///
 /// # Errors
 /// If the container is no longer running.
@@ -123,11 +122,11 @@ pub(crate) fn signal_container(container: &Running, signal: Signal) -> Result<()
         .with_context(|| format!("container {} does not take {signal}", container.id))
 }
 
-/// Suspends a component of the control plane, which then accepts connections but does not answer,
-/// or resumes it.
+/// Suspends or resumes a control plane component. While suspended, it accepts connections but does not
+/// respond.
 ///
 /// # Errors
-/// If no such component runs.
+/// If the component is not running.
 pub(crate) fn set_suspended(instance: &Instance, component: &str, suspend: bool) -> Result<()> {
     let netns = instance.netns_path(Machine::Control);
     let all = procfs::in_netns([netns.as_path()]);
@@ -141,8 +140,8 @@ pub(crate) fn set_suspended(instance: &Instance, component: &str, suspend: bool)
     Ok(())
 }
 
-/// Adds or removes a firewall that answers with TCP resets on these ports, between the Pods of a
-/// worker and all other machines.
+/// Adds or removes firewall rules that reset TCP connections on these ports between a worker's Pods and
+/// all other machines.
 ///
 /// # Errors
 /// If there is no rule to remove.
@@ -161,10 +160,10 @@ pub(crate) fn set_rejecting(instance: &Instance, worker: Worker, ports: &[u16], 
     Ok(())
 }
 
-/// Mounts an empty file system of this many bytes on a directory, as seen by one worker.
+/// Mounts a tmpfs of the given size on a directory in one worker's mount namespace.
 ///
 /// # Errors
-/// If the worker does not run, or the directory does not exist.
+/// If the worker is not running, or the directory does not exist.
 pub(crate) fn mount_small_disk(instance: &Instance, worker: Worker, folder: &Path, bytes: u64) -> Result<()> {
     let init = procfs::first_of(&instance.mark(&Machine::Worker(worker).to_string()));
     let mut mount = Command::new("nsenter");
@@ -173,9 +172,8 @@ pub(crate) fn mount_small_disk(instance: &Instance, worker: Worker, folder: &Pat
     run_for_stdout(&mut mount, SIGNAL).map(drop)
 }
 
-/// Drops all packets from and to a Pod on its worker, or removes this rule again. With a port, only
-/// packets to that port are affected: of the Pod, or of others that it connects to. The Pod and the
-/// kubelet keep running.
+/// Adds or removes rules that drop all packets to and from a Pod. If a port is given, only packets with
+/// that destination port are dropped, in both directions. The Pod and the kubelet keep running.
 ///
 /// # Errors
 /// If there is no such worker, or no rule to remove.

@@ -19,7 +19,7 @@ use crate::wait::wait_for;
 
 const LIMIT: Duration = Duration::from_mins(2);
 
-/// Undoes the previous imitation, and starts this one.
+/// Reverts the previous platform's settings and applies this platform's.
 ///
 /// # Errors
 /// If the host or the Kubernetes version does not support the platform.
@@ -54,14 +54,15 @@ pub(crate) fn imitate(
     Ok(())
 }
 
-/// At its start, kube-proxy removes the rules of the other modes.
+/// Restarts every kube-proxy with this flag. At startup, kube-proxy removes any rules left by other
+/// modes.
 fn restart_proxies(instance: &Instance, shape: &Shape, flag: &str) -> Result<()> {
     write_atomically(&instance.path(kube_proxy::EXTRA_FLAGS), flag.as_bytes())?;
     let machines = Worker::first(shape.workers).map(Machine::Worker).chain([Machine::Control]);
     let mut restarted = Vec::new();
     for machine in machines.filter(|machine| machine::is_running(instance, *machine)) {
         restarted.push((machine, count_starts(instance, machine)?));
-        // It has none if the previous mode is unsupported.
+        // kube-proxy is not running if the previous mode was unsupported.
         if let Ok(pid) = proxy_process(instance, machine) {
             kill(pid, Signal::SIGKILL)?;
         }
@@ -93,7 +94,7 @@ fn count_starts(instance: &Instance, machine: Machine) -> Result<usize> {
         .count())
 }
 
-/// Returns the kube-proxy of a machine.
+/// Returns the PID of a machine's kube-proxy.
 ///
 /// # Errors
 /// If it is not running.

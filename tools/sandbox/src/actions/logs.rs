@@ -1,4 +1,4 @@
-//! Finds the log of a component, and adds its end to errors.
+//! Locates component logs and attaches their last lines to errors.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -9,9 +9,9 @@ use anyhow::{Context as _, Result};
 use crate::command::last_lines;
 use crate::instance::Instance;
 
-/// How many of the last lines an error contains.
+/// Number of log lines included in an error.
 const SHOWN: usize = 12;
-/// How many bytes at the end of a log are read for them.
+/// Maximum number of bytes read from the end of a log.
 const READ: u64 = 64 * 1024;
 
 /// Returns the names of all logs: `ctl-etcd`, `w1-kubelet`, `relay`, `audit`, …
@@ -28,8 +28,8 @@ pub fn log_names(instance: &Instance) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Returns the log of a component, by its full name or without the prefix of the control plane
-/// (`etcd`, `scheduler`).
+/// Returns the path of a component's log. The control plane prefix is optional, as in `etcd` or
+/// `scheduler`.
 pub fn find_log(instance: &Instance, name: &str) -> Option<PathBuf> {
     let names = log_names(instance).ok()?;
     let wanted = [name.to_owned(), format!("ctl-{name}"), format!("ctl-kube-{name}")];
@@ -50,7 +50,7 @@ pub fn log_tail(path: &Path, count: usize) -> Result<Vec<String>> {
     Ok(last_lines(&String::from_utf8_lossy(&bytes), count).into_iter().map(str::to_owned).collect())
 }
 
-/// Adds the end of a component's log to the error, and the command that shows the whole log.
+/// Appends the tail of a component's log to an error, along with the command that shows the full log.
 pub fn with_tail(instance: &Instance, error: &anyhow::Error, component: &str) -> anyhow::Error {
     let path = instance.path(format!("log/{component}.log"));
     let lines = log_tail(&path, SHOWN).unwrap_or_default();

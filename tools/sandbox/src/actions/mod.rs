@@ -1,4 +1,4 @@
-//! The commands of the user.
+//! Implementations of the `cargo sandbox` subcommands.
 
 pub(crate) mod down;
 pub(crate) mod fault;

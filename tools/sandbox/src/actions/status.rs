@@ -12,7 +12,7 @@ use crate::components::{cluster, load_images, relay};
 use crate::host::{machine, network};
 use crate::instance::{Instance, Machine, Shape};
 
-/// The state of a sandbox at one moment.
+/// A snapshot of a sandbox's state.
 #[derive(Debug, Clone)]
 pub struct Status {
     name: String,
@@ -47,7 +47,7 @@ impl Status {
     }
 }
 
-/// Checks all parts once.
+/// Checks every component once, without waiting.
 pub fn check_status(instance: &Instance, shape: &Shape) -> Status {
     let control = match (machine::is_running(instance, Machine::Control), cluster::is_ready(instance)) {
         (true, true) => Part::Ready,

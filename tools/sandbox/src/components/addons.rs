@@ -1,5 +1,5 @@
-//! Addons of the sandbox's Kubernetes: installed at the start, or when a scenario needs them. An
-//! addon is a manifest in `addons` and, if it needs one, an image in `images`.
+//! Kubernetes addons, installed at startup or when a scenario needs them. Each has a manifest in
+//! `addons` and optionally an image in `images`.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -11,20 +11,20 @@ use crate::components::kubectl;
 use crate::components::platform::Platform;
 use crate::instance::{Instance, write_atomically};
 
-/// Always installed, with the address of its Service in place of `DNS_SERVICE`.
+/// Always installed. `DNS_SERVICE` in the manifest is replaced with the Service IP.
 const DNS: (&str, &str) = ("coredns", include_str!("../../addons/coredns/coredns.yaml"));
 /// Installed on request only, because it queries each kubelet every ten seconds.
 const METRICS: (&str, &str) =
     ("metrics-server", include_str!("../../addons/metrics-server/metrics-server.yaml"));
 const RESTRICTED_SLICES: (&str, &str) =
     ("restricted-slices", include_str!("../../addons/restricted-slices/policy.yaml"));
-/// Applying a few objects while the machine is still busy with the start.
+/// Timeout for `kubectl apply`, allowing for a host that is still busy starting up.
 const APPLY: Duration = Duration::from_mins(1);
 
-/// The metrics server starts, queries every kubelet twice and is then Ready.
+/// Timeout for the metrics server to become Ready, which takes two scrapes of every kubelet.
 const ANSWERS: Duration = Duration::from_mins(2);
 
-/// Installs the DNS server, whose Service gets this address.
+/// Installs the DNS server with the given Service IP.
 ///
 /// # Errors
 /// If the API server rejects it.
@@ -39,7 +39,7 @@ pub(crate) fn apply_dns(instance: &Instance, service: IpAddr) -> Result<()> {
     install(instance, (DNS.0, &manifest))
 }
 
-/// Installs the admission policy of [`Platform::RestrictedSlices`].
+/// Installs the admission policy for [`Platform::RestrictedSlices`].
 ///
 /// # Errors
 /// If the API server rejects it, as Kubernetes 1.29 does.

@@ -1,8 +1,7 @@
-//! Issues the certificates of the sandbox: one certificate authority, and one certificate per
-//! component.
+//! Creates the sandbox's CA and issues a certificate for each component.
 //!
-//! They are written to the `pki` directory of the sandbox. Existing ones are kept, so that a
-//! repeated `up` uses the same identities.
+//! The files go in the sandbox's `pki` directory. Existing certificates are kept, so that rerunning
+//! `up` preserves identities.
 
 use std::fs;
 use std::path::PathBuf;
@@ -22,7 +21,7 @@ struct Subject<'a> {
     addresses: Vec<String>,
 }
 
-/// The files of one certificate.
+/// The paths of a certificate and its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
     /// The certificate, PEM.
@@ -31,13 +30,13 @@ pub(crate) struct Identity {
     pub(crate) key: PathBuf,
 }
 
-/// Returns the file names of the certificate with this name, whether or not it exists yet.
+/// Returns the paths for the named certificate, which may not exist yet.
 pub(crate) fn identity_files(instance: &Instance, name: &str) -> Identity {
     let file = |ending: &str| instance.path(format!("pki/{name}.{ending}"));
     Identity { certificate: file("crt"), key: file("key") }
 }
 
-/// Returns the key that signs service account tokens, and its public half.
+/// Returns the paths of the key pair that signs service account tokens.
 pub(crate) fn service_accounts(instance: &Instance) -> Identity {
     Identity { certificate: instance.path("pki/sa.pub"), key: instance.path("pki/sa.key") }
 }
@@ -51,8 +50,8 @@ pub(crate) fn issue_missing(instance: &Instance, shape: &Shape) -> Result<()> {
     for subject in subjects(shape) {
         issue(instance, &authority, &subject)?;
     }
-    // The certificate that the API server presents to extension API servers must have a different
-    // certificate authority.
+    // The front proxy certificate, which the API server presents to extension API servers, needs a
+    // separate CA.
     let front = self::authority(instance, "front-proxy-ca")?;
     issue(instance, &front, &subject("front-proxy", "front-proxy-client", "sandbox"))?;
     let tokens = service_accounts(instance);

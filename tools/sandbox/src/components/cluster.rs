@@ -1,5 +1,5 @@
-//! Waits until the Kubernetes of the sandbox is usable: API server, workers, default service
-//! account and DNS. Also sets the zones of the workers.
+//! Waits for the API server, workers, default service account and DNS to be ready. Also sets the
+//! workers' zone labels.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -19,19 +19,19 @@ use crate::instance::{Instance, Shape};
 use crate::progress::Step;
 use crate::wait::wait_shown;
 
-/// Takes 3 s on an idle machine. During the first `up`, CoreDNS is compiled at the same time.
+/// The API server is ready in 3 s on an idle host, but much later if a build is running.
 const API: Duration = Duration::from_mins(4);
-/// Takes 2 s after the API server on an idle machine, and 10 s after the loss of a worker.
+/// On an idle host, workers are Ready 2 s after the API server, or 10 s after a worker failure.
 const NODES: Duration = Duration::from_mins(2);
-/// Takes 1 s after the start of the controller manager.
+/// The default service account normally appears 1 s after the controller manager starts.
 const ACCOUNT: Duration = Duration::from_mins(1);
-/// Takes 3 s after the workers.
+/// DNS is normally ready 3 s after the workers.
 const DNS: Duration = Duration::from_secs(90);
-/// The time-out of a single request, so that none can block a wait.
+/// Per-request timeout, so that a hung request cannot stall a polling loop.
 const REQUEST: Duration = Duration::from_secs(5);
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// Creates a client that uses the relay. It does not retry and has no time-out for replies.
+/// Creates a client that connects through the relay, with no retries or response timeout.
 ///
 /// # Errors
 /// If there is no kubeconfig.
@@ -45,11 +45,11 @@ pub(crate) async fn admin_client(instance: &Instance) -> Result<Client> {
     Ok(Client::try_from(config)?)
 }
 
-/// Runs a future to its end on a separate thread, because the caller may already be inside a
+/// Runs a future to completion on a separate thread, because the caller may already be inside a
 /// runtime.
 ///
 /// # Errors
-/// The errors of the future.
+/// If the future fails.
 pub(crate) fn block_on<T: Send>(future: impl Future<Output = Result<T>> + Send) -> Result<T> {
     std::thread::scope(|scope| {
         let thread = scope.spawn(|| {
@@ -82,8 +82,8 @@ async fn ready(instance: &Instance) -> Result<()> {
     Ok(())
 }
 
-/// Waits until each worker has reported, after its `since`, that it is Ready. Kubernetes may still
-/// have an earlier report of a worker that was lost a moment ago.
+/// Waits until each worker is Ready with a heartbeat newer than its given start time. Kubernetes may
+/// still show a stale Ready condition for a worker that just failed.
 ///
 /// # Errors
 /// If a worker is not Ready in time. The error contains its name and the reason.
@@ -97,7 +97,7 @@ pub(crate) fn wait_workers(
         let late: Vec<String> = workers
             .iter()
             .filter_map(|(worker, since)| match states.get(&worker.to_string()) {
-                // The times of reports are rounded to seconds.
+                // Heartbeat timestamps have one-second resolution.
                 Some(NodeState { reported, .. })
                     if since.is_some_and(|since| reported.as_second() <= since.as_second()) =>
                 {
@@ -118,9 +118,9 @@ pub(crate) fn wait_workers(
 /// The state of a worker in Kubernetes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NodeState {
-    /// The reason why it is not Ready; `None` if it is.
+    /// Why the worker is not Ready, or `None` if it is Ready.
     pub(crate) why: Option<String>,
-    /// The time of the last report of its kubelet.
+    /// The time of the kubelet's last heartbeat.
     pub(crate) reported: Timestamp,
 }
 
@@ -163,7 +163,7 @@ pub(crate) fn set_zones(instance: &Instance, shape: &Shape) -> Result<()> {
     }))
 }
 
-/// Waits until Pods can be created in the namespace `default`.
+/// Waits until Pods can be created in the `default` namespace.
 ///
 /// # Errors
 /// If this takes too long.

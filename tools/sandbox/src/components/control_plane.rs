@@ -1,4 +1,4 @@
-//! Configuration of the control plane: the flags of its four programs, and the audit policy.
+//! Control plane configuration: the flags for its four components, and the audit policy.
 
 use anyhow::Result;
 use serde_json::json;
@@ -9,10 +9,10 @@ use crate::components::{kube_proxy, kubeconfig};
 use crate::host::machine::{Description, Service};
 use crate::instance::{Instance, Machine, write_atomically};
 
-/// The address of etcd, inside the network namespace of the control plane.
+/// etcd's address inside the control plane's network namespace.
 const ETCD: &str = "http://127.0.0.1:2379";
 
-/// Logs every request once, when it is answered: user, verb, object and result, but no bodies.
+/// Logs each request once on completion, with its user, verb, object and result, but no body.
 fn audit_policy() -> serde_json::Value {
     json!({
         "apiVersion": "audit.k8s.io/v1",
@@ -77,10 +77,10 @@ fn api_server(instance: &Instance, family: IpFamily) -> Vec<String> {
         "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
         format!("--kubelet-client-certificate={}", file(&kubelet.certificate)),
         format!("--kubelet-client-key={}", file(&kubelet.key)),
-        // The names of workers are not in DNS: logs and exec must use their addresses.
+        // Worker names do not resolve, so `kubectl logs` and `exec` must use IP addresses.
         "--kubelet-preferred-address-types=InternalIP".to_owned(),
         "--authorization-mode=Node,RBAC".to_owned(),
-        // The second is optional in Kubernetes, and the stricter case for operators.
+        // The second plugin is off by default. Enable it to test the operator under the stricter rules.
         "--enable-admission-plugins=NodeRestriction,OwnerReferencesPermissionEnforcement".to_owned(),
         "--allow-privileged=true".to_owned(),
         "--profiling=false".to_owned(),
@@ -100,8 +100,8 @@ fn api_server(instance: &Instance, family: IpFamily) -> Vec<String> {
         "--requestheader-extra-headers-prefix=X-Remote-Extra-".to_owned(),
         format!("--proxy-client-cert-file={}", file(&front.certificate)),
         format!("--proxy-client-key-file={}", file(&front.key)),
-        // There is no kube-proxy beside the API server, which must find the Pods of extension API
-        // servers itself.
+        // Route requests for extension API servers directly to their Pods, without relying on
+        // kube-proxy.
         "--enable-aggregator-routing=true".to_owned(),
     ]);
     flags
@@ -121,10 +121,10 @@ fn controller_manager(instance: &Instance, family: IpFamily) -> Vec<String> {
         format!("--cluster-cidr={}", family.listed(|one| one.pods)),
         // The default is 15 s.
         "--horizontal-pod-autoscaler-sync-period=5s".to_owned(),
-        // With the default of 20, hundreds of tests wait for each other.
+        // The default of 20 would throttle concurrent tests.
         "--kube-api-qps=200".to_owned(),
         "--kube-api-burst=400".to_owned(),
-        // The default directory is outside the directory of the sandbox, and would be created.
+        // Otherwise, the default directory would be created outside the sandbox.
         format!("--flex-volume-plugin-dir={}", instance.path("volume-plugins").display()),
     ]
 }

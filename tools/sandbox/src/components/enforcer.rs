@@ -1,5 +1,6 @@
-//! Enforces `NetworkPolicies` on the workers for a while. The sandbox does not do so by default, because
-//! tests connect to Pods from outside of any policy, and each new Pod would cost a rewrite of the rules.
+//! Temporarily enforces `NetworkPolicies` on the workers. Enforcement is off by default, because
+//! policies would block the tests' own connections and every new Pod would trigger a rewrite of the
+//! rules.
 
 use std::fs::File;
 use std::path::Path;
@@ -15,19 +16,19 @@ use crate::host::machine::search_path;
 use crate::host::network::command_inside;
 use crate::instance::{Instance, Machine};
 
-/// The chains of the table `filter` from which kube-router jumps into its own.
+/// The `filter` table chains to which kube-router adds its jump rules.
 const CHAINS: [&str; 3] = ["INPUT", "FORWARD", "OUTPUT"];
-/// Limit for one command of iptables, which may wait for kube-proxy.
+/// Timeout for an iptables command, which may have to wait for kube-proxy's lock.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// The controllers of all workers. When it is dropped, they end and all connections work again.
+/// The policy controllers on all workers. Dropping this stops them and allows all traffic again.
 pub struct PolicyEnforcer {
     instance: Instance,
     running: Vec<(Machine, Child)>,
 }
 
 impl PolicyEnforcer {
-    /// Starts this program on each machine, for IPv4. Its rules follow within seconds.
+    /// Starts the controller on each machine, for IPv4 only. Its rules take effect within seconds.
     pub(crate) fn start(
         instance: &Instance,
         program: &Path,
@@ -54,7 +55,7 @@ impl PolicyEnforcer {
 impl Drop for PolicyEnforcer {
     fn drop(&mut self) {
         for (machine, child) in &mut self.running {
-            // Both fail only if it has ended already.
+            // These calls only fail if the controller has already exited.
             let _ = child.kill();
             let _ = child.wait();
             if let Err(error) = remove_jumps(&self.instance, *machine) {
@@ -64,7 +65,7 @@ impl Drop for PolicyEnforcer {
     }
 }
 
-/// Without these rules, no packet reaches the chains of kube-router.
+/// Disables enforcement by removing the jumps to kube-router's chains.
 fn remove_jumps(instance: &Instance, machine: Machine) -> Result<()> {
     let iptables = |arguments: &[&str]| {
         let mut command = command_inside(instance, machine, "iptables");
@@ -72,7 +73,7 @@ fn remove_jumps(instance: &Instance, machine: Machine) -> Result<()> {
     };
     for chain in CHAINS {
         let listed = iptables(&["-S", chain])?;
-        // The first line is the policy of the chain, and rules are counted from 1.
+        // Line 0 is the chain's policy, so a line's index equals its 1-based rule number.
         if let Some(number) =
             listed.lines().position(|rule| rule.ends_with(&format!("-j KUBE-ROUTER-{chain}")))
         {

@@ -1,5 +1,5 @@
-//! The network of a client outside Kubernetes. It reaches the workers and the addresses of load
-//! balancers, and has no route to Pods and Services.
+//! A network namespace for clients outside Kubernetes. It can reach workers and load balancer
+//! addresses, but has no route to Pod or Service IPs.
 
 use std::ffi::OsStr;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
@@ -12,12 +12,12 @@ use crate::components::relay;
 use crate::host::network;
 use crate::instance::{Instance, Machine};
 
-/// The time-out for connecting, which normally succeeds or fails at once.
+/// Connection timeout. Connecting normally succeeds or fails immediately.
 const CONNECT: Duration = Duration::from_secs(5);
-/// Where programs in this network ask for names.
+/// The DNS server address for processes in this network.
 const RESOLVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 53);
 
-/// The network of a client outside Kubernetes. It has only IPv4.
+/// The IPv4-only network for clients outside Kubernetes.
 #[derive(Debug, Clone)]
 pub struct Outside {
     instance: Instance,
@@ -38,20 +38,20 @@ impl Outside {
         relay::connect_inside(self.instance.clone(), Machine::Outside, address, CONNECT).await
     }
 
-    /// Returns the socket on which the DNS queries of [`Outside::command`] arrive.
+    /// Binds the socket that receives DNS queries from [`Outside::command`] processes.
     ///
     /// # Errors
-    /// If another process has it.
+    /// If another process has already bound it.
     pub fn resolver_socket(&self) -> Result<UdpSocket> {
         network::on_thread_inside(&self.instance, Machine::Outside, || UdpSocket::bind(RESOLVER))?
             .context("cannot listen for the DNS queries of clients outside: does another scenario run?")
     }
 
-    /// Returns a command that runs in this network, with the other files and the process ids of the
-    /// host.
+    /// Returns a command that runs in this network, but shares the host's file system and PID
+    /// namespace.
     ///
     /// # Errors
-    /// If the configuration of the resolver cannot be written.
+    /// If `resolv.conf` cannot be written.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Result<Command> {
         network::inside_with_resolver(&self.instance, Machine::Outside, RESOLVER.ip(), program)
     }

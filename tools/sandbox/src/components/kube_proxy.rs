@@ -6,10 +6,10 @@ use crate::components::kubeconfig;
 use crate::host::machine::Service;
 use crate::instance::{Instance, Machine};
 
-/// A file with further flags, which is read whenever kube-proxy starts.
+/// A file of extra flags, read each time kube-proxy starts.
 pub(crate) const EXTRA_FLAGS: &str = "kube-proxy.flags";
 
-/// Returns the kube-proxy of a machine.
+/// Returns a machine's kube-proxy service definition.
 pub(crate) fn service(instance: &Instance, machine: Machine, family: IpFamily) -> Service {
     let address = match machine {
         Machine::Worker(worker) => family.primary().worker(worker),
@@ -25,11 +25,12 @@ pub(crate) fn service(instance: &Instance, machine: Machine, family: IpFamily) -
         format!("--hostname-override={machine}"),
         "--proxy-mode=iptables".to_owned(),
         format!("--cluster-cidr={}", family.listed(|one| one.pods)),
-        // Selects the primary family. The Node object, which also shows it, comes later.
+        // Select the primary IP family explicitly, because the Node object may not exist yet.
         format!("--bind-address={address}"),
         "--iptables-min-sync-period=100ms".to_owned(),
     ];
-    // These settings apply to the whole machine and cannot be changed from inside a namespace.
+    // Leave the conntrack settings alone: they are host-wide and cannot be changed from inside a
+    // namespace.
     let limits = ["max-per-core", "min", "tcp-timeout-established", "tcp-timeout-close-wait"];
     command.extend(limits.map(|limit| format!("--conntrack-{limit}=0")));
     let log = instance.log(machine, "kube-proxy");

@@ -1,4 +1,4 @@
-//! Creates the kubeconfigs of the sandbox.
+//! Generates the sandbox's kubeconfigs.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -18,7 +18,7 @@ pub(crate) fn by_files(name: &str, server: &str, authority: &Path, identity: &Id
     whole(name, &cluster, &user)
 }
 
-/// As [`by_files`], with the certificates embedded. The file may be copied to another machine.
+/// Like [`by_files`], but embeds the certificates, so that the file can be copied to another machine.
 pub(crate) fn by_value(name: &str, server: &str, authority: &[u8], certificate: &[u8], key: &[u8]) -> Value {
     let cluster = json!({ "server": server, "certificate-authority-data": base64(authority) });
     let user = json!({ "client-certificate-data": base64(certificate), "client-key-data": base64(key) });

@@ -1,4 +1,4 @@
-//! Runs the kubectl that was built with the Kubernetes of the sandbox.
+//! Runs the kubectl that matches the sandbox's Kubernetes version.
 
 use std::process::Command;
 
@@ -6,7 +6,7 @@ use crate::components::kubeconfig;
 use crate::host::network;
 use crate::instance::{Instance, Machine};
 
-/// Returns a command for kubectl as administrator, inside the network of the control plane.
+/// Returns a kubectl command with admin credentials that runs in the control plane's network.
 pub(crate) fn admin_command(instance: &Instance) -> Command {
     let mut command = network::command_inside(instance, Machine::Control, instance.path("bin/kubectl"));
     command.env("KUBECONFIG", kubeconfig::kubeconfig_path(instance, "admin"));

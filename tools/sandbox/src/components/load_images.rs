@@ -1,4 +1,4 @@
-//! Imports missing images into the containerd of each worker.
+//! Imports missing images into each worker's containerd.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,15 +15,15 @@ use crate::instance::{Instance, write_atomically};
 use crate::programs::image_archive::Archive;
 use crate::wait::wait_for;
 
-/// The time until containerd listens, which includes cleaning up after a crash.
+/// Timeout for containerd to start listening, including any crash recovery.
 const LISTEN: Duration = Duration::from_secs(30);
-/// Unpacking 100 MB on a busy machine.
+/// Timeout for one import, long enough to unpack 100 MB on a busy host.
 const IMPORT: Duration = Duration::from_mins(3);
 
 /// Imports the missing images into all of these workers in parallel. Returns the number of imports.
 ///
 /// # Errors
-/// If the containerd of a worker does not answer, or rejects an image.
+/// If a worker's containerd is unresponsive or rejects an image.
 pub(crate) fn import_missing(instance: &Instance, workers: &[Worker], archives: &[Archive]) -> Result<usize> {
     std::thread::scope(|scope| {
         let works: Vec<_> = workers
@@ -69,7 +69,7 @@ pub(crate) fn imported_images(instance: &Instance, worker: Worker) -> BTreeMap<S
     serde_json::from_slice(&text).unwrap_or_default()
 }
 
-/// Returns a command for the client of a worker's containerd, in the namespace of Kubernetes.
+/// Returns a `ctr` command for a worker's containerd, using the `k8s.io` namespace.
 pub(crate) fn ctr_command(instance: &Instance, worker: Worker) -> Command {
     let mut command = Command::new("ctr");
     command.arg("-a").arg(containerd_socket(instance, worker)).args(["-n", "k8s.io"]);

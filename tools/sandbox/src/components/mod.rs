@@ -1,4 +1,4 @@
-//! Kubernetes on the machines.
+//! The Kubernetes components that run on the sandbox's machines.
 
 pub(crate) mod addons;
 pub(crate) mod certificates;

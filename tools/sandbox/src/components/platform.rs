@@ -30,7 +30,7 @@ impl Platform {
         serde_json::from_slice(&std::fs::read(Self::file(instance)).unwrap_or_default()).unwrap_or_default()
     }
 
-    /// Returns what the host lacks for this platform.
+    /// Returns why the host cannot imitate this platform, if it cannot.
     pub fn obstacle(self) -> Option<&'static str> {
         let lacks_ipvs = self == Self::Ipvs && !Path::new("/proc/net/ip_vs").exists();
         lacks_ipvs.then_some("the kernel has no IPVS: try modprobe ip_vs")
@@ -40,7 +40,7 @@ impl Platform {
         instance.path("platform.json")
     }
 
-    /// Returns the flag that overrides kube-proxy's usual ones.
+    /// Returns this platform's extra kube-proxy flag, which overrides the defaults.
     pub(crate) fn proxy_flag(self) -> &'static str {
         match self {
             Self::SlowProxy => "--iptables-min-sync-period=10s",

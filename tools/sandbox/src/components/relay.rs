@@ -1,5 +1,5 @@
-//! Connects programs outside with the sandbox: a relay from 127.0.0.1 to the API server, and single
-//! connections to any Pod.
+//! Gives host processes access to the sandbox, through a TCP relay from 127.0.0.1 to the API server and
+//! through direct connections to Pods.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::Command;
@@ -12,9 +12,9 @@ use crate::host::{machine, network, procfs};
 use crate::instance::{Instance, Machine, Shape};
 use crate::wait::wait_for;
 
-/// The name of the relay in its mark.
+/// The relay's name in the marker environment variable.
 pub(crate) const PART: &str = "relay";
-/// The time until a started relay listens.
+/// Timeout for the relay to start listening.
 const START: Duration = Duration::from_secs(10);
 
 /// Starts the relay unless it is already running in the current network namespace.
@@ -37,7 +37,7 @@ pub(crate) fn ensure_running(instance: &Instance, shape: &Shape) -> Result<()> {
     })
 }
 
-/// Returns whether a relay is running in the current network namespace of the control plane.
+/// Returns whether a relay is running in the control plane's current network namespace.
 pub(crate) fn is_running(instance: &Instance) -> bool {
     let Some(netns) = procfs::namespace_identity(&instance.netns_path(Machine::Control)) else {
         return false;
@@ -65,8 +65,8 @@ pub(crate) fn free_port() -> Result<u16> {
     Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port())
 }
 
-/// Forwards connections forever. The listening socket is created outside the sandbox, the outgoing
-/// connections inside: a socket belongs to the network namespace of the thread that creates it.
+/// Forwards connections forever. A socket belongs to the network namespace it was created in, so the
+/// listener is bound before entering the sandbox and outgoing connections are opened afterwards.
 ///
 /// # Errors
 /// If it cannot listen or cannot enter the control plane's network.
@@ -76,14 +76,14 @@ pub(crate) fn forward_connections(instance: &Instance) -> Result<()> {
     listener.set_nonblocking(true)?;
     let api = shape.ip_family.primary().api();
     network::enter_namespace(&instance.netns_path(Machine::Control))?;
-    // A single thread, because other threads would not be in the network namespace.
+    // Use a single thread, because other threads would not be in the network namespace.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let listener = tokio::net::TcpListener::from_std(listener)?;
         loop {
             let (mut outside, _) = listener.accept().await?;
             tokio::spawn(async move {
-                // If the connection fails or breaks, the connection of the client is closed.
+                // Any upstream error just closes the client's connection.
                 let Ok(mut inside) = tokio::net::TcpStream::connect(api).await else {
                     return;
                 };
@@ -105,8 +105,8 @@ pub(crate) async fn connect_inside(
     address: SocketAddr,
     limit: Duration,
 ) -> Result<tokio::net::TcpStream> {
-    // A socket stays in the network in which it was created. No thread waits for the connection:
-    // attempts to reach deleted Pods would use up all of them.
+    // Create the socket inside the namespace, but connect asynchronously. Blocking connects to deleted
+    // Pods would exhaust the thread pool.
     let create = if address.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 };
     let inside = move || network::on_thread_inside(&instance, machine, create);
     let socket = tokio::task::spawn_blocking(inside).await???;

@@ -1,4 +1,4 @@
-//! Configuration of a worker: containerd, kubelet, kube-proxy and the network of its Pods.
+//! Worker configuration: containerd, kubelet, kube-proxy and the Pod network.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,8 @@ use crate::host::machine::{Description, Service};
 use crate::instance::{Instance, Machine, write_atomically};
 use crate::programs::images::PAUSE;
 
-/// Fixed directories of kubelet, containerd and CNI. Each worker replaces them with its own.
+/// Directories that the kubelet, containerd and CNI hard-code. Each worker bind-mounts its own copy
+/// over them.
 const OWN: [(&str, &str); 4] = [
     ("kubelet", "/var/lib/kubelet"),
     ("cni-results", "/var/lib/cni"),
@@ -22,8 +23,8 @@ const OWN: [(&str, &str); 4] = [
     ("pod-logs", "/var/log/pods"),
 ];
 
-/// Where a host with cgroup v1 also mounts v2. Workers use v1 alone there, since crun does not
-/// support controllers in both.
+/// The cgroup v2 mount on a hybrid v1/v2 host. It is hidden from workers, because crun does not support
+/// controllers in both hierarchies.
 const HYBRID_CGROUPS: &str = "/sys/fs/cgroup/unified";
 
 /// Returns the socket of a worker's containerd.
@@ -31,7 +32,7 @@ pub(crate) fn containerd_socket(instance: &Instance, worker: Worker) -> PathBuf 
     instance.worker(worker).join("containerd.sock")
 }
 
-/// Writes the files that the programs of a worker read.
+/// Writes a worker's configuration files.
 ///
 /// # Errors
 /// If a file cannot be written.
@@ -45,7 +46,7 @@ pub(crate) fn write_files(instance: &Instance, worker: Worker, family: IpFamily)
     write_atomically(&dir.join("cni/10-pods.conflist"), &serde_json::to_vec_pretty(&network)?)?;
     let settings = kubelet_settings(instance, worker, family);
     write_atomically(&dir.join("kubelet.json"), &serde_json::to_vec_pretty(&settings)?)?;
-    // No external name can be resolved, so that pulling a missing image fails at once.
+    // Disable external DNS, so that pulling a missing image fails immediately.
     write_atomically(&dir.join("resolv.conf"), b"")?;
     let own = family.primary().worker(worker);
     write_atomically(&dir.join("hosts"), format!("127.0.0.1 localhost\n{own} {worker}\n").as_bytes())
@@ -77,8 +78,8 @@ pub(crate) fn machine_description(instance: &Instance, worker: Worker, family: I
             kubelet(instance, worker, family),
         ),
     ];
-    // The files in /run are lost when a machine ends. The socket is in the directory of the worker,
-    // where the host can reach it.
+    // /run is private and vanishes with the machine. containerd's socket lives in the worker's
+    // directory instead, where the host can reach it.
     let mut empty = vec![PathBuf::from("/run")];
     empty.extend(Some(PathBuf::from(HYBRID_CGROUPS)).filter(|path| path.is_dir()));
     Description { empty, binds, stale: vec![containerd_socket(instance, worker)], services }
@@ -93,8 +94,8 @@ fn containerd(instance: &Instance, worker: Worker) -> String {
     let (root, cni) = (path(&dir, "containerd"), path(&dir, "cni"));
     let socket = containerd_socket(instance, worker).display().to_string();
     let snapshotter = snapshotter_for(&dir);
-    // crun: runc takes more than a third of the CPU time of the start of a Pod.
-    // restrict_oom_score_adj: without CAP_SYS_RESOURCE, no score below the initial one can be set.
+    // Use crun, because runc accounts for over a third of the CPU time of starting a Pod. Set
+    // restrict_oom_score_adj, because lowering the OOM score needs CAP_SYS_RESOURCE.
     format!(
         r#"version = 2
 root = "{root}"
@@ -118,16 +119,15 @@ state = "/run/containerd"
     )
 }
 
-/// Returns the snapshotter of containerd for `dir`. overlayfs does not work on top of overlayfs, as
-/// in a container; files are copied there.
+/// Returns the containerd snapshotter to use in `dir`. overlayfs cannot be nested, so inside a
+/// container this falls back to `native`, which copies files.
 pub(crate) fn snapshotter_for(dir: &Path) -> &'static str {
     let layered = statfs(dir).is_ok_and(|found| found.filesystem_type() == OVERLAYFS_SUPER_MAGIC);
     if layered { "native" } else { "overlayfs" }
 }
 
-/// Returns the CNI configuration: each Pod has a link to its worker, which routes its packets.
-/// Without a bridge, replies from a Pod of a Service on the same worker also pass the address
-/// translation of the worker.
+/// Returns the CNI configuration, which gives each Pod a point-to-point link to its worker. Avoiding a
+/// bridge ensures that Service replies between Pods on the same worker also go through NAT.
 fn pod_network(dir: &Path, worker: Worker, family: IpFamily) -> Value {
     let ranges: Vec<Value> =
         family.all().iter().map(|one| json!([{ "subnet": one.pods_of(worker) }])).collect();
@@ -187,8 +187,8 @@ fn kubelet_settings(instance: &Instance, worker: Worker, family: IpFamily) -> Va
         "registryPullQPS": 100,
         "registryBurst": 200,
         "serializeImagePulls": false,
-        // All workers share the disk of the machine: its usage must not lead to the removal of
-        // images or the eviction of Pods.
+        // All workers share the host's disk, so high usage must not trigger image garbage collection or
+        // Pod eviction.
         "imageGCHighThresholdPercent": 100,
         "imageGCLowThresholdPercent": 99,
         "evictionHard": { "nodefs.available": "1%", "imagefs.available": "1%", "memory.available": "100Mi" },

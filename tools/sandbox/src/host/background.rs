@@ -1,4 +1,4 @@
-//! Commands that get only the CPU time that everything else leaves.
+//! Runs commands at idle CPU priority.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,27 +6,27 @@ use std::process::Command;
 
 use crate::host::cgroup;
 
-/// Beginning of the name of the cgroup.
+/// The cgroup name prefix.
 pub(crate) const GROUP: &str = "valkey-sandbox-background";
-/// Files that make a cgroup the last to get the CPU, with their values: in Linux 5.15 and
-/// later, then those of cgroup v2 and v1. A cgroup with none of them belongs to another controller.
+/// Settings that give a cgroup the lowest CPU priority, in order of preference: for Linux 5.15 and
+/// later, for cgroup v2, and for cgroup v1. If none exists, the hierarchy has no CPU controller.
 const LAST: [(&str, &str); 3] = [("cpu.idle", "1"), ("cpu.weight", "1"), ("cpu.shares", "2")];
-/// Joins the cgroup, and becomes the program.
+/// A shell script that joins the cgroup and then execs the command.
 const JOIN: &str = r#"echo $$ > "$0" && exec "$@""#;
 
-/// A cgroup for such commands. It is removed on drop, once they have ended.
+/// A low-priority cgroup. It is removed on drop if its commands have exited.
 pub struct Background {
     group: Option<PathBuf>,
 }
 
 impl Background {
-    /// Creates the cgroup of this name. Where that is not possible, commands run as usual.
+    /// Creates the named cgroup. If that fails, commands run at normal priority.
     pub fn new(name: &str) -> Self {
         let group = format!("{GROUP}-{name}");
         Self { group: cgroup::hierarchy_roots().into_iter().find_map(|root| create(&root.join(&group))) }
     }
 
-    /// Returns a command that does the same in the cgroup.
+    /// Wraps a command so that it runs in the cgroup.
     #[must_use]
     pub fn command(&self, command: Command) -> Command {
         let Some(group) = &self.group else { return command };
@@ -48,7 +48,7 @@ impl Background {
 
 impl Drop for Background {
     fn drop(&mut self) {
-        // This fails while a process is left, for example of a run that was stopped.
+        // This fails if a process remains, for example after an interrupted run.
         let _ = self.group.as_ref().map(fs::remove_dir);
     }
 }
@@ -61,7 +61,7 @@ fn create(group: &Path) -> Option<PathBuf> {
     {
         return Some(group.to_owned());
     }
-    // Only an empty cgroup can be removed, and this one is.
+    // This hierarchy cannot lower the CPU priority, so remove the unused cgroup.
     let _ = fs::remove_dir(group);
     None
 }

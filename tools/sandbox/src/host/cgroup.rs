@@ -1,4 +1,4 @@
-//! The cgroups of the workers: `valkey-sandbox/<instance>/<worker>` under every controller.
+//! Manages the workers' cgroups, which are at `valkey-sandbox/<instance>/<worker>` in every hierarchy.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -12,17 +12,17 @@ use crate::host::procfs;
 use crate::instance::{CGROUP, Instance};
 
 const ROOT: &str = "/sys/fs/cgroup";
-/// Limit for the end of processes after SIGKILL.
+/// Timeout for processes to exit after SIGKILL.
 pub(crate) const END: Duration = Duration::from_secs(20);
-/// The CPU shares of all Pods together with cgroup v1: those of the six workers of two sandboxes.
+/// Total cgroup v1 CPU shares for all Pods, equal to the shares of six workers (two sandboxes).
 ///
-/// Each machine is a session, and the kernel's autogroups give every session 1024 shares. With
-/// only 1024 for all Pods, a server on two saturated cores waits 4 to 9 ms for each time slice, and
-/// seconds to accept a connection. With these shares it waits 0.6 ms.
+/// Each machine is its own session, and the kernel's autogrouping gives every session 1024 shares. With
+/// only 1024 shares for all Pods, a server on two saturated CPUs waits 4 to 9 ms for each time slice
+/// and takes seconds to accept a connection. This value cuts the wait to 0.6 ms.
 const POD_SHARES: u32 = 6 * 1024;
 
-/// Creates the cgroup of a worker: in every hierarchy with cgroup v1, or once with all controllers
-/// enabled with v2.
+/// Creates a worker's cgroup in every v1 hierarchy, or in the v2 hierarchy with all controllers
+/// enabled.
 ///
 /// # Errors
 /// If the kernel rejects it.
@@ -49,24 +49,24 @@ pub(crate) fn ensure_worker_cgroup(instance: &Instance, worker: Worker) -> Resul
     Ok(())
 }
 
-/// Removes all cgroups of a sandbox. Their processes must have ended.
+/// Removes all of a sandbox's cgroups. Their processes must have exited.
 ///
 /// # Errors
-/// If one is still in use.
+/// If a cgroup is still in use.
 pub(crate) fn remove_all(instance: &Instance) -> Result<usize> {
     let mut removed = 0;
     for hierarchy in hierarchy_roots() {
         removed += remove_tree(&hierarchy.join(instance.cgroup()))?;
-        // The parent is shared by all instances. This succeeds only for the last one.
+        // All sandboxes share the parent, so this only succeeds for the last sandbox.
         let _ = fs::remove_dir(hierarchy.join(CGROUP));
     }
     Ok(removed)
 }
 
-/// Removes the cgroups of a worker's Pods, as a restart of a real machine does.
+/// Removes a worker's Pod cgroups, as a reboot would.
 ///
 /// # Errors
-/// If one is still in use.
+/// If a cgroup is still in use.
 pub(crate) fn remove_pods(instance: &Instance, worker: Worker) -> Result<()> {
     let below = instance.cgroup().join(worker.to_string()).join("kubepods");
     hierarchy_roots().iter().try_for_each(|hierarchy| remove_tree(&hierarchy.join(&below)).map(drop))
@@ -78,7 +78,7 @@ pub(crate) fn existing_cgroups(instance: &Instance) -> Vec<PathBuf> {
     paths.filter(|path| path.is_dir()).collect()
 }
 
-/// Returns all processes in the cgroups of a sandbox: its containers, in any network.
+/// Returns the sandbox's container processes, whichever network namespace they are in.
 pub(crate) fn container_processes(instance: &Instance) -> Vec<i32> {
     let mut found: Vec<i32> = Vec::new();
     for hierarchy in hierarchy_roots() {
@@ -89,7 +89,7 @@ pub(crate) fn container_processes(instance: &Instance) -> Vec<i32> {
     found
 }
 
-/// Returns the cgroup of each Pod on a worker, with the UID of the Pod.
+/// Returns the UID and cgroup path of each Pod on a worker.
 pub(crate) fn pod_cgroups(instance: &Instance, worker: Worker) -> Vec<(String, PathBuf)> {
     let below = instance.cgroup().join(worker.to_string()).join("kubepods");
     let classes = |root: PathBuf| ["burstable", "besteffort", ""].map(|class| root.join(&below).join(class));
@@ -97,10 +97,10 @@ pub(crate) fn pod_cgroups(instance: &Instance, worker: Worker) -> Vec<(String, P
     groups.filter_map(|dir| Some((dir.file_name()?.to_str()?.strip_prefix("pod")?.to_owned(), dir))).collect()
 }
 
-/// Kills all processes in a cgroup and below it. `what` names them in the error.
+/// Kills all processes in a cgroup and its descendants. `what` describes them in errors.
 ///
 /// # Errors
-/// If one survives.
+/// If a process survives.
 pub(crate) fn kill_all(what: &str, dir: &Path) -> Result<()> {
     let find = || {
         let mut found = Vec::new();
@@ -118,10 +118,10 @@ fn collect(dir: &Path, found: &mut Vec<i32>) {
     }
 }
 
-/// Removes a cgroup and those below it, and returns their number.
+/// Removes a cgroup and its descendants. Returns how many were removed.
 ///
 /// # Errors
-/// If one is still in use.
+/// If a cgroup is still in use.
 pub(crate) fn remove_tree(dir: &Path) -> Result<usize> {
     if !dir.is_dir() {
         return Ok(0);
@@ -157,19 +157,20 @@ pub(crate) fn pod_cpu_seconds(instance: &Instance, worker: Worker, uid: &str) ->
     bail!("Pod {uid} has no cgroup on {worker}")
 }
 
-/// What the kernel knows about the memory of a Pod.
+/// A Pod's cgroup memory statistics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PodMemory {
-    /// The largest share of its limit that it has used. `None` without a limit, and with cgroup v2
-    /// before Linux 5.19.
+    /// Peak usage as a percentage of the limit. `None` if there is no limit, or with cgroup v2 before
+    /// Linux 5.19.
     pub peak_percent: Option<u64>,
-    /// How many of its processes were killed for memory.
+    /// Number of OOM kills.
     pub kills: u64,
 }
 
-/// Returns the memory of a Pod, for any cgroup version; `None` if it has no cgroup on this worker.
+/// Returns a Pod's memory statistics for either cgroup version, or `None` if it has no cgroup on this
+/// worker.
 pub(crate) fn pod_memory(instance: &Instance, worker: Worker, uid: &str) -> Option<PodMemory> {
-    /// With cgroup v1, no limit is a number near 2^63.
+    /// cgroup v1 reports "unlimited" as a number near 2^63.
     const UNLIMITED: u64 = 1 << 62;
     let mut groups = pod_cgroups(instance, worker).into_iter().filter(|(found, _)| found == uid);
     let (own_kills, pod) = groups.find_map(|(_, dir)| Some((oom_kills(&dir)?, dir)))?;
@@ -183,7 +184,7 @@ pub(crate) fn pod_memory(instance: &Instance, worker: Worker, uid: &str) -> Opti
     })
 }
 
-/// Returns how many processes of a cgroup the kernel has killed for lack of memory.
+/// Returns a cgroup's OOM kill count.
 fn oom_kills(dir: &Path) -> Option<u64> {
     let events = read_either(dir, ["memory.oom_control", "memory.events"])?;
     events.lines().find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok())
@@ -193,7 +194,7 @@ fn read_bytes(dir: &Path, files: [&str; 2]) -> Option<u64> {
     read_either(dir, files)?.trim().parse().ok()
 }
 
-/// Reads the file of cgroup v1 or that of v2, whichever exists.
+/// Reads the cgroup v1 or v2 file, whichever exists.
 fn read_either(dir: &Path, files: [&str; 2]) -> Option<String> {
     files.iter().find_map(|file| fs::read_to_string(dir.join(file)).ok())
 }
@@ -204,13 +205,12 @@ fn children(dir: &Path) -> Vec<PathBuf> {
     dirs.map(|entry| entry.path()).collect()
 }
 
-/// Returns the roots of all hierarchies: a single one with cgroup v2, one per controller with v1.
+/// Returns the hierarchy roots. cgroup v2 has a single hierarchy, while v1 has one per controller.
 pub(crate) fn hierarchy_roots() -> Vec<PathBuf> {
     if is_v2(Path::new(ROOT)) {
         return vec![PathBuf::from(ROOT)];
     }
-    // Some entries are links to a hierarchy that several controllers share. They are not
-    // directories.
+    // `children` skips symlinks, so a hierarchy shared by several controllers is listed once.
     let mut found = children(Path::new(ROOT));
     found.retain(|path| path.join("cgroup.procs").exists());
     found.sort();
@@ -232,7 +232,7 @@ fn hand_down(dir: &Path) -> Result<()> {
         .with_context(|| format!("cannot delegate cgroup controllers in {}", dir.display()))
 }
 
-/// Copies the cpuset of the parent. With cgroup v1, a new cpuset is empty and accepts no process.
+/// Copies the parent's cpuset. With cgroup v1, a new cpuset is empty, and processes cannot join it.
 fn inherit_cpuset(dir: &Path) -> Result<()> {
     let Some(parent) = dir.parent() else { return Ok(()) };
     for name in ["cpuset.cpus", "cpuset.mems"] {

@@ -1,5 +1,5 @@
-//! The init process of a machine: mounts its file systems, starts the services, restarts those that
-//! end, and reaps orphaned processes. Runs in the namespaces of the machine.
+//! A machine's init process. It runs inside the machine's namespaces, mounts file systems, starts and
+//! restarts services, and reaps orphans.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -15,7 +15,7 @@ use nix::unistd::getpid;
 
 use crate::host::machine::{Description, Service};
 
-/// The pause before a service is restarted.
+/// The delay before a service is restarted.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The polling interval while a service is still waiting to be started.
 const POLL: Duration = Duration::from_millis(50);
@@ -33,8 +33,8 @@ pub fn run_machine(file: &Path) -> Result<()> {
     let text = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let description: Description = serde_json::from_slice(&text)?;
     prepare(&description)?;
-    // Kubernetes itself yields to Valkey nodes and to the write load, which in a real cluster have
-    // CPUs of their own. This is the niceness of this session, if the kernel has one.
+    // Lower this session's priority, if the kernel supports autogroups, so that Kubernetes yields to
+    // the Valkey nodes and the write load. In a real cluster, they would have their own CPUs.
     let _ = fs::write("/proc/self/autogroup", "6");
     let mut due: BTreeMap<usize, Instant> =
         (0..description.services.len()).map(|index| (index, Instant::now())).collect();
@@ -77,8 +77,8 @@ fn prepare(description: &Description) -> Result<()> {
     for (source, target) in &description.binds {
         if !target.exists() {
             if !source.is_dir() {
-                // The target is a link into a directory that is hidden now, such as
-                // /etc/resolv.conf. There is nothing to replace.
+                // The target is a symlink into a directory that is now hidden, as /etc/resolv.conf can
+                // be, so there is nothing to mount over.
                 continue;
             }
             fs::create_dir_all(target)?;
@@ -111,7 +111,7 @@ fn spawn(service: &Service) -> Result<i32> {
     Ok(i32::try_from(child.id())?)
 }
 
-/// Reaps one process that has ended, if any: a service or an orphan.
+/// Reaps one exited service or orphan, if there is any.
 fn ended() -> Result<Option<(i32, String)>> {
     match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
         Ok(WaitStatus::Exited(pid, code)) => Ok(Some((pid.as_raw(), format!("exit status {code}")))),

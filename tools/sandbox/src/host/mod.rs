@@ -1,4 +1,4 @@
-//! Machines on this host: each is a set of namespaces with an init process.
+//! Simulated machines, each a set of Linux namespaces with an init process.
 
 pub mod background;
 pub(crate) mod cgroup;

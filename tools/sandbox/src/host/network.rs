@@ -1,7 +1,7 @@
-//! The network between the machines: one network namespace for each, a link (veth pair) from every
-//! worker to a bridge in the control plane, and static routes to the Pods of each worker.
+//! The network between the machines: a network namespace per machine, a veth pair from every worker to
+//! a bridge in the control plane, and static routes to each worker's Pods.
 //!
-//! It only changes network namespaces of its own sandbox.
+//! Only the sandbox's own network namespaces are modified.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -20,7 +20,7 @@ use crate::command::run_for_stdout;
 use crate::host::machine::search_path;
 use crate::instance::{Instance, Machine, Shape, netns_dir, write_atomically};
 
-/// Each operation here consists of a few system calls.
+/// Timeout for `ip` commands, each of which makes only a few system calls.
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// Creates all missing parts of the network for the control plane and the workers.
@@ -75,8 +75,9 @@ fn ensure_worker(instance: &Instance, worker: Worker, family: IpFamily) -> Resul
     set_cable(instance, worker, true)
 }
 
-/// Creates the network of clients outside Kubernetes. It has no default route. Packets for load
-/// balancers go to the first worker, whose kube-proxy forwards them as it does behind a real one.
+/// Creates the network for clients outside Kubernetes, which has no default route. Load balancer
+/// traffic is routed to the first worker, whose kube-proxy forwards it as it would behind a real load
+/// balancer.
 ///
 /// # Errors
 /// If `ip` fails.
@@ -99,7 +100,7 @@ pub(crate) fn ensure_outside(instance: &Instance) -> Result<()> {
     batch(instance, Machine::Outside, &script)
 }
 
-/// Returns the commands that add the routes to the Pods of these workers.
+/// Returns the `ip` commands that add routes to these workers' Pods.
 fn routes(workers: impl Iterator<Item = Worker>, family: IpFamily) -> String {
     workers.flat_map(|worker| family.all().iter().map(move |one| (worker, one))).fold(
         String::new(),
@@ -111,7 +112,7 @@ fn routes(workers: impl Iterator<Item = Worker>, family: IpFamily) -> String {
     )
 }
 
-/// Connects or disconnects a worker, at the end of its link in the control plane.
+/// Connects or disconnects a worker by toggling the control plane's end of its veth pair.
 ///
 /// # Errors
 /// If there is no such worker.
@@ -143,8 +144,8 @@ fn cable_exists(instance: &Instance, cable: &str) -> bool {
     run_for_stdout(command.env("PATH", search_path()), LIMIT).is_ok()
 }
 
-/// Returns a command that runs `program` in the network of a machine, with the files and process
-/// ids of the host.
+/// Returns a command that runs `program` in a machine's network, but shares the host's file system and
+/// PID namespace.
 pub(crate) fn command_inside(
     instance: &Instance,
     machine: Machine,
@@ -155,10 +156,10 @@ pub(crate) fn command_inside(
     command
 }
 
-/// As [`command_inside`], and the DNS server of Kubernetes resolves names, as in a Pod.
+/// Like [`command_inside`], but uses cluster DNS, as a Pod would.
 ///
 /// # Errors
-/// If the configuration of the resolver cannot be written.
+/// If `resolv.conf` cannot be written.
 pub(crate) fn inside_with_names(
     instance: &Instance,
     worker: Worker,
@@ -168,10 +169,10 @@ pub(crate) fn inside_with_names(
     inside_with_resolver(instance, Machine::Worker(worker), family.primary().dns_service, program)
 }
 
-/// As [`command_inside`], and the DNS server at this address resolves names.
+/// Like [`command_inside`], but uses the given DNS server.
 ///
 /// # Errors
-/// If the configuration of the resolver cannot be written.
+/// If `resolv.conf` cannot be written.
 pub(crate) fn inside_with_resolver(
     instance: &Instance,
     machine: Machine,
@@ -216,7 +217,7 @@ pub(crate) fn enter_namespace(path: &Path) -> Result<()> {
     setns(file.as_fd(), CloneFlags::CLONE_NEWNET).with_context(|| format!("cannot enter {}", path.display()))
 }
 
-/// Returns every named network namespace of this sandbox, also stale ones.
+/// Returns all of this sandbox's named network namespaces, including stale ones.
 pub(crate) fn list_namespaces(instance: &Instance) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(netns_dir()) else { return Vec::new() };
     let prefix = instance.netns_prefix();
@@ -228,12 +229,12 @@ pub(crate) fn list_namespaces(instance: &Instance) -> Vec<PathBuf> {
     entries.flatten().map(|entry| entry.path()).filter(ours).collect()
 }
 
-/// Removes a named network namespace. The kernel deletes it when its last process has ended.
+/// Removes a named network namespace. The kernel deletes it once its last process has exited.
 ///
 /// # Errors
 /// If it cannot be unmounted.
 pub(crate) fn remove_namespace(path: &Path) -> Result<()> {
-    // A stale namespace is a plain file without a mount. There is nothing to unmount then.
+    // Ignore the error: a stale namespace is a plain file with nothing mounted on it.
     let _ = nix::mount::umount2(path, nix::mount::MntFlags::MNT_DETACH);
     fs::remove_file(path).with_context(|| format!("cannot remove the network namespace {}", path.display()))
 }
@@ -254,9 +255,9 @@ fn ensure_netns(instance: &Instance, machine: Machine) -> Result<bool> {
     Ok(true)
 }
 
-/// Changes the kernel settings of a new machine: above all, it forwards packets.
+/// Applies a new machine's sysctls, most importantly IP forwarding.
 fn configure(instance: &Instance, machine: Machine, family: IpFamily) -> Result<()> {
-    // /proc/sys/net shows the network of the thread that accesses it.
+    // /proc/sys/net refers to the calling thread's network namespace.
     let write = |(name, value): &(&str, &str)| {
         fs::write(Path::new("/proc/sys/net").join(name), value)
             .with_context(|| format!("cannot set net/{name} to {value}"))
@@ -265,8 +266,8 @@ fn configure(instance: &Instance, machine: Machine, family: IpFamily) -> Result<
     on_thread_inside(instance, machine, write_all)?
 }
 
-/// Keeps the kube-proxy of the control plane away from the packets between other machines. The
-/// settings exist only while the kernel has loaded `br_netfilter`.
+/// Stops the control plane's kube-proxy rules from applying to bridged traffic between other machines.
+/// The sysctls only exist if `br_netfilter` is loaded.
 fn unfilter_bridge() -> Result<()> {
     let settings =
         ["iptables", "ip6tables"].map(|name| format!("/proc/sys/net/bridge/bridge-nf-call-{name}"));

@@ -1,7 +1,7 @@
-//! Finds the processes of a sandbox through /proc, and kills them.
+//! Finds a sandbox's processes through /proc, and kills them.
 //!
-//! They are identified by their mark, their network namespace or their container. Stored process
-//! ids are never used, because the kernel reuses them.
+//! Processes are identified by their [`MARK`] environment variable, network namespace or container.
+//! PIDs are never stored, because the kernel reuses them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 
 use crate::instance::MARK;
 
-/// The polling interval while killed processes end.
+/// The polling interval while waiting for killed processes to exit.
 const POLL: Duration = Duration::from_millis(20);
 
 /// A running process.
@@ -29,8 +29,8 @@ pub(crate) struct Process {
     pub(crate) first: bool,
 }
 
-/// Returns all processes with a mark that begins with `prefix`. Zombies are not included: they have
-/// no environment any more.
+/// Returns all processes whose mark starts with `prefix`. Zombies are excluded, because they no longer
+/// have an environment.
 pub(crate) fn marked_processes(prefix: &str) -> Vec<Process> {
     let mut found = Vec::new();
     for pid in pids() {
@@ -50,7 +50,7 @@ pub(crate) fn first_of(mark: &str) -> Option<i32> {
         .map(|process| process.pid)
 }
 
-/// Returns the init process of the container with this id, which is part of the name of its cgroup.
+/// Returns a container's init process, found by the container ID in its cgroup path.
 pub(crate) fn first_in_container(id: &str) -> Option<i32> {
     let inside = |pid: &i32| {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
@@ -68,7 +68,7 @@ pub(crate) fn in_netns<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Vec<i32
     if wanted.is_empty() { Vec::new() } else { pids().into_iter().filter(inside).collect() }
 }
 
-/// Returns the file name of the program that a process runs. Empty if the process has ended.
+/// Returns a process's executable name, or an empty string if it has exited.
 pub(crate) fn program_name(pid: i32) -> String {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     let first = line.split(|byte| *byte == 0).next().unwrap_or_default();
@@ -76,8 +76,7 @@ pub(crate) fn program_name(pid: i32) -> String {
     path.rsplit('/').next().unwrap_or_default().to_owned()
 }
 
-/// Returns the device and inode of a namespace. They are equal for two paths only if both are the
-/// same namespace.
+/// Returns a namespace's device and inode numbers, which identify it uniquely.
 pub(crate) fn namespace_identity(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino()))
 }
@@ -99,7 +98,7 @@ pub(crate) fn kill_all(what: &str, limit: Duration, find: impl Fn() -> Vec<i32>)
             bail!("{what} did not end within {} s of SIGKILL: processes {found:?}", limit.as_secs());
         }
         for pid in found {
-            // The process may have just ended. The next round shows it.
+            // Ignore the error: the process may have just exited, and the next iteration checks again.
             let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             killed.insert(pid);
         }
@@ -119,8 +118,7 @@ fn mark_in(environment: &[u8]) -> Option<String> {
     entry.map(|mark| String::from_utf8_lossy(mark).into_owned())
 }
 
-/// Returns whether the process has the id 1 in its innermost PID namespace, and that is not the
-/// namespace of this process.
+/// Returns whether the process is PID 1 in a nested PID namespace.
 fn is_first(pid: i32) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap_or_default();

@@ -1,9 +1,8 @@
-//! The processes that a run of the test suite starts outside of its sandboxes: compilers, tests and
-//! their servers. Those of a killed run would keep addresses, locks and CPU time from the
-//! next one.
+//! Tracks the processes that a test suite run starts outside its sandboxes: compilers, tests and their
+//! servers. Leftovers from a killed run would hold addresses, locks and CPU that the next run needs.
 //!
-//! A cgroup keeps track of them. A variable cannot: Valkey overwrites its environment with its
-//! process title.
+//! They are tracked with a cgroup. An environment variable would not work, because Valkey overwrites
+//! its environment with its process title.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,16 +12,16 @@ use anyhow::{Context as _, Result};
 use crate::host::{background, cgroup};
 use crate::wait::wait_for;
 
-/// Beginning of the name of the cgroup.
+/// The cgroup name prefix.
 const GROUP: &str = "valkey-sandbox-suite";
 
-/// A run. This process and all that it starts belong to it, until it is dropped.
+/// A test suite run. Until it is dropped, it includes this process and every process that it starts.
 pub struct Run {
     group: PathBuf,
 }
 
 impl Run {
-    /// Ends an earlier run on the sandbox of this name, and begins one.
+    /// Kills any earlier run on the named sandbox and begins a new run.
     ///
     /// # Errors
     /// If a process survives SIGKILL, or the user may not create cgroups.
@@ -40,8 +39,8 @@ impl Drop for Run {
     }
 }
 
-/// Moves a process into the cgroup of a run, and returns the cgroup. With cgroup v1 it is in the
-/// hierarchy `pids`, which does not affect scheduling.
+/// Moves a process into the run's cgroup and returns its path. With cgroup v1, this uses the `pids`
+/// hierarchy, which does not affect scheduling.
 fn join(name: &str, process: u32) -> Result<PathBuf> {
     let all = cgroup::hierarchy_roots();
     let root =
@@ -53,7 +52,7 @@ fn join(name: &str, process: u32) -> Result<PathBuf> {
     Ok(group)
 }
 
-/// Kills what is left of a run on the sandbox of this name, and removes its cgroups.
+/// Kills leftover processes from a run on the named sandbox, and removes its cgroups.
 ///
 /// # Errors
 /// If a process survives SIGKILL.
@@ -61,7 +60,7 @@ pub fn end_leftover_run(name: &str) -> Result<()> {
     let of = |root: PathBuf| [GROUP, background::GROUP].map(|kind| root.join(format!("{kind}-{name}")));
     for group in cgroup::hierarchy_roots().into_iter().flat_map(of).filter(|group| group.is_dir()) {
         cgroup::kill_all("an earlier run of the test suite", &group)?;
-        // It stays busy until the kernel has cleaned up its last process.
+        // A cgroup stays busy until the kernel has cleaned up its last process.
         wait_for("a cgroup to be free", cgroup::END, || cgroup::remove_tree(&group))?;
     }
     Ok(())
@@ -74,7 +73,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns a shell that belongs to the run, and has a child without an environment.
+    /// Starts a shell in the run's cgroup, with a child that has an empty environment.
     fn run(name: &str) -> Child {
         let mut shell = Command::new("sh");
         shell.args(["-c", "read -r _; env -i sleep 600 & echo; wait"]);
@@ -95,7 +94,7 @@ mod tests {
         killed.wait().unwrap();
         let began = std::time::Instant::now();
         end_leftover_run(&name).unwrap();
-        // The pipe ends with the last process that has it.
+        // The pipe only reaches EOF once the orphaned child has exited too.
         assert_eq!(killed.stdout.unwrap().read(&mut [0]).unwrap(), 0);
         assert!(began.elapsed().as_secs() < 300, "the orphan was not killed");
         assert!(other.try_wait().unwrap().is_none());

@@ -1,6 +1,6 @@
-//! Restores the kernel settings that a kubelet changes for the whole machine.
+//! Restores the host-wide sysctls that a kubelet changes.
 //!
-//! They are saved before the first sandbox starts, and restored when the last one ends.
+//! They are saved before the first sandbox starts, and restored when the last sandbox is removed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 
 use crate::instance::{Instance, write_atomically};
 
-/// The settings that a kubelet changes at its start.
+/// The sysctls that a kubelet changes at startup.
 const CHANGED: [&str; 6] = [
     "vm/overcommit_memory",
     "vm/panic_on_oom",
