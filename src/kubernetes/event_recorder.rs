@@ -26,7 +26,7 @@ use crate::util::mutex::lock;
 
 /// Maximum length of a note in bytes (`NoteLengthLimit` in Kubernetes'
 /// `pkg/apis/core/validation/events.go`).
-pub const LONGEST: usize = 1024;
+pub const MAX_NOTE_BYTES: usize = 1024;
 /// How long after an event's last write a duplicate still increments its count.
 const DEDUP_WINDOW: SignedDuration = SignedDuration::from_mins(6);
 /// Maximum number of distinct events per object and reason within that window. Changing a large cluster
@@ -69,7 +69,7 @@ impl Recorder {
             tracing::debug!(reason = note.reason, "event queue is full, dropped an event");
             return;
         }
-        let text = note.note.get(..note.note.floor_char_boundary(LONGEST)).unwrap_or_default();
+        let text = note.note.get(..note.note.floor_char_boundary(MAX_NOTE_BYTES)).unwrap_or_default();
         let event = Event {
             action: Some("Reconcile".to_owned()),
             reason: Some(note.reason.clone()),
