@@ -82,7 +82,7 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
         &snapshot.desired.source,
         snapshot.proven_template(),
     );
-    let api_wait = ApiWait::new(ctx, &snapshot.desired, memory);
+    let api_wait = ApiWait::new(ctx, &snapshot.desired.key, snapshot.desired.node_timeout_ms(), memory);
     api_wait.run(Box::pin(publish(ctx, cluster, &plan, &results, report, memory))).await.transpose()?;
 
     // Requeue: soon while something is under way, rarely once the cluster has settled.

@@ -20,27 +20,8 @@ use crate::resources::labels;
 use crate::resources::tls::certificates::{self};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
-use crate::state::node_access::{AGAIN_MS, NodeTransport, Source, no_pod_has_certificates};
+use crate::state::node_access::{AGAIN_MS, NodeTransport, Source};
 use crate::valkey::TransportExceptions;
-
-/// Returns the desired state without TLS while a cluster runs in plain text and the certificate
-/// that its spec names cannot be used. The cluster continues in plain text and is repaired in plain
-/// text.
-///
-/// Otherwise new members could not be distinguished from those with a good certificate.
-pub fn without_unusable_tls(
-    desired: Desired,
-    pods: &BTreeMap<PodName, Pod>,
-    memory: &ClusterMemory,
-) -> Desired {
-    let mut desired = desired;
-    if no_pod_has_certificates(pods)
-        && memory.credentials.certificates.source.as_ref().is_none_or(|s| s.held.is_err())
-    {
-        desired.template.tls = None;
-    }
-    desired
-}
 
 /// Whether the cluster uses TLS or is to use it.
 fn involves_tls(desired: &Desired, pods: &BTreeMap<PodName, Pod>) -> bool {
@@ -262,6 +243,7 @@ async fn read_client_authorities(
 mod tests {
     use super::*;
     use crate::model::{Revision, Shard, TlsSettings};
+    use crate::resources::effective_spec::without_unusable_tls;
 
     fn pod(name: &str, ip: &str, encrypted: bool) -> (PodName, Pod) {
         let pod = Pod {
@@ -320,12 +302,12 @@ mod tests {
         let pods = BTreeMap::from([pod("a", "10.0.0.1", false)]);
         let mut memory = ClusterMemory::default();
         assert_eq!(
-            without_unusable_tls(asks_for(true), &pods, &memory).template.tls,
+            without_unusable_tls(asks_for(true), &pods, false).template.tls,
             None,
             "nothing is known of it yet"
         );
         assert!(
-            without_unusable_tls(asks_for(true), &BTreeMap::new(), &memory).template.tls.is_some(),
+            without_unusable_tls(asks_for(true), &BTreeMap::new(), false).template.tls.is_some(),
             "a new one waits"
         );
         let secured = &mut memory.credentials.certificates;
@@ -341,7 +323,6 @@ mod tests {
     #[test]
     fn tls_is_never_taken_back() {
         let pods = BTreeMap::from([pod("a", "10.0.0.1", true)]);
-        let memory = ClusterMemory::default();
-        assert!(without_unusable_tls(asks_for(true), &pods, &memory).template.tls.is_some());
+        assert!(without_unusable_tls(asks_for(true), &pods, false).template.tls.is_some());
     }
 }

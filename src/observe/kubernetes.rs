@@ -265,7 +265,7 @@ mod tests {
             let pod = json!({ "metadata": { "name": "valkey-a-0-0", "uid": "p", "labels": map(MODE, of_pod),
                 "annotations": map("ambient.istio.io/redirection", redirection) } });
             let pod = observed_pod(&serde_json::from_value(pod).unwrap()).unwrap();
-            let desired = ambient_mesh::with_present_mesh(desired, &[(pod.name.clone(), pod)].into());
+            let desired = ambient_mesh::with_current_mesh(desired, &[(pod.name.clone(), pod)].into());
             desired.template.metadata.labels.get(MODE).cloned()
         };
         assert_eq!(wanted(None, None, None).as_deref(), Some("none"));

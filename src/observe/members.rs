@@ -1,8 +1,10 @@
 //! Reads the Pods of a cluster and the workers from the caches.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt;
 
 use super::{addresses, kubernetes, transfers};
@@ -52,6 +54,7 @@ pub(super) fn kubernetes_state(
     ctx: &Ctx,
     desired: &Desired,
     cached: CachedPods,
+    services: &[Arc<Service>],
     memory: &mut ClusterMemory,
 ) -> KubernetesState {
     memory
@@ -66,6 +69,6 @@ pub(super) fn kubernetes_state(
         ..KubernetesState::default()
     };
     state.failed_reads.extend(memory.credentials.certificates.unread.clone());
-    state.services = addresses::services::cached_services(ctx, desired, &state);
+    state.services = addresses::services::observe_services(services, desired, &state);
     state
 }

@@ -6,7 +6,6 @@
 mod addresses;
 pub mod certificates;
 mod container_exit;
-mod effective_spec;
 mod failed_reads;
 pub mod functions;
 mod generated_secrets;
@@ -30,10 +29,14 @@ use std::collections::BTreeMap;
 pub(crate) use self::objects::{endpoint_slice_changes, surplus_budgets};
 use crate::api::ValkeyCluster;
 use crate::error::Result;
+use crate::model::node_timeout::min_node_timeout_ms;
 use crate::model::{
     Desired, NodeReport, ObservationHistory, Observed, PodUid, SecretState, Snapshot, ValkeyState,
 };
 use crate::resources;
+use crate::resources::addresses::ServiceSummary;
+use crate::resources::effective_spec::{LiveCluster, effective_spec};
+use crate::resources::valkey_conf::CONFIG_FILE;
 use crate::state::ClusterMemory;
 use crate::state::api_wait::ApiWait;
 use crate::state::context::Ctx;
@@ -50,7 +53,7 @@ pub async fn observe(
     spec: Desired,
     memory: &mut ClusterMemory,
 ) -> Result<Snapshot> {
-    let api_wait = ApiWait::new(ctx, &spec, memory);
+    let api_wait = ApiWait::new(ctx, &spec.key, min_node_timeout_ms(&spec), memory);
     let ObservedMembers { mut snapshot, is_urgent } =
         Box::pin(observe_members(ctx, cluster, spec, &api_wait, memory)).await?;
     // What is read from here on depends on the reports of the members.
@@ -125,17 +128,27 @@ async fn observe_members(
     let valkey = valkey_state(cluster, nodes, memory);
 
     // Complete the spec with what depends on the running cluster.
-    let desired = effective_spec::effective_spec(ctx, spec, &cached.pods, &valkey, memory);
-    let kubernetes = members::kubernetes_state(ctx, &desired, cached, memory);
-    let system_secret = memory.credentials.system_secret.as_ref();
-    let desired = resources::addresses::external::with_present_protection(
-        desired,
-        &kubernetes,
-        &valkey,
-        &recorded,
-        system_secret,
-    );
-    let desired = resources::addresses::with_present_addresses(desired, &kubernetes, &recorded);
+    let services = ctx.stores.cluster_services.of(&spec.key);
+    let config_map = ctx.config_map(&spec.key.namespace, &resources::labels::common_name(&spec.key.name));
+    let live = LiveCluster {
+        pods: &cached.pods,
+        valkey: &valkey,
+        recorded: &recorded,
+        services: ServiceSummary::of(&spec.key.name, services.iter().map(AsRef::as_ref)),
+        config_file: config_map
+            .as_ref()
+            .and_then(|map| map.data.as_ref()?.get(CONFIG_FILE))
+            .map(String::as_str),
+        system_secret: memory.credentials.system_secret.as_ref(),
+        has_usable_certificate: memory
+            .credentials
+            .certificates
+            .source
+            .as_ref()
+            .is_some_and(|s| s.held.is_ok()),
+    };
+    let desired = effective_spec(spec, &live);
+    let kubernetes = members::kubernetes_state(ctx, &desired, cached, &services, memory);
 
     let passwords =
         match api_wait.run(Box::pin(secrets::observe_passwords(ctx, &desired, memory, is_urgent))).await {

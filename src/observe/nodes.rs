@@ -8,6 +8,7 @@ use super::valkey::{Probe, ProbeLimits};
 use super::{addresses, certificates, functions};
 use crate::model::history::UNREACHABLE_MS;
 use crate::model::node::one_per_peer_list;
+use crate::model::node_timeout::min_node_timeout_ms;
 use crate::model::pod::running_pods_by_address;
 use crate::model::{
     Desired, Moment, NodeId, NodeReport, ObservationHistory, Observed, Phase, Pod, PodName, PodUid,
@@ -92,7 +93,7 @@ pub(super) fn is_failover_urgent(
     listed.any(|(id, peer)| !peer.slots.is_empty() && !replying.contains(id))
         && history
             .primary_missing_since
-            .is_none_or(|since| now.since(since) < i64::from(spec.node_timeout_ms()) + URGENT_MS)
+            .is_none_or(|since| now.since(since) < i64::from(min_node_timeout_ms(spec)) + URGENT_MS)
 }
 
 /// Adds the function libraries of the slot owners to the snapshot.

@@ -13,7 +13,7 @@ use super::generated_secrets::add_generated_secrets;
 use crate::api::annotations;
 use crate::error::Result;
 use crate::model::acl::{Digest, Passwords, SystemUserHashes};
-use crate::model::{Desired, Moment, SecretState};
+use crate::model::{Desired, EffectiveSpec, Moment, SecretState};
 use crate::resources::system_users::{password_digest, transfer_password};
 use crate::resources::{self, Credentials, labels};
 use crate::state::ClusterMemory;
@@ -55,7 +55,7 @@ async fn read_system_secret(ctx: &Ctx, desired: &Desired) -> kube::Result<Option
 /// the cluster memory.
 pub(super) async fn observe_passwords(
     ctx: &Ctx,
-    desired: &Desired,
+    desired: &EffectiveSpec,
     memory: &mut ClusterMemory,
     urgent: bool,
 ) -> SecretState {
@@ -107,7 +107,7 @@ async fn refresh_system_secret(ctx: &Ctx, desired: &Desired, memory: &mut Cluste
 
 /// Returns the digests for the system users, and the reason if their Secret has to be written
 /// again.
-fn system_user_hashes(desired: &Desired, memory: &ClusterMemory) -> Option<SystemUserHashes> {
+fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option<SystemUserHashes> {
     let (known, secret) =
         (memory.credentials.system_users.as_ref()?, memory.credentials.system_secret.as_ref()?);
     let note = |key: &str| secret.annotations().get(key);

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::ClusterMemory;
 use super::context::Ctx;
-use crate::model::{ClusterKey, Desired};
+use crate::model::ClusterKey;
+use crate::model::node_timeout::minority_stops_after_ms;
 
 /// The API server counts as unresponsive once a Lease request, which is sent every 2 s, is a second overdue.
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
@@ -22,13 +23,13 @@ pub(crate) struct ApiWait<'a> {
 }
 
 impl<'a> ApiWait<'a> {
-    pub(crate) fn new(ctx: &'a Ctx, desired: &Desired, memory: &ClusterMemory) -> Self {
+    pub(crate) fn new(ctx: &'a Ctx, key: &ClusterKey, node_timeout_ms: u32, memory: &ClusterMemory) -> Self {
         let past = &memory.history.observations;
         let latest = past.unreachable_since.values().chain(past.contested_since.values()).max();
-        let stops_after_ms = desired.minority_stops_after_ms();
+        let stops_after_ms = minority_stops_after_ms(node_timeout_ms);
         Self {
             ctx,
-            key: desired.key.clone(),
+            key: key.clone(),
             has_recent_loss: latest.is_some_and(|since| ctx.clock.now().since(*since) < stops_after_ms),
             losses: memory.last_pass.map_or(0, |(_, losses)| losses),
         }

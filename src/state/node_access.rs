@@ -10,6 +10,7 @@ use crate::model::{
     CertificateSet, Certificates, ClusterKey, FailedRead, Fingerprint, Moment, Pod, PodName, PodUid,
     PublishedCertificates,
 };
+use crate::resources::effective_spec::no_pod_has_certificates;
 use crate::resources::tls::certificates::{self, Authority, CertificateStore};
 use crate::resources::tls::secret;
 use crate::resources::{self, Credentials, labels};
@@ -241,11 +242,6 @@ pub fn tls_client(
             None
         }
     }
-}
-
-/// Whether there are Pods and none of them was created with certificates.
-pub(crate) fn no_pod_has_certificates(pods: &BTreeMap<PodName, Pod>) -> bool {
-    !pods.is_empty() && pods.values().all(|p| !p.has_certificates)
 }
 
 /// Returns the operator's access to the nodes of a cluster.

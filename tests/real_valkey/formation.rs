@@ -15,7 +15,7 @@ use simulation::sim::run::script::Who;
 use testkit::suite::{is_full_suite, time_slack};
 use testkit::valkey::programs_by_version;
 use valkey_cluster_operator::model::Version;
-use valkey_cluster_operator::model::desired::NODE_TIMEOUT_MS;
+use valkey_cluster_operator::model::node_timeout::NODE_TIMEOUT_MS;
 
 use crate::world::World;
 

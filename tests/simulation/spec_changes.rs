@@ -36,7 +36,7 @@ fn spec(rng: &mut StdRng) -> ValkeyClusterSpec {
     set("timeout", &["60", "300"]);
     set("cluster-node-timeout", &["1500", "3000"]);
     // This setting cannot be changed at runtime.
-    set("databases", &["2", "4"]);
+    set("tcp-backlog", &["256", "1024"]);
     ValkeyClusterSpec {
         shards: rng.random_range(1..=4),
         replicas: rng.random_range(0..=2),

@@ -230,7 +230,7 @@ pub async fn read_cluster_facts(
     };
     let mut users = Vec::new();
     let nodes = Nodes::of(connection, &found.cluster).await;
-    if let Ok(desired) = needs::effective_spec(&found.cluster) {
+    if let Ok(desired) = needs::spec_to_check(&found.cluster, found.services.as_deref().unwrap_or_default()) {
         Box::pin(add_needs(cache, operator, &desired, &status, &mut found)).await;
         users = app_users(cache, &desired).await;
         // Closed shards refuse clients on purpose.

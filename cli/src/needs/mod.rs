@@ -16,11 +16,13 @@ use kube::{Api, Resource, ResourceExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use valkey_cluster_core::api::{ValkeyCluster, desired};
-use valkey_cluster_core::model::addresses::Addresses;
 use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::model::plan::EXCEEDED_QUOTA;
 use valkey_cluster_core::model::transfer::next_scheduled;
-use valkey_cluster_core::model::{Desired, Moment};
+use valkey_cluster_core::model::{Desired, EffectiveSpec, Moment, ValkeyState};
+use valkey_cluster_core::report::recorded_state;
+use valkey_cluster_core::resources::addresses::ServiceSummary;
+use valkey_cluster_core::resources::effective_spec::{LiveCluster, effective_spec};
 use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::needs::{NeededPod, Needs, Purpose, ReferenceKind};
 
@@ -32,19 +34,23 @@ use crate::namespace_cache::NamespaceCache;
 use crate::operator::Presence;
 use crate::trials::{Trial, dry_run};
 
-/// Returns the spec of a cluster with the addresses that the operator chooses if it names none.
+/// Returns the effective spec as far as the status and the Services determine it. Pods and nodes are left
+/// out, so that the checks cover the requested certificate and memory limit even if the operator is holding
+/// them back.
 ///
 /// # Errors
-/// If the spec cannot be used.
-pub fn effective_spec(cluster: &ValkeyCluster) -> Result<Desired, String> {
-    let mut spec = desired(cluster)?;
-    let status = cluster.status.as_ref();
-    let unrecorded =
-        if status.is_some_and(|status| status.formed) { Addresses::Pod } else { Addresses::Service };
-    spec.access
-        .addresses
-        .get_or_insert(status.and_then(|status| status.addresses).map_or(unrecorded, Into::into));
-    Ok(spec)
+/// If the spec is invalid.
+pub fn spec_to_check(cluster: &ValkeyCluster, services: &[Service]) -> Result<EffectiveSpec, String> {
+    let live = LiveCluster {
+        pods: &BTreeMap::new(),
+        valkey: &ValkeyState::default(),
+        recorded: &cluster.status.as_ref().map(recorded_state).unwrap_or_default(),
+        services: ServiceSummary::of(&cluster.name_any(), services),
+        config_file: None,
+        system_secret: None,
+        has_usable_certificate: true,
+    };
+    Ok(effective_spec(desired(cluster)?, &live))
 }
 
 /// Returns the needs of a cluster in the selected namespace.

@@ -5,8 +5,8 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kubectl_valkey::egress::egress_obstacle;
 use kubectl_valkey::forecast::obstacles::certificate_obstacle;
-use kubectl_valkey::needs::effective_spec;
 use kubectl_valkey::needs::quota::{Footprint, QuotaVerdict, judge_quotas};
+use kubectl_valkey::needs::spec_to_check;
 use serde_json::{Value, json};
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::resources::needs::Needs;
@@ -16,7 +16,7 @@ use super::program::{Server, demo, refusal};
 
 fn desired_of(spec: &Value) -> Desired {
     let object = json!({ "metadata": { "name": "demo", "namespace": "shop", "uid": "u" }, "spec": spec });
-    effective_spec(&serde_json::from_value(object).unwrap()).unwrap()
+    spec_to_check(&serde_json::from_value(object).unwrap(), &[]).unwrap().spec
 }
 
 fn footprint(spec: &Value) -> Footprint {

@@ -19,6 +19,7 @@ use crate::api::annotations;
 use crate::model::addresses::external::Access;
 use crate::model::ambient_mesh::DATAPLANE_MODE;
 use crate::model::fence::SAFE_NODE_TIMEOUT_MS;
+use crate::model::node_timeout::min_node_timeout_ms;
 use crate::model::setting_names::with_main_names;
 use crate::model::{ClusterKey, Desired, SpecSource, Template, TlsSettings};
 
@@ -82,7 +83,6 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
             metadata: tool_defaults::with_defaults(pod_metadata, replicas),
             service: pod_template::desired_metadata(spec.service_metadata.as_ref()),
             at_start: None,
-            limit_refused: None,
         },
         max_disrupted_shards: max_disrupted(&spec.max_disrupted_shards, spec.shards)?,
         canary_shards: canary_shards(spec)?,
@@ -103,7 +103,6 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
         paused: spec.paused || paused_by_annotation,
         paused_by_annotation,
         deleting: cr.metadata.deletion_timestamp.is_some(),
-        node_size: 0,
     };
     check_config(&desired)?;
     Ok(desired)
@@ -143,7 +142,6 @@ fn desired_access(given: &NetworkingSpec, shards: i32) -> Result<Access, String>
         external: given.external.as_ref().map(convert).transpose()?,
         has_node_services: given.per_node_services.is_some(),
         cluster_domain: cluster_domain(given),
-        hold: None,
     })
 }
 
@@ -198,7 +196,7 @@ fn check_config(desired: &Desired) -> Result<(), String> {
             NODE_TIMEOUT_MS.start(),
             NODE_TIMEOUT_MS.end()
         )),
-        Some(_) if desired.failover.is_safe && desired.node_timeout_ms() < SAFE_NODE_TIMEOUT_MS => {
+        Some(_) if desired.failover.is_safe && min_node_timeout_ms(desired) < SAFE_NODE_TIMEOUT_MS => {
             Err(format!("spec.{}", failover::SAFE_NODE_TIMEOUT.1))
         }
         Some(_) | None => Ok(()),

@@ -24,7 +24,7 @@ pub fn is_in_mesh(labels: &BTreeMap<String, String>, annotations: &BTreeMap<Stri
 
 /// Returns the desired state without the default of [`DATAPLANE_MODE`] if members are in the mesh.
 #[must_use]
-pub fn with_present_mesh(mut desired: Desired, pods: &BTreeMap<PodName, Pod>) -> Desired {
+pub fn with_current_mesh(mut desired: Desired, pods: &BTreeMap<PodName, Pod>) -> Desired {
     if !desired.template.has_dataplane_mode && pods.values().any(|pod| pod.in_ambient_mesh) {
         desired.template.metadata.labels.remove(DATAPLANE_MODE);
     }

@@ -1,5 +1,5 @@
-//! The wanted state of a cluster, built from a validated spec. Invalid values cannot be
-//! represented.
+//! The cluster that a validated spec requests. The planner follows the
+//! [`EffectiveSpec`](super::EffectiveSpec) that is derived from it.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +18,6 @@ use super::ids::{ClusterKey, Shard, Zone};
 use super::modules::Module;
 use super::spec_source::SpecSource;
 use super::transfer::{BackupSettings, RestoreSettings};
-
-/// Milliseconds after the node timeout by which a primary has found itself in a minority: its next ping, and the
-/// next run of `clusterCron`.
-const MINORITY_MARGIN_MS: i64 = 1_000;
 
 /// The wanted cluster. Built from the custom resource by `api::desired`; created directly only in
 /// tests.
@@ -82,9 +78,6 @@ pub struct Desired {
     pub paused_by_annotation: bool,
     /// Whether the custom resource is being deleted. Nothing is created then.
     pub deleting: bool,
-    /// Size of the largest node in bytes, as `resources::pod::memory_limit::node_size` gives it; 0
-    /// while it is not known.
-    pub node_size: u64,
 }
 
 /// What a platform team has set for the network policies of all clusters.
@@ -141,13 +134,9 @@ pub struct Template {
     pub client_certificates: ClientCertificates,
     /// `ServiceAccount` of the Pods; `None` means `default`, without a token.
     pub service_account: Option<String>,
-    /// Settings in the configuration file that nodes start with, as determined by
-    /// `resources::start_settings` from the running nodes. `None`: the settings of `spec.config`
-    /// that are known to be read only at the start.
+    /// Overrides which settings are written to `valkey.conf`. The default is the settings in `spec.config`
+    /// that are known to require a restart.
     pub at_start: Option<BTreeMap<String, String>>,
-    /// Why the memory limit of the spec is not applied, as a sentence. The resources are then those
-    /// of the existing members.
-    pub limit_refused: Option<String>,
 }
 
 /// TLS settings. They apply to clients, replication and the cluster bus.
@@ -317,68 +306,11 @@ impl Desired {
     pub fn wants(&self, shard: Shard) -> bool {
         shard.0 < self.shards
     }
-
-    /// Returns the `cluster-node-timeout` in milliseconds: from `spec.config`, or the default.
-    /// Formation may use a lower one.
-    pub fn node_timeout_ms(&self) -> u32 {
-        self.timeout_ms_or_at_least(NODE_TIMEOUT_MS)
-    }
-
-    /// Returns the milliseconds after which a primary that has lost the majority rejects writes.
-    pub fn minority_stops_after_ms(&self) -> i64 {
-        i64::from(self.node_timeout_ms()) + MINORITY_MARGIN_MS
-    }
-
-    /// Returns for how many milliseconds a large key may block the two nodes of its migration. It
-    /// is the node timeout, without the part of its default that only serves busy primaries.
-    pub fn large_key_ms(&self) -> u32 {
-        self.timeout_ms_or_at_least(LARGE_KEY_MS)
-    }
-
-    /// Returns the node timeout of the spec. Without one, it returns a time that allows for the
-    /// fork of the largest node, and keeps the traffic on the cluster bus bounded.
-    fn timeout_ms_or_at_least(&self, shortest_ms: u32) -> u32 {
-        let needed =
-            ((self.node_size >> 30) * TIMEOUT_MS_A_GIB).max(self.members() as u64 * TIMEOUT_MS_A_NODE);
-        let default =
-            u32::try_from(needed).unwrap_or(u32::MAX).clamp(shortest_ms, LONGEST_DEFAULT_TIMEOUT_MS);
-        self.config.get("cluster-node-timeout").and_then(|v| v.parse().ok()).unwrap_or(default)
-    }
 }
-
-/// Lowest default of `cluster-node-timeout` in milliseconds: for so long a busy primary keeps its
-/// role. It exceeds the `busy-reply-threshold` of 5 s, after which a node that runs a script
-/// answers pings again. It is no higher because a primary that is cut off accepts writes for as
-/// long, and a failover without an operator takes as long.
-pub const NODE_TIMEOUT_MS: u32 = 6000;
-
-/// Milliseconds that a large key gets at least by default. A failover in another shard waits for
-/// it, and small nodes have no memory for a key that takes longer.
-const LARGE_KEY_MS: u32 = 2000;
-
-/// Highest default of `cluster-node-timeout` in milliseconds: that of Valkey.
-const LONGEST_DEFAULT_TIMEOUT_MS: u32 = 15_000;
-
-/// Milliseconds of node timeout for each GiB of a node: about three times its fork, during which it
-/// does not reply (30 to 45 ms for each GB, measured on Valkey 9.1.2).
-const TIMEOUT_MS_A_GIB: u64 = 125;
-
-/// Milliseconds of node timeout for each node. A node pings each other one at least twice in that
-/// time, so it need not send more than 40 pings a second in a cluster of any size.
-const TIMEOUT_MS_A_NODE: u64 = 50;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_large_key_gets_the_node_timeout_unless_that_is_only_the_lowest_default() {
-        let of_size = |gib: u64| Desired { node_size: gib << 30, ..Desired::default() };
-        assert_eq!([1, 32, 64].map(|gib| of_size(gib).large_key_ms()), [2000, 4000, 8000]);
-        assert_eq!([1, 32, 64].map(|gib| of_size(gib).node_timeout_ms()), [6000, 6000, 8000]);
-        let config = [("cluster-node-timeout".to_owned(), "6000".to_owned())].into();
-        assert_eq!(Desired { config, ..of_size(1) }.large_key_ms(), 6000);
-    }
 
     #[test]
     fn a_new_pod_is_pinned_by_its_shard_and_index() {

@@ -10,6 +10,7 @@ pub mod balance;
 pub mod certificates;
 pub mod data_layout;
 pub mod desired;
+pub mod effective_spec;
 pub mod event;
 pub mod failover_settings;
 pub mod fence;
@@ -29,6 +30,7 @@ pub mod memory_budget;
 pub mod modules;
 pub mod node;
 pub mod node_summary;
+pub mod node_timeout;
 pub mod pacing;
 pub mod peers;
 pub mod placement;
@@ -57,6 +59,7 @@ pub use desired::{
     ClientAuth, Desired, Egress, Exporter, Metadata, NetworkDefaults, Scheduling, Spread, SpreadMode,
     Template, TlsSettings,
 };
+pub use effective_spec::EffectiveSpec;
 pub use full_sync::FullSyncs;
 pub use functions::Functions;
 pub use hand_over_request::HandOverRequest;

@@ -11,6 +11,7 @@ use super::balance::{BalanceRecord, Layout, LoadObservation, SizeObservation};
 use super::certificates::Certificates;
 use super::data_layout::DataLayout;
 use super::desired::Desired;
+use super::effective_spec::EffectiveSpec;
 use super::functions::Functions;
 use super::generated_secret::GeneratedSecret;
 use super::hand_over_request::HandOverRequest;
@@ -36,7 +37,7 @@ pub struct Snapshot {
     /// Time of the pass. The clock is read only once.
     pub now: Moment,
     /// The wanted state.
-    pub desired: Desired,
+    pub desired: EffectiveSpec,
     /// Revision of Pods that are created from the present spec.
     pub revision: Revision,
     /// Held shards and in-place resizes.
@@ -296,7 +297,7 @@ impl Snapshot {
 
     /// Returns the spec from which the Pods of this shard are created.
     pub fn spec_of(&self, shard: Shard) -> Desired {
-        let mut desired = self.desired.clone();
+        let mut desired = self.desired.spec.clone();
         if let Some(held) = self.rollout.held.get(&shard) {
             desired.template.image.clone_from(&held.image);
         }

@@ -4,6 +4,7 @@
 pub mod addresses;
 pub mod diff;
 pub mod disruption_budgets;
+pub mod effective_spec;
 pub mod generated_secret;
 pub mod labels;
 pub mod metadata;

@@ -12,7 +12,7 @@ use super::labels::{
 use super::metadata;
 use super::system_users::Credentials;
 use super::valkey_conf::{self, BUS_PORT, CLIENT_PORT, CONFIG_FILE};
-use crate::model::Desired;
+use crate::model::{Desired, EffectiveSpec};
 
 /// Returns both Services: the one for clients, and the one that lists all nodes whatever their
 /// state.
@@ -75,7 +75,7 @@ fn headless_spec(desired: &Desired, all: bool) -> ServiceSpec {
 }
 
 /// Returns the `ConfigMap` with `valkey.conf`, which a node reads when it starts.
-pub fn build_config_map(desired: &Desired) -> ConfigMap {
+pub fn build_config_map(desired: &EffectiveSpec) -> ConfigMap {
     ConfigMap {
         metadata: owned_metadata(desired),
         data: Some(BTreeMap::from([(CONFIG_FILE.to_owned(), valkey_conf::valkey_conf(desired))])),
@@ -85,7 +85,7 @@ pub fn build_config_map(desired: &Desired) -> ConfigMap {
 
 /// Returns the Secret with the passwords of the system users. It has no owner, because it must
 /// outlive the cluster object until the last Pod is gone.
-pub fn build_password_secret(desired: &Desired, credentials: &Credentials) -> Secret {
+pub fn build_password_secret(desired: &EffectiveSpec, credentials: &Credentials) -> Secret {
     let annotations = BTreeMap::from([(CLUSTER_UID.to_owned(), desired.key.uid.clone())]);
     Secret {
         metadata: ObjectMeta {
@@ -100,8 +100,8 @@ pub fn build_password_secret(desired: &Desired, credentials: &Credentials) -> Se
 
 /// Whether the user `default` is open when a node starts. If the spec contains this user, it is
 /// closed at start and set together with all other users. An exposed cluster keeps it closed.
-pub fn is_default_user_open(desired: &Desired) -> bool {
-    !desired.users.contains_key("default") && desired.access.hold.is_none()
+pub fn is_default_user_open(desired: &EffectiveSpec) -> bool {
+    !desired.users.contains_key("default") && desired.hold.is_none()
 }
 
 fn owned_metadata(desired: &Desired) -> ObjectMeta {

@@ -13,7 +13,7 @@ use crate::model::certificates::AUTH_CLIENTS;
 use crate::model::memory_budget::{MemoryBudget, USUAL_BACKLOG};
 use crate::model::modules::Module;
 use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
-use crate::model::{Desired, valkey_config};
+use crate::model::{Desired, EffectiveSpec, valkey_config};
 
 /// Port for clients.
 pub const CLIENT_PORT: i32 = 6379;
@@ -38,7 +38,7 @@ pub const SOCKET: &str = "/dev/shm/valkey.sock";
 const FROM_SPEC: &str = "# From spec.config, as far as a running server does not change it.";
 
 /// Returns the text of `valkey.conf` for this cluster.
-pub fn valkey_conf(desired: &Desired) -> String {
+pub fn valkey_conf(desired: &EffectiveSpec) -> String {
     // `spec.config` is set live, and the budget then follows it.
     let budget = memory_limit(desired).map(|limit| MemoryBudget::new(limit, &BTreeMap::new()));
     let backlog = budget.map_or(USUAL_BACKLOG, |budget| budget.backlog);
@@ -167,8 +167,9 @@ mod tests {
         let config =
             [("bio-cpulist", r#"a "b\" c"#), ("databases", "4"), ("hash-seed", ""), ("maxmemory", "1gb")];
         let config: BTreeMap<String, String> = config.map(|(k, v)| (k.to_owned(), v.to_owned())).into();
-        let with =
-            |config: &BTreeMap<String, String>| Desired { config: config.clone(), ..Desired::default() };
+        let with = |config: &BTreeMap<String, String>| {
+            EffectiveSpec::unadjusted(Desired { config: config.clone(), ..Desired::default() })
+        };
         let at_start = config.iter().filter(|(k, _)| *k != "maxmemory").map(|(k, v)| (k.clone(), v.clone()));
         assert_eq!(spec_settings_in(&valkey_conf(&with(&config))), at_start.collect());
         assert_eq!(spec_settings_in(&valkey_conf(&with(&BTreeMap::new()))), BTreeMap::new());

@@ -33,7 +33,7 @@ fn crashed(shards: u16) -> Snapshot {
 
 fn steps_with(mut s: Snapshot, desired: Desired) -> Vec<Step> {
     s.revision = pod_revision(&desired);
-    s.desired = desired;
+    s.desired.spec = desired;
     plan(&s, &FailureBackoff::default()).steps.into_iter().map(|proposal| proposal.step).collect()
 }
 

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use testkit::{large_cluster, plan_world};
 use valkey_cluster_core::api::{self, ValkeyCluster};
 use valkey_cluster_core::model::{
-    DataLayout, Desired, FailureBackoff, PlacementConstraints, PodName, Shard, Snapshot,
+    DataLayout, Desired, EffectiveSpec, FailureBackoff, PlacementConstraints, PodName, Shard, Snapshot,
 };
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::resources::pod::transfer::build_transfer_pod;
@@ -279,8 +279,11 @@ fn effects(spec: &Value) -> Result<String, String> {
     let mut out = format!("{revision}\n");
     let objects = [
         serde_json::to_value(resources::build_client_service(&d)),
-        serde_json::to_value(resources::build_config_map(&d)),
-        serde_json::to_value(resources::build_password_secret(&d, &Credentials::new("a", "b", "c"))),
+        serde_json::to_value(resources::build_config_map(&EffectiveSpec::unadjusted(d.clone()))),
+        serde_json::to_value(resources::build_password_secret(
+            &EffectiveSpec::unadjusted(d.clone()),
+            &Credentials::new("a", "b", "c"),
+        )),
         serde_json::to_value(d.budget.then(|| resources::disruption_budgets::build(&d, Shard(0)))),
         serde_json::to_value(resources::build_network_policy(&d)),
         serde_json::to_value(resources::build_transfer_policy(&d)),
@@ -304,7 +307,7 @@ fn transfer_pods(desired: &Desired) -> Vec<Pod> {
     let restore = desired.restore.as_ref().map(|restore| (&restore.pod, closed.as_slice()));
     let pod = |(settings, lines)| {
         let mut s = plan_world::parse_world(&["cluster 3x1 healthy"]).unwrap();
-        s.desired = desired.clone();
+        s.desired.spec = desired.clone();
         plan_world::change_world(&mut s, lines).unwrap();
         let task = s.kubernetes.transfers.all().next().unwrap().task.clone().unwrap();
         build_transfer_pod(desired, &task, settings, "operator".to_owned(), PodIds::default())
@@ -315,12 +318,19 @@ fn transfer_pods(desired: &Desired) -> Vec<Pod> {
 /// Returns three clusters: one that matches the usual spec, one with outdated members, and one with
 /// fewer shards.
 fn worlds(desired: &Desired) -> Vec<Snapshot> {
-    let as_is =
-        || Snapshot { desired: desired.clone(), revision: "now".into(), ..large_cluster::settled(3, 1) };
+    let as_is = || Snapshot {
+        desired: EffectiveSpec::unadjusted(desired.clone()),
+        revision: "now".into(),
+        ..large_cluster::settled(3, 1)
+    };
     let spread_for = DataLayout { shards: 3, revision: "now".into() };
     let mut other = Snapshot { revision: "other".into(), ..as_is() };
     other.recorded.shape = Some(spread_for);
-    let fewer = Snapshot { desired: desired.clone(), revision: "now".into(), ..large_cluster::settled(2, 1) };
+    let fewer = Snapshot {
+        desired: EffectiveSpec::unadjusted(desired.clone()),
+        revision: "now".into(),
+        ..large_cluster::settled(2, 1)
+    };
     vec![as_is(), other, fewer]
 }
 

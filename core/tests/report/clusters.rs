@@ -12,9 +12,9 @@ use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::plan::FailureBackoff;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
-    ClusterKey, Desired, FullSyncs, KubernetesState, Moment, NodeId, NodeReport, Observed, OpenSlots,
-    Outcome, Peer, Phase, Plan, Pod, PodName, PodUid, RecordedState, ReplicationLink, Revision, Role,
-    SecretState, Shard, Slots, Snapshot, StepResult, Version, WorkerName, WriteState,
+    ClusterKey, Desired, EffectiveSpec, FullSyncs, KubernetesState, Moment, NodeId, NodeReport, Observed,
+    OpenSlots, Outcome, Peer, Phase, Plan, Pod, PodName, PodUid, RecordedState, ReplicationLink, Revision,
+    Role, SecretState, Shard, Slots, Snapshot, StepResult, Version, WorkerName, WriteState,
 };
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::report;
@@ -39,10 +39,10 @@ pub(crate) fn empty(replicas: u16) -> Snapshot {
     let workers = (0..3).map(|i| defaults::worker(&format!("w{i}"), None));
     Snapshot {
         now: Moment(START),
-        desired: Desired {
+        desired: EffectiveSpec::unadjusted(Desired {
             key: ClusterKey { namespace: "ns".into(), name: "c".into(), uid: "u".into() },
             ..defaults::desired(3, replicas)
-        },
+        }),
         revision: Revision::new("r1"),
         low_timeout_budget: 40,
         kubernetes: KubernetesState {

@@ -171,7 +171,7 @@ fn a_forgotten_node_is_looked_for_when_its_worker_returns() {
 fn the_node_timeout_allows_for_the_size_and_the_number_of_nodes() {
     let timeout = |shards: u16, gib: u64| {
         let desired = testkit::defaults::desired(shards, 1);
-        valkey_cluster_core::model::Desired { node_size: gib << 30, ..desired }.node_timeout_ms()
+        valkey_cluster_core::model::node_timeout::node_timeout_ms(&desired, gib << 30)
     };
     assert_eq!([timeout(3, 0), timeout(20, 16), timeout(3, 64), timeout(100, 1)], [6000, 6000, 8000, 10_000]);
     assert_eq!([timeout(500, 1), timeout(1, 1 << 20)], [15_000, 15_000]);

@@ -5,7 +5,8 @@ use valkey_cluster_core::api::{OperationKind, State, ValkeyClusterStatus};
 use valkey_cluster_core::model::{FailureBackoff, Snapshot};
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::{recorded_state, report};
-use valkey_cluster_core::resources::addresses::external::with_present_protection;
+use valkey_cluster_core::resources::addresses::ServiceSummary;
+use valkey_cluster_core::resources::effective_spec::{LiveCluster, effective_spec};
 use valkey_cluster_core::resources::objects::is_default_user_open;
 
 const TLS: &str = "tls given=a/l wanted=a/l";
@@ -62,13 +63,16 @@ fn new_pods_behind_a_gateway_start_closed_even_if_no_node_is_left() {
     let mut s = world(&[TLS, "external closed SNI used opened"]);
     s.valkey.nodes.clear();
     let starts_open = |s: &Snapshot| {
-        is_default_user_open(&with_present_protection(
-            s.desired.clone(),
-            &s.kubernetes,
-            &s.valkey,
-            &s.recorded,
-            None,
-        ))
+        let live = LiveCluster {
+            pods: &s.kubernetes.pods,
+            valkey: &s.valkey,
+            recorded: &s.recorded,
+            services: ServiceSummary::default(),
+            config_file: None,
+            system_secret: None,
+            has_usable_certificate: true,
+        };
+        is_default_user_open(&effective_spec(s.desired.spec.clone(), &live))
     };
     assert!(starts_open(&s), "it was never exposed");
     s.recorded = recorded_state(&status(&[TLS, "external closed SNI used"], None));

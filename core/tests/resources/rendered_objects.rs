@@ -11,8 +11,8 @@ use serde_json::Value;
 use testkit::golden;
 use valkey_cluster_core::model::addresses::external::{External, ExternalMode, ServiceKind, ServiceTarget};
 use valkey_cluster_core::model::{
-    ClientAuth, ClusterKey, Desired, Exporter, Metadata, PlacementConstraints, Scheduling, Shard, Spread,
-    SpreadMode, Template, TlsSettings,
+    ClientAuth, ClusterKey, Desired, EffectiveSpec, Exporter, Metadata, PlacementConstraints, Scheduling,
+    Shard, Spread, SpreadMode, Template, TlsSettings,
 };
 use valkey_cluster_core::resources::addresses::services::build_node_service;
 use valkey_cluster_core::resources::{self, Credentials, PodIds, PodPlan, labels};
@@ -142,15 +142,21 @@ fn disruption_budget() {
 fn config_map() {
     golden::check(
         "core/tests/golden/config-map-minimal.yaml",
-        &yaml(&resources::build_config_map(&minimal())),
+        &yaml(&resources::build_config_map(&EffectiveSpec::unadjusted(minimal()))),
     );
-    golden::check("core/tests/golden/config-map-full.yaml", &yaml(&resources::build_config_map(&full())));
-    golden::check("core/tests/golden/config-map-tls.yaml", &yaml(&resources::build_config_map(&encrypted())));
+    golden::check(
+        "core/tests/golden/config-map-full.yaml",
+        &yaml(&resources::build_config_map(&EffectiveSpec::unadjusted(full()))),
+    );
+    golden::check(
+        "core/tests/golden/config-map-tls.yaml",
+        &yaml(&resources::build_config_map(&EffectiveSpec::unadjusted(encrypted()))),
+    );
 }
 
 #[test]
 fn secret() {
-    let secret = resources::build_password_secret(&minimal(), &credentials());
+    let secret = resources::build_password_secret(&EffectiveSpec::unadjusted(minimal()), &credentials());
     let mut text = yaml(&secret.metadata);
     for (key, value) in secret.data.as_ref().unwrap() {
         writeln!(text, "--- {key}\n{}", String::from_utf8(value.0.clone()).unwrap()).unwrap();
@@ -162,7 +168,7 @@ fn secret() {
 
 #[test]
 fn a_damaged_secret_gets_a_sentence() {
-    let mut secret = resources::build_password_secret(&minimal(), &credentials());
+    let mut secret = resources::build_password_secret(&EffectiveSpec::unadjusted(minimal()), &credentials());
     let data = secret.data.as_mut().unwrap();
     data.get_mut("_operator").unwrap().0 = b"two\nlines".to_vec();
     let altered = Credentials::from_secret(&secret).unwrap();
@@ -276,8 +282,12 @@ fn every_object_carries_the_recommended_labels() {
     let d = full();
     let own = [
         serde_json::to_value(resources::build_client_service(&d)).unwrap(),
-        serde_json::to_value(resources::build_config_map(&d)).unwrap(),
-        serde_json::to_value(resources::build_password_secret(&d, &credentials())).unwrap(),
+        serde_json::to_value(resources::build_config_map(&EffectiveSpec::unadjusted(d.clone()))).unwrap(),
+        serde_json::to_value(resources::build_password_secret(
+            &EffectiveSpec::unadjusted(d.clone()),
+            &credentials(),
+        ))
+        .unwrap(),
         serde_json::to_value(resources::build_pod(&d, &resources::pod_revision(&d), &plan())).unwrap(),
     ];
     for object in own.iter().chain(&crate::installed_objects()) {
@@ -310,7 +320,7 @@ fn is_label_value(value: &str) -> bool {
 
 #[test]
 fn what_a_server_reads_holds_no_password_in_clear_but_its_own() {
-    let secret = resources::build_password_secret(&minimal(), &credentials());
+    let secret = resources::build_password_secret(&EffectiveSpec::unadjusted(minimal()), &credentials());
     let pod = resources::build_pod(&minimal(), &resources::pod_revision(&minimal()), &plan());
     let volumes = pod.spec.unwrap().volumes.unwrap();
     let items = volumes[1].secret.clone().unwrap().items.unwrap();

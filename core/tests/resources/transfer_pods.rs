@@ -22,7 +22,7 @@ fn desired(mut spec: Value) -> Desired {
 /// Returns the first Pod that the plan starts for this spec, and its task.
 fn first_pod(desired: &Desired) -> (Pod, Task) {
     let mut s = plan_world::parse_world(&["cluster 2x0 healthy", "all nodes keys=0"]).unwrap();
-    s.desired = desired.clone();
+    s.desired.spec = desired.clone();
     if desired.restore.is_some() {
         // No Pod of a new cluster has been Ready yet.
         for pod in s.kubernetes.pods.values_mut() {

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use valkey_cluster_operator::api::{ValkeyCluster, desired};
 use valkey_cluster_operator::model::Desired;
+use valkey_cluster_operator::model::node_timeout::node_timeout_ms;
 use valkey_cluster_operator::resources::labels;
 use valkey_cluster_operator::resources::pod::memory_limit::node_size;
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
@@ -330,8 +331,8 @@ impl Cluster {
     async fn node_timeout_ms(&self, shards: usize, replicas: usize) -> Result<u32> {
         let spec = desired(&self.get().await?).unwrap_or_default();
         let node_size = node_size(&spec, &BTreeMap::new(), |_| None);
-        Ok(Desired { shards: shards.try_into()?, replicas: replicas.try_into()?, node_size, ..spec }
-            .node_timeout_ms())
+        let spec = Desired { shards: shards.try_into()?, replicas: replicas.try_into()?, ..spec };
+        Ok(node_timeout_ms(&spec, node_size))
     }
 
     /// Waits until one of the shard's nodes reports that it is the primary, and returns its Pod name.

@@ -23,7 +23,7 @@ use tokio::time::sleep;
 use super::outcome::{Done, StepError, refusal_error, stale_error};
 use super::{CommandTimeouts, ConnectOptions, Target, ValkeyExecutor, guard};
 use crate::model::Slots;
-use crate::model::desired::NODE_TIMEOUT_MS;
+use crate::model::node_timeout::NODE_TIMEOUT_MS;
 use crate::model::valkey_config::CLIENT_MEMORY;
 use crate::valkey::Interrupt;
 use crate::valkey::commands::{self, Key, SlotState};

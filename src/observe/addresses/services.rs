@@ -19,19 +19,16 @@ use crate::resources::ownership;
 use crate::state::context::Ctx;
 use crate::view::ClusterView;
 
-fn own_services(ctx: &Ctx, key: &ClusterKey) -> Vec<Arc<Service>> {
-    ctx.stores.cluster_services.of(key)
-}
-
 /// Returns where the nodes run that announce stable addresses, with those that are `remembered`.
 pub(crate) fn pod_addresses(ctx: &Ctx, key: &ClusterKey, remembered: &PodAddresses) -> PodAddresses {
-    let routes: Vec<_> = own_services(ctx, key).iter().filter_map(|live| recorded_route(live)).collect();
+    let routes: Vec<_> =
+        ctx.stores.cluster_services.of(key).iter().filter_map(|live| recorded_route(live)).collect();
     remembered.with_holders(routes.iter())
 }
 
-/// Returns the Services of the cluster that the cache has.
-pub(crate) fn cached_services(
-    ctx: &Ctx,
+/// Compares the cluster's cached Services with the spec.
+pub(crate) fn observe_services(
+    services: &[Arc<Service>],
     desired: &Desired,
     state: &KubernetesState,
 ) -> BTreeMap<ServiceTarget, ServiceState> {
@@ -39,7 +36,7 @@ pub(crate) fn cached_services(
         let target = target_of_service(&desired.key.name, live.metadata.name.as_ref()?)?;
         Some((target, ServiceState::Present(observed_service(desired, target, live, state))))
     };
-    own_services(ctx, &desired.key).iter().filter_map(|live| observe(live)).collect()
+    services.iter().filter_map(|live| observe(live)).collect()
 }
 
 /// Adds to the snapshot whether the names of the next missing Services are free. The cache contains

@@ -74,6 +74,7 @@ pub(crate) const EXCLUDED: &[(&str, &str)] = &[
     ("full_stale_copy_promoted", NEEDS_MEMORY_LIMIT),
     ("full_stalled_readers", NEEDS_MEMORY_LIMIT),
     ("long_script", NEEDS_MEMORY_LIMIT),
+    ("memory_limit_too_low", NEEDS_MEMORY_LIMIT),
     ("one_way_cut", "only the simulation supports one-way partitions"),
     ("remedy_no_room", "only the simulated user applies the suggested remedies"),
     ("refill_after_scaling", NEEDS_BACKUP),

@@ -10,9 +10,9 @@ use valkey_cluster_core::model::lost_writes::WriteHistory;
 use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
-    FullSyncs, KubernetesState, Moment, NodeId, NodeReport, Observed, OpenSlots, Peer, Peers, Phase, Pod,
-    PodName, PodUid, ProbeFailure, RecordedState, ReplicationLink, Revision, Role, SecretState, Shard, Slots,
-    Snapshot, SyncRecord, Version, Worker, WorkerName, WriteState, Zone, valkey_config,
+    EffectiveSpec, FullSyncs, KubernetesState, Moment, NodeId, NodeReport, Observed, OpenSlots, Peer, Peers,
+    Phase, Pod, PodName, PodUid, ProbeFailure, RecordedState, ReplicationLink, Revision, Role, SecretState,
+    Shard, Slots, Snapshot, SyncRecord, Version, Worker, WorkerName, WriteState, Zone, valkey_config,
 };
 use valkey_cluster_core::plan::configuration::users::users_of_acl_file;
 
@@ -143,7 +143,7 @@ pub fn line(id: &NodeId) -> Peer {
 fn empty(shards: u16, replicas: u16) -> Snapshot {
     Snapshot {
         now: Moment(NOW),
-        desired: defaults::desired(shards, replicas),
+        desired: EffectiveSpec::unadjusted(defaults::desired(shards, replicas)),
         revision: Revision::new("now"),
         low_timeout_budget: 40,
         kubernetes: KubernetesState {

@@ -11,6 +11,7 @@ use std::{fs, io};
 
 use serde_json::Value;
 use valkey_cluster_core::api::{self, ValkeyCluster};
+use valkey_cluster_core::model::EffectiveSpec;
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::journal::{Routes, Snapshot};
 use valkey_cluster_core::model::transfer::matches_pattern;
@@ -300,7 +301,8 @@ fn spec(text: &str) {
         Err(sentence) => return assert!(sentence.len() > 10, "{sentence:?}"),
     };
     assert_eq!(resources::pod_revision(&desired), resources::pod_revision(&desired));
-    let files = resources::build_config_map(&desired).data.unwrap_or_default();
+    let files =
+        resources::build_config_map(&EffectiveSpec::unadjusted(desired.clone())).data.unwrap_or_default();
     let lines = |key: &str| {
         files.values().flat_map(|f| f.lines()).filter(|l| l.split(' ').next() == Some(key)).count()
     };

@@ -19,7 +19,7 @@ use crate::connection::Connection;
 use crate::forecast::{Forecast, obstacles};
 use crate::namespace_cache::NamespaceCache;
 use crate::needs::quota::{Footprint, judge_quotas};
-use crate::needs::{self, effective_spec};
+use crate::needs::{self, spec_to_check};
 use crate::network_policies::match_peers;
 use crate::operator::Presence;
 use crate::trials::Trial;
@@ -32,7 +32,8 @@ struct Side {
 
 impl Side {
     async fn read(cache: &NamespaceCache, operator: &Presence, cluster: &ValkeyCluster) -> Option<Self> {
-        let desired = effective_spec(cluster).ok()?;
+        let desired =
+            spec_to_check(cluster, cache.services().await.as_deref().unwrap_or_default()).ok()?.spec;
         Some(Self { needs: needs::read_needs(cache, operator, &desired).await, desired })
     }
 }

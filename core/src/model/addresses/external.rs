@@ -29,9 +29,6 @@ pub struct Access {
     /// DNS domain of the Kubernetes cluster. Nodes switch back to it when they stop announcing external
     /// hostnames.
     pub cluster_domain: String,
-    /// Why passwordless users are currently withheld from the nodes, as determined by
-    /// `resources::addresses::external`.
-    pub hold: Option<Hold>,
 }
 
 impl Access {

@@ -129,7 +129,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
             return UserChange::InEffect;
         }
         let holders = self.v.responding().filter_map(|(m, n)| Some((m, n, n.users.as_ref()?.get(user)?)));
-        let must_stay_closed = self.v.snapshot.desired.access.hold.is_some() && !requires_certificates(node);
+        let must_stay_closed = self.v.snapshot.desired.hold.is_some() && !requires_certificates(node);
         let established = holders
             .filter(|(.., theirs)| !must_stay_closed || !is_open(theirs))
             .filter(|(_, n, _)| !self.is_closed(n) && !n.refuses_clients())
@@ -146,8 +146,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
 /// Returns the users to keep although the spec omits them. Such a spec is rejected because it would leave an
 /// exposed cluster unauthenticated, and without these users no client could log in.
 fn kept_users<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a str> {
-    let access = &v.snapshot.desired.access;
-    if access.hold != Some(Hold::SpecIsOpen) || access.external.is_none() {
+    let desired = &v.snapshot.desired;
+    if desired.hold != Some(Hold::SpecIsOpen) || desired.access.external.is_none() {
         return BTreeSet::new();
     }
     let shown = v.responding().filter(|(m, _)| m.is_in_service()).flat_map(|(_, n)| n.users.iter().flatten());
@@ -172,9 +172,7 @@ pub(crate) fn admits_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 /// Returns the ACL rules for a user in the spec, or `None` while its passwords are missing or it would allow
 /// unauthenticated access to an exposed cluster.
 pub(crate) fn wanted_rules(v: &ClusterView<'_>, user: &str) -> Option<Vec<String>> {
-    if v.snapshot.desired.access.hold.is_some()
-        && v.snapshot.desired.users.get(user).is_none_or(User::is_open)
-    {
+    if v.snapshot.desired.hold.is_some() && v.snapshot.desired.users.get(user).is_none_or(User::is_open) {
         return None;
     }
     let Some(spec) = v.snapshot.desired.users.get(user) else {

@@ -13,9 +13,10 @@ use crate::model::addresses::external::{Hold, ServiceState};
 use crate::model::certificates::AUTH_CLIENTS;
 use crate::model::{
     ClientAuth, ClusterKey, Desired, KubernetesState, NodeReport, Observed, Phase, Pod, RecordedState,
-    TlsMode, TlsSettings, ValkeyState,
+    TlsMode, TlsSettings,
 };
 use crate::resources::labels;
+use crate::resources::start_settings::Running;
 use crate::resources::tls::secret::auth_clients;
 
 /// Whether this is the name of a member for clients outside Kubernetes.
@@ -37,44 +38,46 @@ pub fn may_have_open_user(node: &NodeReport) -> bool {
     node.users.as_ref().is_none_or(|users| users.values().any(|line| is_open(line)))
 }
 
-/// Returns the spec with what the cluster has to keep while it is exposed: host names, TLS, and
-/// passwords or client certificates. `system_secret` has the users that new nodes start with.
-pub fn with_present_protection(
-    mut desired: Desired,
-    kubernetes: &KubernetesState,
-    valkey: &ValkeyState,
+/// Keeps hostnames, TLS and client certificates in the spec while an exposed cluster depends on them.
+/// Returns the reason if users without a password must stay disabled. `system_secret` has the ACL files
+/// that new nodes start with.
+pub fn keep_protection(
+    desired: &mut Desired,
+    running: Running<'_>,
+    has_external_services: bool,
     recorded: &RecordedState,
     system_secret: Option<&Secret>,
-) -> Desired {
-    let nodes: Vec<&NodeReport> = valkey.nodes.values().filter_map(Observed::reported).collect();
+) -> Option<Hold> {
+    let nodes: Vec<&NodeReport> = running.nodes.values().filter_map(Observed::reported).collect();
     // A gateway also leads to the new Pods of a cluster whose nodes are all lost.
     let was_reached = desired.access.external.is_some() && recorded.external_port.is_some();
     if has_external_names(&desired.key, &nodes) {
         // Beside an external port, the address of a Pod would lead nowhere.
         desired.host_names.get_or_insert_with(|| desired.access.cluster_domain.clone());
-    } else if !was_reached && !has_external_services(kubernetes) {
-        return desired;
+    } else if !was_reached && !has_external_services {
+        return None;
     }
     let is_spec_open = desired.is_open();
-    if is_spec_open {
-        desired.access.hold = Some(Hold::SpecIsOpen);
+    let hold = if is_spec_open {
+        Some(Hold::SpecIsOpen)
     } else if desired.has_open_user() && !nodes.iter().all(|node| requires_certificates(node)) {
-        desired.access.hold = Some(Hold::CertificatesPending);
-    }
+        Some(Hold::CertificatesPending)
+    } else {
+        None
+    };
     if nodes.iter().any(|node| TlsMode::of(node) == Some(TlsMode::Tls))
-        && kubernetes.pods.values().all(|pod| pod.has_certificates)
+        && running.pods.values().all(|pod| pod.has_certificates)
     {
         let client_auth = ClientAuth::default();
         desired.template.tls.get_or_insert(TlsSettings { secret: None, client_auth });
     }
-    let may_open =
-        is_spec_open || system_secret.is_some_and(opens_default_user) || has_unseen_pod(kubernetes, valkey);
+    let may_open = is_spec_open || system_secret.is_some_and(opens_default_user) || has_unseen_pod(running);
     let needs_certificates =
         |node: &&NodeReport| requires_certificates(node) && (may_open || may_have_open_user(node));
     if let Some(tls) = desired.template.tls.as_mut().filter(|_| nodes.iter().any(needs_certificates)) {
         tls.client_auth = ClientAuth::Required;
     }
-    desired
+    hold
 }
 
 /// Whether a node that starts with this Secret needs no password. A change of the operator's own
@@ -87,9 +90,9 @@ fn opens_default_user(secret: &Secret) -> bool {
 }
 
 /// Whether a Pod may have started with earlier files, and has not shown its users.
-fn has_unseen_pod(kubernetes: &KubernetesState, valkey: &ValkeyState) -> bool {
-    let is_seen = |pod: &Pod| valkey.nodes.get(&pod.uid).and_then(Observed::reported).is_some();
-    kubernetes.pods.values().any(|pod| may_run(pod) && !is_seen(pod))
+fn has_unseen_pod(running: Running<'_>) -> bool {
+    let is_seen = |pod: &Pod| running.nodes.get(&pod.uid).and_then(Observed::reported).is_some();
+    running.pods.values().any(|pod| may_run(pod) && !is_seen(pod))
 }
 
 /// Whether the Pod has got its files, or is getting them, and has not ended.

@@ -4,17 +4,45 @@ pub mod external;
 pub mod name_slices;
 pub mod services;
 
-use crate::model::addresses::Addresses;
-use crate::model::{Desired, KubernetesState, RecordedState};
+use k8s_openapi::api::core::v1::Service;
+use kube::ResourceExt as _;
 
-/// Returns the spec with a choice of addresses: stable ones for a new cluster, and the present ones
-/// for any other. The Services show them if the status was lost.
-pub fn with_present_addresses(
+use self::services::{recorded_route, service_kind, target_of_service};
+use crate::model::addresses::Addresses;
+use crate::model::addresses::external::ServiceTarget;
+use crate::model::{Desired, RecordedState};
+
+/// The facts about a cluster's Services that can be determined without a spec.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ServiceSummary {
+    /// Whether a Service is a node's stable address.
+    pub has_stable_addresses: bool,
+    /// Whether a Service is reachable from outside Kubernetes, or soon will be.
+    pub has_external: bool,
+}
+
+impl ServiceSummary {
+    /// Summarises the named cluster's Services. Other Services are ignored.
+    pub fn of<'a>(cluster: &str, services: impl IntoIterator<Item = &'a Service>) -> Self {
+        let mut summary = Self::default();
+        for service in services {
+            let Some(target) = target_of_service(cluster, &service.name_any()) else { continue };
+            summary.has_stable_addresses |=
+                target != ServiceTarget::Primary && recorded_route(service).is_some();
+            summary.has_external |= service_kind(service).is_external();
+        }
+        summary
+    }
+}
+
+/// Fills in `networking.addresses`. A new cluster gets stable addresses, and an existing cluster keeps its
+/// mode, which is inferred from its Services if the status was lost.
+pub(super) fn with_default_addresses(
     mut desired: Desired,
-    kubernetes: &KubernetesState,
+    services: ServiceSummary,
     recorded: &RecordedState,
 ) -> Desired {
-    let is_stable = !recorded.formation_started || kubernetes.has_stable_addresses();
+    let is_stable = !recorded.formation_started || services.has_stable_addresses;
     let observed = if is_stable { Addresses::Service } else { Addresses::Pod };
     desired.access.addresses.get_or_insert(recorded.addresses.unwrap_or(observed));
     desired
@@ -25,7 +53,7 @@ mod tests {
     use super::*;
     use crate::model::Shard;
     use crate::model::addresses::Route;
-    use crate::model::addresses::external::{PresentService, ServiceKind, ServiceState, ServiceTarget};
+    use crate::model::addresses::external::ServiceKind;
 
     /// Returns the choice for a cluster that has this routed Service.
     fn choice(
@@ -35,20 +63,12 @@ mod tests {
     ) -> Option<Addresses> {
         let mut desired = Desired::default();
         desired.access.addresses = spec;
-        let service = ServiceState::Present(PresentService {
-            kind: ServiceKind::ClusterIp,
-            port: None,
-            is_current: true,
-            follows_readiness: true,
-            terminating: false,
-            ip: None,
-            route: Some(Route { to: (Shard(0), 0), holder: None }),
-            version: None,
-            uid: None,
+        desired.key.name = "c".to_owned();
+        let route = Route { to: (Shard(0), 0), holder: None };
+        let service = routed.map(|target| {
+            services::build_node_service(&desired, target, (ServiceKind::ClusterIp, Some(&route)), true)
         });
-        let services = routed.map(|target| (target, service)).into_iter().collect();
-        let kubernetes = KubernetesState { services, ..KubernetesState::default() };
-        with_present_addresses(desired, &kubernetes, recorded).access.addresses
+        with_default_addresses(desired, ServiceSummary::of("c", &service), recorded).access.addresses
     }
 
     #[test]

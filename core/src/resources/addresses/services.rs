@@ -221,10 +221,7 @@ pub fn observed_service(
     live: &Service,
     state: &KubernetesState,
 ) -> PresentService {
-    let type_ = live.spec.as_ref().and_then(|spec| spec.type_.as_deref());
-    let outside = [ServiceKind::NodePort, ServiceKind::LoadBalancer];
-    let kind =
-        outside.into_iter().find(|kind| type_ == Some(&kind.to_string())).unwrap_or(ServiceKind::ClusterIp);
+    let kind = service_kind(live);
     let port = match kind {
         ServiceKind::ClusterIp => Some(CLIENT_PORT),
         ServiceKind::NodePort => node_port(live),
@@ -245,6 +242,13 @@ pub fn observed_service(
         version: live.metadata.resource_version.clone(),
         uid: live.metadata.uid.clone(),
     }
+}
+
+pub(super) fn service_kind(live: &Service) -> ServiceKind {
+    let type_ = live.spec.as_ref().and_then(|spec| spec.type_.as_deref());
+    let outside = [ServiceKind::NodePort, ServiceKind::LoadBalancer];
+
+    outside.into_iter().find(|kind| type_ == Some(&kind.to_string())).unwrap_or(ServiceKind::ClusterIp)
 }
 
 fn node_port(live: &Service) -> Option<u16> {

@@ -22,7 +22,7 @@ const SERVER: u64 = 16 << 20;
 const MEMORY: &str = "memory";
 
 /// Returns the desired state with the current limit of the members, if that is higher and the limit
-/// of the spec does not hold the data of a shard.
+/// of the spec does not hold the data of a shard. It then also returns a message for the user.
 ///
 /// There are two exceptions:
 ///
@@ -36,17 +36,21 @@ pub fn with_sufficient_limit(
     desired: Desired,
     pods: &BTreeMap<PodName, Pod>,
     memory_of: impl Fn(&PodUid) -> Option<Memory>,
-) -> Desired {
-    let Some(limit) = valkey_conf::memory_limit(&desired).filter(|_| !desired.purge) else { return desired };
-    let wanted = pod_revision(&desired);
-    if pods.values().any(|p| p.revision == wanted && !matches!(p.phase, Phase::Finished { .. })) {
-        return desired;
-    }
+) -> (Desired, Option<String>) {
+    let Some(limit) = valkey_conf::memory_limit(&desired).filter(|_| !desired.purge) else {
+        return (desired, None);
+    };
     let all = pods.values().filter_map(|p| Some((p, memory_of(&p.uid)?)));
     let lowered = all
         .map(|(p, m)| (p, m, lowest_sufficient_limit(&desired, m)))
         .filter(|(p, _, least)| *least > limit && p.memory_limit.is_none_or(|has| has > limit));
-    let Some((pod, memory, least)) = lowered.max_by_key(|(_, _, least)| *least) else { return desired };
+    let Some((pod, memory, least)) = lowered.max_by_key(|(_, _, least)| *least) else {
+        return (desired, None);
+    };
+    let wanted = pod_revision(&desired);
+    if pods.values().any(|p| p.revision == wanted && !matches!(p.phase, Phase::Finished { .. })) {
+        return (desired, None);
+    }
     let less = if memory.evicts { "lower spec.config.maxmemory first to evict keys" } else { "delete keys" };
     let sentence = format!(
         "spec.resources.limits.memory is {} MiB, but shard {} holds {} MiB: all Pods keep their current \
@@ -59,9 +63,7 @@ pub fn with_sufficient_limit(
     // A limit from a LimitRange looks like one of the spec; the revision shows which of them it
     // was.
     let without = Some(with_limit(&desired, None)).filter(|d| pod_revision(d) == pod.revision);
-    let mut kept = without.unwrap_or_else(|| with_limit_of(&desired, pod));
-    kept.template.limit_refused = Some(sentence);
-    kept
+    (without.unwrap_or_else(|| with_limit_of(&desired, pod)), Some(sentence))
 }
 
 /// Returns the size of the largest node, in bytes: the highest memory limit of the spec and of the
@@ -132,10 +134,10 @@ mod tests {
     }
 
     fn taken(desired: &Desired, made: (Option<u64>, Option<u64>), used: u64) -> (Revision, Option<String>) {
-        let kept = with_sufficient_limit(desired.clone(), &member(made), |_| {
+        let (kept, refused) = with_sufficient_limit(desired.clone(), &member(made), |_| {
             Some(Memory { used, ..Memory::default() })
         });
-        (pod_revision(&kept), kept.template.limit_refused)
+        (pod_revision(&kept), refused)
     }
 
     #[test]
@@ -165,9 +167,9 @@ mod tests {
             pod.revision = pod_revision(&both(1024 * MIB));
         }
         let full = |_: &PodUid| Some(Memory { used: 332 * MIB, ..Memory::default() });
-        let kept = with_sufficient_limit(both(64 * MIB), &pods, full);
+        let (kept, refused) = with_sufficient_limit(both(64 * MIB), &pods, full);
         assert_eq!(pod_revision(&kept), pod_revision(&both(1024 * MIB)));
-        assert!(kept.template.limit_refused.is_some());
+        assert!(refused.is_some());
     }
 
     #[test]
@@ -192,7 +194,7 @@ mod tests {
         let desired = wanted(Some(400 * MIB));
         let refused = |used| {
             let holds = |_: &PodUid| Some(Memory { used, evicts: true, ..Memory::default() });
-            with_sufficient_limit(desired.clone(), &member((None, None)), holds).template.limit_refused
+            with_sufficient_limit(desired.clone(), &member((None, None)), holds).1
         };
         assert_eq!(refused(332 * MIB), None);
         assert!(refused(380 * MIB).unwrap().contains("lower spec.config.maxmemory first"));
@@ -206,6 +208,6 @@ mod tests {
         let new_pod = Pod::new(name.clone(), PodUid::new("v"), (Shard(0), 1), pod_revision(&desired));
         pods.insert(name, new_pod);
         let full = |_: &PodUid| Some(Memory { used: 332 * MIB, ..Memory::default() });
-        assert_eq!(with_sufficient_limit(desired.clone(), &pods, full), desired);
+        assert_eq!(with_sufficient_limit(desired.clone(), &pods, full), (desired, None));
     }
 }

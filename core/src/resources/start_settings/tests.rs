@@ -4,7 +4,7 @@ use super::*;
 use crate::model::lost_writes::WriteHistory;
 use crate::model::modules::LoadedModules;
 use crate::model::{
-    FullSyncs, Memory, NodeId, OpenSlots, Peers, Revision, Role, Shard, Slots, WriteState, acl,
+    EffectiveSpec, FullSyncs, Memory, NodeId, OpenSlots, Peers, Revision, Role, Shard, Slots, WriteState, acl,
 };
 use crate::resources::pod_revision;
 use crate::resources::valkey_conf::valkey_conf;
@@ -70,12 +70,16 @@ impl Cluster {
 
     /// Returns the settings in the file after `spec.config` changes from `before` to `now`.
     fn after(&self, before: &[(&str, &str)], now: &[(&str, &str)]) -> Vec<(String, String)> {
-        let file = valkey_conf(&wish(before));
+        let file = valkey_conf(&EffectiveSpec::unadjusted(wish(before)));
         let running = Running { pods: &self.pods, nodes: &self.nodes, applied: &self.applied };
         let settled = with_start_settings(wish(now), Some(&file), running);
         let at_start = settled.template.at_start.clone().unwrap();
         // An operator that starts now finds the file and returns the same.
-        let again = super::with_start_settings(wish(now), Some(&valkey_conf(&settled)), running);
+        let again = super::with_start_settings(
+            wish(now),
+            Some(&valkey_conf(&EffectiveSpec::unadjusted(settled.clone()))),
+            running,
+        );
         assert_eq!(again.template.at_start, Some(at_start.clone()));
         at_start.into_iter().collect()
     }

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use kube::ResourceExt;
 use sandbox::Sandbox;
 use serde_json::json;
-use valkey_cluster_operator::model::desired::NODE_TIMEOUT_MS;
+use valkey_cluster_operator::model::node_timeout::NODE_TIMEOUT_MS;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::Suite;

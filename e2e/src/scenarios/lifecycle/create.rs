@@ -13,7 +13,7 @@ use kube::{Api, ResourceExt};
 use ledger::cluster_check::{ClusterCheck, Expected, info_fields};
 use ledger::resp::Connection;
 use serde_json::json;
-use valkey_cluster_operator::model::desired::NODE_TIMEOUT_MS;
+use valkey_cluster_operator::model::node_timeout::NODE_TIMEOUT_MS;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::TestContext;

@@ -131,6 +131,8 @@ pub struct Kubernetes {
     pub pods: BTreeMap<PodName, PodObject>,
     pub(crate) workers: BTreeMap<WorkerName, WorkerObject>,
     pub(crate) drifted: BTreeSet<Object>,
+    /// The contents of `valkey.conf`, once the operator has created its ConfigMap.
+    pub config_file: Option<String>,
     pub(crate) secrets: Secrets,
     /// Whether new Pods get the address that was released last. Otherwise they get a new one.
     pub(crate) reuse_addresses: bool,

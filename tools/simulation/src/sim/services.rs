@@ -11,7 +11,6 @@ use valkey_cluster_operator::model::addresses::{Addresses, Route};
 use valkey_cluster_operator::model::{Shard, Snapshot};
 use valkey_cluster_operator::plan::analysis::addresses::services::wanted_targets;
 use valkey_cluster_operator::resources::addresses::services::publishes_unready;
-use valkey_cluster_operator::resources::addresses::with_present_addresses;
 use valkey_cluster_operator::view::ClusterView;
 
 use crate::sim::TICK_MS;
@@ -20,7 +19,7 @@ use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
 impl World {
-    /// Adds the Services to the snapshot, and the addresses that follow from them.
+    /// Adds the Services to the snapshot.
     pub(crate) fn observe_services(&self, s: &mut Snapshot) {
         let observed = |target, service: &Service| PresentService {
             kind: ServiceKind::ClusterIp,
@@ -36,10 +35,6 @@ impl World {
         let all = self.services.all.iter();
         s.kubernetes.services =
             all.map(|(target, own)| (*target, ServiceState::Present(observed(*target, own)))).collect();
-        let access = &mut s.desired.access;
-        access.has_primary_service = s.desired.shards == 1 && access.addresses != Some(Addresses::Pod);
-        access.has_standalone_clients &= access.has_primary_service;
-        s.desired = with_present_addresses(std::mem::take(&mut s.desired), &s.kubernetes, &s.recorded);
         for target in wanted_targets(&ClusterView::new(s)) {
             s.kubernetes.services.entry(target).or_insert(ServiceState::Absent);
         }

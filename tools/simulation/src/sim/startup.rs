@@ -123,6 +123,7 @@ impl World {
             ("maxmemory", "0"),
             ("maxmemory-policy", "noeviction"),
             ("timeout", "0"),
+            ("tcp-backlog", "511"),
             (TERMS, ""),
             (MIN_REPLICAS, "0"),
             (MAX_LAG, "10"),
@@ -133,16 +134,17 @@ impl World {
         .into_iter()
         .map(|(k, v)| (k.to_owned(), v.to_owned()))
         .collect();
-        let timeout = desired.node_timeout_ms();
+        let timeout = self.current_spec().node_timeout_ms();
         config.insert("cluster-node-timeout".into(), timeout.to_string());
         config.insert(PING_INTERVAL.into(), ping_interval_ms(desired, timeout).to_string());
+        config.extend(self.start_settings_in_file());
         config.extend(self.valkey.load.into_iter().flat_map(|load| self.memory_settings(load)));
         config
     }
 
     /// Returns the settings that decide about memory, from the operator's real `valkey.conf`.
     fn memory_settings(&self, load: Load) -> BTreeMap<String, String> {
-        let file = valkey_conf(&self.resource.desired);
+        let file = valkey_conf(&self.current_spec());
         let in_file = |key: &str| {
             let value = file.lines().rev().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
             value.expect("the file has each setting about memory").trim_matches('"')

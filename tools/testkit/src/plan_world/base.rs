@@ -11,9 +11,9 @@ use valkey_cluster_core::model::lost_writes::WriteHistory;
 use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
-    FullSyncs, KubernetesState, Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Peer,
-    Peers, Phase, Pod, PodName, PodUid, ReplicationLink, Revision, Role, SecretState, Shard, Slots, Snapshot,
-    ValkeyState, Version, Worker, WorkerName, WriteState, valkey_config,
+    EffectiveSpec, FullSyncs, KubernetesState, Moment, NodeId, NodeReport, ObservationHistory, Observed,
+    OpenSlots, Peer, Peers, Phase, Pod, PodName, PodUid, ReplicationLink, Revision, Role, SecretState, Shard,
+    Slots, Snapshot, ValkeyState, Version, Worker, WorkerName, WriteState, valkey_config,
 };
 use valkey_cluster_core::plan::configuration::users;
 use valkey_cluster_core::view::history::record_snapshot;
@@ -72,7 +72,7 @@ pub(super) fn cluster(line: &str) -> Result<Snapshot, String> {
 fn empty(shards: u16, replicas: u16) -> Snapshot {
     Snapshot {
         now: Moment(NOW),
-        desired: defaults::desired(shards, replicas),
+        desired: EffectiveSpec::unadjusted(defaults::desired(shards, replicas)),
         revision: Revision::new("now"),
         low_timeout_budget: 40,
         kubernetes: KubernetesState {

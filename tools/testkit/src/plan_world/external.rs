@@ -5,10 +5,11 @@ use valkey_cluster_core::model::addresses::endpoint::Endpoint;
 use valkey_cluster_core::model::addresses::external::{
     CLIENT_PORTS_SINCE, External, ExternalMode, PresentService, ServiceKind, ServiceState, ServiceTarget,
 };
-use valkey_cluster_core::model::{Desired, NodeReport, Observed, Snapshot};
+use valkey_cluster_core::model::{EffectiveSpec, NodeReport, Observed, Snapshot};
 use valkey_cluster_core::plan::analysis::addresses::services::wanted_services;
 use valkey_cluster_core::plan::analysis::users::rules_of_user;
 use valkey_cluster_core::resources::addresses::external;
+use valkey_cluster_core::resources::start_settings::Running;
 use valkey_cluster_core::resources::{Credentials, build_password_secret, labels};
 use valkey_cluster_core::view::ClusterView;
 
@@ -41,16 +42,14 @@ pub(super) fn external(s: &mut Snapshot, word: &str) -> Done {
         ("used", "") => announce_everywhere(s, true)?,
         ("unused", "") => announce_everywhere(s, false)?,
         ("observed", files) => {
-            let open = Desired::default();
+            let open = EffectiveSpec::default();
             let secret = (files == "open-file")
                 .then(|| build_password_secret(&open, &Credentials::new("a", "b", "c")));
-            s.desired = external::with_present_protection(
-                s.desired.clone(),
-                &s.kubernetes,
-                &s.valkey,
-                &s.recorded,
-                secret.as_ref(),
-            );
+            let running =
+                Running { pods: &s.kubernetes.pods, nodes: &s.valkey.nodes, applied: &s.valkey.applied };
+            let is_exposed = external::has_external_services(&s.kubernetes);
+            s.desired.hold =
+                external::keep_protection(&mut s.desired, running, is_exposed, &s.recorded, secret.as_ref());
         }
         _ => return Err(format!("unknown word {word:?}")),
     }

@@ -73,7 +73,7 @@ pub(crate) fn port_of(v: &ClusterView<'_>, external: &External, target: ServiceT
 /// Returns the problem that the user must fix before external access can be applied.
 pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
     let desired = &v.snapshot.desired;
-    if desired.is_open() || desired.access.hold == Some(Hold::SpecIsOpen) {
+    if desired.is_open() || desired.hold == Some(Hold::SpecIsOpen) {
         return Some(Obstacle::Refused(BlockReason::ExternalRefused, format!("spec.{OPEN}")));
     }
     if is_too_old(v, external) {

@@ -179,7 +179,7 @@ impl World {
             return None;
         }
         let lasted_ms = (self.now - *cuts.overlap_since.get_or_insert(self.now)) * TICK_MS;
-        (lasted_ms > i64::from(self.resource.desired.node_timeout_ms()) + LONGEST_OVERLAP_MS)
+        (lasted_ms > i64::from(self.current_spec().node_timeout_ms()) + LONGEST_OVERLAP_MS)
             .then(|| format!("two nodes have accepted writes for slots {twice} for {lasted_ms} ms"))
     }
 

@@ -89,7 +89,7 @@ impl World {
         if passes && self.now - since <= SETTLING {
             return None;
         }
-        (keys && !low.contains(&i64::from(self.resource.desired.node_timeout_ms())))
+        (keys && !low.contains(&i64::from(self.current_spec().node_timeout_ms())))
             .then(|| format!("{id} runs with node-timeout {timeout} while keys exist"))
     }
 
@@ -209,13 +209,14 @@ impl World {
         if let Some(o) = pods.find(|o| !desired.wants(o.pod.shard)) {
             return Some(format!("{} is of a shard that is not wanted", o.pod.name));
         }
+        let timeout_ms = i64::from(self.current_spec().node_timeout_ms());
         for node in self.ours().filter(|n| !leaves(n)) {
             let listed: BTreeSet<NodeId> = node.view.keys().cloned().chain([node.id.clone()]).collect();
             let unknown = ids.iter().any(|id| !listed.contains(id));
             if unknown || (listed != ids && !going) {
                 return Some(format!("{} lists {listed:?} and the cluster has {ids:?}", node.id));
             }
-            if node.timeout_ms() != i64::from(desired.node_timeout_ms()) {
+            if node.timeout_ms() != timeout_ms {
                 return Some(format!("{} runs with node-timeout {}", node.id, node.timeout_ms()));
             }
             if let Some((key, value)) = self.unsettled(node) {

@@ -147,8 +147,7 @@ impl World {
 
     /// Whether all keys were dropped, so that there is no data to protect.
     fn keys_are_dropped(&self) -> bool {
-        let pods = self.kube.pods.iter().map(|(name, o)| (name.clone(), o.pod.clone())).collect();
-        let (asked, _) = self.secured(&pods);
+        let asked = self.current_spec();
         let wanted = DataLayout { shards: asked.shards, revision: Self::revision(&asked) };
         asked.purge && self.resource.shape == Some(wanted)
     }

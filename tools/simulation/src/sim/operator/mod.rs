@@ -12,6 +12,7 @@ pub mod mutant;
 pub(crate) mod observe;
 mod processes;
 mod reorder;
+mod spec;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

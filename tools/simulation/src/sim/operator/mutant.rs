@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use valkey_cluster_operator::model::balance::PerSlot;
 use valkey_cluster_operator::model::stalls::Stalls;
-use valkey_cluster_operator::model::{Desired, FailureBackoff, ObservationHistory, Plan, Snapshot};
+use valkey_cluster_operator::model::{FailureBackoff, ObservationHistory, Plan, Snapshot};
 use valkey_cluster_operator::plan;
 use valkey_cluster_operator::report::{recorded_state, report};
 
@@ -95,7 +95,8 @@ impl Mutant {
             Mutant::Rule(left_out) => plan::plan_with(snapshot, attempts, |rule| rule != left_out),
             Mutant::Admission(BACK_OFF) => plan::plan(snapshot, &FailureBackoff::default()),
             Mutant::Admission(BUDGET) => {
-                let desired = Desired { max_disrupted_shards: u16::MAX, ..s().desired };
+                let mut desired = s().desired;
+                desired.max_disrupted_shards = u16::MAX;
                 as_if(Snapshot { desired, ..s() })
             }
             Mutant::Admission(CHANGES) => {
@@ -103,7 +104,8 @@ impl Mutant {
                 as_if(Snapshot { history: past, ..s() })
             }
             Mutant::Admission(PAUSE) => {
-                let desired = Desired { paused: false, ..s().desired };
+                let mut desired = s().desired;
+                desired.paused = false;
                 as_if(Snapshot { desired, ..s() })
             }
             Mutant::Admission(WARNING) => {

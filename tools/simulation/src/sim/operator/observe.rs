@@ -14,11 +14,11 @@ use valkey_cluster_operator::model::node_summary::ProbeResult;
 use valkey_cluster_operator::model::pod::running_pods_by_address;
 use valkey_cluster_operator::model::rollout::Rollout;
 use valkey_cluster_operator::model::{
-    Desired, KubernetesState, NodeId, NodeReport, Object, ObservationHistory, Observed, Peer, Peers, Pod,
-    PodName, PodUid, ProbeFailure, RecordedState, ReplicationLink, Role, SecretState, Snapshot, SpecSource,
-    UserRequests, ValkeyState, WriteState, valkey_config,
+    KubernetesState, NodeId, NodeReport, Object, ObservationHistory, Observed, Peer, Peers, Pod, PodName,
+    PodUid, ProbeFailure, ReplicationLink, Role, SecretState, Snapshot, UserRequests, ValkeyState,
+    WriteState, valkey_config,
 };
-use valkey_cluster_operator::report::{hand_over_request, recorded_state};
+use valkey_cluster_operator::report::hand_over_request;
 use valkey_cluster_operator::resources::rollout::add_rollout;
 use valkey_cluster_operator::state::history::PassHistory;
 use valkey_cluster_operator::state::sampling::{ReportSampler, Sampling, ShardMembership};
@@ -50,8 +50,10 @@ impl World {
         let located = past.clients.pod_addresses.with_holders(routes);
         let nodes = self.ask_pods(&pods, past, &located, looks);
         let podless_nodes = self.podless_nodes(&nodes, &located);
-        let (desired, certificates) = self.secured(&pods);
-        let desired = self.with_working_image(desired, past);
+        let certificates = self.observed_certificates(&pods);
+        let valkey = ValkeyState { nodes, podless_nodes, applied: applied.clone(), ..ValkeyState::default() };
+        let recorded = self.recorded_state();
+        let desired = self.effective_spec(self.chosen_spec(past), &pods, &valkey, &recorded);
         let mut snapshot = Snapshot {
             now: self.moment(),
             revision: Self::revision(&desired),
@@ -75,14 +77,8 @@ impl World {
                 backup_keys_version: Some(self.transfers.key_secret_version.to_string()),
                 ..self.generated_secrets()
             },
-            valkey: ValkeyState { nodes, podless_nodes, applied: applied.clone(), ..ValkeyState::default() },
-            recorded: RecordedState {
-                formation_started: self.resource.formed,
-                formation_complete: self.resource.whole,
-                shards_with_slots: self.resource.served.clone(),
-                shape: self.resource.shape.clone(),
-                ..self.resource.status.as_ref().map(recorded_state).unwrap_or_default()
-            },
+            valkey,
+            recorded,
             requests: UserRequests {
                 backup: self.transfers.request.clone(),
                 verification: self.transfers.verification.clone(),
@@ -104,6 +100,15 @@ impl World {
         if self.kube.budgets != wanted_budgets(&snapshot) {
             snapshot.kubernetes.outdated_objects.insert(Object::Budget);
         }
+        if snapshot
+            .desired
+            .template
+            .at_start
+            .as_ref()
+            .is_some_and(|new| *new != self.start_settings_in_file())
+        {
+            snapshot.kubernetes.outdated_objects.insert(Object::ConfigMap);
+        }
         if !past.departed.is_empty() {
             let view = ClusterView::new(&snapshot);
             let returned: Vec<_> =
@@ -111,20 +116,6 @@ impl World {
             snapshot.valkey.podless_nodes.extend(returned);
         }
         snapshot
-    }
-
-    /// Returns the spec that a pass follows. Of the Pod template, only the image can be broken here.
-    fn with_working_image(&self, mut desired: Desired, past: &ObservationHistory) -> Desired {
-        let Some(working) = &self.resource.working_image else { return desired };
-        if *working == desired.template.image || desired.purge {
-            return desired;
-        }
-        desired.source = SpecSource::UntriedTemplate;
-        if past.template_fallback.is_needed(desired.generation) {
-            desired.source = SpecSource::PreviousTemplate;
-            desired.template.image.clone_from(working);
-        }
-        desired
     }
 
     /// Observes the node of every running Pod.

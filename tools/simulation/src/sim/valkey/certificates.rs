@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use rand::Rng;
 use valkey_cluster_operator::model::certificates::{CA_FILE, CERT_FILE};
 use valkey_cluster_operator::model::{
-    CertificateSet, Certificates, ClientAuth, Desired, Fingerprint, Pod, PodName, PodUid,
-    PublishedCertificates, Target, TlsMode, TlsSettings,
+    CertificateSet, Certificates, ClientAuth, Fingerprint, Pod, PodName, PodUid, PublishedCertificates,
+    Target, TlsMode, TlsSettings,
 };
+use valkey_cluster_operator::resources::effective_spec::no_pod_has_certificates;
 use valkey_cluster_operator::resources::tls::secret;
 
 use crate::sim::kubernetes::PodObject;
@@ -137,24 +138,24 @@ impl World {
         config
     }
 
-    /// Returns the spec and the state of the certificates as the operator observes them. Without a
-    /// usable certificate the spec is planned without TLS.
-    pub(crate) fn secured(&self, pods: &BTreeMap<PodName, Pod>) -> (Desired, Option<Certificates>) {
-        let mut desired = self.resource.desired.clone();
-        let certificates = self.kube.secrets.certificates.clone();
-        let plain = !pods.is_empty() && pods.values().all(|p| !p.has_certificates);
-        if plain && desired.template.tls.is_none() {
-            return (desired, None);
+    /// Whether the certificate that the spec names is valid.
+    pub(crate) fn has_usable_certificate(&self) -> bool {
+        self.kube.secrets.certificates.as_ref().is_none_or(|certificates| certificates.wanted.is_ok())
+    }
+
+    /// Returns the state of the certificates as the operator observes it.
+    pub(crate) fn observed_certificates(&self, pods: &BTreeMap<PodName, Pod>) -> Option<Certificates> {
+        let mut certificates = self.kube.secrets.certificates.clone()?;
+        if self.resource.desired.template.tls.is_some() {
+            return Some(certificates);
         }
-        if plain && certificates.as_ref().is_some_and(|c| c.wanted.is_err()) {
-            desired.template.tls = None;
+        if no_pod_has_certificates(pods) {
+            return None;
         }
-        let goes = self.resource.desired.template.tls.is_none();
-        let certificates = certificates.map(|c| match &c.published {
-            Some(given) if goes => Certificates { wanted: Ok(given.current.clone()), ..c },
-            _ => c,
-        });
-        (desired, certificates)
+        if let Some(published) = &certificates.published {
+            certificates.wanted = Ok(published.current.clone());
+        }
+        Some(certificates)
     }
 
     /// Switches one node after the other; the operator may crash in between.

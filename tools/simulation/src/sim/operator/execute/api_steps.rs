@@ -20,6 +20,9 @@ impl World {
             ApiStep::Apply(Object::Budget) => self.kube.budgets = wanted_budgets(facts),
             ApiStep::Apply(object) => {
                 self.kube.drifted.remove(object);
+                if *object == Object::ConfigMap {
+                    self.kube.config_file = Some(resources::valkey_conf::valkey_conf(&facts.desired));
+                }
             }
             ApiStep::ApplyService { target, known, route, .. } => {
                 self.apply_service(*target, *known, route.clone()).map_err(stale)?;

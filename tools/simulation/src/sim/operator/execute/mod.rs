@@ -233,8 +233,7 @@ impl World {
     /// Reads the spec again, drops all keys, and records that in the status. The operator may crash
     /// before the last part.
     fn purge(&mut self, on: &[Target], shape: &DataLayout) -> Result<(), No> {
-        let pods = self.kube.pods.values().map(|o| (o.pod.name.clone(), o.pod.clone())).collect();
-        let (live, _) = self.secured(&pods);
+        let live = self.current_spec();
         let now = DataLayout { shards: live.shards, revision: resources::pod_revision(&live) };
         if !live.purge || live.paused || now != *shape || self.resource.shape.as_ref() == Some(shape) {
             let said = Err("the spec no longer requests it".to_owned());

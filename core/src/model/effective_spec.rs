@@ -1,0 +1,57 @@
+//! The spec that the planner follows.
+
+use std::ops::{Deref, DerefMut};
+
+use super::addresses::external::Hold;
+use super::desired::Desired;
+use super::node_timeout;
+
+/// A requested spec after `resources::effective_spec` has adjusted it to the running cluster. It
+/// dereferences to the adjusted spec.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct EffectiveSpec {
+    /// The adjusted spec, from which Pods and other objects are built.
+    pub spec: Desired,
+    /// Size of the largest node in bytes, or 0 if no node has a memory limit or has reported its usage.
+    pub node_size: u64,
+    /// Why users without a password stay disabled in an exposed cluster.
+    pub hold: Option<Hold>,
+    /// Why the requested memory limit was rejected. `spec` then has the members' current limit.
+    pub limit_refused: Option<String>,
+}
+
+impl EffectiveSpec {
+    /// Wraps a spec without adjusting it, for test fixtures.
+    pub fn unadjusted(spec: Desired) -> Self {
+        Self { spec, node_size: 0, hold: None, limit_refused: None }
+    }
+
+    /// Returns the `cluster-node-timeout` in milliseconds. Formation may use a shorter one.
+    pub fn node_timeout_ms(&self) -> u32 {
+        node_timeout::node_timeout_ms(&self.spec, self.node_size)
+    }
+
+    /// See [`node_timeout::minority_stops_after_ms`].
+    pub fn minority_stops_after_ms(&self) -> i64 {
+        node_timeout::minority_stops_after_ms(self.node_timeout_ms())
+    }
+
+    /// See [`node_timeout::large_key_ms`].
+    pub fn large_key_ms(&self) -> u32 {
+        node_timeout::large_key_ms(&self.spec, self.node_size)
+    }
+}
+
+impl Deref for EffectiveSpec {
+    type Target = Desired;
+
+    fn deref(&self) -> &Desired {
+        &self.spec
+    }
+}
+
+impl DerefMut for EffectiveSpec {
+    fn deref_mut(&mut self) -> &mut Desired {
+        &mut self.spec
+    }
+}

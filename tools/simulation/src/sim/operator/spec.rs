@@ -1,0 +1,87 @@
+//! Derives the effective spec from the simulated world, with the operator's own function.
+
+use std::collections::BTreeMap;
+
+use valkey_cluster_operator::model::addresses::Addresses;
+use valkey_cluster_operator::model::addresses::external::ServiceTarget;
+use valkey_cluster_operator::model::{
+    Desired, EffectiveSpec, ObservationHistory, Pod, PodName, RecordedState, SpecSource, ValkeyState,
+};
+use valkey_cluster_operator::report::recorded_state;
+use valkey_cluster_operator::resources::addresses::ServiceSummary;
+use valkey_cluster_operator::resources::effective_spec::{LiveCluster, effective_spec};
+use valkey_cluster_operator::resources::valkey_conf::spec_settings_in;
+
+use crate::sim::world::World;
+
+impl World {
+    /// Returns the state recorded in the status.
+    pub(super) fn recorded_state(&self) -> RecordedState {
+        RecordedState {
+            formation_started: self.resource.formed,
+            formation_complete: self.resource.whole,
+            shards_with_slots: self.resource.served.clone(),
+            shape: self.resource.shape.clone(),
+            ..self.resource.status.as_ref().map(recorded_state).unwrap_or_default()
+        }
+    }
+
+    /// Returns the settings from `spec.config` that are in `valkey.conf`.
+    pub(crate) fn start_settings_in_file(&self) -> BTreeMap<String, String> {
+        self.kube.config_file.as_deref().map(spec_settings_in).unwrap_or_default()
+    }
+
+    /// Returns the current spec or its fallback. The image is the only part of a simulated Pod template
+    /// that can be broken.
+    pub(super) fn chosen_spec(&self, past: &ObservationHistory) -> Desired {
+        let mut desired = self.resource.desired.clone();
+        let access = &mut desired.access;
+        access.has_primary_service = desired.shards == 1 && access.addresses != Some(Addresses::Pod);
+        access.has_standalone_clients &= access.has_primary_service;
+
+        let Some(working) = &self.resource.working_image else { return desired };
+        if *working == desired.template.image || desired.purge {
+            return desired;
+        }
+        desired.source = SpecSource::UntriedTemplate;
+        if past.template_fallback.is_needed(desired.generation) {
+            desired.source = SpecSource::PreviousTemplate;
+            desired.template.image.clone_from(working);
+        }
+        desired
+    }
+
+    /// Adjusts a spec to the observed Pods and nodes. External access is not simulated.
+    pub(super) fn effective_spec(
+        &self,
+        requested: Desired,
+        pods: &BTreeMap<PodName, Pod>,
+        valkey: &ValkeyState,
+        recorded: &RecordedState,
+    ) -> EffectiveSpec {
+        let mut routed = self.services.all.iter().filter(|(_, service)| service.route.is_some());
+        let has_stable_addresses = routed.any(|(target, _)| *target != ServiceTarget::Primary);
+        let live = LiveCluster {
+            pods,
+            valkey,
+            recorded,
+            services: ServiceSummary { has_stable_addresses, has_external: false },
+            config_file: self.kube.config_file.as_deref(),
+            system_secret: None,
+            has_usable_certificate: self.has_usable_certificate(),
+        };
+        effective_spec(requested, &live)
+    }
+
+    /// Returns the effective spec as far as the API server's current objects determine it, without querying
+    /// any node.
+    pub(crate) fn current_spec(&self) -> EffectiveSpec {
+        let pods = self.kube.pods.iter().map(|(name, object)| (name.clone(), object.pod.clone())).collect();
+        self.effective_spec(
+            self.resource.desired.clone(),
+            &pods,
+            &ValkeyState::default(),
+            &self.recorded_state(),
+        )
+    }
+}
