@@ -24,7 +24,7 @@ impl Cache {
     /// # Errors
     /// If none of the three variables is set, or the directory cannot be created.
     pub fn open() -> Result<Self> {
-        let dir = start::cache().context("cannot find a cache location: set SANDBOX_CACHE to a directory")?;
+        let dir = default_dir().context("cannot find a cache location: set SANDBOX_CACHE to a directory")?;
         Self::at(&dir)
     }
 
@@ -111,6 +111,15 @@ fn prune(parent: &Path) -> Result<()> {
         clear(old)?;
     }
     Ok(())
+}
+
+/// Returns the directory for build results: `$SANDBOX_CACHE`, or `valkey-sandbox` in
+/// `$XDG_CACHE_HOME` or `~/.cache`. `None` if none of the three variables is set.
+fn default_dir() -> Option<PathBuf> {
+    let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    set("SANDBOX_CACHE")
+        .or_else(|| set("XDG_CACHE_HOME").map(|base| base.join("valkey-sandbox")))
+        .or_else(|| set("HOME").map(|home| home.join(".cache/valkey-sandbox")))
 }
 
 #[cfg(test)]

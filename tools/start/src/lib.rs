@@ -1,5 +1,4 @@
-//! Shared by the `start` program and the sandbox program: the root of the repository, the cache
-//! directory, and how to run cargo.
+//! Shared by the launcher and the sandbox: the repository root, and how to run cargo.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -68,29 +67,4 @@ pub const COMPILE_MS: &str = "VALKEY_SANDBOX_COMPILE_MS";
 /// Returns how long the command has compiled before this program started; zero if it is not known.
 pub fn compile_time() -> Duration {
     Duration::from_millis(std::env::var(COMPILE_MS).ok().and_then(|text| text.parse().ok()).unwrap_or(0))
-}
-
-/// Returns the path of micromamba if it is on the `PATH`. With it, Kubernetes is downloaded instead
-/// of compiled.
-pub fn micromamba() -> Option<PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|folder| folder.join("micromamba")).find(|file| file.is_file())
-}
-
-/// The Go package of the program etcd.
-pub const ETCD_PACKAGE: &str = "go.etcd.io/etcd/server/v3";
-/// Arguments of every Go build. Builds share compiled packages only if these are equal. Debug
-/// information is left out, since the linker drops it.
-pub const GO_BUILD: [&str; 3] = ["build", "-trimpath", "-gcflags=all=-dwarf=false"];
-/// Environment of every Go build: static programs, and a compiler that collects garbage only when
-/// it needs much memory.
-pub const GO_ENVIRONMENT: [(&str, &str); 3] = [("CGO_ENABLED", "0"), ("GOGC", "400"), ("GOMEMLIMIT", "3GiB")];
-
-/// Returns the directory for build results: `$SANDBOX_CACHE`, or `valkey-sandbox` in
-/// `$XDG_CACHE_HOME` or `~/.cache`. `None` if none of the three variables is set.
-pub fn cache() -> Option<PathBuf> {
-    let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    set("SANDBOX_CACHE")
-        .or_else(|| set("XDG_CACHE_HOME").map(|base| base.join("valkey-sandbox")))
-        .or_else(|| set("HOME").map(|home| home.join(".cache/valkey-sandbox")))
 }

@@ -1,58 +1,79 @@
-//! Builds the sandbox program and then replaces itself with it (`exec`).
+//! Builds the binary for a `cargo sandbox` command, and replaces itself with that binary (`exec`).
 //!
-//! In a fresh clone, the build takes minutes. This program is compiled within a second and shows
-//! the progress. At the same time, Go compiles with the CPU time that the Rust compiler does
-//! not use.
+//! A cargo alias cannot do this: the binary and the build settings depend on the command.
 
-mod build;
-mod go;
-mod line;
-
+use std::io::{self, BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Command, ExitCode};
+use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
 fn main() -> ExitCode {
     let began = Instant::now();
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let go = go::compile_ahead(&arguments);
-    let optimised = runs_long(&arguments) || std::env::var_os(start::OPTIMISED).is_some();
-    let program = build::build_sandbox(optimised, go.as_ref());
-    match program {
-        Ok(program) => {
-            if let Some(go) = go {
-                go.wait();
-            }
-            let mut command = Command::new(&program);
+    let words: Vec<&str> = arguments.iter().flat_map(|word| word.split('=')).collect();
+    let optimised = is_long_run(&words) || std::env::var_os(start::OPTIMISED).is_some();
+    let binary = "sandbox";
+    let error = match build(binary, optimised).and_then(|()| std::env::current_exe()) {
+        Ok(own_path) => {
+            let mut command = Command::new(own_path.with_file_name(binary));
             command.env(start::COMPILE_MS, began.elapsed().as_millis().to_string());
             if optimised {
                 command.env(start::OPTIMISED, "1");
             }
-            let error = command.args(arguments).exec();
-            eprintln!("error: cannot run {program}: {error}");
+            command.args(&arguments).exec()
         }
-        Err(why) => eprintln!("{why}"),
-    }
+        Err(error) => error,
+    };
+    eprintln!("error: cannot run {binary}: {error}");
     ExitCode::FAILURE
 }
 
-/// Whether the command runs for longer than an optimised build takes: `ci`, or the full suite.
-fn runs_long(arguments: &[String]) -> bool {
-    let words: Vec<&str> = arguments.iter().flat_map(|word| word.split('=')).collect();
-    let has = |option: &str, value: &str| words.windows(2).any(|pair| pair == [option, value]);
-    let is_whole_ci = words.contains(&"ci") && !has("--suite", "ci") && !words.contains(&"--quick");
-    has("--suite", "full") || is_whole_ci
+/// Builds a binary, and shows cargo's output unless the binary was already up to date.
+fn build(binary: &str, optimised: bool) -> io::Result<()> {
+    let mut cargo = start::cargo_for(optimised);
+    // With `--workspace`, dependencies have the same features in every build and are compiled only once.
+    cargo.args(["build", "--workspace", "--color=never", "--bin", binary]);
+    let mut child = cargo.stderr(Stdio::piped()).spawn()?;
+    let output = child.stderr.take().into_iter().flat_map(|pipe| BufReader::new(pipe).lines());
+    for line in output.map_while(Result::ok) {
+        if !line.trim_start().starts_with("Finished") {
+            eprintln!("{line}");
+        }
+    }
+    if child.wait()?.success() { Ok(()) } else { Err(io::Error::other("the build failed")) }
+}
+
+/// Whether the command runs long enough for an optimised build to pay off: `ci`, or the full suite.
+fn is_long_run(words: &[&str]) -> bool {
+    match subcommand(words) {
+        Some("ci") => !words.contains(&"--quick"),
+        Some("test") => words.windows(2).any(|pair| pair == ["--suite", "full"]),
+        _ => false,
+    }
+}
+
+fn subcommand<'a>(words: &[&'a str]) -> Option<&'a str> {
+    match words {
+        ["--name", _, rest @ ..] | ["help", rest @ ..] => subcommand(rest),
+        _ => words.first().copied(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn words(line: &str) -> Vec<&str> {
+        line.split([' ', '=']).collect()
+    }
+
     #[test]
-    fn only_whole_suites_run_long() {
-        let long = |line: &str| runs_long(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
-        assert!(long("ci") && long("--name b ci") && long("test --suite full") && long("test --suite=full"));
-        assert!(!long("demo") && !long("test full") && !long("test --suite ci create"));
-        assert!(!long("ci --quick"));
+    fn only_complete_suites_are_optimised() {
+        for line in ["ci", "--name b ci", "test --suite full", "test --suite=full"] {
+            assert!(is_long_run(&words(line)), "{line}");
+        }
+        for line in ["demo", "test full", "test --suite ci create", "ci --quick", "--name ci up"] {
+            assert!(!is_long_run(&words(line)), "{line}");
+        }
     }
 }

@@ -66,7 +66,7 @@ spec:
       nodeSelector: {kubernetes.io/os: linux}
       containers:
       - name: coredns
-        image: localhost/coredns:1.12.2
+        image: localhost/coredns:1
         imagePullPolicy: Never
         args: ["-conf", "/etc/coredns/Corefile"]
         readinessProbe: {httpGet: {path: /ready, port: 8181}, periodSeconds: 1}

@@ -24,6 +24,22 @@ pub(crate) struct Packages {
     pub(crate) specs: &'static [&'static str],
 }
 
+/// Returns the path of micromamba if it is on the `PATH`.
+pub(crate) fn micromamba() -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    std::env::split_paths(&path).map(|folder| folder.join("micromamba")).find(|file| file.is_file())
+}
+
+/// Like [`install_packages`], but returns `None` if micromamba is missing or the download fails. The caller
+/// then compiles the binaries instead.
+pub(crate) fn try_download(packages: &Packages, cache: &Cache, progress: &Progress) -> Option<PathBuf> {
+    let installed = install_packages(&micromamba()?, packages, cache, progress);
+    if let Err(error) = &installed {
+        progress.line(format_args!("compiling {} because the download failed: {error:#}", packages.name));
+    }
+    installed.ok()
+}
+
 /// Returns the directory with the programs, from the cache if they were installed before.
 ///
 /// # Errors

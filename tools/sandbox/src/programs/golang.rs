@@ -17,6 +17,13 @@ use crate::progress::Progress;
 /// Kubernetes takes less than five minutes on two slow cores, plus the time for a download.
 const BUILD: Duration = Duration::from_mins(40);
 
+/// Arguments of every Go build. Builds share compiled packages only if these are equal. Debug
+/// information is left out, since the linker drops it.
+const GO_BUILD: [&str; 3] = ["build", "-trimpath", "-gcflags=all=-dwarf=false"];
+/// Environment of every Go build: static programs, and a compiler that collects garbage only when
+/// it needs much memory.
+const GO_ENVIRONMENT: [(&str, &str); 3] = [("CGO_ENABLED", "0"), ("GOGC", "400"), ("GOMEMLIMIT", "3GiB")];
+
 /// A Go program and how to build it.
 pub(crate) struct GoProgram {
     pub(crate) name: &'static str,
@@ -95,20 +102,6 @@ pub(crate) const CERT_MANAGER: GoProgram = GoProgram {
     slim: None,
 };
 
-/// The container that holds the namespaces of a Pod.
-pub(crate) const PAUSE: GoProgram = GoProgram {
-    name: "pause",
-    files: &[
-        ("go.mod", include_bytes!("../../addons/pause/go.mod")),
-        ("main.go", include_bytes!("../../addons/pause/main.go")),
-    ],
-    package: ".",
-    tags: "",
-    linker_flags: "-s -w",
-    hint: "a few seconds",
-    slim: None,
-};
-
 /// The package manager with which many users install the operator.
 pub(crate) const HELM_3: GoProgram = GoProgram {
     name: "helm",
@@ -176,9 +169,8 @@ pub(crate) fn build_program(program: &GoProgram, cache: &Cache, progress: &Progr
 }
 
 fn compile(program: &GoProgram, dir: &Path, step: &crate::progress::Step) -> Result<()> {
-    run_for_stdout(Command::new("go").arg("version"), Duration::from_secs(20)).context(
-        "Go is needed to build Kubernetes: install version 1.24 or newer and put `go` on the PATH",
-    )?;
+    run_for_stdout(Command::new("go").arg("version"), Duration::from_secs(20))
+        .context("Go is needed to build it: install version 1.24 or newer and put `go` on the PATH")?;
     let source = dir.join("source");
     fs::create_dir(&source)?;
     for (name, content) in program.files {
@@ -190,12 +182,12 @@ fn compile(program: &GoProgram, dir: &Path, step: &crate::progress::Step) -> Res
     }
     let mut build = Command::new("go");
     build
-        .args(start::GO_BUILD)
+        .args(GO_BUILD)
         .args(["-tags", program.tags, "-ldflags", program.linker_flags, "-o"])
         .arg(dir.join(program.name))
         .arg(program.package)
         .current_dir(&source)
-        .envs(start::GO_ENVIRONMENT);
+        .envs(GO_ENVIRONMENT);
     run_shown(&mut build, BUILD, step)?;
     fs::remove_dir_all(&source)?;
     Ok(())

@@ -10,7 +10,8 @@ use super::golang;
 use crate::build_cache::Cache;
 use crate::progress::Progress;
 
-const PACKAGES: Packages = Packages { name: "helm4", specs: &["kubernetes-helm==4.2.0"] };
+const HELM_3: Packages = Packages { name: "helm3", specs: &["kubernetes-helm==3.19.0"] };
+const HELM_4: Packages = Packages { name: "helm4", specs: &["kubernetes-helm==4.2.0"] };
 
 /// A major version of Helm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,17 +32,13 @@ impl HelmVersion {
     /// # Errors
     /// If Go is missing or the build fails.
     pub fn program(self, cache: &Cache, progress: &Progress) -> Result<PathBuf> {
-        if self == Self::V3 {
-            return golang::build_program(&golang::HELM_3, cache, progress);
+        let (packages, source) = match self {
+            Self::V3 => (&HELM_3, &golang::HELM_3),
+            Self::V4 => (&HELM_4, &golang::HELM_4),
+        };
+        match conda::try_download(packages, cache, progress) {
+            Some(dir) => Ok(dir.join("helm")),
+            None => golang::build_program(source, cache, progress),
         }
-        if let Some(micromamba) = start::micromamba() {
-            match conda::install_packages(&micromamba, &PACKAGES, cache, progress) {
-                Ok(folder) => return Ok(folder.join("helm")),
-                Err(error) => {
-                    progress.line(format_args!("Helm 4 is compiled, since its download failed: {error:#}"));
-                }
-            }
-        }
-        golang::build_program(&golang::HELM_4, cache, progress)
     }
 }

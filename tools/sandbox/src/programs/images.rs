@@ -14,10 +14,11 @@ use crate::build_cache::{Cache, content_key};
 use crate::command::{
     cargo_command, command_line, last_lines, run_for_output, run_for_stdout, succeeds_within,
 };
+use crate::programs::conda::{self, Packages};
 use crate::programs::debian::FileTree;
 use crate::programs::golang;
-use crate::programs::golang::{COREDNS, GoProgram};
 use crate::programs::image_archive::{Archive, Image, Item};
+use crate::programs::servers::etcd_and_pause_dir;
 use crate::programs::valkey_releases::{ValkeyRoot, valkey_roots};
 use crate::progress::{Progress, Step};
 
@@ -31,7 +32,8 @@ pub const LEDGER: &str = "localhost/valkey-ledger:dev";
 pub const VALKEY: &str = "docker.io/valkey/valkey";
 /// The name of the images of Valkey with more files, such as modules.
 const EXTENDED_VALKEY: &str = "localhost/valkey-extended";
-const DNS: &str = "localhost/coredns:1.12.2";
+const DNS: &str = "localhost/coredns:1";
+const DNS_PACKAGES: Packages = Packages { name: "coredns-package", specs: &["coredns==1.8.4"] };
 const METRICS: &str = "localhost/metrics-server:0.9.0";
 
 /// The user of the operator's image. This id is not in use on any host.
@@ -63,8 +65,15 @@ exec "$@"
 /// # Errors
 /// If something cannot be downloaded, built or written.
 pub fn third_party_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archive>> {
-    let mut all =
-        vec![go_image(&golang::PAUSE, PAUSE, cache, progress)?, go_image(&COREDNS, DNS, cache, progress)?];
+    let pause = etcd_and_pause_dir(cache, progress)?.join("catatonit");
+    let dns = match conda::try_download(&DNS_PACKAGES, cache, progress) {
+        Some(dir) => dir.join("coredns"),
+        None => golang::build_program(&golang::COREDNS, cache, progress)?,
+    };
+    let mut all = vec![
+        static_image("pause", &["-P"], &pause, PAUSE, "", cache)?,
+        static_image("coredns", &[], &dns, DNS, "", cache)?,
+    ];
     for root in valkey_roots(cache, progress)? {
         all.push(valkey(&root, cache, progress)?);
     }
@@ -76,7 +85,8 @@ pub fn third_party_images(cache: &Cache, progress: &Progress) -> Result<Vec<Arch
 /// # Errors
 /// If it cannot be built or written.
 pub fn metrics_server_image(cache: &Cache, progress: &Progress) -> Result<Archive> {
-    go_image(&golang::METRICS, METRICS, cache, progress)
+    let binary = golang::build_program(&golang::METRICS, cache, progress)?;
+    static_image("metrics-server", &[], &binary, METRICS, "", cache)
 }
 
 /// Builds the programs of this repository and returns their images.
@@ -93,7 +103,7 @@ pub fn build_own_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archiv
     };
     let ledger = executable_path(&messages, "ledger")?;
     let operator = operator_image(&operator, cache)?;
-    let ledger = static_image("ledger", &ledger, LEDGER, NONROOT, cache)?;
+    let ledger = static_image("ledger", &[], &ledger, LEDGER, NONROOT, cache)?;
     step.done("");
     Ok(vec![operator, ledger])
 }
@@ -130,7 +140,7 @@ pub fn build_operator(profile: Profile, progress: &Progress) -> Result<PathBuf> 
 
 /// Returns the image of the operator with this static program.
 pub(crate) fn operator_image(program: &Path, cache: &Cache) -> Result<Archive> {
-    static_image("valkey-cluster-operator", program, OPERATOR, NONROOT, cache)
+    static_image("valkey-cluster-operator", &[], program, OPERATOR, NONROOT, cache)
 }
 
 /// Builds the operator, into `target` if it is set, and returns the digest of its image. Does not
@@ -151,19 +161,21 @@ pub fn operator_digest(target: Option<&Path>, progress: &Progress) -> Result<Str
     Ok(digest)
 }
 
-fn go_image(program: &GoProgram, name: &str, cache: &Cache, progress: &Progress) -> Result<Archive> {
-    let path = golang::build_program(program, cache, progress)?;
-    let short = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    static_image(&short, &path, name, "", cache)
-}
-
 /// Returns an image that contains only one static program.
-fn static_image(program: &str, path: &Path, name: &str, user: &str, cache: &Cache) -> Result<Archive> {
+fn static_image(
+    program: &str,
+    arguments: &[&str],
+    path: &Path,
+    name: &str,
+    user: &str,
+    cache: &Cache,
+) -> Result<Archive> {
     let content = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let id = content_key(&[RECIPE.as_bytes(), name.as_bytes(), user.as_bytes(), &content]);
     let mut image = Image {
         names: vec![name.to_owned()],
         entrypoint: vec![format!("/{program}")],
+        command: arguments.iter().map(ToString::to_string).collect(),
         user: user.to_owned(),
         directory: "/".to_owned(),
         ..Image::default()

@@ -10,11 +10,13 @@ use serde::{Deserialize, Serialize};
 use crate::build_cache::Cache;
 use crate::programs::conda::{self, Packages};
 use crate::programs::golang::{self, GoProgram};
+use crate::programs::servers::etcd_and_pause_dir;
 use crate::progress::Progress;
 
 /// The programs of Kubernetes itself.
 const COMPONENTS: [&str; 6] =
     ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl"];
+const ETCD: &str = "etcd";
 
 /// The programs of one version, with etcd.
 pub(crate) enum Programs {
@@ -45,11 +47,11 @@ impl Programs {
     fn paths(&self) -> Vec<(&'static str, PathBuf)> {
         match self {
             Self::Compiled(all) => {
-                COMPONENTS.into_iter().chain([ETCD.name]).map(|name| (name, all.clone())).collect()
+                COMPONENTS.into_iter().chain([ETCD]).map(|name| (name, all.clone())).collect()
             }
             Self::Packaged { folder, etcd } => {
                 let packaged = COMPONENTS.into_iter().chain(["crun"]).map(|name| (name, folder.join(name)));
-                packaged.chain([(ETCD.name, etcd.clone())]).collect()
+                packaged.chain([(ETCD, etcd.clone())]).collect()
             }
         }
     }
@@ -88,19 +90,8 @@ impl Kubernetes {
             Self::V1_34 => (&PACKAGES, &V1_34),
             Self::V1_29 => (&OLDEST_PACKAGES, &V1_29),
         };
-        if let Some(micromamba) = start::micromamba() {
-            match conda::install_packages(&micromamba, packages, cache, progress) {
-                Ok(folder) => {
-                    return Ok(Programs::Packaged {
-                        folder,
-                        etcd: golang::build_program(&ETCD, cache, progress)?,
-                    });
-                }
-                Err(error) => {
-                    progress
-                        .line(format_args!("compiling Kubernetes because the download failed: {error:#}"));
-                }
-            }
+        if let Some(folder) = conda::try_download(packages, cache, progress) {
+            return Ok(Programs::Packaged { folder, etcd: etcd_and_pause_dir(cache, progress)?.join(ETCD) });
         }
         golang::build_program(source, cache, progress).map(Programs::Compiled)
     }
@@ -141,16 +132,6 @@ const OLDEST_PACKAGES: Packages = Packages {
         "libseccomp==2.6.0",
         "yajl==2.1.0",
     ],
-};
-
-/// Compiled beside [`PACKAGES`]: the packaged etcd 3.4.16 is too old for the API server to serve
-/// consistent lists from its cache.
-const ETCD: GoProgram = GoProgram {
-    name: "etcd",
-    package: start::ETCD_PACKAGE,
-    linker_flags: "-s -w",
-    hint: "about one minute if Go has not built it before",
-    ..V1_34
 };
 
 const HINT: &str = "about five minutes on two cores if Go has not built it before";

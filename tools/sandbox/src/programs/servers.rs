@@ -24,12 +24,20 @@ const RCLONE: Packages = Packages { name: "rclone", specs: &["rclone==1.73.3"] }
 /// The newest Redis, whose formats and commands differ most from those of Valkey.
 const REDIS_8: Packages = Packages { name: "redis-8", specs: &["redis-server==8.8.0", "openssl==3.6.5"] };
 
+/// Returns the directory with `etcd` and `catatonit`, the pause container's binary.
+///
+/// Both come from Debian 13 and also run on Debian 12. The etcd 3.4 in conda-forge and Debian 12 is too old
+/// for the API server to serve consistent lists from its cache.
+pub(crate) fn etcd_and_pause_dir(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
+    Ok(unpack_debian("trixie", "etcd-server", &["catatonit"], cache, progress)?.join("usr/bin"))
+}
+
 /// Returns the directory with the programs `prometheus` and `promtool` of Debian.
 ///
 /// # Errors
 /// If the package cannot be downloaded or unpacked.
 pub fn prometheus_dir(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
-    Ok(unpack_debian("prometheus", &[], cache, progress)?.join("usr/bin"))
+    Ok(unpack_debian(SUITE, "prometheus", &[], cache, progress)?.join("usr/bin"))
 }
 
 /// Returns the root of the files of Debian's `redis-server`, with the libraries that it needs
@@ -38,7 +46,13 @@ pub fn prometheus_dir(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
 /// # Errors
 /// If a package cannot be downloaded or unpacked.
 pub fn redis_root(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
-    unpack_debian("redis-server", &["redis-tools", "libatomic1", "libjemalloc2", "liblzf1"], cache, progress)
+    unpack_debian(
+        SUITE,
+        "redis-server",
+        &["redis-tools", "libatomic1", "libjemalloc2", "liblzf1"],
+        cache,
+        progress,
+    )
 }
 
 /// Returns the path of the `redis-server` of Redis 8; `None` on a host without micromamba.
@@ -46,7 +60,7 @@ pub fn redis_root(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
 /// # Errors
 /// If a package cannot be downloaded.
 pub fn redis_8_program(cache: &Cache, progress: &Progress) -> Result<Option<PathBuf>> {
-    let Some(micromamba) = start::micromamba() else { return Ok(None) };
+    let Some(micromamba) = conda::micromamba() else { return Ok(None) };
     Ok(Some(conda::install_packages(&micromamba, &REDIS_8, cache, progress)?.join("redis-server")))
 }
 
@@ -55,7 +69,7 @@ pub fn redis_8_program(cache: &Cache, progress: &Progress) -> Result<Option<Path
 /// # Errors
 /// If the package cannot be downloaded.
 pub fn rclone_program(cache: &Cache, progress: &Progress) -> Result<Option<PathBuf>> {
-    let Some(micromamba) = start::micromamba() else { return Ok(None) };
+    let Some(micromamba) = conda::micromamba() else { return Ok(None) };
     Ok(Some(conda::install_packages(&micromamba, &RCLONE, cache, progress)?.join("rclone")))
 }
 
@@ -74,10 +88,16 @@ pub fn cert_manager(cache: &Cache, progress: &Progress) -> Result<(PathBuf, Path
 }
 
 /// Returns the root of the files of a package and of others that it needs.
-fn unpack_debian(package: &str, needed: &[&str], cache: &Cache, progress: &Progress) -> Result<PathBuf> {
+fn unpack_debian(
+    suite: &str,
+    package: &str,
+    needed: &[&str],
+    cache: &Cache,
+    progress: &Progress,
+) -> Result<PathBuf> {
     let entry = cache.entry(package, &content_key(&[RECIPE.as_bytes()]), |dir| {
         let step = progress.step(&format!("{package} from Debian"));
-        unpack_packages(&[SUITE], &[&[package], needed].concat(), Dependencies::None, dir, &step)?;
+        unpack_packages(&[suite], &[&[package], needed].concat(), Dependencies::None, dir, &step)?;
         step.done("");
         Ok(())
     });
