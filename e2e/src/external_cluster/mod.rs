@@ -21,8 +21,8 @@ use kubectl_valkey::port_forward;
 pub use crate::external_cluster::image_pull::Pull;
 pub use crate::external_cluster::write_checker_pod::WriteCheckerPod;
 use ledger::resp::Access;
-use sandbox;
 use sandbox::build_cache::Cache;
+use sandbox::cli::ClusterOptions;
 use sandbox::command::succeeds_within;
 use sandbox::images;
 use sandbox::progress::Progress;
@@ -37,46 +37,10 @@ const MINOR: u32 = 29;
 /// Timeout for `kubectl version --client`.
 const SHORT: Duration = Duration::from_secs(20);
 
-/// Selects a cluster, and the images that run there.
-#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
-pub struct Options {
-    /// Kubeconfig context to use instead of the sandbox (read from KUBECONFIG or --kubeconfig).
-    #[arg(long, value_name = "NAME")]
-    pub context: Option<String>,
-    /// Path to the kubeconfig for a cluster to use instead of the sandbox.
-    #[arg(long, value_name = "PATH")]
-    pub kubeconfig: Option<PathBuf>,
-    /// Operator image to install, replacing any existing operator. By default, an existing operator
-    /// is left unchanged; if there is none, one is installed using the image in
-    /// manifests/install.yaml.
-    #[arg(long, value_name = "IMAGE")]
-    pub operator_image: Option<String>,
-    /// Write checker image [default: localhost/valkey-ledger:dev].
-    #[arg(long, value_name = "IMAGE")]
-    pub ledger_image: Option<String>,
-}
-
-impl Options {
-    /// Whether a cluster other than the sandbox is selected.
-    ///
-    /// # Errors
-    /// If an image is given without a cluster.
-    pub fn names_a_cluster(&self) -> Result<bool> {
-        let named = self.context.is_some() || self.kubeconfig.is_some();
-        let image = self.operator_image.is_some() || self.ledger_image.is_some();
-        ensure!(
-            named || !image,
-            "--operator-image and --ledger-image are for a cluster of yours: name it with --context or --kubeconfig \
-             (the sandbox runs what is built here)"
-        );
-        Ok(named)
-    }
-}
-
 /// An existing Kubernetes cluster that is not the sandbox.
 #[derive(Clone)]
 pub struct ExternalCluster {
-    options: Options,
+    options: ClusterOptions,
     context: String,
     client: Client,
     kubectl: Vec<PathBuf>,
@@ -88,7 +52,7 @@ impl ExternalCluster {
     /// # Errors
     /// If the kubeconfig is invalid (the error says which part), or the API server is unreachable or
     /// too old.
-    pub async fn open(options: Options, progress: &Progress) -> Result<Self> {
+    pub async fn open(options: ClusterOptions, progress: &Progress) -> Result<Self> {
         let kubeconfig = match &options.kubeconfig {
             Some(path) => Kubeconfig::read_from(path)
                 .with_context(|| format!("{} is not a valid kubeconfig: specify one with --kubeconfig", path.display()))?,
@@ -129,7 +93,7 @@ impl ExternalCluster {
     }
 
     /// Returns the options that selected the cluster.
-    pub fn options(&self) -> &Options {
+    pub fn options(&self) -> &ClusterOptions {
         &self.options
     }
 
@@ -210,11 +174,14 @@ mod tests {
     #[test]
     fn images_need_a_cluster_that_is_named() {
         let image = || Some("registry/x:1".to_owned());
-        let lost = Options { operator_image: image(), ..Options::default() };
+        let lost = ClusterOptions { operator_image: image(), ..ClusterOptions::default() };
         assert!(lost.names_a_cluster().unwrap_err().to_string().contains("--context"));
-        let named =
-            Options { context: Some("kind-a".to_owned()), ledger_image: image(), ..Options::default() };
+        let named = ClusterOptions {
+            context: Some("kind-a".to_owned()),
+            ledger_image: image(),
+            ..ClusterOptions::default()
+        };
         assert!(named.names_a_cluster().unwrap());
-        assert!(!Options::default().names_a_cluster().unwrap());
+        assert!(!ClusterOptions::default().names_a_cluster().unwrap());
     }
 }

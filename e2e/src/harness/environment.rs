@@ -81,10 +81,7 @@ impl Environment for Sandbox {
     }
 
     fn kubectl_words(&self) -> String {
-        match self.instance().name() {
-            sandbox::DEFAULT_NAME => "cargo sandbox kubectl".to_owned(),
-            name => format!("cargo sandbox --name {name} kubectl"),
-        }
+        Self::kubectl_words(self)
     }
 
     fn access(&self, _: &str) -> Access {

@@ -3,17 +3,17 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
-use k8s_openapi::api::apps::v1::Deployment;
-use kube::{Api, Client};
+use kube::Client;
 
-use crate::external_cluster::{ExternalCluster, Options};
+use crate::external_cluster::ExternalCluster;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::environment::ClusterAccess;
 use crate::harness::operator::operator_install;
 use crate::harness::wait::eventually;
+use sandbox::cli::ClusterOptions;
 use sandbox::progress::Progress;
 use sandbox::{Sandbox, UpOptions};
 
@@ -23,16 +23,14 @@ pub enum Target {
     /// The named sandbox.
     Sandbox(String),
     /// An existing cluster.
-    External(Options),
+    External(ClusterOptions),
 }
 
 /// A Kubernetes cluster with the operator installed.
-pub(crate) struct Installation {
-    pub(crate) kubernetes: ClusterAccess,
+struct Installation {
+    kubernetes: ClusterAccess,
     /// A client with administrator permissions.
-    pub(crate) client: Client,
-    /// Whether the operator was newly installed.
-    pub(crate) installed: bool,
+    client: Client,
 }
 
 /// Installs the operator on each target and cleans up after any killed runs.
@@ -47,11 +45,10 @@ pub async fn prepare_contexts(
 ) -> Result<Vec<TestContext>> {
     let mut contexts = Vec::new();
     for target in targets {
-        let mut times = Vec::new();
-        let installation = prepare_target(target, progress, &mut times).await?;
-        for (phase, took) in &times {
-            progress.line(format_args!("{phase}: {:.1} s", took.as_secs_f64()));
-        }
+        let installation = match target {
+            Target::Sandbox(name) => on_sandbox(name, progress).await?,
+            Target::External(options) => on_external_cluster(options.clone(), progress).await?,
+        };
         let mut context =
             TestContext::new(installation.kubernetes, installation.client, suite, progress.clone())
                 .encrypted(tls);
@@ -67,7 +64,7 @@ pub async fn prepare_contexts(
 
 /// Like [`prepare_contexts`], for a command that has one sandbox to itself.
 pub(crate) async fn prepare_sandbox(name: &str, progress: &Progress) -> Result<TestContext> {
-    let installation = on_sandbox(name, progress, &mut Vec::new()).await?;
+    let installation = on_sandbox(name, progress).await?;
     let context =
         TestContext::new(installation.kubernetes, installation.client, Suite::Full, progress.clone());
     context.sweep().await?;
@@ -86,58 +83,21 @@ async fn wait_for_services(context: &TestContext) -> Result<()> {
     .await
 }
 
-/// Starts or installs any missing or outdated components, and records the duration of each phase.
-///
-/// # Errors
-/// If a phase fails. The error says where to find details.
-pub(crate) async fn prepare_target(
-    target: &Target,
-    progress: &Progress,
-    times: &mut Vec<(&'static str, Duration)>,
-) -> Result<Installation> {
-    match target {
-        Target::Sandbox(name) => on_sandbox(name, progress, times).await,
-        Target::External(options) => on_external_cluster(options.clone(), progress, times).await,
-    }
-}
-
-async fn on_external_cluster(
-    options: Options,
-    progress: &Progress,
-    times: &mut Vec<(&'static str, Duration)>,
-) -> Result<Installation> {
-    let began = Instant::now();
+async fn on_external_cluster(options: ClusterOptions, progress: &Progress) -> Result<Installation> {
     let external = ExternalCluster::open(options, progress).await?;
     let step = progress.step("operator");
-    let installed = operator_install::install_on(&external, progress).await?;
+    operator_install::install_on(&external, progress).await?;
     step.done("Ready");
-    times.push(("operator there and Ready", began.elapsed()));
-    Ok(Installation { client: external.client(), kubernetes: Arc::new(external), installed })
+    Ok(Installation { client: external.client(), kubernetes: Arc::new(external) })
 }
 
-async fn on_sandbox(
-    name: &str,
-    progress: &Progress,
-    times: &mut Vec<(&'static str, Duration)>,
-) -> Result<Installation> {
-    let began = Instant::now();
+async fn on_sandbox(name: &str, progress: &Progress) -> Result<Installation> {
     let sandbox = tokio::task::block_in_place(|| Sandbox::up(name, UpOptions::default(), progress))?;
-    times.push(("sandbox up, images loaded", began.elapsed()));
-    let built = progress.finished().into_iter().find(|(step, _)| step.starts_with("build operator"));
-    if let Some((_, took)) = built {
-        times.push(("  of that: operator and write checker built", took));
-    }
-    let began = Instant::now();
     let client = sandbox.client().await?;
     let step = progress.step("operator");
-    let deployments: Api<Deployment> = Api::namespaced(client.clone(), operator_install::NAMESPACE);
-    let old = deployments.get_opt(operator_install::DEPLOYMENT).await?.is_some();
-    operator_install::install_operator(&sandbox, &client).await?;
-    // The Pods may still be running the previously loaded image.
-    if old {
-        operator_install::restart_operator(&sandbox, &client).await?;
-    }
+    sandbox::operator::deploy(&sandbox)?;
+    // Also waits until the previous Pods have terminated.
+    operator_install::scale_operator(&client, 2).await?;
     step.done("Ready");
-    times.push(("operator installed and Ready", began.elapsed()));
-    Ok(Installation { kubernetes: Arc::new(sandbox), client, installed: !old })
+    Ok(Installation { kubernetes: Arc::new(sandbox), client })
 }

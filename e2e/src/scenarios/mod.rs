@@ -37,7 +37,7 @@ pub use crate::harness::results::Count;
 pub use crate::harness::results::Skipped;
 pub use crate::harness::setup::{Target, prepare_contexts};
 pub use crate::scenarios::failures::chaos::{ChaosOptions, Size, run_chaos};
-pub use crate::scenarios::lifecycle::demo::run_demo;
+pub use crate::scenarios::lifecycle::demo::run_external_demo;
 
 pub use crate::harness::context::Suite;
 use crate::harness::ready_watch::ReadyWatch;

@@ -6,11 +6,15 @@
 //! * `host`: machines, each a set of namespaces with an init process
 //! * `components`: Kubernetes on these machines
 //! * `actions`: the commands of the user
+//! * `operator`, `demo`: install the operator and a sample cluster
 //!
 //! [`Sandbox`] is the interface for programs. Its functions block unless they are `async`.
 
 pub mod build_cache;
+pub mod cli;
 pub mod command;
+pub mod demo;
+pub mod operator;
 pub mod progress;
 
 pub mod address;
@@ -156,6 +160,14 @@ impl Sandbox {
         command.args(arguments);
         let output = run_for_output(&mut command, KUBECTL, None)?;
         crate::command::stdout_of_success(&command, &output)
+    }
+
+    /// Returns the command line with which a user runs kubectl against this sandbox.
+    pub fn kubectl_words(&self) -> String {
+        match self.instance.name() {
+            DEFAULT_NAME => "cargo sandbox kubectl".to_owned(),
+            name => format!("cargo sandbox --name {name} kubectl"),
+        }
     }
 
     /// Returns a command for kubectl as administrator, to which arguments can be added.

@@ -4,6 +4,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+/// The commands that the `sandbox-tests` binary runs, with their summaries for `cargo sandbox --help`.
+pub const TEST_COMMANDS: [(&str, &str); 5] = [
+    ("test", "Run end-to-end scenarios under a write load"),
+    ("chaos", "Inject random failures under a write load"),
+    ("bench", "Benchmark failures and changes"),
+    ("crd", "Validate a CRD against every supported Kubernetes version"),
+    ("ci", "Run everything that continuous integration runs"),
+];
+
 /// Returns the root of this repository: the directory with `Cargo.lock` above the package that cargo
 /// runs. The path at build time is not enough, because several clones with a shared target directory
 /// can use the same compiled program.

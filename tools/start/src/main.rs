@@ -12,7 +12,7 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().flat_map(|word| word.split('=')).collect();
     let optimised = is_long_run(&words) || std::env::var_os(start::OPTIMISED).is_some();
-    let binary = "sandbox";
+    let binary = if needs_scenarios(&words) { "sandbox-tests" } else { "sandbox" };
     let error = match build(binary, optimised).and_then(|()| std::env::current_exe()) {
         Ok(own_path) => {
             let mut command = Command::new(own_path.with_file_name(binary));
@@ -32,7 +32,8 @@ fn main() -> ExitCode {
 fn build(binary: &str, optimised: bool) -> io::Result<()> {
     let mut cargo = start::cargo_for(optimised);
     // With `--workspace`, dependencies have the same features in every build and are compiled only once.
-    cargo.args(["build", "--workspace", "--color=never", "--bin", binary]);
+    // `sandbox` is always needed, because it is also the init process of each machine.
+    cargo.args(["build", "--workspace", "--color=never", "--bin", "sandbox", "--bin", binary]);
     let mut child = cargo.stderr(Stdio::piped()).spawn()?;
     let output = child.stderr.take().into_iter().flat_map(|pipe| BufReader::new(pipe).lines());
     for line in output.map_while(Result::ok) {
@@ -41,6 +42,14 @@ fn build(binary: &str, optimised: bool) -> io::Result<()> {
         }
     }
     if child.wait()?.success() { Ok(()) } else { Err(io::Error::other("the build failed")) }
+}
+
+/// Whether the command needs the `e2e` package, which takes minutes to compile.
+fn needs_scenarios(words: &[&str]) -> bool {
+    match subcommand(words) {
+        Some("demo") => words.contains(&"--context") || words.contains(&"--kubeconfig"),
+        other => start::TEST_COMMANDS.iter().any(|(name, _)| other == Some(name)),
+    }
 }
 
 /// Whether the command runs long enough for an optimised build to pay off: `ci`, or the full suite.
@@ -65,6 +74,16 @@ mod tests {
 
     fn words(line: &str) -> Vec<&str> {
         line.split([' ', '=']).collect()
+    }
+
+    #[test]
+    fn demo_does_not_compile_scenarios() {
+        for line in ["demo", "--help", "--name test down", "kubectl get pod test --context a"] {
+            assert!(!needs_scenarios(&words(line)), "{line}");
+        }
+        for line in ["test", "--name=b ci", "help chaos", "demo --context=kind-a"] {
+            assert!(needs_scenarios(&words(line)), "{line}");
+        }
     }
 
     #[test]

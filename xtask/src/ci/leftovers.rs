@@ -79,7 +79,7 @@ fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
 
 /// Starts `up` with this program.
 fn spawn_up() -> Result<Child> {
-    let mut command = Command::new(std::env::current_exe()?);
+    let mut command = Command::new(std::env::current_exe()?.with_file_name("sandbox"));
     command.args(["--name", CRASHED, "up", "--workers", "1"]);
     Ok(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?)
 }

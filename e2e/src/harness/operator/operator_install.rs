@@ -11,6 +11,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Client, CustomResourceExt as _, Resource as _, ResourceExt as _};
 use sandbox::command::run_for_stdout;
+use sandbox::operator::MANIFEST;
+pub(crate) use sandbox::operator::{DEPLOYMENT, NAMESPACE, SANDBOX_IMAGE, SELECTOR, apply_manifest};
 use sandbox::progress::Progress;
 use sandbox::{Sandbox, images};
 use serde_json::json;
@@ -20,24 +22,8 @@ pub(crate) use valkey_cluster_operator::installation::CONTAINER;
 use crate::external_cluster::{ExternalCluster, Pull};
 use crate::harness::wait::{TICK, eventually};
 
-/// The namespace of the operator.
-pub(crate) const NAMESPACE: &str = "valkey-operator-system";
-/// The Deployment of the operator.
-pub(crate) const DEPLOYMENT: &str = "valkey-cluster-operator";
-/// The label selector of its Pods.
-pub(crate) const SELECTOR: &str = "app.kubernetes.io/name=valkey-cluster-operator";
 /// The name of its lease.
 pub(crate) const LEASE: &str = "valkey-cluster-operator";
-/// The manifest that installs the operator.
-const MANIFEST: &str = "manifests/install.yaml";
-/// The manifest of the policy that enforces `spec.deletionProtection`.
-pub(crate) const PROTECTION: &str = "manifests/deletion-protection.yaml";
-/// The default image on the sandbox, which does not have the version of [`DEFAULT_IMAGE`].
-pub(crate) const SANDBOX_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
-/// The operator's request for CPU time in the manifests, and on the sandbox. The workers of a
-/// sandbox share few cores, and most nodes of the scenarios request nothing. With its own request,
-/// a busy operator would leave the nodes on its worker 2 % of the time, and cause gaps of seconds.
-const CPU_REQUEST: (&str, &str) = ("cpu: 100m", "cpu: 10m");
 /// Limit for applying a manifest, which takes seconds.
 const APPLY: Duration = Duration::from_mins(1);
 /// Limit for pulling the image from a registry over a slow connection.
@@ -45,17 +31,12 @@ const PULLED: Duration = Duration::from_mins(3);
 /// Limit for a rollout whose image is present: the Pods are Ready within seconds.
 const ROLLOUT: Duration = Duration::from_mins(1);
 
-/// Applies `manifests/install.yaml` with the [`CPU_REQUEST`] of the sandbox, and [`PROTECTION`] if
-/// Kubernetes has its kinds. Waits until two Pods are Ready.
+/// Installs the operator on the sandbox and waits until both Pods are Ready.
 ///
 /// # Errors
 /// If the API server refuses, or the Pods do not become Ready.
 pub(crate) async fn install_operator(sandbox: &Sandbox, client: &Client) -> Result<()> {
-    let manifest = std::fs::read_to_string(crate::root().join(MANIFEST))?;
-    apply_manifest(sandbox, &manifest.replace(CPU_REQUEST.0, CPU_REQUEST.1))?;
-    if has_admission_policies(client).await? {
-        apply_manifest(sandbox, &std::fs::read_to_string(crate::root().join(PROTECTION))?)?;
-    }
+    sandbox::operator::install(sandbox)?;
     scale_operator(client, 2).await
 }
 
@@ -66,17 +47,6 @@ pub(crate) async fn install_operator(sandbox: &Sandbox, client: &Client) -> Resu
 pub(crate) async fn has_admission_policies(client: &Client) -> Result<bool> {
     let served = client.list_api_group_resources(&ValidatingAdmissionPolicy::api_version(&())).await?;
     Ok(served.resources.iter().any(|resource| resource.kind == ValidatingAdmissionPolicy::kind(&())))
-}
-
-/// Applies a manifest with [`SANDBOX_IMAGE`] as the default, and takes over the fields of other
-/// field managers.
-///
-/// # Errors
-/// If the API server refuses.
-pub(crate) fn apply_manifest(sandbox: &Sandbox, manifest: &str) -> Result<()> {
-    let file = sandbox.instance().path("operator.yaml");
-    sandbox::instance::write_atomically(&file, manifest.replace(DEFAULT_IMAGE, SANDBOX_IMAGE).as_bytes())?;
-    sandbox.kubectl(["apply", "--server-side", "--force-conflicts", "-f", &file.to_string_lossy()]).map(drop)
 }
 
 /// Installs the operator on an existing cluster, and returns whether there was none before. An
@@ -180,9 +150,7 @@ fn image_of(deployment: &Deployment) -> String {
 /// # Errors
 /// If the Pods do not become Ready.
 pub(crate) async fn restart_operator(sandbox: &Sandbox, client: &Client) -> Result<()> {
-    let deployment = format!("deployment/{DEPLOYMENT}");
-    sandbox.kubectl(["rollout", "restart", "-n", NAMESPACE, &deployment])?;
-    sandbox.kubectl(["rollout", "status", "-n", NAMESPACE, &deployment, "--timeout=90s"])?;
+    sandbox::operator::restart(sandbox)?;
     scale_operator(client, 2).await
 }
 
@@ -245,6 +213,11 @@ pub(crate) async fn release_lease(client: &Client) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sandbox_knows_default_image() {
+        assert_eq!(sandbox::operator::DEFAULT_IMAGE, DEFAULT_IMAGE);
+    }
 
     #[test]
     fn the_kind_of_another_operator_is_left_alone() {

@@ -8,12 +8,13 @@ use futures::FutureExt;
 use kube::ResourceExt;
 use serde_json::json;
 
-use crate::external_cluster::{ExternalCluster, Options, WriteCheckerPod};
+use crate::external_cluster::{ExternalCluster, WriteCheckerPod};
 use crate::harness::context::TestContext;
 use crate::harness::load::write_load::{Load, never_below};
 use crate::harness::wait::eventually;
 use crate::scenarios::lifecycle::create;
 use crate::scenarios::scenario::Scenario;
+use sandbox::cli::ClusterOptions;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
@@ -29,10 +30,10 @@ const NO_IMAGE: &str = "localhost/no-such-ledger:1";
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("treats the sandbox as an external cluster")?;
-    let options = Options { kubeconfig: Some(sandbox.kubeconfig()), ..Options::default() };
+    let options = ClusterOptions { kubeconfig: Some(sandbox.kubeconfig()), ..ClusterOptions::default() };
     let external = ExternalCluster::open(options.clone(), &context.progress).await?;
     let without_image = ExternalCluster::open(
-        Options { ledger_image: Some(NO_IMAGE.to_owned()), ..options },
+        ClusterOptions { ledger_image: Some(NO_IMAGE.to_owned()), ..options },
         &context.progress,
     )
     .await?;

@@ -36,9 +36,7 @@ pub(crate) struct Plugin {
 /// # Errors
 /// If it does not compile.
 fn build() -> Result<PathBuf> {
-    let packages =
-        ["valkey-cluster-operator", "e2e", "kubectl-valkey"].into_iter().flat_map(|p| ["--package", p]);
-    let mut build = cargo_command(std::iter::once("build").chain(packages));
+    let mut build = cargo_command(["build", "--workspace"]);
     build.args(["--bin", "kubectl-valkey", "--message-format=json-render-diagnostics"]);
     images::executable_path(&run_for_stdout(&mut build, Duration::from_mins(10))?, "kubectl-valkey")
 }

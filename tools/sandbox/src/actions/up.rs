@@ -3,6 +3,7 @@
 
 use std::fmt::Display;
 use std::fs;
+use std::panic::resume_unwind;
 
 use anyhow::{Context as _, Result, bail};
 use jiff::Timestamp;
@@ -16,7 +17,6 @@ use crate::host::{cgroup, machine, network, sysctl};
 use crate::instance::{Instance, Machine, Shape};
 use crate::programs::image_archive::Archive;
 use crate::programs::kubernetes::{Kubernetes, Programs};
-use crate::programs::valkey_releases::valkey_roots;
 use crate::programs::{images, packages};
 use crate::progress::Progress;
 
@@ -31,6 +31,8 @@ pub struct UpOptions {
     pub kubernetes: Option<Kubernetes>,
     /// The address families. `None` means the existing ones, or IPv4 only.
     pub ip_family: Option<IpFamily>,
+    /// Skips the write checker's image, which takes minutes to compile.
+    pub operator_only: bool,
 }
 
 /// Creates a sandbox, repairs it after a crash, or adds workers.
@@ -43,7 +45,8 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     let _lock = instance.lock()?;
     let cache = Cache::open()?;
     let shape = decide(instance, options)?;
-    let kube = kubernetes(shape.kubernetes, &cache, progress)?;
+    let Artifacts { kube, third_party, own } =
+        prepare_artifacts(shape.kubernetes, options, &cache, progress)?;
     sysctl::save_values(instance)?;
     instance.set_shape(&shape)?;
     kube.link(&instance.path("bin"))?;
@@ -57,16 +60,14 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     std::thread::scope(|scope| {
         let api = scope.spawn(|| wait_for_api(instance, progress));
         // The kubelets wait for the API server and for these images.
-        let fixed = images::third_party_images(&cache, progress)
-            .and_then(|fixed| supply(instance, &workers, &fixed, progress));
+        let fixed = supply(instance, &workers, &third_party, progress);
         api.join().unwrap_or_else(|_| bail!("the thread that waits for the API server died"))?;
         fixed
     })?;
     std::thread::scope(|scope| {
-        let own = scope
-            .spawn(|| supply(instance, &workers, &images::build_own_images(&cache, progress)?, progress));
+        let own = scope.spawn(|| supply(instance, &workers, &own?, progress));
         finish(instance, &shape, &started, progress)?;
-        let own = own.join().unwrap_or_else(|_| bail!("the thread that builds the operator died"));
+        let own = own.join().unwrap_or_else(|_| bail!("the thread that imports the operator died"));
         own.context(
             "Kubernetes is up, but this repository's images are missing: run `cargo sandbox load` to retry",
         )
@@ -74,14 +75,34 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     Ok(shape)
 }
 
-/// Builds Kubernetes, and downloads the packages of Valkey at the same time: one needs the
-/// CPU, the other the network.
-fn kubernetes(version: Kubernetes, cache: &Cache, progress: &Progress) -> Result<Programs> {
+/// The binaries and images that a sandbox runs.
+struct Artifacts {
+    kube: Programs,
+    third_party: Vec<Archive>,
+    /// This repository's images. A compile error does not prevent Kubernetes from starting.
+    own: Result<Vec<Archive>>,
+}
+
+/// Downloads and compiles concurrently. Kubernetes starts afterwards, since it would slow the compiler down.
+fn prepare_artifacts(
+    version: Kubernetes,
+    options: UpOptions,
+    cache: &Cache,
+    progress: &Progress,
+) -> Result<Artifacts> {
     std::thread::scope(|scope| {
-        let fetched = scope.spawn(|| valkey_roots(cache, progress));
-        let kube = version.programs(cache, progress)?;
-        fetched.join().unwrap_or_else(|_| bail!("the thread that fetches Valkey died"))?;
-        Ok(kube)
+        let kube = scope.spawn(|| version.programs(cache, progress));
+        let third_party = scope.spawn(|| images::third_party_images(cache, progress));
+        let own = if options.operator_only {
+            images::build_operator_image(cache, progress).map(|image| vec![image])
+        } else {
+            images::build_own_images(cache, progress)
+        };
+        Ok(Artifacts {
+            kube: kube.join().unwrap_or_else(|panic| resume_unwind(panic))?,
+            third_party: third_party.join().unwrap_or_else(|panic| resume_unwind(panic))?,
+            own,
+        })
     })
 }
 

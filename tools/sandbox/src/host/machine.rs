@@ -134,6 +134,9 @@ pub(crate) fn own_program() -> Result<PathBuf> {
         .map(|dir| dir.join("sandbox"))
         .find(|path| path.is_file())
         .with_context(|| {
-            format!("there is no `sandbox` beside {}: cargo build -p xtask --bin sandbox", running.display())
+            format!(
+                "there is no `sandbox` beside {}: cargo build --workspace --bin sandbox",
+                running.display()
+            )
         })
 }

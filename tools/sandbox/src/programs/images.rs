@@ -32,6 +32,7 @@ pub const LEDGER: &str = "localhost/valkey-ledger:dev";
 pub const VALKEY: &str = "docker.io/valkey/valkey";
 /// The name of the images of Valkey with more files, such as modules.
 const EXTENDED_VALKEY: &str = "localhost/valkey-extended";
+const OPERATOR_BINARY: &str = "valkey-cluster-operator";
 const DNS: &str = "localhost/coredns:1";
 const DNS_PACKAGES: Packages = Packages { name: "coredns-package", specs: &["coredns==1.8.4"] };
 const METRICS: &str = "localhost/metrics-server:0.9.0";
@@ -94,18 +95,17 @@ pub fn metrics_server_image(cache: &Cache, progress: &Progress) -> Result<Archiv
 /// # Errors
 /// If they do not compile. The error contains the output of the compiler.
 pub fn build_own_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archive>> {
-    let step = progress.step("build operator and write checker");
-    let messages = cargo_build(&[], &step)?;
-    let operator = if std::env::var_os(RELEASE_BUILD).is_some() {
-        build_operator(Profile::Release, progress)?
-    } else {
-        executable_path(&messages, "valkey-cluster-operator")?
-    };
-    let ledger = executable_path(&messages, "ledger")?;
-    let operator = operator_image(&operator, cache)?;
-    let ledger = static_image("ledger", &[], &ledger, LEDGER, NONROOT, cache)?;
+    let operator = build_operator_image(cache, progress)?;
+    let step = progress.step("build the write checker");
+    let ledger = static_image("ledger", &[], &build_binary("ledger", &[], &step)?, LEDGER, NONROOT, cache)?;
     step.done("");
     Ok(vec![operator, ledger])
+}
+
+/// Builds the operator and returns its image.
+pub(crate) fn build_operator_image(cache: &Cache, progress: &Progress) -> Result<Archive> {
+    let profile = if std::env::var_os(RELEASE_BUILD).is_some() { Profile::Release } else { Profile::Dev };
+    operator_image(&build_operator(profile, progress)?, cache)
 }
 
 /// Environment variable that makes the sandbox run the release build of the operator, for measurements.
@@ -125,22 +125,21 @@ pub enum Profile {
 /// # Errors
 /// If it does not compile. The error contains the output of the compiler.
 pub fn build_operator(profile: Profile, progress: &Progress) -> Result<PathBuf> {
-    const NAME: &str = "valkey-cluster-operator";
-    let step = progress.step("build the operator to measure");
-    let messages = match profile {
-        Profile::Dev => cargo_build(&[], &step)?,
+    let step = progress.step("build the operator");
+    let binary = match profile {
+        Profile::Dev => build_binary(OPERATOR_BINARY, &[], &step)?,
         // As in the `Dockerfile`.
         Profile::Release => {
-            run_cargo(&["build", "--locked", "--release", "--package", NAME, "--bin", NAME], &step)?
+            run_cargo_build(OPERATOR_BINARY, &["--locked", "--release", "--package", OPERATOR_BINARY], &step)?
         }
     };
     step.done("");
-    executable_path(&messages, NAME)
+    Ok(binary)
 }
 
 /// Returns the image of the operator with this static program.
 pub(crate) fn operator_image(program: &Path, cache: &Cache) -> Result<Archive> {
-    static_image("valkey-cluster-operator", &[], program, OPERATOR, NONROOT, cache)
+    static_image(OPERATOR_BINARY, &[], program, OPERATOR, NONROOT, cache)
 }
 
 /// Builds the operator, into `target` if it is set, and returns the digest of its image. Does not
@@ -152,7 +151,7 @@ pub fn operator_digest(target: Option<&Path>, progress: &Progress) -> Result<Str
     let step = progress.step("build the operator once more");
     let target = target.map(|dir| dir.to_string_lossy().into_owned());
     let more: Vec<&str> = target.iter().flat_map(|dir| ["--target-dir", dir]).collect();
-    let operator = executable_path(&cargo_build(&more, &step)?, "valkey-cluster-operator")?;
+    let operator = build_binary(OPERATOR_BINARY, &more, &step)?;
     let dir = std::env::temp_dir().join(format!("operator-image-{}", std::process::id()));
     let made = operator_image(&operator, &Cache::at(&dir)?);
     fs::remove_dir_all(&dir)?;
@@ -307,26 +306,22 @@ pub(super) fn cached(
     Ok(Archive { names: facts.names, path: dir.join("image.tar"), digest: facts.digest })
 }
 
-/// Builds both programs and returns the messages of cargo. Both packages are named so that their
-/// dependencies have the same features as for this program. With other features they would be
-/// compiled a second time.
-fn cargo_build(more: &[&str], step: &Step) -> Result<String> {
-    let packages = ["build", "--package", "valkey-cluster-operator", "--package", "e2e"];
-    let programs = ["--bin", "valkey-cluster-operator", "--bin", "ledger"];
-    run_cargo(&[&packages, programs.as_slice(), more].concat(), step)
+/// Builds one of the workspace's binaries and returns its path. Selecting the entire workspace gives the
+/// dependencies the same features in every build, so they are compiled only once.
+fn build_binary(name: &str, options: &[&str], step: &Step) -> Result<PathBuf> {
+    run_cargo_build(name, &[&["--workspace"], options].concat(), step)
 }
 
-/// Runs a build and returns the messages of cargo.
-fn run_cargo(arguments: &[&str], step: &Step) -> Result<String> {
-    let mut build = cargo_command(arguments.iter().copied());
-    build.arg("--message-format=json-render-diagnostics");
+fn run_cargo_build(binary: &str, options: &[&str], step: &Step) -> Result<PathBuf> {
+    let mut build = cargo_command(["build", "--bin", binary, "--message-format=json-render-diagnostics"]);
+    build.args(options);
     let result = run_for_output(&mut build, CARGO, Some(step))?;
     if !result.status.success() {
         // The messages for users are on standard error; standard output is for this program.
         let said = String::from_utf8_lossy(&result.stderr);
         bail!("`{}` failed:\n{}", command_line(&build), last_lines(&said, COMPILER).join("\n"));
     }
-    Ok(String::from_utf8_lossy(&result.stdout).into_owned())
+    executable_path(&String::from_utf8_lossy(&result.stdout), binary)
 }
 
 /// Returns the path of a program from the messages of cargo.

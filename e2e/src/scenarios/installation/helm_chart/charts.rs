@@ -9,8 +9,9 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use valkey_cluster_operator::resources::labels::MANAGED_BY;
 
-use crate::harness::operator::operator_install::{NAMESPACE, PROTECTION};
+use crate::harness::operator::operator_install::NAMESPACE;
 use crate::scenarios::installation::helm::{CLUSTER, Helm, OPERATOR};
+use sandbox::operator::PROTECTION;
 
 /// Tells `helm template` of the kind that Kubernetes has from 1.30 on.
 const WITH_POLICIES: &str = "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy";

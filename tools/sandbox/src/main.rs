@@ -1,29 +1,26 @@
-//! The command line of `cargo sandbox` and `cargo ci`. The crate `start` builds and runs it.
+//! The `cargo sandbox` commands that manage a sandbox. The `start` package builds and runs this binary.
 
-use std::fmt::Display;
 use std::io::{BufRead as _, BufReader, ErrorKind, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Parser, Subcommand};
-use e2e::benchmark::{BenchmarkOptions, Table, run_benchmark};
-use e2e::external_cluster::Options;
-use e2e::scenarios::{self, Count, Suite, Target};
 use sandbox::address::Worker;
 use sandbox::build_cache::Cache;
+use sandbox::cli::{ClusterOptions, exit_code, print_line};
 use sandbox::progress::Progress;
-use sandbox::valkey_releases;
 use sandbox::{
-    DEFAULT_NAME, IpFamily, Kubernetes, Platform, Sandbox, UpOptions, images, init, logs, run_relay, suite,
+    DEFAULT_NAME, IpFamily, Kubernetes, Platform, Sandbox, UpOptions, demo, images, init, logs, run_relay,
+    suite, valkey_releases,
 };
-use xtask::ci;
 
 /// Run a local Kubernetes cluster with several worker nodes, in seconds.
 #[derive(Parser)]
 #[command(name = "cargo sandbox", version, arg_required_else_help = true)]
+#[command(subcommands = start::TEST_COMMANDS.map(|(name, about)| clap::Command::new(name).about(about)))]
 struct Arguments {
     /// Name of the sandbox, if there is more than one.
     #[arg(long, env = "SANDBOX_NAME", default_value = DEFAULT_NAME, global = true)]
@@ -82,60 +79,7 @@ enum Action {
     /// phase took.
     Demo {
         #[command(flatten)]
-        cluster: Options,
-    },
-    /// Run the named scenarios, or the entire suite, under a write load.
-    Test {
-        /// Scenarios to run; an unknown name lists them all.
-        #[arg(value_name = "SCENARIO")]
-        names: Vec<String>,
-        /// Test suite to run.
-        #[arg(long, value_enum, default_value = "ci")]
-        suite: Suite,
-        /// Use TLS in every cluster of every scenario.
-        #[arg(long)]
-        tls: bool,
-        /// Run up to this many scenarios at a time, each in its own sandbox: NAME, NAME-2, …
-        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=8))]
-        jobs: u8,
-        #[command(flatten)]
-        cluster: Options,
-    },
-    /// Inject rounds of random failures under a write load. Fails if the cluster does not fully
-    /// recover after a round, or loses a write that had reached two nodes.
-    Chaos {
-        /// Random seed; reuse it to reproduce a run.
-        #[arg(long)]
-        seed: Option<u64>,
-        /// Duration in minutes.
-        #[arg(long, default_value_t = 5)]
-        minutes: u64,
-        /// Replay only this round, counting from 1.
-        #[arg(long)]
-        round: Option<std::num::NonZeroUsize>,
-        /// Test only this cluster size, such as 2x0. Sizes other than 3x1 only get planned changes.
-        #[arg(long)]
-        shape: Option<scenarios::Size>,
-        /// Fill the nodes to their memory limit and overwrite their keys as fast as possible. Also
-        /// mix in drains, backups, pauses, balancing, quotas and a frozen operator, on four shapes.
-        #[arg(long)]
-        full: bool,
-    },
-    /// Benchmark failures and changes against baselines from the same run, and print a table. Fails
-    /// on a lost write, but not on a missed target.
-    Bench(BenchmarkOptions),
-    /// Validate a CRD against every supported Kubernetes version.
-    Crd {
-        /// A YAML or JSON file with one CRD.
-        #[arg(default_value = ci::CRD)]
-        file: PathBuf,
-    },
-    /// Run format checks, lints, tests and all scenarios, print the totals, and remove the sandbox.
-    Ci {
-        /// Run only formatting, lints, the tests that need no server, a short simulation and a few
-        /// scenarios.
-        #[arg(long)]
-        quick: bool,
+        cluster: ClusterOptions,
     },
     /// Disconnect a worker from the network; its Pods keep running.
     Cut {
@@ -171,13 +115,7 @@ enum Action {
 }
 
 fn main() -> ExitCode {
-    match run_action(Arguments::parse()) {
-        Ok(code) => code,
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    exit_code(run_action(Arguments::parse()))
 }
 
 fn run_action(arguments: Arguments) -> Result<ExitCode> {
@@ -185,7 +123,7 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
     let open = || Sandbox::open(&arguments.name);
     match arguments.action {
         Action::Up { workers, zones, kubernetes, ip_family } => {
-            let options = UpOptions { workers, zones, kubernetes, ip_family };
+            let options = UpOptions { workers, zones, kubernetes, ip_family, operator_only: false };
             let sandbox = Sandbox::up(&arguments.name, options, &progress)?;
             println!("{}", sandbox.status());
             println!(
@@ -211,43 +149,11 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
         }
         Action::Images { refresh } => show_images(refresh, &progress)?,
         Action::Demo { cluster } => {
-            let target = selected_target(&arguments.name, cluster)?;
-            new_runtime()?.block_on(scenarios::run_demo(&target, &progress))?;
-        }
-        Action::Test { names, suite, tls, jobs, cluster } => {
-            let targets = match selected_target(&arguments.name, cluster)? {
-                Target::Sandbox(name) => ci::sandbox_names(&name, jobs).map(Target::Sandbox).collect(),
-                Target::External(_) if jobs > 1 => {
-                    bail!("scenarios cannot share a cluster: omit --jobs")
-                }
-                other @ Target::External(_) => vec![other],
-            };
-            return report_count(
-                new_runtime()?.block_on(ci::test_scenarios(&targets, &names, suite, tls, &progress)),
+            ensure!(
+                !cluster.names_a_cluster()?,
+                "use `cargo sandbox demo` to run the demo on another cluster"
             );
-        }
-        Action::Chaos { seed, minutes, round, shape, full } => {
-            let seed = seed.unwrap_or_else(rand::random);
-            let play = scenarios::ChaosOptions { seed, minutes, round, shape, is_full: full };
-            let rounds = scenarios::run_chaos(&arguments.name, play, &progress);
-            return report_count(new_runtime()?.block_on(rounds));
-        }
-        Action::Bench(options) => {
-            let table = Table::default();
-            let count = new_runtime()?.block_on(run_benchmark(&arguments.name, &options, &table, &progress));
-            print_line(&table)?;
-            return report_count(count);
-        }
-        Action::Crd { file } => return report_count(ci::validate_crd(&file, &progress)),
-        Action::Ci { quick } => {
-            let (runtime, run) = (new_runtime()?, suite::Run::begin(&arguments.name));
-            return report_count(run.map(|_run| {
-                if quick {
-                    runtime.block_on(ci::run_quick(&arguments.name, &progress))
-                } else {
-                    runtime.block_on(ci::run_everything(&arguments.name, &progress))
-                }
-            }));
+            demo::run_on_sandbox(&arguments.name, &progress)?;
         }
         Action::Cut { worker } => open()?.cut(worker)?,
         Action::Heal { worker } => open()?.heal(worker)?,
@@ -258,30 +164,6 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
         Action::Relay => run_relay(&arguments.name)?,
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Returns the selected cluster, or the sandbox if none is selected.
-fn selected_target(name: &str, cluster: Options) -> Result<Target> {
-    Ok(if cluster.names_a_cluster()? { Target::External(cluster) } else { Target::Sandbox(name.to_owned()) })
-}
-
-fn new_runtime() -> Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_multi_thread().enable_all().build().context("no runtime")
-}
-
-/// Prints the count as the last line, even if nothing could start, and returns the exit status.
-fn report_count(result: Result<Count>) -> Result<ExitCode> {
-    let count = result.unwrap_or_else(|error| Count::failed(format!("{error:#}")));
-    print_line(&count)?;
-    Ok(if count.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// Prints a result. A reader that closes the pipe early (`| head`) is no error.
-fn print_line(text: impl Display) -> Result<()> {
-    match writeln!(std::io::stdout(), "{text}") {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
-        _ => Ok(()),
-    }
 }
 
 /// Returns the steps that took longest, for the user.

@@ -1,0 +1,60 @@
+//! Command-line code that the `sandbox` and `sandbox-tests` binaries share.
+
+use std::fmt::Display;
+use std::io::{ErrorKind, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Result, ensure};
+
+/// Selects a cluster, and the images that run there.
+#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
+pub struct ClusterOptions {
+    /// Kubeconfig context to use instead of the sandbox (read from KUBECONFIG or --kubeconfig).
+    #[arg(long, value_name = "NAME")]
+    pub context: Option<String>,
+    /// Path to the kubeconfig for a cluster to use instead of the sandbox.
+    #[arg(long, value_name = "PATH")]
+    pub kubeconfig: Option<PathBuf>,
+    /// Operator image to install, replacing any existing operator. By default, an existing operator
+    /// is left unchanged; if there is none, one is installed using the image in
+    /// manifests/install.yaml.
+    #[arg(long, value_name = "IMAGE")]
+    pub operator_image: Option<String>,
+    /// Write checker image [default: localhost/valkey-ledger:dev].
+    #[arg(long, value_name = "IMAGE")]
+    pub ledger_image: Option<String>,
+}
+
+impl ClusterOptions {
+    /// Whether a cluster other than the sandbox is selected.
+    ///
+    /// # Errors
+    /// If an image is given without a cluster.
+    pub fn names_a_cluster(&self) -> Result<bool> {
+        let named = self.context.is_some() || self.kubeconfig.is_some();
+        let image = self.operator_image.is_some() || self.ledger_image.is_some();
+        ensure!(
+            named || !image,
+            "--operator-image and --ledger-image are for a cluster of yours: name it with --context or --kubeconfig \
+             (the sandbox runs what is built here)"
+        );
+        Ok(named)
+    }
+}
+
+/// Prints a result. A reader that closes the pipe early (`| head`) is no error.
+pub fn print_line(text: impl Display) -> Result<()> {
+    match writeln!(std::io::stdout(), "{text}") {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Prints a command's error, if any, and returns its exit code.
+pub fn exit_code(result: Result<ExitCode>) -> ExitCode {
+    result.unwrap_or_else(|error| {
+        eprintln!("error: {error:#}");
+        ExitCode::FAILURE
+    })
+}
