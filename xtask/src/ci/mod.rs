@@ -145,7 +145,7 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
     let checked =
         block_in_place(|| beside.join()).unwrap_or_else(|_| Count::failed("checks: a panic".to_owned()));
     phases.add("scenarios and the checks beside them", scenario_time + began.elapsed(), checked);
-    phases.print_times_and_warnings()
+    phases.print_times()
 }
 
 /// Runs the checks that give an answer within minutes, also after a failure. Its sandbox is new,
