@@ -1,5 +1,6 @@
 # Tests that take too long for every change: every scenario as often as its measurements need,
-# three scenarios on the oldest supported Kubernetes, and 10,000 simulated runs.
+# four scenarios on the oldest supported Kubernetes, the CRD on every supported version, and
+# 10,000 simulated runs.
 name: nightly
 on:
   schedule:
@@ -18,6 +19,7 @@ jobs:
       - uses: ./.github/actions/sandbox
       - run: sudo env "PATH=$PATH" "HOME=$HOME" cargo sandbox up --kubernetes 1.29
       - run: sudo env "PATH=$PATH" "HOME=$HOME" cargo sandbox test create scale_shards resize drain
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" cargo sandbox crd
   full:
     runs-on: ubuntu-24.04
     timeout-minutes: 350

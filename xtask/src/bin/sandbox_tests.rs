@@ -9,6 +9,7 @@ use clap::{Parser, Subcommand};
 use e2e::benchmark::{BenchmarkOptions, Table, run_benchmark};
 use e2e::scenarios::{self, Count, Suite, Target};
 use sandbox::cli::{ClusterOptions, exit_code, print_line};
+use sandbox::crd::Versions;
 use sandbox::progress::Progress;
 use sandbox::{DEFAULT_NAME, suite};
 use xtask::ci;
@@ -119,7 +120,7 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
             print_line(&table)?;
             report_count(count)
         }
-        Action::Crd { file } => report_count(ci::validate_crd(&file, &progress)),
+        Action::Crd { file } => report_count(ci::validate_crd(&file, Versions::All, &progress)),
         Action::Ci { quick } => {
             let (runtime, run) = (new_runtime()?, suite::Run::begin(&arguments.name));
             report_count(run.map(|_run| {

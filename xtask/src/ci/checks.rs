@@ -1,5 +1,5 @@
-//! Runs the checks of `cargo ci` that need no Kubernetes: lints, tests, searches, and the CRD on
-//! every supported API server.
+//! Runs the checks of `cargo ci` that need no Kubernetes: lints, tests, searches, and CRD
+//! validation.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,7 +10,7 @@ use e2e::scenarios::Count;
 use sandbox::background::Background;
 use sandbox::build_cache::Cache;
 use sandbox::command::{cargo_command, last_lines, run_for_output};
-use sandbox::crd::{self, Answer};
+use sandbox::crd::{self, Answer, Versions};
 use sandbox::progress::Progress;
 use sandbox::{servers, valkey_releases};
 
@@ -84,16 +84,16 @@ fn run_check(what: &str, mut command: Command, progress: &Progress) -> Result<Co
     Ok(Count::failed(what.to_owned()))
 }
 
-/// Checks that the API server of every supported Kubernetes accepts this
+/// Checks that the API servers of these Kubernetes versions accept this
 /// `CustomResourceDefinition`. Each version counts as one check.
 ///
 /// # Errors
 /// If the code of the API servers cannot be built, or the file cannot be read.
-pub fn validate_crd(file: &Path, progress: &Progress) -> Result<Count> {
-    let step = progress.step(&format!("{} on every supported Kubernetes", file.display()));
+pub fn validate_crd(file: &Path, versions: Versions, progress: &Progress) -> Result<Count> {
+    let step = progress.step(&format!("validate {}", file.display()));
     let mut count = Count::default();
     let mut taken = Vec::new();
-    for Answer { version, refusal } in crd::validate_with_all(file, &Cache::open()?, progress)? {
+    for Answer { version, refusal } in crd::validate(file, versions, &Cache::open()?, progress)? {
         count.add(match refusal {
             None => {
                 taken.push(version);

@@ -15,6 +15,7 @@ use anyhow::Result;
 use e2e::scenarios::{self, Count, Outcome, Suite, Target, TestContext, TestResult, prepare_contexts};
 use sandbox::Sandbox;
 use sandbox::background::Background;
+use sandbox::crd::Versions;
 use sandbox::progress::Progress;
 use tokio::task::block_in_place;
 
@@ -121,7 +122,9 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
     phases.run("sandbox", || remove_sandboxes(names(), progress));
     phases.run("tools that the cache lacks", || tools::fill_cache(progress).map(|()| Count::default()));
     phases.run("formatting", || checks::check_formatting(progress));
-    phases.run("the CRD on every Kubernetes", || validate_crd(&crate::root().join(CRD), progress));
+    phases.run("CRD validation", || {
+        validate_crd(&crate::root().join(CRD), Versions::OldestAndNewest, progress)
+    });
     phases.run("tests compiled", || checks::compile_tests(progress));
     let background = Arc::new(Background::new(name));
     let beside = start_background_checks(Arc::clone(&background), progress.clone());

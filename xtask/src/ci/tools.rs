@@ -4,7 +4,7 @@
 use anyhow::Result;
 use sandbox::build_cache::Cache;
 use sandbox::progress::Progress;
-use sandbox::{crd, images, servers};
+use sandbox::{images, servers};
 
 /// Downloads or builds the programs of other projects that the suite runs, unless they are cached.
 ///
@@ -23,5 +23,5 @@ pub(crate) fn fill_cache(progress: &Progress) -> Result<()> {
     servers::redis_root(&cache, progress)?;
     servers::redis_8_program(&cache, progress)?;
     servers::rclone_program(&cache, progress)?;
-    crd::build_validators(&cache, progress)
+    Ok(())
 }

@@ -79,21 +79,27 @@ pub struct Answer {
     pub refusal: Option<String>,
 }
 
-/// Builds the validation of every supported version that is not in the cache.
-///
-/// # Errors
-/// If Go is missing or a build fails.
-pub fn build_validators(cache: &Cache, progress: &Progress) -> Result<()> {
-    RELEASES.iter().try_for_each(|release| golang::build_program(release, cache, progress).map(drop))
+/// The Kubernetes versions to validate with. Each takes about half a minute to build.
+#[derive(Clone, Copy, Debug)]
+pub enum Versions {
+    /// Every supported version.
+    All,
+    /// Only the two ends of the supported range.
+    OldestAndNewest,
 }
 
-/// Validates the file with every supported version, the oldest first.
+/// Validates the file with each version, oldest first.
 ///
 /// # Errors
 /// If Go is missing, a build fails, or the file cannot be read.
-pub fn validate_with_all(file: &Path, cache: &Cache, progress: &Progress) -> Result<Vec<Answer>> {
+pub fn validate(file: &Path, versions: Versions, cache: &Cache, progress: &Progress) -> Result<Vec<Answer>> {
     fs::File::open(file).with_context(|| format!("cannot read {}", file.display()))?;
-    RELEASES.iter().map(|release| ask(release, file, cache, progress)).collect()
+    let [oldest, .., newest] = &RELEASES;
+    let releases = match versions {
+        Versions::All => RELEASES.iter().collect(),
+        Versions::OldestAndNewest => vec![oldest, newest],
+    };
+    releases.into_iter().map(|release| ask(release, file, cache, progress)).collect()
 }
 
 fn ask(release: &GoProgram, file: &Path, cache: &Cache, progress: &Progress) -> Result<Answer> {
