@@ -18,7 +18,7 @@ const VALUE: &str = "written-through-one-node-and-read-through-another";
 /// If Kubernetes, the operator or the cluster does not start.
 pub fn run_on_sandbox(name: &str, progress: &Progress) -> Result<()> {
     let began = Instant::now();
-    let sandbox = Sandbox::up(name, UpOptions { operator_only: true, ..UpOptions::default() }, progress)?;
+    let sandbox = Sandbox::up(name, UpOptions { for_demo: true, ..UpOptions::default() }, progress)?;
     let up = ("operator compiled, sandbox up", began.elapsed());
     let (began, step) = (Instant::now(), progress.step("operator"));
     operator::deploy(&sandbox)?;

@@ -123,7 +123,7 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
     let open = || Sandbox::open(&arguments.name);
     match arguments.action {
         Action::Up { workers, zones, kubernetes, ip_family } => {
-            let options = UpOptions { workers, zones, kubernetes, ip_family, operator_only: false };
+            let options = UpOptions { workers, zones, kubernetes, ip_family, for_demo: false };
             let sandbox = Sandbox::up(&arguments.name, options, &progress)?;
             println!("{}", sandbox.status());
             println!(

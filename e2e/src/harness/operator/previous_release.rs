@@ -128,6 +128,7 @@ fn build(
         compile.arg("--release");
     } else if [GUARANTEES_BASELINE.commit, CHANGES_BASELINE.commit].contains(&commit) {
         // A baseline needs the same development profile as this operator.
+        use_current_profiles(&source)?;
         copy_compiled_libraries(&target, &step)?;
         // Together with this package, the libraries have the same features as the copies.
         compile.args(["--package", "e2e"]);
@@ -148,6 +149,17 @@ fn build(
     std::fs::remove_dir_all(&target)?;
     step.done("");
     Ok(())
+}
+
+/// Replaces the build profiles, which are at the end of `Cargo.toml`, with this checkout's profiles.
+fn use_current_profiles(source: &Path) -> Result<()> {
+    const FIRST_PROFILE: &str = "[profile.dev]";
+    let manifest = source.join("Cargo.toml");
+    let earlier = std::fs::read_to_string(&manifest)?;
+    let current = std::fs::read_to_string(crate::root().join("Cargo.toml"))?;
+    let (packages, _) = earlier.split_once(FIRST_PROFILE).context("the earlier Cargo.toml has no profile")?;
+    let (_, profiles) = current.split_once(FIRST_PROFILE).context("Cargo.toml has no profile")?;
+    Ok(std::fs::write(manifest, [packages, FIRST_PROFILE, profiles].concat())?)
 }
 
 /// Copies the libraries of the running binary's build, most of which recent releases share. In one

@@ -31,8 +31,8 @@ pub struct UpOptions {
     pub kubernetes: Option<Kubernetes>,
     /// The address families. `None` means the existing ones, or IPv4 only.
     pub ip_family: Option<IpFamily>,
-    /// Skips the write checker's image, which takes minutes to compile.
-    pub operator_only: bool,
+    /// Builds the operator without optimisation and skips the write checker, which saves minutes.
+    pub for_demo: bool,
 }
 
 /// Creates a sandbox, repairs it after a crash, or adds workers.
@@ -93,8 +93,8 @@ fn prepare_artifacts(
     std::thread::scope(|scope| {
         let kube = scope.spawn(|| version.programs(cache, progress));
         let third_party = scope.spawn(|| images::third_party_images(cache, progress));
-        let own = if options.operator_only {
-            images::build_operator_image(cache, progress).map(|image| vec![image])
+        let own = if options.for_demo {
+            images::build_operator_image(images::Profile::Demo, cache, progress).map(|image| vec![image])
         } else {
             images::build_own_images(cache, progress)
         };

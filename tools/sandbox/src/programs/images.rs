@@ -95,16 +95,16 @@ pub fn metrics_server_image(cache: &Cache, progress: &Progress) -> Result<Archiv
 /// # Errors
 /// If they do not compile. The error contains the output of the compiler.
 pub fn build_own_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archive>> {
-    let operator = build_operator_image(cache, progress)?;
+    let operator = build_operator_image(Profile::Dev, cache, progress)?;
     let step = progress.step("build the write checker");
     let ledger = static_image("ledger", &[], &build_binary("ledger", &[], &step)?, LEDGER, NONROOT, cache)?;
     step.done("");
     Ok(vec![operator, ledger])
 }
 
-/// Builds the operator and returns its image.
-pub(crate) fn build_operator_image(cache: &Cache, progress: &Progress) -> Result<Archive> {
-    let profile = if std::env::var_os(RELEASE_BUILD).is_some() { Profile::Release } else { Profile::Dev };
+/// Builds the operator and returns its image. [`RELEASE_BUILD`] overrides the profile.
+pub(crate) fn build_operator_image(profile: Profile, cache: &Cache, progress: &Progress) -> Result<Archive> {
+    let profile = if std::env::var_os(RELEASE_BUILD).is_some() { Profile::Release } else { profile };
     operator_image(&build_operator(profile, progress)?, cache)
 }
 
@@ -114,6 +114,8 @@ const RELEASE_BUILD: &str = "VALKEY_SANDBOX_RELEASE";
 /// A profile of cargo.
 #[derive(Clone, Copy, Debug)]
 pub enum Profile {
+    /// The build that compiles fastest. It is too slow for backups of real data.
+    Demo,
     /// The build that tests and scenarios use.
     Dev,
     /// The build of the published image.
@@ -127,6 +129,7 @@ pub enum Profile {
 pub fn build_operator(profile: Profile, progress: &Progress) -> Result<PathBuf> {
     let step = progress.step("build the operator");
     let binary = match profile {
+        Profile::Demo => build_binary(OPERATOR_BINARY, &["--config", "tools/sandbox/demo.toml"], &step)?,
         Profile::Dev => build_binary(OPERATOR_BINARY, &[], &step)?,
         // As in the `Dockerfile`.
         Profile::Release => {
