@@ -1,4 +1,4 @@
-//! Names and paths of one sandbox. Two sandboxes never share any of them.
+//! A sandbox's names and paths, which never collide with another sandbox's.
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use crate::address::{IpFamily, Worker};
 use crate::programs::kubernetes::Kubernetes;
 
-/// An environment variable of all processes that the sandbox starts, with the value
-/// `<instance>/<machine>`. It identifies them even if every file of the sandbox is lost.
+/// The marker environment variable, set to `<instance>/<machine>` on every process that the sandbox
+/// starts. It identifies those processes even if the sandbox's files are gone.
 pub const MARK: &str = "VALKEY_SANDBOX_MACHINE";
 /// The parent cgroup of all instances.
 pub const CGROUP: &str = "valkey-sandbox";
-/// The maximum length of a name. It is part of the names of network namespaces and of socket paths,
-/// which have at most 108 bytes.
+/// Maximum sandbox name length. The name appears in network namespace names and in socket paths, which
+/// are limited to 108 bytes.
 const LONGEST: usize = 20;
 
 /// One sandbox: its name and its directory.
@@ -32,7 +32,7 @@ pub enum Machine {
     Control,
     /// containerd, kubelet, kube-proxy and the pods.
     Worker(Worker),
-    /// Clients outside Kubernetes. It has only a network, and no init process.
+    /// Clients outside Kubernetes. This machine is only a network namespace, with no init process.
     Outside,
 }
 
@@ -46,7 +46,7 @@ impl std::fmt::Display for Machine {
     }
 }
 
-/// The options of `up`, stored for other commands and for a repeated `up`.
+/// The configuration chosen by `up`, saved for later commands.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shape {
     /// The number of workers.
@@ -55,7 +55,7 @@ pub struct Shape {
     pub zones: u8,
     /// The port of the API server on 127.0.0.1.
     pub port: u16,
-    /// The version of Kubernetes.
+    /// The Kubernetes version.
     #[serde(default)]
     pub kubernetes: Kubernetes,
     /// The address families of machines, Pods and Services.
@@ -79,52 +79,52 @@ impl Instance {
         Ok(Self { name: name.to_owned(), dir: base.join(name) })
     }
 
-    /// Returns its name.
+    /// Returns the sandbox's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Returns its directory.
+    /// Returns the sandbox's state directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Returns a path in its directory.
+    /// Returns a path inside the state directory.
     pub fn path(&self, below: impl AsRef<Path>) -> PathBuf {
         self.dir.join(below)
     }
 
-    /// Returns the directory of a worker.
+    /// Returns a worker's directory.
     pub fn worker(&self, worker: Worker) -> PathBuf {
         self.dir.join(worker.to_string())
     }
 
-    /// Returns the log file of a service of a machine.
+    /// Returns the log file for a machine's service.
     pub fn log(&self, machine: Machine, service: &str) -> PathBuf {
         self.dir.join("log").join(format!("{machine}-{service}.log"))
     }
 
-    /// Returns the audit log of the API server, which has one JSON event per line.
+    /// Returns the API server's audit log, which has one JSON event per line.
     pub fn audit_log(&self) -> PathBuf {
         self.dir.join("log/audit.log")
     }
 
-    /// Returns the kubeconfig for programs outside the namespaces of the sandbox.
+    /// Returns the kubeconfig for processes on the host.
     pub fn kubeconfig(&self) -> PathBuf {
         self.dir.join("kubeconfig")
     }
 
-    /// Returns the common prefix of the names of its network namespaces.
+    /// Returns the name prefix of the sandbox's network namespaces.
     pub fn netns_prefix(&self) -> String {
         format!("vs-{}-", self.name)
     }
 
-    /// Returns the name of the network namespace of a machine.
+    /// Returns the name of a machine's network namespace.
     pub fn netns(&self, machine: Machine) -> String {
         format!("{}{machine}", self.netns_prefix())
     }
 
-    /// Returns the path at which that namespace is mounted.
+    /// Returns the mount path of a machine's network namespace.
     pub fn netns_path(&self, machine: Machine) -> PathBuf {
         netns_dir().join(self.netns(machine))
     }
@@ -134,22 +134,23 @@ impl Instance {
         format!("{}/{part}", self.name)
     }
 
-    /// Returns its cgroup, relative to the root of each hierarchy.
+    /// Returns the sandbox's cgroup path, relative to each hierarchy's root.
     pub fn cgroup(&self) -> PathBuf {
         Path::new(CGROUP).join(&self.name)
     }
 
-    /// Returns the file that exists as soon as the API server answers. The machines wait for it.
+    /// Returns the marker file that is created once the API server is ready. Dependent services wait
+    /// for it.
     pub fn api_ready(&self) -> PathBuf {
         self.dir.join("api-ready")
     }
 
-    /// Returns the file that exists as soon as a worker has its images.
+    /// Returns the marker file that is created once a worker's images are imported.
     pub fn images_ready(&self, worker: Worker) -> PathBuf {
         self.worker(worker).join("images-ready")
     }
 
-    /// Returns the shape of an existing sandbox; `None` if there is none with this name.
+    /// Returns the saved configuration, or `None` if the sandbox does not exist.
     ///
     /// # Errors
     /// If the file exists but cannot be read.
@@ -164,7 +165,7 @@ impl Instance {
         }
     }
 
-    /// Stores the shape.
+    /// Saves the configuration.
     ///
     /// # Errors
     /// If the file cannot be written.
@@ -192,7 +193,7 @@ impl Instance {
     }
 }
 
-/// Returns the directory of named network namespaces, by the convention of iproute2.
+/// Returns the directory where iproute2 mounts named network namespaces.
 pub fn netns_dir() -> &'static Path {
     Path::new("/run/netns")
 }

@@ -1,14 +1,13 @@
-//! The sandbox: a real Kubernetes with several workers on one Linux machine, without a container
-//! engine.
+//! The sandbox: a real multi-node Kubernetes cluster on one Linux host, without a container engine.
 //!
 //! * `address`, `instance`: addresses, names and paths
-//! * `programs`: builds or downloads programs and images
+//! * `programs`: builds or downloads binaries and images
 //! * `host`: machines, each a set of namespaces with an init process
 //! * `components`: Kubernetes on these machines
-//! * `actions`: the commands of the user
+//! * `actions`: the `cargo sandbox` subcommands
 //! * `operator`, `demo`: install the operator and a sample cluster
 //!
-//! [`Sandbox`] is the interface for programs. Its functions block unless they are `async`.
+//! [`Sandbox`] is the library's entry point. Its methods block unless they are `async`.
 
 pub mod build_cache;
 pub mod cli;
@@ -61,10 +60,10 @@ pub use start::{cargo_for, root};
 
 /// The default name of a sandbox.
 pub const DEFAULT_NAME: &str = "default";
-/// The time-out of a kubectl command of a program. Users start a long `kubectl get --watch`
-/// themselves.
+/// Timeout for [`Sandbox::kubectl`]. It does not apply to interactive commands, such as
+/// `kubectl get --watch`.
 const KUBECTL: Duration = Duration::from_mins(5);
-/// The time-out for connecting to a Pod, which normally answers at once.
+/// Timeout for connecting to a Pod, which normally responds immediately.
 const CONNECT: Duration = Duration::from_secs(5);
 
 /// A running sandbox.
@@ -107,8 +106,7 @@ impl Sandbox {
         down::remove_sandbox(&Instance::named(name)?, progress)
     }
 
-    /// Returns everything that the kernel still has of this sandbox, as short phrases. Empty after
-    /// `down`.
+    /// Describes each of the sandbox's remaining kernel resources. Empty after `down`.
     ///
     /// # Errors
     /// If the name is invalid.
@@ -121,18 +119,18 @@ impl Sandbox {
         &self.instance
     }
 
-    /// Returns its number of workers and zones, its port and its version of Kubernetes.
+    /// Returns the sandbox's configuration: worker and zone counts, port and Kubernetes version.
     pub fn shape(&self) -> &Shape {
         &self.shape
     }
 
-    /// Returns its workers.
+    /// Returns the sandbox's workers.
     pub fn workers(&self) -> impl Iterator<Item = Worker> + Clone + use<> {
         Worker::first(self.shape.workers)
     }
 
-    /// Creates a client with administrator permissions that uses the relay on 127.0.0.1. It does not
-    /// retry and has no time-out for replies.
+    /// Creates an admin client that connects through the relay on 127.0.0.1, with no retries or
+    /// response timeout.
     ///
     /// # Errors
     /// If the kubeconfig cannot be read.
@@ -140,7 +138,7 @@ impl Sandbox {
         cluster::admin_client(&self.instance).await
     }
 
-    /// Returns the kubeconfig for programs on this machine.
+    /// Returns the kubeconfig for processes on the host.
     pub fn kubeconfig(&self) -> PathBuf {
         self.instance.kubeconfig()
     }
@@ -162,7 +160,7 @@ impl Sandbox {
         crate::command::stdout_of_success(&command, &output)
     }
 
-    /// Returns the command line with which a user runs kubectl against this sandbox.
+    /// Returns the command line that a user would type to run kubectl against this sandbox.
     pub fn kubectl_words(&self) -> String {
         match self.instance.name() {
             DEFAULT_NAME => "cargo sandbox kubectl".to_owned(),
@@ -170,23 +168,23 @@ impl Sandbox {
         }
     }
 
-    /// Returns a command for kubectl as administrator, to which arguments can be added.
+    /// Returns a kubectl command with admin credentials and no arguments.
     pub fn kubectl_command(&self) -> Command {
         kubectl::admin_command(&self.instance)
     }
 
-    /// Returns a command that runs in the network of the control plane, which reaches every Pod and
-    /// worker by address. It uses the files and process ids of the host. `down` kills what is still
-    /// running there.
+    /// Returns a command that runs in the control plane's network, where every Pod and worker is
+    /// reachable by IP. It shares the host's file system and PID namespace. `down` kills it if it is
+    /// still running.
     pub fn command_in_control(&self, program: impl AsRef<OsStr>) -> Command {
         network::command_inside(&self.instance, Machine::Control, program)
     }
 
-    /// Returns a command that runs in the network of a worker and reaches Pods and Services by
-    /// name. It uses the other files and the process ids of the host.
+    /// Returns a command that runs in a worker's network and uses cluster DNS. It otherwise shares the
+    /// host's file system and PID namespace.
     ///
     /// # Errors
-    /// If the configuration of the resolver cannot be written.
+    /// If `resolv.conf` cannot be written.
     pub fn command_in_worker(&self, worker: Worker, program: impl AsRef<OsStr>) -> Result<Command> {
         network::inside_with_names(&self.instance, self.known(worker)?, program)
     }
@@ -200,7 +198,8 @@ impl Sandbox {
         relay::connect_inside(self.instance.clone(), Machine::Control, address, CONNECT).await
     }
 
-    /// As [`Sandbox::connect`], from a worker. Its own Pods stay reachable while it is cut off.
+    /// Like [`Sandbox::connect`], but from a worker. This reaches the worker's own Pods even while it
+    /// is partitioned.
     ///
     /// # Errors
     /// If there is no such worker, or the address does not answer within five seconds.
@@ -209,7 +208,7 @@ impl Sandbox {
         relay::connect_inside(self.instance.clone(), machine, address, CONNECT).await
     }
 
-    /// Assigns this address to the next Pod of the worker, if it is free.
+    /// Makes the worker assign this address to its next Pod, if it is free.
     ///
     /// # Errors
     /// If the state of the worker's address allocator cannot be written.
@@ -233,8 +232,8 @@ impl Sandbox {
         Ok(count)
     }
 
-    /// Puts another static program into the image of the operator, until the next `up` or `load`.
-    /// Returns the number of imports. Pods that are running keep their program.
+    /// Replaces the operator image's binary with this static binary, until the next `up` or `load`.
+    /// Running Pods are unaffected. Returns the number of imports.
     ///
     /// # Errors
     /// If the program cannot be read, or an import fails.
@@ -243,8 +242,8 @@ impl Sandbox {
         self.import_into_running_workers(&[images::operator_image(program, &Cache::open()?)?])
     }
 
-    /// Gives the workers an image of a series of Valkey, such as `9.1`, that has more files by
-    /// their absolute paths. Returns the name of the image.
+    /// Loads an image of a Valkey series, such as `9.1`, with extra `files` keyed by absolute path.
+    /// Returns the image name.
     ///
     /// # Errors
     /// If there is no such series, or an import fails.
@@ -277,7 +276,7 @@ impl Sandbox {
         addons::apply_metrics(&self.instance)
     }
 
-    /// Imports the image of `HAProxy`, which the sample of the gateway needs.
+    /// Imports the `HAProxy` image that the gateway sample needs.
     ///
     /// # Errors
     /// If its packages cannot be downloaded, or a worker cannot import it.
@@ -295,7 +294,7 @@ impl Sandbox {
         PolicyEnforcer::start(&self.instance, &program, self.workers().map(Machine::Worker))
     }
 
-    /// Makes the network behave like that of another platform.
+    /// Imitates another platform's networking.
     ///
     /// # Errors
     /// If the host or the Kubernetes version does not support it.
@@ -303,7 +302,7 @@ impl Sandbox {
         imitate::imitate(&self.instance, &self.shape, platform, progress)
     }
 
-    /// Returns the network of a client outside Kubernetes, and creates it if it is missing.
+    /// Returns the network for clients outside Kubernetes, creating it if necessary.
     ///
     /// # Errors
     /// If `ip` fails.
@@ -311,8 +310,7 @@ impl Sandbox {
         Outside::create_missing(&self.instance)
     }
 
-    /// Returns the CPU time in seconds that the containers of a Pod (by its UID) have used on
-    /// a worker, as the kernel measures it.
+    /// Returns the CPU seconds used by the Pod with this UID, read from its cgroup.
     ///
     /// # Errors
     /// If the Pod has no cgroup on this worker.
@@ -320,19 +318,20 @@ impl Sandbox {
         cgroup::pod_cpu_seconds(&self.instance, self.known(worker)?, uid)
     }
 
-    /// Returns what the kernel knows about the memory of a Pod (by its UID); `None` if the Pod does
-    /// not run on this worker.
+    /// Returns the cgroup memory statistics of the Pod with this UID, or `None` if it is not running on
+    /// this worker.
     pub fn pod_memory(&self, worker: Worker, uid: &str) -> Option<PodMemory> {
         cgroup::pod_memory(&self.instance, worker, uid)
     }
 
-    /// Kills the containers of Pods that no longer exist. After a forced deletion, a kubelet lets
-    /// them run for the grace period with which it has begun.
+    /// Kills the containers of Pods that no longer exist. After a forced deletion, the kubelet would
+    /// let them run out their original grace period.
     ///
     /// # Errors
     /// If the Pods cannot be listed, or a process survives.
     pub fn kill_deleted_pods(&self) -> Result<()> {
-        // First, so that the list has every Pod that is created meanwhile.
+        // Read the cgroups before listing the Pods, so that a Pod created in between is not mistaken
+        // for deleted.
         let running: Vec<_> = Worker::first(self.shape.workers)
             .flat_map(|worker| cgroup::pod_cgroups(&self.instance, worker))
             .collect();
@@ -370,8 +369,8 @@ pub fn install_packages(progress: &Progress) -> Result<()> {
     packages::install_missing(progress)
 }
 
-/// Returns the program and the first arguments that run the kubectl of the sandbox, which is
-/// downloaded or built if it is not in the cache.
+/// Returns the binary and leading arguments for running the sandbox's kubectl, downloading or building
+/// it if it is not cached.
 ///
 /// # Errors
 /// If Go is missing or the build fails.

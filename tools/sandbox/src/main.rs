@@ -166,7 +166,7 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the steps that took longest, for the user.
+/// Formats the slowest steps for display.
 fn longest_steps(progress: &Progress) -> String {
     let mut steps = progress.finished();
     steps.sort_by_key(|(_, took)| std::cmp::Reverse(*took));
@@ -174,7 +174,8 @@ fn longest_steps(progress: &Progress) -> String {
     shown.collect::<Vec<_>>().join(", ")
 }
 
-/// Replaces this process by another program, with its terminal and its exit status.
+/// Replaces this process with the command (`exec`), which inherits the terminal and determines the exit
+/// status.
 fn replace_process(command: &mut Command) -> Result<()> {
     Err(command.exec()).with_context(|| format!("cannot run {}", sandbox::command::command_line(command)))
 }

@@ -1,5 +1,4 @@
-//! Shows the progress of long operations: spinners on a terminal, lines with a time stamp
-//! otherwise.
+//! Shows the progress of long operations, as spinners on a terminal and as timestamped lines otherwise.
 //!
 //! Everything that takes longer than a second is a [`Step`] of a [`Progress`]. All output goes to
 //! standard error.
@@ -11,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
-/// The time between two lines about a running step if there is no terminal.
+/// Minimum interval between a step's progress lines when there is no terminal.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 /// The refresh interval of the spinner.
 const TICK: Duration = Duration::from_millis(120);
@@ -37,14 +36,13 @@ impl Default for Progress {
 }
 
 impl Progress {
-    /// Creates one that shows spinners if standard error is a terminal, and lines otherwise.
+    /// Creates a reporter that shows spinners if stderr is a terminal, and plain lines otherwise.
     pub fn new() -> Self {
         let terminal = std::io::stderr().is_terminal().then(MultiProgress::new);
         Self::with(terminal, false)
     }
 
-    /// Creates one that shows nothing, for tests and for callers that report the progress
-    /// themselves.
+    /// Creates a silent reporter, for tests and for callers that show their own progress.
     pub fn hidden() -> Self {
         Self::with(None, true)
     }
@@ -60,7 +58,7 @@ impl Progress {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Begins a step, which [`Step::done`] ends. A step that is dropped earlier is shown as failed.
+    /// Starts a step. If it is dropped before [`Step::done`] is called, it is shown as failed.
     pub fn step(&self, name: &str) -> Step {
         let bar = self.inner.terminal.as_ref().map(|all| {
             let bar = all.add(ProgressBar::new_spinner());
@@ -91,17 +89,17 @@ impl Progress {
         }
     }
 
-    /// Returns how long the command has compiled before this program started.
+    /// Returns how long the launcher spent compiling before this process started.
     pub fn compile_time(&self) -> Duration {
         self.inner.compiled
     }
 
-    /// Returns the time since the start of the command, with the time to compile.
+    /// Returns the time since the command was launched, including compile time.
     pub fn elapsed(&self) -> Duration {
         self.inner.compiled + self.inner.started.elapsed()
     }
 
-    /// Returns the finished steps with their durations, in the order in which they ended.
+    /// Returns the successful steps and their durations, in order of completion.
     pub fn finished(&self) -> Vec<(String, Duration)> {
         self.inner.done.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

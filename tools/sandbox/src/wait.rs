@@ -1,5 +1,4 @@
-//! Waits for conditions with a time-out. The error contains the condition and the reason why it is
-//! not met.
+//! Polls a condition until a timeout. The error names the condition and says why it was not met.
 
 use std::time::{Duration, Instant};
 
@@ -7,22 +6,21 @@ use anyhow::{Context as _, Result};
 
 use crate::progress::Step;
 
-/// The polling interval. A condition costs at most a system call or a request on the loopback
-/// interface.
+/// The polling interval. Checks are cheap: at most a system call or a loopback request.
 const POLL: Duration = Duration::from_millis(50);
 
 /// Waits until `ready` succeeds.
 ///
 /// # Errors
-/// After `limit`: the last error of `ready`, and what was waited for.
+/// If `limit` elapses. The error includes `what` and the last error from `ready`.
 pub fn wait_for<T>(what: &str, limit: Duration, ready: impl FnMut() -> Result<T>) -> Result<T> {
     wait(what, limit, None, ready)
 }
 
-/// As [`wait_for`], and shows the reason for the wait in `step`.
+/// Like [`wait_for`], but also shows the reason for the wait in `step`.
 ///
 /// # Errors
-/// As [`wait_for`].
+/// See [`wait_for`].
 pub fn wait_shown<T>(
     what: &str,
     limit: Duration,

@@ -13,9 +13,9 @@ pub const TEST_COMMANDS: [(&str, &str); 5] = [
     ("ci", "Run everything that continuous integration runs"),
 ];
 
-/// Returns the root of this repository: the directory with `Cargo.lock` above the package that cargo
-/// runs. The path at build time is not enough, because several clones with a shared target directory
-/// can use the same compiled program.
+/// Returns the repository root: the nearest ancestor of the running package that contains `Cargo.lock`.
+/// The compile-time path is only a fallback, because clones that share a target directory can share a
+/// binary.
 pub fn root() -> PathBuf {
     let built = env!("CARGO_MANIFEST_DIR");
     let runs = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| built.into());
@@ -23,25 +23,25 @@ pub fn root() -> PathBuf {
     here.ancestors().find(|folder| folder.join("Cargo.lock").is_file()).unwrap_or(here).to_owned()
 }
 
-/// Variable that makes [`cargo`] compile the packages of this repository with optimisation. Set for
-/// `cargo ci` and the full suite, which compute for longer than that takes.
+/// Environment variable that makes [`cargo`] optimise this repository's packages. It is set for
+/// `cargo ci` and the full suite, which run long enough to repay the extra compile time.
 pub const OPTIMISED: &str = "VALKEY_SANDBOX_OPTIMISED";
-/// The packages that compute, with their `opt-level`. `Cargo.toml` says why they are not optimised
-/// otherwise. Simulated runs take 1.7 times as long at level 1 as at level 3.
+/// The CPU-intensive packages and their `opt-level`. `Cargo.toml` explains why they are not optimised
+/// by default. Simulated runs take 1.7 times as long at level 1 as at level 3.
 const COMPUTING: [(&str, u8); 4] =
     [("valkey-cluster-core", 3), ("simulation", 3), ("valkey-cluster-operator", 1), ("testkit", 1)];
-/// Their other settings. They have no `debug_assert!` and no unsafe code, so debug assertions would
-/// only check the unsafe code of the standard library. Overflows still panic.
+/// Other profile settings for the CPU-intensive packages. They have no `debug_assert!` or unsafe code,
+/// so debug assertions would only check the standard library. Overflows still panic.
 const COMPUTING_SETTINGS: [&str; 3] = ["codegen-units=2", "debug-assertions=false", "overflow-checks=true"];
 
-/// Returns a command for the cargo that runs this program, in the root of the repository. Removes
-/// the package variables that `cargo run` sets: build scripts read them, and their dependents would
-/// be compiled again.
+/// Returns a `cargo` command that runs in the repository root, using the cargo that launched this
+/// process. The package variables set by `cargo run` are removed, because build scripts read them and
+/// would trigger rebuilds.
 pub fn cargo() -> Command {
     cargo_for(std::env::var_os(OPTIMISED).is_some())
 }
 
-/// Like [`cargo`], with optimisation or without, whatever the environment says.
+/// Like [`cargo`], but `optimised` overrides the environment variable.
 pub fn cargo_for(optimised: bool) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root());
@@ -57,8 +57,8 @@ pub fn cargo_for(optimised: bool) -> Command {
     command
 }
 
-/// Sets the profile of a build that is used once and for long: the libraries that compute are
-/// optimised, and nothing is prepared for a debugger or for a later build.
+/// Configures a one-off build for a long run: optimises the CPU-intensive libraries, and disables debug
+/// information and incremental compilation.
 fn optimise(cargo: &mut Command) {
     for (package, level) in COMPUTING {
         let level = format!("opt-level={level}");
@@ -70,10 +70,10 @@ fn optimise(cargo: &mut Command) {
     cargo.env("RUSTC_WORKSPACE_WRAPPER", root().join("tools/start/rustc"));
 }
 
-/// Variable in which the `start` program passes on how long it has compiled, in milliseconds.
+/// Environment variable in which the launcher reports the compile time, in milliseconds.
 pub const COMPILE_MS: &str = "VALKEY_SANDBOX_COMPILE_MS";
 
-/// Returns how long the command has compiled before this program started; zero if it is not known.
+/// Returns how long the launcher spent compiling before this process started, or zero if unknown.
 pub fn compile_time() -> Duration {
     Duration::from_millis(std::env::var(COMPILE_MS).ok().and_then(|text| text.parse().ok()).unwrap_or(0))
 }

@@ -143,7 +143,7 @@ fn new_runtime() -> Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build().context("no runtime")
 }
 
-/// Prints the count as the last line, even if nothing could start, and returns the exit status.
+/// Prints the test totals as the last line, even if setup failed, and returns the exit status.
 fn report_count(result: Result<Count>) -> Result<ExitCode> {
     let count = result.unwrap_or_else(|error| Count::failed(format!("{error:#}")));
     print_line(&count)?;

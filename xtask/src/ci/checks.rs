@@ -1,4 +1,4 @@
-//! Runs the checks of `cargo ci` that need no Kubernetes: lints, tests, searches, and CRD
+//! Runs the `cargo ci` checks that do not need Kubernetes: lints, tests, simulation searches and CRD
 //! validation.
 
 use std::path::{Path, PathBuf};
@@ -16,26 +16,25 @@ use sandbox::{servers, valkey_releases};
 
 use crate::ci::libtest::{count_results, failed_programs};
 
-/// The CRD, which every supported Kubernetes has to accept. A test of the operator compares it with
-/// the Rust types.
+/// The CRD file, which every supported Kubernetes version must accept. A separate test keeps it in sync
+/// with the Rust types.
 pub const CRD: &str = "crds/valkeyclusters.valkey.io.yaml";
-/// Number of random runs of the simulated world in this suite.
+/// Number of random simulation runs in `cargo ci`.
 const RUNS: &str = "300";
 /// Number of random runs in `cargo ci --quick`.
 const QUICK_RUNS: &str = "60";
-/// What the names of the tests that need Redis 8 have in them.
+/// The name filter for tests that need Redis 8.
 const REDIS_8: &str = "redis_8";
-/// The test program of the searches.
+/// The test binary that contains the simulation searches.
 const SEARCH: &str = "simulation";
-/// The test that makes the random runs.
+/// The test that performs the random simulation runs.
 const RANDOM_RUNS: &str = "random_runs::every_run_ends_well";
-/// The test of the CPU time of a plan. Its limits need the optimised build of the whole suite.
+/// The planner's CPU time test. Its limits assume the full suite's optimised build.
 const PLANNER_COST: &str = "planner_cost::planning_grows";
-/// The tests that search random runs for the damage without each protection. They take minutes
-/// without the optimised build.
+/// The tests that disable each protection and search random runs for the resulting damage. They take
+/// minutes without the optimised build.
 const PROTECTIONS: &str = "full_nodes::";
-/// Beginnings of the names of the tests that run in this program. They simulate thousands of
-/// clusters.
+/// Name prefixes of the simulation searches: slow tests that simulate thousands of clusters.
 const SEARCHES: [&str; 8] = [
     "scripts::every_script_gives_its_summary",
     RANDOM_RUNS,
@@ -46,12 +45,12 @@ const SEARCHES: [&str; 8] = [
     "mutants::a_plan_without_one_of_the_rules",
     "large_clusters::",
 ];
-/// Parts of the names of tests that take minutes or need other files, and are started by hand:
+/// Name filters for tests that take minutes or need external files, and are run manually with
 /// `just mutants`, `just bench-transfer` and `just rdb-files`.
 const BY_HAND: [&str; 2] = ["every_mutant_is_noticed", "::by_hand_"];
-/// Limit for a build from nothing on two slow cores, beside the scenarios.
+/// Long enough for a clean build on two slow CPUs while scenarios are running.
 const CARGO: Duration = Duration::from_mins(80);
-/// Lines that are shown of a command that failed.
+/// Number of output lines shown for a failed command.
 const SHOWN: usize = 60;
 
 /// Checks the formatting.
@@ -59,16 +58,16 @@ pub(crate) fn check_formatting(progress: &Progress) -> Result<Count> {
     run_check("formatting", cargo_command(["fmt", "--all", "--check"]), progress)
 }
 
-/// Checks that the lints report nothing.
+/// Runs clippy, treating warnings as errors.
 pub(crate) fn check_lints(background: &Background, progress: &Progress) -> Result<Count> {
     let mut clippy =
         cargo_command(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]);
-    // Cargo locks the directory, and scenarios build programs meanwhile.
+    // Use a separate target directory, because cargo's lock would block the scenarios' builds.
     clippy.env("CARGO_TARGET_DIR", target_folder().join("lints"));
     run_check("lints", background.command(clippy), progress)
 }
 
-/// Returns the directory into which cargo builds.
+/// Returns cargo's target directory.
 pub(crate) fn target_folder() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| crate::root().join("target"), PathBuf::from)
 }
@@ -88,7 +87,7 @@ fn run_check(what: &str, mut command: Command, progress: &Progress) -> Result<Co
 /// `CustomResourceDefinition`. Each version counts as one check.
 ///
 /// # Errors
-/// If the code of the API servers cannot be built, or the file cannot be read.
+/// If a validator cannot be built, or the file cannot be read.
 pub fn validate_crd(file: &Path, versions: Versions, progress: &Progress) -> Result<Count> {
     let step = progress.step(&format!("validate {}", file.display()));
     let mut count = Count::default();
@@ -106,7 +105,7 @@ pub fn validate_crd(file: &Path, versions: Versions, progress: &Progress) -> Res
     Ok(count)
 }
 
-/// Compiles all test programs.
+/// Compiles all test binaries.
 pub(crate) fn compile_tests(progress: &Progress) -> Result<Count> {
     run_check("compile the tests", cargo_command(["test", "--workspace", "--locked", "--no-run"]), progress)
 }
@@ -152,7 +151,7 @@ pub(crate) fn run_short_simulation(progress: &Progress) -> Result<Count> {
     run_test_programs("simulated runs", command, progress)
 }
 
-/// Runs the searches.
+/// Runs the simulation searches.
 pub(crate) fn run_searches(background: &Background, progress: &Progress) -> Result<Count> {
     let arguments = ["test", "--workspace", "--locked", "--no-fail-fast", "--test", SEARCH, "--"];
     let mut command = cargo_command(arguments.iter().chain(&SEARCHES));
@@ -172,7 +171,7 @@ fn run_test_programs(what: &str, mut command: Command, progress: &Progress) -> R
         step.done(&count);
     } else {
         show_failure(what, &failed_programs(&text), &output.stderr);
-        // A test that does not compile appears in no other count.
+        // A compile error produces no test results, so count it as a failure here.
         if count.is_good() {
             count.add(Count::failed(what.to_owned()));
         }
@@ -180,7 +179,7 @@ fn run_test_programs(what: &str, mut command: Command, progress: &Progress) -> R
     Ok(count)
 }
 
-/// Prints the end of each report and of the error output.
+/// Prints the tail of each report and of stderr.
 fn show_failure(what: &str, reports: &[String], stderr: &[u8]) {
     println!("FAILED {what}");
     let stderr = String::from_utf8_lossy(stderr);
@@ -191,8 +190,8 @@ fn show_failure(what: &str, reports: &[String], stderr: &[u8]) {
     }
 }
 
-/// Writes a start script for the server of every version. Returns their paths separated by colons,
-/// as the tests expect them in `VALKEY_SERVERS`.
+/// Writes a wrapper script for each Valkey version. Returns the colon-separated paths for
+/// `VALKEY_SERVERS`.
 fn write_server_scripts(progress: &Progress) -> Result<String> {
     let cache = Cache::open()?;
     let mut programs = Vec::new();
@@ -206,7 +205,7 @@ fn write_server_scripts(progress: &Progress) -> Result<String> {
     Ok(programs.join(":"))
 }
 
-/// Writes a start script for the Redis 7.0 of Debian, and returns its path.
+/// Writes a wrapper script for Debian's Redis 7.0, and returns its path.
 fn write_redis_script(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
     let root = servers::redis_root(cache, progress)?;
     let libraries = root.join(format!("usr/lib/{}-linux-gnu", std::env::consts::ARCH));
@@ -217,7 +216,7 @@ fn write_redis_script(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
     )
 }
 
-/// Writes a script that runs a command line with its own arguments.
+/// Writes a script that runs `command` and forwards its arguments.
 fn write_script(name: &str, command: &str) -> Result<PathBuf> {
     let path = std::env::temp_dir().join(name);
     std::fs::write(&path, format!("#!/bin/sh\nexec {command} \"$@\"\n"))?;

@@ -1,4 +1,4 @@
-//! Runs each fuzzer of `fuzz/` for some time: hostile input, guided by the code that it reaches.
+//! Runs each coverage-guided fuzz target in `fuzz/` for a fixed time.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,25 +16,25 @@ use testkit::targets::{TARGETS, Target};
 
 use crate::ci::checks::target_folder;
 
-/// Duration of each fuzzer, in seconds.
+/// How long each fuzzer runs, in seconds.
 const SECONDS: u64 = 15;
-/// Limit for a fuzzer, which may have to wait for the CPU.
+/// Overall timeout per fuzzer, allowing for CPU contention.
 const LIMIT: Duration = Duration::from_mins(10);
-/// Limit for one input, in seconds. It takes milliseconds, but the fuzzer may have to wait.
+/// Timeout per input, in seconds. An input takes milliseconds, but the fuzzer runs at low CPU priority.
 const SLOW: u32 = 20;
-/// Memory limit of a fuzzer in MiB, including its corpus.
+/// Memory limit per fuzzer in MiB, including its corpus.
 const MEMORY: u32 = 1024;
-/// Longest input in bytes: a reply of a cluster with some hundred nodes.
+/// Maximum input size in bytes, enough for a reply that lists a few hundred nodes.
 const LONGEST: u32 = 1 << 16;
-/// Fuzzers that run at the same time.
+/// Number of fuzzers run concurrently.
 const AT_ONCE: usize = 2;
-/// Limit for a build of the few dependencies from nothing on two slow cores.
+/// Long enough for a clean build of the fuzzer and its dependencies on two slow CPUs.
 const BUILD: Duration = Duration::from_hours(1);
-/// Lines that are shown of a fuzzer that found something.
+/// Number of output lines shown for a failed fuzzer.
 const SHOWN: usize = 40;
 
-/// Builds the fuzzer and runs every target. A target that finds something fails and shows the
-/// input.
+/// Builds the fuzzer and runs every target. A failing target reports the input that triggered the
+/// failure.
 ///
 /// # Errors
 /// If the fuzzer cannot be built, or a directory cannot be created.
@@ -73,8 +73,8 @@ pub(crate) fn run_fuzzers(background: &Background, progress: &Progress) -> Resul
     Ok(count)
 }
 
-/// Builds the fuzzer. Only its own code, which includes the modules under test, is instrumented,
-/// and none of its dependencies.
+/// Builds the fuzzer. Its own code, including the modules under test, is instrumented, but its
+/// dependencies are not.
 fn build_fuzzer(background: &Background, progress: &Progress) -> Result<PathBuf> {
     let step = progress.step("build the fuzzers");
     let what = ["build", "--locked", "--bin", "fuzz", "--message-format=json-render-diagnostics"];
@@ -87,8 +87,7 @@ fn build_fuzzer(background: &Background, progress: &Progress) -> Result<PathBuf>
     Ok(program)
 }
 
-/// Runs a target, starting with its seeds and with the corpus of earlier runs, and returns its last
-/// figures.
+/// Runs a target on its seeds and the corpus from earlier runs, and returns its final statistics.
 fn run_fuzzer(background: &Background, program: &Path, target: &Target, home: &Path) -> Result<String> {
     let kept = home.join(target.name);
     fs::create_dir_all(&kept)?;
@@ -115,8 +114,7 @@ fn run_fuzzer(background: &Background, program: &Path, target: &Target, home: &P
     last_figures(&report)
 }
 
-/// Returns from the output of libFuzzer how often the target ran, and how many places of the code
-/// it reached.
+/// Extracts the execution count and coverage from libFuzzer's output.
 fn last_figures(report: &str) -> Result<String> {
     let runs = report
         .lines()

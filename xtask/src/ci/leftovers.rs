@@ -1,4 +1,4 @@
-//! Checks `up` and `down` of the sandbox itself, after all scenarios.
+//! Tests the sandbox's own `up` and `down` commands, after all scenarios have run.
 
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -8,23 +8,21 @@ use e2e::scenarios::Count;
 use sandbox::progress::Progress;
 use sandbox::{Sandbox, UpOptions, wait_for};
 
-/// Limit for an `up` of a sandbox that is already up.
+/// Time limit for `up` on a sandbox that is already running.
 const AGAIN: Duration = Duration::from_secs(15);
-/// Factor for limits on a machine that may be busy.
+/// Multiplier for time limits, in case the host is busy.
 const BUSY: u32 = 10;
 /// Name of the sandbox whose `up` is killed.
 const CRASHED: &str = "killed-on-its-way";
-/// Limit until the two machines of that sandbox run; everything that it consists of is already
-/// built.
+/// Timeout for that sandbox's two machines to start. Its binaries and images are already cached.
 const HALF_WAY: Duration = Duration::from_mins(2);
 const MACHINES: usize = 2;
 const SHORT: Duration = Duration::from_secs(10);
 
-/// Runs all checks. The sandbox of this name is removed by them.
+/// Runs all checks, removing the named sandbox in the process.
 pub(crate) fn check_up_and_down(name: &str, progress: &Progress) -> Count {
     let mut count = Count::default();
-    // The order matters: a running sandbox, its removal, and the removal of one that was never
-    // complete.
+    // The order matters, because the first check needs the sandbox that the second removes.
     let results = [
         ("a second up", check_second_up(name, progress)),
         ("down", check_down(name, progress)),
@@ -57,7 +55,7 @@ fn check_down(name: &str, progress: &Progress) -> Result<()> {
 
 /// Kills `up` while its machines start, and checks that `down` leaves nothing behind.
 fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
-    // Remove what remains of a run that was itself killed here.
+    // Clean up after any earlier run that was interrupted during this check.
     Sandbox::down(CRASHED, progress)?;
     let rules = packet_filter_rules();
     let mut up = spawn_up()?;
@@ -77,14 +75,14 @@ fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
     Ok(())
 }
 
-/// Starts `up` with this program.
+/// Starts `sandbox up` as a child process.
 fn spawn_up() -> Result<Child> {
     let mut command = Command::new(std::env::current_exe()?.with_file_name("sandbox"));
     command.args(["--name", CRASHED, "up", "--workers", "1"]);
     Ok(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?)
 }
 
-/// Returns the rules of the host's packet filter without counters; empty if they cannot be read.
+/// Returns the host's iptables rules without counters, or an empty list if they cannot be read.
 fn packet_filter_rules() -> Vec<String> {
     let text =
         sandbox::command::run_for_stdout(&mut Command::new("iptables-save"), SHORT).unwrap_or_default();

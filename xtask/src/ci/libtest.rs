@@ -1,11 +1,11 @@
-//! Reads the output of `cargo test`.
+//! Parses the output of `cargo test`.
 
 use e2e::scenarios::Count;
 
-/// Lines of each failure that are repeated at the end.
+/// Number of lines per failure to repeat in the final summary.
 const REPEATED: usize = 8;
 
-/// Returns the sum of libtest's `test result:` lines, with the panic of each failed test.
+/// Totals libtest's `test result:` lines and collects each failed test's panic message.
 pub(crate) fn count_results(text: &str) -> Count {
     let mut sum = Count { failures: panic_reports(text), ..Count::default() };
     for line in text.lines().filter(|line| line.starts_with("test result:")) {
@@ -19,8 +19,7 @@ pub(crate) fn count_results(text: &str) -> Count {
     sum
 }
 
-/// Returns the output of the test programs that failed or crashed, without the tests that passed. Each
-/// program has its own entry.
+/// Returns one report per failed or crashed test binary, omitting the tests that passed.
 pub(crate) fn failed_programs(text: &str) -> Vec<String> {
     let mut programs: Vec<Vec<&str>> = Vec::new();
     for line in text.lines() {
@@ -37,7 +36,7 @@ pub(crate) fn failed_programs(text: &str) -> Vec<String> {
     programs.iter().map(|lines| lines.join("\n")).collect()
 }
 
-/// Returns the names of failed tests with the beginning of their panic.
+/// Returns each failed test's name and the start of its panic message.
 fn panic_reports(text: &str) -> Vec<String> {
     let mut out: Vec<(String, Vec<&str>)> = Vec::new();
     let mut inside = false;
@@ -48,7 +47,7 @@ fn panic_reports(text: &str) -> Vec<String> {
         } else if line == "failures:" {
             inside = false;
         } else if let Some((_, lines)) = out.last_mut().filter(|_| inside) {
-            // Tables and logs are printed before the panic.
+            // Skip any tables and logs printed before the panic.
             if line.contains(" panicked at ") || !lines.is_empty() {
                 lines.push(line);
             }

@@ -1,4 +1,4 @@
-//! Everything that continuous integration runs, with a table of times and one count at the end.
+//! Runs the CI suite, then prints a timing table and the test totals.
 
 mod checks;
 mod fuzz;
@@ -24,19 +24,19 @@ use crate::pictures::save_picture;
 
 pub use crate::ci::checks::{CRD, validate_crd};
 
-/// Number of sandboxes of `cargo ci`. Two keep two cores busy; a third only slows them down.
+/// Number of sandboxes that `cargo ci` uses. Two saturate two CPUs, and a third only slows them down.
 const SANDBOXES: u8 = 2;
 
-/// The scenarios of `cargo ci --quick`: a cluster forms, heals, and leaves a drained worker.
+/// The scenarios for `cargo ci --quick`, which cover cluster creation, repair and a worker drain.
 const QUICK_SCENARIOS: [&str; 3] = ["create", "lost_member", "last_copy"];
 
-/// Returns the names of this many sandboxes, the first of which has this name.
+/// Returns `count` sandbox names: `name`, `name-2`, `name-3` and so on.
 pub fn sandbox_names(name: &str, count: u8) -> impl Iterator<Item = String> {
     (1..=count).map(move |number| if number == 1 { name.to_owned() } else { format!("{name}-{number}") })
 }
 
-/// Runs the scenarios of these names, or all of the suite, side by side on all targets. Sandboxes
-/// are started if necessary, and keep running.
+/// Runs the named scenarios, or the whole suite, spread across the targets. Sandboxes are started if
+/// necessary and left running.
 ///
 /// # Errors
 /// If a name is unknown, or Kubernetes or the operator does not start.
@@ -57,7 +57,7 @@ pub async fn test_scenarios(
     Ok(phases.print_times())
 }
 
-/// Runs the scenarios. Each is a phase, and so are all together.
+/// Runs the scenarios, recording a phase for each and another for the total.
 fn run_scenarios(contexts: &[TestContext], names: &[String], phases: &mut Phases) {
     let began = Instant::now();
     let results = block_in_place(|| scenarios::run(names, contexts));
@@ -79,12 +79,12 @@ fn run_scenarios(contexts: &[TestContext], names: &[String], phases: &mut Phases
     }
 }
 
-/// Starts the checks that need only CPU time. They get what tests and scenarios leave.
+/// Starts the CPU-bound checks at idle priority, so that they do not slow down tests and scenarios.
 fn start_background_checks(background: Arc<Background>, progress: Progress) -> JoinHandle<Count> {
     std::thread::spawn(move || {
         let mut sum = Count::default();
-        // The fuzzers first: they run for a fixed time, and tests leave them more than scenarios
-        // do.
+        // Run the fuzzers first: their duration is fixed, and more CPU is idle during the tests than
+        // during the scenarios.
         for check in [fuzz::run_fuzzers, checks::run_searches, checks::check_lints] {
             sum.add(
                 check(&background, &progress).unwrap_or_else(|error| Count::failed(format!("{error:#}"))),
@@ -94,7 +94,7 @@ fn start_background_checks(background: Arc<Background>, progress: Progress) -> J
     })
 }
 
-/// Runs the tests, and builds the last release with the CPU time that they leave.
+/// Runs the tests while building the previous release at idle priority.
 fn run_tests_and_build_last_release(background: &Background, phases: &mut Phases, progress: &Progress) {
     std::thread::scope(|scope| {
         let build = scope.spawn(|| scenarios::build_earlier_operators(Suite::Ci, Some(background), progress));
@@ -113,8 +113,8 @@ fn remove_sandboxes(names: impl Iterator<Item = String>, progress: &Progress) ->
     Ok(Count::default())
 }
 
-/// Runs all checks, tests and scenarios, also after a failure. Its sandboxes are new, since a
-/// killed run leaves its faults in them, and are removed at the end.
+/// Runs all checks, tests and scenarios, continuing after failures. It starts from fresh sandboxes,
+/// because a killed run can leave faults injected, and removes them at the end.
 pub async fn run_everything(name: &str, progress: &Progress) -> Count {
     let mut phases = Phases::new(progress);
     phases.add("programs compiled", progress.compile_time(), Count::default());
@@ -139,7 +139,7 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
         Err(error) => phases.count(Count::failed(format!("scenarios: {error:#}"))),
     }
     let scenario_time = began.elapsed();
-    // The sandboxes end first, since they would take CPU time from the remaining checks.
+    // Remove the sandboxes first, to free CPU for the remaining checks.
     phases.run("the end of the sandbox", || remove_sandboxes(names().skip(1), progress));
     phases.run("the end of the sandbox", || {
         Ok(block_in_place(|| leftovers::check_up_and_down(name, progress)))
@@ -151,8 +151,8 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
     phases.print_times()
 }
 
-/// Runs the checks that give an answer within minutes, also after a failure. Its sandbox is new,
-/// and is removed at the end.
+/// Runs the checks that finish within minutes, continuing after failures. It starts from a fresh
+/// sandbox and removes it at the end.
 pub async fn run_quick(name: &str, progress: &Progress) -> Count {
     let mut phases = Phases::new(progress);
     phases.add("programs compiled", progress.compile_time(), Count::default());

@@ -6,10 +6,10 @@ use anyhow::Result;
 use e2e::scenarios::Count;
 use sandbox::progress::Progress;
 
-/// What took less is not in the table of times.
+/// Phases shorter than this are omitted from the timing table.
 const WORTH_A_LINE: Duration = Duration::from_secs(3);
 
-/// What was run so far.
+/// The durations and test results of the phases run so far.
 pub(crate) struct Phases {
     progress: Progress,
     count: Count,
@@ -17,19 +17,19 @@ pub(crate) struct Phases {
 }
 
 impl Phases {
-    /// None yet.
+    /// Creates an empty record.
     pub(crate) fn new(progress: &Progress) -> Self {
         Self { progress: progress.clone(), count: Count::default(), times: Vec::new() }
     }
 
-    /// Runs one; an error is a failure of it.
+    /// Runs and records a phase. An error counts as one failure.
     pub(crate) fn run(&mut self, name: &str, phase: impl FnOnce() -> Result<Count>) {
         let began = Instant::now();
         let count = phase().unwrap_or_else(|error| Count::failed(format!("{name}: {error:#}")));
         self.add(name, began.elapsed(), count);
     }
 
-    /// Notes one that was run. The times of one name add up.
+    /// Records a completed phase. Durations with the same name are summed.
     pub(crate) fn add(&mut self, name: &str, took: Duration, count: Count) {
         self.count(count);
         match self.times.iter_mut().find(|(known, _)| known == name) {
@@ -38,12 +38,13 @@ impl Phases {
         }
     }
 
-    /// Notes what took no time of its own.
+    /// Records test results without a duration.
     pub(crate) fn count(&mut self, count: Count) {
         self.count.add(count);
     }
 
-    /// Prints the table, the slowest last: next to the outcome, where people look first.
+    /// Prints the timing table with the slowest phase last, next to the totals, where people look
+    /// first.
     pub(crate) fn print_times(mut self) -> Count {
         self.times.sort_by_key(|(_, took)| *took);
         for (name, took) in self.times.iter().filter(|(_, took)| *took >= WORTH_A_LINE) {

@@ -1,12 +1,12 @@
-//! Fills the cache of the sandbox before the checks and scenarios, so that their times are the same
-//! on a new machine.
+//! Warms the sandbox's cache up front, so that check and scenario timings are comparable on a new
+//! machine.
 
 use anyhow::Result;
 use sandbox::build_cache::Cache;
 use sandbox::progress::Progress;
 use sandbox::{images, servers};
 
-/// Downloads or builds the programs of other projects that the suite runs, unless they are cached.
+/// Downloads or builds the third-party tools that the suite needs, unless they are cached.
 ///
 /// # Errors
 /// If a download or a build fails.

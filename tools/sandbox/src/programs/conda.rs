@@ -1,4 +1,4 @@
-//! Installs programs from the packages of conda-forge, with micromamba.
+//! Installs binaries from conda-forge with micromamba.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,16 +11,16 @@ use crate::build_cache::{Cache, content_key};
 use crate::command::run_shown;
 use crate::progress::Progress;
 
-/// Downloading the index and 150 MB of packages over a slow connection.
+/// Long enough to download the index and 150 MB of packages over a slow connection.
 const DOWNLOAD: Duration = Duration::from_mins(10);
-/// The directory of a cache entry into which the packages are installed.
+/// The installation directory within a cache entry.
 const PREFIX: &str = "prefix";
 
-/// Packages of programs, with all libraries that they need besides the C library of the host.
+/// A set of packages, which must include every required library except the host's C library.
 pub(crate) struct Packages {
     /// The name in the cache and in messages.
     pub(crate) name: &'static str,
-    /// Each as `name==version`.
+    /// Package specs in the form `name==version`.
     pub(crate) specs: &'static [&'static str],
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn try_download(packages: &Packages, cache: &Cache, progress: &Progre
     installed.ok()
 }
 
-/// Returns the directory with the programs, from the cache if they were installed before.
+/// Installs the packages unless they are cached, and returns their `bin` directory.
 ///
 /// # Errors
 /// If the packages cannot be downloaded.
@@ -64,9 +64,10 @@ pub(crate) fn install_packages(
             "--channel=conda-forge",
         ]);
         create.arg("--prefix").arg(dir.join(PREFIX)).args(packages.specs);
-        // Programs find their libraries by the path that the entry has once it is complete.
+        // Embed the cache entry's final path, so that the binaries find their libraries after the entry
+        // is renamed.
         create.arg("--relocate-prefix").arg(dir.with_file_name(&id).join(PREFIX));
-        // Leaves the user's own cache of packages as it is.
+        // Leave the user's own package cache untouched.
         create.env("MAMBA_ROOT_PREFIX", &root).env("CONDA_PKGS_DIRS", root.join("pkgs"));
         run_shown(&mut create, DOWNLOAD, &step)?;
         fs::remove_dir_all(&root)?;

@@ -1,6 +1,6 @@
-//! Checks whether every supported version of Kubernetes accepts a `CustomResourceDefinition`. Uses
-//! the code of each API server: decoding, defaults, conversion and validation, which includes the
-//! cost of CEL rules.
+//! Checks that every supported Kubernetes version accepts a `CustomResourceDefinition`. It runs each
+//! API server's own decoding, defaulting, conversion and validation code, including the CEL cost
+//! limits.
 
 use std::fs;
 use std::path::Path;
@@ -15,11 +15,11 @@ use crate::programs::golang;
 use crate::programs::golang::GoProgram;
 use crate::progress::Progress;
 
-/// The time-out for validating one file.
+/// Timeout for validating one file.
 const VALIDATE: Duration = Duration::from_secs(30);
 
-/// The validation of one version as a Go program. `crd/1.N.mod` sets the release; `crd/pin 1.N`
-/// creates that file.
+/// Defines the Go validator for one version. `crd/1.N.mod` pins the release, and `crd/pin 1.N`
+/// generates that file.
 macro_rules! release {
     ($version:literal) => {
         GoProgram {
@@ -39,7 +39,7 @@ macro_rules! release {
     };
 }
 
-/// From the oldest supported version to the newest released one.
+/// The validators, from the oldest supported version to the latest release.
 const RELEASES: [GoProgram; 9] = [
     release!("1.29"),
     release!("1.30"),
@@ -52,11 +52,11 @@ const RELEASES: [GoProgram; 9] = [
     release!("1.37"),
 ];
 
-/// Replaces a package of the API server that no rule of a `CustomResourceDefinition` uses.
+/// A stub for an API server package that CRD validation rules never use.
 const ACCOUNT: &str = "_serviceaccount.go";
 
-/// Removes code that the validation does not use from two packages, which import clients for every
-/// kind of Kubernetes. This halves the build time.
+/// Strips unused code from two packages that import clients for every Kubernetes resource. This halves
+/// the build time.
 fn slim(vendor: &Path) -> Result<()> {
     let server = vendor.join("k8s.io/apiserver/pkg");
     for file in fs::read_dir(server.join("util/webhook"))? {
@@ -70,12 +70,12 @@ fn slim(vendor: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The reply of one version of Kubernetes to the creation of a `CustomResourceDefinition`.
+/// One Kubernetes version's validation result for a `CustomResourceDefinition`.
 #[derive(Debug)]
 pub struct Answer {
     /// Major and minor version, e.g. `1.29`.
     pub version: &'static str,
-    /// The error of the API server; `None` if it accepts the definition.
+    /// The API server's error, or `None` if it accepts the CRD.
     pub refusal: Option<String>,
 }
 

@@ -1,7 +1,6 @@
-//! Unpacks packages of Debian, on Debian and on other hosts with apt, such as Ubuntu.
+//! Downloads and unpacks Debian packages on any host with apt, including Ubuntu.
 //!
-//! apt resolves the packages in directories of its own, and dpkg-deb unpacks them there. The
-//! package database of the host is never changed.
+//! apt and dpkg-deb work in private directories, so the host's package database is never changed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,33 +13,32 @@ use anyhow::{Context as _, Result, bail, ensure};
 use crate::command::{run_for_stdout, run_shown};
 use crate::progress::Step;
 
-/// The keys that sign Debian's archive. Ubuntu has them in the package `debian-archive-keyring`,
-/// too.
+/// Debian's archive signing keys. Ubuntu also ships them in `debian-archive-keyring`.
 pub(super) const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
-/// Variable with the address of the mirror of Debian to use.
+/// The environment variable that overrides the Debian mirror URL.
 const MIRROR: &str = "SANDBOX_DEBIAN_MIRROR";
-/// The mirror for a host whose apt does not use Debian.
+/// The fallback mirror, for hosts with no Debian source configured.
 const PUBLIC_MIRROR: &str = "http://ftp.debian.org/debian";
-/// Updating the package lists and downloading about 60 MB over a slow connection.
+/// Long enough to update the package lists and download about 60 MB over a slow connection.
 const DOWNLOAD: Duration = Duration::from_mins(10);
-/// Unpacking a package of 100 MB.
+/// Long enough to unpack a 100 MB package.
 const UNPACK: Duration = Duration::from_mins(2);
 
-/// Which packages are unpacked besides the named ones.
+/// Which dependencies to unpack along with the requested packages.
 #[derive(Clone, Copy)]
 pub(super) enum Dependencies {
-    /// All that they need, down to the C library.
+    /// All transitive dependencies, including the C library.
     All,
-    /// None: the programs use the libraries of the host.
+    /// No dependencies. The binaries use the host's libraries.
     None,
 }
 
-/// The root of packages that are unpacked with all that they need.
+/// A root directory of packages unpacked with all their dependencies.
 #[derive(Clone, Copy)]
 pub(super) struct FileTree<'a>(pub(super) &'a Path);
 
 impl FileTree<'_> {
-    /// Returns the path of one of its programs.
+    /// Returns the path of a binary in the tree.
     pub(super) fn program(self, name: &str) -> Result<PathBuf> {
         let mut paths = ["usr/bin", "bin", "usr/sbin"].into_iter().map(|dir| self.0.join(dir).join(name));
         paths
@@ -48,7 +46,7 @@ impl FileTree<'_> {
             .with_context(|| format!("there is no program {name} in {}", self.0.display()))
     }
 
-    /// Returns the dynamic linker of its libc.
+    /// Returns the tree's dynamic linker.
     pub(super) fn linker(self) -> Result<PathBuf> {
         for dir in self.library_dirs()? {
             for entry in fs::read_dir(&dir)? {
@@ -62,7 +60,7 @@ impl FileTree<'_> {
         bail!("there is no dynamic linker in {}", self.0.display())
     }
 
-    /// Returns the directories that contain its libraries.
+    /// Returns the tree's library directories.
     pub(super) fn library_dirs(self) -> Result<Vec<PathBuf>> {
         let mut found = Vec::new();
         for parent in ["lib", "usr/lib"] {
@@ -81,7 +79,7 @@ impl FileTree<'_> {
         Ok(found)
     }
 
-    /// Returns the libraries that one of its programs needs, as reported by its own dynamic linker.
+    /// Returns a binary's shared libraries, as reported by the tree's dynamic linker.
     pub(super) fn libraries_of(self, program: &str) -> Result<BTreeSet<PathBuf>> {
         let mut list = Command::new(self.linker()?);
         list.arg("--library-path").arg(std::env::join_paths(self.library_dirs()?)?);
@@ -94,16 +92,16 @@ impl FileTree<'_> {
             if !Path::new(path).starts_with(self.0) {
                 bail!("{program} needs {name}, which is not among the unpacked packages ({path})");
             }
-            // Keep the name that the program uses, not the target of the link. Links are followed
-            // when the file is read.
+            // Keep the name that the binary links against rather than the symlink's target. Reading the
+            // file follows the symlink anyway.
             found.insert(Path::new(path).to_owned());
         }
         Ok(found)
     }
 }
 
-/// Unpacks packages into a new directory in `dir`, and returns that. They come from the last of the
-/// suites; the others are there for dependencies.
+/// Unpacks packages into a new subdirectory of `dir` and returns its path. The packages come from the
+/// last suite; earlier suites only provide dependencies.
 ///
 /// # Errors
 /// If the host has no apt or lacks Debian's keys, or a package cannot be downloaded or unpacked.
@@ -135,7 +133,7 @@ pub(super) fn unpack_packages(
     Ok(root)
 }
 
-/// Sets up an apt in this directory that knows the packages of the suites, and has installed none.
+/// Sets up a private apt state directory with the suites' package lists and no installed packages.
 fn read_package_lists(apt: &Path, suites: &[&str], step: &Step) -> Result<()> {
     ensure!(
         Path::new(KEYRING).exists(),
@@ -172,7 +170,7 @@ fn apt_get(apt: &Path) -> Command {
     command
 }
 
-/// Returns the mirror of [`MIRROR`], or else that of the host, or else the public one.
+/// Returns the mirror set in [`MIRROR`], falling back to the host's mirror and then the public mirror.
 fn chosen_mirror() -> Result<String> {
     if let Some(named) = std::env::var(MIRROR).ok().filter(|named| !named.is_empty()) {
         return Ok(named);
@@ -184,7 +182,7 @@ fn chosen_mirror() -> Result<String> {
     Ok(debian_mirror_in(&targets).unwrap_or(PUBLIC_MIRROR).to_owned())
 }
 
-/// Returns the first site of Debian's main archive among lines of the form `LABEL|SITE`.
+/// Returns the first main Debian archive URL in a list of `LABEL|SITE` lines.
 fn debian_mirror_in(targets: &str) -> Option<&str> {
     targets.lines().find_map(|line| line.strip_prefix("Debian|"))
 }

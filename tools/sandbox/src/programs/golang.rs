@@ -1,5 +1,5 @@
-//! Builds the Go programs of the sandbox from modules in this repository, which pin every
-//! dependency by version and hash.
+//! Builds the sandbox's Go binaries from modules in this repository, which pin every dependency by
+//! version and hash.
 //!
 //! Go downloads modules that are not in its own cache.
 
@@ -14,32 +14,32 @@ use crate::build_cache::{Cache, content_key};
 use crate::command::{run_for_stdout, run_shown};
 use crate::progress::Progress;
 
-/// Kubernetes takes less than five minutes on two slow cores, plus the time for a download.
+/// Build timeout. Kubernetes compiles in under five minutes on two slow CPUs, plus download time.
 const BUILD: Duration = Duration::from_mins(40);
 
-/// Arguments of every Go build. Builds share compiled packages only if these are equal. Debug
-/// information is left out, since the linker drops it.
+/// Arguments for every Go build, which must match for builds to share compiled packages. Debug
+/// information is omitted, since the linker strips it anyway.
 const GO_BUILD: [&str; 3] = ["build", "-trimpath", "-gcflags=all=-dwarf=false"];
-/// Environment of every Go build: static programs, and a compiler that collects garbage only when
-/// it needs much memory.
+/// Environment for every Go build: link statically, and run the compiler's garbage collector less
+/// often.
 const GO_ENVIRONMENT: [(&str, &str); 3] = [("CGO_ENABLED", "0"), ("GOGC", "400"), ("GOMEMLIMIT", "3GiB")];
 
 /// A Go program and how to build it.
 pub(crate) struct GoProgram {
     pub(crate) name: &'static str,
-    /// All files are in one directory. They include `go.mod`.
+    /// The source files, including `go.mod`, all in one directory.
     pub(crate) files: &'static [(&'static str, &'static [u8])],
-    /// The package of the program: `.`, or one of a module that `go.mod` requires.
+    /// The main package: `.`, or a package in a module that `go.mod` requires.
     pub(crate) package: &'static str,
     /// Build tags, separated by commas.
     pub(crate) tags: &'static str,
     pub(crate) linker_flags: &'static str,
     pub(crate) hint: &'static str,
-    /// Removes unused code from a copy of the dependencies, which is in this directory.
+    /// A hook that strips unused code from the given vendor directory.
     pub(crate) slim: Option<fn(&Path) -> Result<()>>,
 }
 
-/// The DNS server. It is in the module of Kubernetes, so that their libraries are compiled once.
+/// The DNS server. It shares Kubernetes's Go module, so that common libraries are compiled once.
 pub(crate) const COREDNS: GoProgram = GoProgram {
     name: "coredns",
     files: &[
@@ -55,8 +55,8 @@ pub(crate) const COREDNS: GoProgram = GoProgram {
     slim: None,
 };
 
-/// The metrics server, which autoscalers use for the CPU time of Pods. It is a separate
-/// module because it needs other library versions than Kubernetes 1.34.
+/// The metrics server, which gives autoscalers Pod CPU usage. It has its own module because its
+/// dependency versions conflict with Kubernetes 1.34.
 pub(crate) const METRICS: GoProgram = GoProgram {
     name: "metrics-server",
     files: &[
@@ -71,8 +71,8 @@ pub(crate) const METRICS: GoProgram = GoProgram {
     slim: None,
 };
 
-/// The policy controller of kube-router. kube-network-policies needs the `queue` statement of nftables,
-/// which small kernels lack.
+/// kube-router's policy controller. kube-network-policies is not an option, because it needs the
+/// nftables `queue` statement, which minimal kernels lack.
 pub(crate) const NETWORK_POLICIES: GoProgram = GoProgram {
     name: "network-policies",
     files: &[
@@ -87,7 +87,7 @@ pub(crate) const NETWORK_POLICIES: GoProgram = GoProgram {
     slim: None,
 };
 
-/// The controllers of cert-manager for CA and self-signed issuers.
+/// cert-manager's controllers for CA and self-signed issuers.
 pub(crate) const CERT_MANAGER: GoProgram = GoProgram {
     name: "cert-manager",
     files: &[
@@ -102,7 +102,7 @@ pub(crate) const CERT_MANAGER: GoProgram = GoProgram {
     slim: None,
 };
 
-/// The package manager with which many users install the operator.
+/// Helm 3, for hosts without micromamba.
 pub(crate) const HELM_3: GoProgram = GoProgram {
     name: "helm",
     files: &[
@@ -118,7 +118,7 @@ pub(crate) const HELM_3: GoProgram = GoProgram {
     slim: None,
 };
 
-/// The next major version of Helm, for a host without micromamba.
+/// Helm 4, for hosts without micromamba.
 pub(crate) const HELM_4: GoProgram = GoProgram {
     name: "helm4",
     files: &[
@@ -146,7 +146,7 @@ pub(crate) const KUBECONFORM: GoProgram = GoProgram {
     slim: None,
 };
 
-/// Returns the path of the built program, from the cache if the same files were built before.
+/// Builds the binary unless it is cached, and returns its path.
 ///
 /// # Errors
 /// If Go is missing or the build fails.

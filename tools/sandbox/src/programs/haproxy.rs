@@ -1,4 +1,4 @@
-//! The image of `HAProxy`, built from the packages of Debian, under the name of the public image.
+//! Builds an `HAProxy` image from Debian packages and tags it as the public image.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,14 +11,14 @@ use crate::programs::image_archive::{Archive, Image, Item};
 use crate::programs::images::{cached, interpreter};
 use crate::progress::Progress;
 
-/// The image that the sample of the gateway names.
+/// The image that the gateway sample uses.
 const NAME: &str = "docker.io/library/haproxy:3.0";
-/// Debian 13 has that release line.
+/// Debian 13, which ships version 3.0.
 const SUITE: &str = "trixie";
-/// Change this whenever the way to build the image changes.
+/// Bump this to invalidate the cache whenever the image build changes.
 const RECIPE: &str = "1";
 
-/// Returns the image. Besides the server it has `sleep`, which the sample runs before a Pod ends.
+/// Returns the image. It also contains `sleep`, which the sample runs before a Pod stops.
 ///
 /// # Errors
 /// If the packages cannot be downloaded, or the image cannot be written.

@@ -1,5 +1,5 @@
-//! Helm in both major versions. They apply objects differently: Helm 3 patches what has changed in
-//! the chart, and Helm 4 applies everything on the server, where it can conflict with others.
+//! Provides Helm 3 and Helm 4, which apply objects differently. Helm 3 patches only what changed in the
+//! chart, while Helm 4 uses server-side apply and can conflict with other field managers.
 
 use std::path::PathBuf;
 
@@ -26,8 +26,8 @@ impl HelmVersion {
     /// All versions that the charts support, the oldest first.
     pub const ALL: [Self; 2] = [Self::V3, Self::V4];
 
-    /// Returns the path of the program from the cache. A missing one is downloaded if that is
-    /// possible, and compiled otherwise.
+    /// Returns the cached binary's path. On a cache miss, it is downloaded if possible and compiled
+    /// otherwise.
     ///
     /// # Errors
     /// If Go is missing or the build fails.

@@ -1,4 +1,4 @@
-//! Writes a container image as a docker-archive. The same contents always give the same bytes.
+//! Writes a container image as a reproducible docker-archive.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -13,11 +13,11 @@ use tar::{Builder, EntryType, Header};
 /// A container image: its files, how to run it, and its names.
 #[derive(Debug, Clone, Default)]
 pub struct Image {
-    /// The names of the image on a worker.
+    /// The image's tagged names.
     pub names: Vec<String>,
-    /// The program that is always started.
+    /// The image's `ENTRYPOINT`.
     pub entrypoint: Vec<String>,
-    /// Its arguments; the program itself if there is no entry point.
+    /// The image's `CMD`: the entrypoint's arguments, or the whole command if there is no entrypoint.
     pub command: Vec<String>,
     /// Environment variables as `NAME=value`.
     pub environment: Vec<String>,
@@ -34,7 +34,7 @@ pub struct Image {
 pub enum Item {
     /// A directory with its mode and owner.
     Directory(u32, u64),
-    /// A file of the host, with the mode in the image.
+    /// A file copied from the host, and its mode in the image.
     File(PathBuf, u32),
     /// A file with these contents and this mode.
     Text(Vec<u8>, u32),
@@ -45,12 +45,12 @@ pub enum Item {
 /// An image that has been written to a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Archive {
-    /// Its names.
+    /// The image's tagged names.
     pub names: Vec<String>,
     /// The path of the archive.
     pub path: PathBuf,
-    /// The SHA-256 of its configuration, which contains the hash of the layer. Container runtimes
-    /// use it as the image id.
+    /// The SHA-256 of the image config, which includes the layer hash. Container runtimes use it as the
+    /// image ID.
     pub digest: String,
 }
 
@@ -58,7 +58,7 @@ impl Image {
     /// Writes the archive into `dir`.
     ///
     /// # Errors
-    /// If a file of the tree cannot be read, or the archive cannot be written.
+    /// If a source file cannot be read, or the archive cannot be written.
     pub fn write(&self, dir: &Path) -> Result<Archive> {
         let layer = dir.join("layer.tar");
         let mut hashing = Hashing { out: BufWriter::new(File::create(&layer)?), hash: Sha256::new() };
@@ -130,7 +130,7 @@ impl Image {
         Ok(())
     }
 
-    /// Returns the tree with all missing parent directories.
+    /// Returns the tree with any missing parent directories added.
     fn with_parents(&self) -> BTreeMap<String, Item> {
         let mut all = self.tree.clone();
         for path in self.tree.keys() {
@@ -144,7 +144,7 @@ impl Image {
     }
 }
 
-/// Returns the architecture of this machine, as images name it.
+/// Returns the host's OCI architecture name.
 pub fn host_architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -169,7 +169,7 @@ fn append(archive: &mut Builder<impl Write>, path: &str, content: &[u8], mode: u
     Ok(archive.append_data(&mut head, path, content)?)
 }
 
-/// Writes to `out` and computes the hash of what is written.
+/// A writer that hashes everything it forwards to `out`.
 struct Hashing<W> {
     out: W,
     hash: Sha256,

@@ -1,5 +1,5 @@
-//! The images on the workers: Valkey under the names of the public images, the operator and the
-//! write checker of this repository, and the images that Kubernetes needs.
+//! Builds the images for the workers: Valkey (tagged as the public images), this repository's operator
+//! and write checker, and the images that Kubernetes needs.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,33 +22,32 @@ use crate::programs::servers::etcd_and_pause_dir;
 use crate::programs::valkey_releases::{ValkeyRoot, valkey_roots};
 use crate::progress::{Progress, Step};
 
-/// The image that holds the namespaces of a Pod.
+/// The pause image, which holds a Pod's namespaces.
 pub const PAUSE: &str = "localhost/pause:1";
-/// The image of the operator, built from this repository.
+/// The operator image, built from this repository.
 pub const OPERATOR: &str = "localhost/valkey-cluster-operator:dev";
-/// The image of the write checker, built from this repository.
+/// The write checker image, built from this repository.
 pub const LEDGER: &str = "localhost/valkey-ledger:dev";
-/// The name of the public images of Valkey.
+/// The repository of the public Valkey images.
 pub const VALKEY: &str = "docker.io/valkey/valkey";
-/// The name of the images of Valkey with more files, such as modules.
+/// The repository for Valkey images with extra files, such as modules.
 const EXTENDED_VALKEY: &str = "localhost/valkey-extended";
 const OPERATOR_BINARY: &str = "valkey-cluster-operator";
 const DNS: &str = "localhost/coredns:1";
 const DNS_PACKAGES: Packages = Packages { name: "coredns-package", specs: &["coredns==1.8.4"] };
 const METRICS: &str = "localhost/metrics-server:0.9.0";
 
-/// The user of the operator's image. This id is not in use on any host.
+/// The operator image's non-root user and group, which hosts do not use.
 const NONROOT: &str = "65532:65532";
-/// The id of the user `valkey` in the public images.
+/// The UID of the `valkey` user in the public images.
 const VALKEY_USER: u64 = 999;
-/// Change this whenever the way to build an image changes.
+/// Bump this to invalidate the cache whenever an image build changes.
 const RECIPE: &str = "2";
-/// Building the whole workspace on two slow cores, and waiting for another build that holds the
-/// lock of cargo.
+/// Long enough to build the whole workspace on two slow CPUs after waiting for cargo's lock.
 const CARGO: Duration = Duration::from_mins(40);
-/// Running a program that only prints something.
+/// Timeout for quick helper commands.
 const SHORT: Duration = Duration::from_secs(30);
-/// How many of the last lines of the compiler are shown.
+/// Number of compiler output lines included in an error.
 const COMPILER: usize = 60;
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Same as in the public images: arguments without a program are passed to the server.
@@ -60,8 +59,7 @@ fi
 exec "$@"
 "#;
 
-/// Returns the images that do not depend on the programs of this repository: Valkey and those of
-/// Kubernetes.
+/// Returns the Valkey and Kubernetes images, which do not depend on this repository's code.
 ///
 /// # Errors
 /// If something cannot be downloaded, built or written.
@@ -81,7 +79,7 @@ pub fn third_party_images(cache: &Cache, progress: &Progress) -> Result<Vec<Arch
     Ok(all)
 }
 
-/// Returns the image of the metrics server, which is installed only on request.
+/// Returns the metrics server image, which is only installed on request.
 ///
 /// # Errors
 /// If it cannot be built or written.
@@ -90,7 +88,7 @@ pub fn metrics_server_image(cache: &Cache, progress: &Progress) -> Result<Archiv
     static_image("metrics-server", &[], &binary, METRICS, "", cache)
 }
 
-/// Builds the programs of this repository and returns their images.
+/// Builds this repository's binaries and returns their images.
 ///
 /// # Errors
 /// If they do not compile. The error contains the output of the compiler.
@@ -111,18 +109,18 @@ pub(crate) fn build_operator_image(profile: Profile, cache: &Cache, progress: &P
 /// Environment variable that makes the sandbox run the release build of the operator, for measurements.
 const RELEASE_BUILD: &str = "VALKEY_SANDBOX_RELEASE";
 
-/// A profile of cargo.
+/// A cargo build profile.
 #[derive(Clone, Copy, Debug)]
 pub enum Profile {
     /// The build that compiles fastest. It is too slow for backups of real data.
     Demo,
     /// The build that tests and scenarios use.
     Dev,
-    /// The build of the published image.
+    /// The build used for the published image.
     Release,
 }
 
-/// Builds the operator and returns the path of its program.
+/// Builds the operator and returns the binary's path.
 ///
 /// # Errors
 /// If it does not compile. The error contains the output of the compiler.
@@ -140,7 +138,7 @@ pub fn build_operator(profile: Profile, progress: &Progress) -> Result<PathBuf> 
     Ok(binary)
 }
 
-/// Returns the image of the operator with this static program.
+/// Returns an operator image that contains this static binary.
 pub(crate) fn operator_image(program: &Path, cache: &Cache) -> Result<Archive> {
     static_image(OPERATOR_BINARY, &[], program, OPERATOR, NONROOT, cache)
 }
@@ -163,7 +161,7 @@ pub fn operator_digest(target: Option<&Path>, progress: &Progress) -> Result<Str
     Ok(digest)
 }
 
-/// Returns an image that contains only one static program.
+/// Returns an image that contains a single static binary.
 fn static_image(
     program: &str,
     arguments: &[&str],
@@ -189,8 +187,8 @@ fn static_image(
     })
 }
 
-/// Returns a copy of the program in `dir` without debug information, which is most of its size.
-/// Returns the program itself if `strip` is not available.
+/// Copies the binary to `dir` without its debug information, which is most of its size. Returns the
+/// original path if `strip` is unavailable.
 fn without_debug_info(path: &Path, dir: &Path) -> PathBuf {
     let copy = dir.join("stripped");
     let mut strip = Command::new("strip");
@@ -210,7 +208,7 @@ fn valkey(root: &ValkeyRoot, cache: &Cache, progress: &Progress) -> Result<Archi
     })
 }
 
-/// Returns an image of a series of Valkey, such as `9.1`, with more files by their absolute paths.
+/// Returns an image of a Valkey series, such as `9.1`, with extra `files` keyed by absolute path.
 pub(crate) fn valkey_with_files(
     series: &str,
     files: &BTreeMap<&str, &[u8]>,
@@ -244,8 +242,7 @@ fn valkey_image(root: &ValkeyRoot) -> Result<Image> {
             tree.insert(format!("usr/lib/{name}"), Item::File(library, 0o755));
         }
     }
-    // The path of the dynamic linker is part of every program. The linker searches /usr/lib by
-    // default.
+    // Binaries hard-code the dynamic linker's path. The linker searches /usr/lib by default.
     let linker = fs::canonicalize(root.linker()?)?;
     tree.insert(interpreter()?.to_owned(), Item::File(linker, 0o755));
     let text = |content: &str, mode| Item::Text(content.as_bytes().to_vec(), mode);
@@ -281,7 +278,7 @@ pub(super) fn interpreter() -> Result<&'static str> {
     }
 }
 
-/// The data of an archive, stored beside it.
+/// Metadata stored next to a cached archive.
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Facts {
     names: Vec<String>,
@@ -298,7 +295,7 @@ pub(super) fn cached(
     let dir = cache.entry(kind, id, |dir| {
         let archive = image(dir)?.write(dir)?;
         let facts = Facts { names: archive.names, digest: archive.digest };
-        // This file was only needed for the archive.
+        // The stripped binary is no longer needed once it is in the archive.
         match fs::remove_file(dir.join("stripped")) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
             _ => {}
@@ -320,14 +317,14 @@ fn run_cargo_build(binary: &str, options: &[&str], step: &Step) -> Result<PathBu
     build.args(options);
     let result = run_for_output(&mut build, CARGO, Some(step))?;
     if !result.status.success() {
-        // The messages for users are on standard error; standard output is for this program.
+        // Diagnostics go to stderr, while stdout only has the JSON messages.
         let said = String::from_utf8_lossy(&result.stderr);
         bail!("`{}` failed:\n{}", command_line(&build), last_lines(&said, COMPILER).join("\n"));
     }
     executable_path(&String::from_utf8_lossy(&result.stdout), binary)
 }
 
-/// Returns the path of a program from the messages of cargo.
+/// Extracts a binary's path from cargo's JSON messages.
 ///
 /// # Errors
 /// If the messages do not contain it.

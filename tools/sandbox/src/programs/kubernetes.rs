@@ -1,4 +1,4 @@
-//! The versions of Kubernetes that the sandbox can run, and where their programs come from.
+//! The Kubernetes versions that the sandbox can run, and where their binaries come from.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -13,21 +13,21 @@ use crate::programs::golang::{self, GoProgram};
 use crate::programs::servers::etcd_and_pause_dir;
 use crate::progress::Progress;
 
-/// The programs of Kubernetes itself.
+/// The Kubernetes binaries.
 const COMPONENTS: [&str; 6] =
     ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl"];
 const ETCD: &str = "etcd";
 
-/// The programs of one version, with etcd.
+/// The binaries for one Kubernetes version, plus etcd.
 pub(crate) enum Programs {
-    /// One program that selects the component by the name under which it is called.
+    /// A multi-call binary that selects the component from the name it is invoked as.
     Compiled(PathBuf),
-    /// A directory with the components and crun, and etcd.
+    /// A directory that contains the components and crun, plus the path to etcd.
     Packaged { folder: PathBuf, etcd: PathBuf },
 }
 
 impl Programs {
-    /// Links each program into the directory `bin` under its name.
+    /// Symlinks each binary into `bin` under its component name.
     ///
     /// # Errors
     /// If a link cannot be created.
@@ -35,7 +35,7 @@ impl Programs {
         fs::create_dir_all(bin)?;
         for (name, program) in self.paths() {
             let half = bin.join(".half");
-            // Remains after a crash between the next two lines.
+            // A crash between the next two steps can leave this temporary link behind.
             let _ = fs::remove_file(&half);
             symlink(program, &half)?;
             fs::rename(&half, bin.join(name))?;
@@ -43,7 +43,7 @@ impl Programs {
         Ok(())
     }
 
-    /// Returns the path of each program by its name.
+    /// Returns each binary's name and path.
     fn paths(&self) -> Vec<(&'static str, PathBuf)> {
         match self {
             Self::Compiled(all) => {
@@ -56,7 +56,7 @@ impl Programs {
         }
     }
 
-    /// Returns the program and the first arguments that run kubectl.
+    /// Returns the binary and leading arguments for running kubectl.
     pub(crate) fn kubectl(self) -> Vec<PathBuf> {
         match self {
             Self::Compiled(all) => vec![all, "kubectl".into()],
@@ -80,8 +80,8 @@ pub enum Kubernetes {
 }
 
 impl Kubernetes {
-    /// Returns the programs from the cache. Missing ones are downloaded if that is possible, and
-    /// compiled otherwise.
+    /// Returns the cached binaries. On a cache miss, they are downloaded if possible and compiled
+    /// otherwise.
     ///
     /// # Errors
     /// If Go is missing or a build fails.
@@ -152,8 +152,8 @@ const V1_34: GoProgram = GoProgram {
     slim: None,
 };
 
-/// Removes newer features from the dependencies of Kubernetes 1.29. Three of its modules are
-/// published for later versions only; without these features, it behaves as released.
+/// Patches newer features out of Kubernetes 1.29's dependencies. Three of its modules are only
+/// published for later versions, and these patches restore the 1.29 behaviour.
 fn remove_newer_features(vendor: &Path) -> Result<()> {
     let close = "package v1\n\nconst ServiceTrafficDistributionPreferClose = \"PreferClose\"\n";
     fs::write(vendor.join("k8s.io/api/core/v1/later.go"), close)?;
@@ -177,7 +177,7 @@ const V1_29: GoProgram = GoProgram {
         ("kubelet.go", include_bytes!("../../kubernetes/1.29/kubelet.go")),
     ],
     package: ".",
-    // Excludes the storage and credentials of cloud providers, whose libraries are no longer
+    // Excludes the cloud providers' storage and credential plugins, whose libraries are no longer
     // published.
     tags: "providerless",
     linker_flags: "-s -w -X k8s.io/component-base/version.gitVersion=v1.29.6 \

@@ -1,4 +1,4 @@
-//! Builds or downloads programs and images.
+//! Builds or downloads binaries and images.
 
 mod conda;
 pub mod crd;

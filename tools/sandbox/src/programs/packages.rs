@@ -1,5 +1,5 @@
-//! Checks that the host has all programs that the sandbox needs, and installs missing ones from
-//! the host's distribution. Debian and Ubuntu have them under the same names.
+//! Checks that the host has the tools that the sandbox needs, and installs any missing packages. Debian
+//! and Ubuntu use the same package names.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +13,7 @@ use crate::host::machine::search_path;
 use crate::programs::debian::KEYRING;
 use crate::progress::Progress;
 
-/// Each program or file, and the package that contains it.
+/// Each required binary or file, and the package that provides it.
 const NEEDED: [(&str, &str); 10] = [
     (KEYRING, "debian-archive-keyring"),
     ("containerd", "containerd"),
@@ -26,7 +26,7 @@ const NEEDED: [(&str, &str); 10] = [
     ("ip", "iproute2"),
     ("nsenter", "util-linux"),
 ];
-/// Updating the package lists and downloading 60 MB of packages over a slow connection.
+/// Long enough to update the package lists and download 60 MB over a slow connection.
 const LIMIT: Duration = Duration::from_mins(10);
 
 /// Installs the missing packages.
@@ -55,7 +55,7 @@ pub(crate) fn install_missing(progress: &Progress) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the user is root, which entering network namespaces requires.
+/// Checks that the user is root, which is required to enter network namespaces.
 ///
 /// # Errors
 /// If the user is not root.
@@ -66,7 +66,7 @@ pub(crate) fn need_root() -> Result<()> {
     Ok(())
 }
 
-/// Returns the packages of all programs that are not found.
+/// Returns the required packages that are not installed.
 pub(crate) fn missing_packages() -> Vec<&'static str> {
     let path = search_path();
     let there = |program: &str| std::env::split_paths(&path).any(|dir| dir.join(program).is_file());

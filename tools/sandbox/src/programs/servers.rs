@@ -1,5 +1,5 @@
-//! Servers of other projects that scenarios run beside the operator, unpacked into the cache.
-//! Nothing is installed on the host, and no service starts. No network is needed for what is cached.
+//! Third-party servers that scenarios run alongside the operator. They are unpacked into the cache,
+//! without installing anything or starting services on the host, and work offline once cached.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -15,13 +15,13 @@ use crate::programs::debian::{Dependencies, unpack_packages};
 use crate::programs::golang;
 use crate::progress::Progress;
 
-/// Change this whenever the way to unpack changes, so that earlier cache entries are not used.
+/// Bump this to invalidate the cache whenever the unpacking logic changes.
 const RECIPE: &str = "1";
-/// Debian 12, whose programs also run with the libraries of newer hosts.
+/// Debian 12, whose binaries also run against newer hosts' libraries.
 const SUITE: &str = "bookworm";
-/// The rclone of Debian 12 has no `serve s3`.
+/// From conda-forge, because Debian 12's rclone lacks `serve s3`.
 const RCLONE: Packages = Packages { name: "rclone", specs: &["rclone==1.73.3"] };
-/// The newest Redis, whose formats and commands differ most from those of Valkey.
+/// The newest Redis, whose formats and commands differ most from Valkey's.
 const REDIS_8: Packages = Packages { name: "redis-8", specs: &["redis-server==8.8.0", "openssl==3.6.5"] };
 
 /// Returns the directory with `etcd` and `catatonit`, the pause container's binary.
@@ -32,7 +32,7 @@ pub(crate) fn etcd_and_pause_dir(cache: &Cache, progress: &Progress) -> Result<P
     Ok(unpack_debian("trixie", "etcd-server", &["catatonit"], cache, progress)?.join("usr/bin"))
 }
 
-/// Returns the directory with the programs `prometheus` and `promtool` of Debian.
+/// Returns the directory that contains Debian's `prometheus` and `promtool` binaries.
 ///
 /// # Errors
 /// If the package cannot be downloaded or unpacked.
@@ -40,8 +40,8 @@ pub fn prometheus_dir(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
     Ok(unpack_debian(SUITE, "prometheus", &[], cache, progress)?.join("usr/bin"))
 }
 
-/// Returns the root of the files of Debian's `redis-server`, with the libraries that it needs
-/// besides those of the base system.
+/// Returns the root directory of Debian's unpacked `redis-server`, including the libraries that a base
+/// system lacks.
 ///
 /// # Errors
 /// If a package cannot be downloaded or unpacked.
@@ -55,7 +55,7 @@ pub fn redis_root(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
     )
 }
 
-/// Returns the path of the `redis-server` of Redis 8; `None` on a host without micromamba.
+/// Returns the path of Redis 8's `redis-server`, or `None` on a host without micromamba.
 ///
 /// # Errors
 /// If a package cannot be downloaded.
@@ -87,7 +87,7 @@ pub fn cert_manager(cache: &Cache, progress: &Progress) -> Result<(PathBuf, Path
     Ok((program, PathBuf::from(folder).join("deploy/crds")))
 }
 
-/// Returns the root of the files of a package and of others that it needs.
+/// Unpacks a package and the listed dependencies, and returns their root directory.
 fn unpack_debian(
     suite: &str,
     package: &str,

@@ -1,4 +1,4 @@
-//! The available versions of Valkey: one per release line, from the suites of Debian.
+//! Downloads one Valkey version per release line from Debian.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,8 +12,8 @@ use crate::command::run_for_stdout;
 use crate::programs::debian::{Dependencies, FileTree, unpack_packages};
 use crate::progress::{Progress, Step};
 
-/// A release line of Valkey, and the suites that contain it. The last suite has Valkey; the others
-/// are needed for dependencies.
+/// A Valkey release line and its Debian suites. The last suite provides Valkey, and the others provide
+/// dependencies.
 struct Line {
     name: &'static str,
     suites: &'static [&'static str],
@@ -24,22 +24,22 @@ const LINES: [Line; 3] = [
     Line { name: "8.1", suites: &["trixie"] },
     Line { name: "9.x", suites: &["sid"] },
 ];
-/// The packages for an image of Valkey.
+/// The packages that make up a Valkey image.
 const PACKAGES: [&str; 3] = ["valkey-server", "valkey-tools", "busybox-static"];
-/// Change this whenever the way to unpack changes, so that earlier cache entries are not used.
+/// Bump this to invalidate the cache whenever the unpacking logic changes.
 const RECIPE: &str = "1";
-/// Limit for a server to print its version.
+/// Timeout for `valkey-server --version`.
 const ANSWER: Duration = Duration::from_mins(2);
 
-/// An unpacked version of Valkey with everything that it needs to run.
+/// An unpacked Valkey version with all its dependencies.
 #[derive(Debug, Clone)]
 pub struct ValkeyRoot {
     /// The version as reported by `valkey-server --version`, e.g. `9.1.2`.
     pub version: String,
     /// Its release line: `8.0`, `8.1` or `9.x`.
     pub line: &'static str,
-    /// The root of its file tree. Absolute links in it point to files of the host: use
-    /// [`ValkeyRoot::command`] to run programs.
+    /// The root of the file tree. Absolute symlinks in it resolve to host files, so use
+    /// [`ValkeyRoot::command`] to run binaries.
     pub root: PathBuf,
 }
 
@@ -50,9 +50,8 @@ impl ValkeyRoot {
         self.version.split('.').take(2).collect::<Vec<_>>().join(".")
     }
 
-    /// Returns a command that runs one of its programs (`valkey-server`, `valkey-cli`,
-    /// `valkey-benchmark`) on the host. It uses its own dynamic linker and libraries, because those
-    /// of the host may be older.
+    /// Returns a command that runs `valkey-server`, `valkey-cli` or `valkey-benchmark` on the host. It
+    /// uses the tree's dynamic linker and libraries, because the host's may be too old.
     ///
     /// # Errors
     /// If the tree does not contain the program or a dynamic linker.
@@ -63,7 +62,7 @@ impl ValkeyRoot {
         Ok(command)
     }
 
-    /// Returns the path of one of its programs.
+    /// Returns the path of a binary in the tree.
     ///
     /// # Errors
     /// If the tree does not contain it.
@@ -71,7 +70,7 @@ impl ValkeyRoot {
         FileTree(&self.root).program(name)
     }
 
-    /// Returns the dynamic linker of its libc.
+    /// Returns the tree's dynamic linker.
     ///
     /// # Errors
     /// If there is none.
@@ -79,7 +78,7 @@ impl ValkeyRoot {
         FileTree(&self.root).linker()
     }
 
-    /// Returns the directories that contain its libraries.
+    /// Returns the tree's library directories.
     ///
     /// # Errors
     /// If the tree cannot be read.
@@ -88,11 +87,11 @@ impl ValkeyRoot {
     }
 }
 
-/// Returns every release line of Valkey, unpacked. No network is needed for lines in the cache.
+/// Returns the unpacked tree for every Valkey release line. Cached lines need no network access.
 ///
 /// # Errors
-/// If a line is not in the cache and cannot be downloaded. The error contains the line and the last
-/// output of apt.
+/// If an uncached release line cannot be downloaded. The error names it and includes the tail of apt's
+/// output.
 pub fn valkey_roots(cache: &Cache, progress: &Progress) -> Result<Vec<ValkeyRoot>> {
     std::thread::scope(|scope| {
         let works: Vec<_> =
