@@ -1,6 +1,6 @@
-// Package serviceaccount replaces the package of the API server, which imports a client for every
-// kind of Kubernetes. Only rules that use an authorizer need it, and a CustomResourceDefinition has
-// none.
+// Package serviceaccount is a stub for the API server's package, which imports a client for every
+// Kubernetes resource. Only CEL rules that use an authorizer need it, and CustomResourceDefinition
+// rules cannot.
 package serviceaccount
 
 import "k8s.io/apiserver/pkg/authentication/user"

@@ -1,5 +1,5 @@
-// metrics-server is the metrics server of Kubernetes. kubectl top and autoscalers read the
-// processor time and memory of Pods from it.
+// metrics-server is the Kubernetes metrics server, which provides Pod CPU and memory usage to
+// kubectl top and autoscalers.
 package main
 
 import (

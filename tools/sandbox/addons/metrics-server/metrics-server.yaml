@@ -1,5 +1,5 @@
-# The metrics server, which kubectl top and autoscalers use. It reads the processor time and memory
-# of Pods from the kubelets every 10 s.
+# The metrics server, which kubectl top and autoscalers use. It scrapes Pod CPU and memory usage
+# from the kubelets every 10 s.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: metrics-server, namespace: kube-system}
@@ -46,8 +46,8 @@ spec:
         imagePullPolicy: Never
         args:
         - --secure-port=10250
-        # In the file system of the container: `kubectl drain` without options refuses to delete a
-        # Pod with an emptyDir volume.
+        # Use the container's file system, because a plain `kubectl drain` refuses to evict a Pod
+        # with an emptyDir volume.
         - --cert-dir=/certificates
         - --kubelet-insecure-tls
         - --kubelet-preferred-address-types=InternalIP

@@ -1,6 +1,5 @@
-// Enforces NetworkPolicies on one worker of the sandbox with the policy controller of kube-router.
-// It takes the flags of kube-router, whose other controllers are left out because they take minutes
-// to compile.
+// Enforces NetworkPolicies on one sandbox worker using kube-router's policy controller. It accepts
+// kube-router's flags, but omits the other controllers because they take minutes to compile.
 package main
 
 import (
