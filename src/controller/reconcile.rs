@@ -28,17 +28,17 @@ use crate::telemetry::metrics::Part;
 /// Runs one pass, and returns when the next one is due if no event triggers it earlier.
 ///
 /// # Errors
-/// If the cluster has no UID, or if a request to the API server fails that the pass cannot do
-/// without. A failed step is no error: it is reported, and planned again after a delay.
+/// If the cluster has no UID, or an essential API request fails. A failed step is not an error: it is
+/// reported and retried after a delay.
 pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Action> {
     let (cluster, ctx) = (&cluster, &ctx);
     let uid = cluster.uid().ok_or(Error::Incomplete("metadata.uid"))?;
-    // What this process remembers of earlier passes. It stays locked until this pass ends.
+    // In-memory state from earlier passes, locked until this pass ends.
     let memory = &mut *ctx.memory.lock_cluster(&uid).await;
     ctx.metrics.see_cluster(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
 
-    // A standby process runs fewer passes than the leader. It only fails over dead primaries and
-    // keeps the other nodes serving, in case the leader has died with one.
+    // A standby runs fewer passes than the leader. It only fails over dead primaries and keeps the
+    // other nodes serving, in case the leader died along with a primary.
     if let Some(delay) = standby::skip_pass(ctx, cluster, memory) {
         return Ok(Action::requeue(delay));
     }
@@ -62,8 +62,8 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     count_slot_moves(ctx, &snapshot, memory);
     timer.finish(Part::Observe);
 
-    // Plan: decide, without any effect, which steps may start now. Everything that holds a step
-    // back, such as a pause or the disruption budget, is decided here.
+    // Plan: decide which steps may start now, without side effects. Everything that can block a step,
+    // such as a pause or the disruption budget, is evaluated here.
     let plan = plan(&snapshot, &memory.history.failures);
     log::log_changed_plan(&plan, &mut memory.published);
     timer.finish(Part::Plan);
@@ -72,8 +72,8 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     let results = Box::pin(execute(ctx, &snapshot, &plan, memory)).await;
     timer.finish(Part::Execute);
 
-    // Report: derive status, events and metrics without any effect, then publish what has changed.
-    // The pass waits only for a status that later steps depend on.
+    // Report: compute the status, events and metrics, then publish the changes. The pass only waits for
+    // a status write if later steps depend on it.
     let mut report = report(&snapshot, &plan, &results, memory.published.last_status(cluster));
     let stored = &mut report.status.last_working_spec;
     *stored = working_spec::to_store(
@@ -85,14 +85,14 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     let api_wait = ApiWait::new(ctx, &snapshot.desired.key, snapshot.desired.node_timeout_ms(), memory);
     api_wait.run(Box::pin(publish(ctx, cluster, &plan, &results, report, memory))).await.transpose()?;
 
-    // Requeue: soon while something is under way, rarely once the cluster has settled.
+    // Requeue: soon while a change is in progress, rarely once the cluster has settled.
     Ok(Action::requeue(requeue_delay(&snapshot, &plan, &results, memory, ctx.stores.clusters.len())))
 }
 
-/// Returns the spec for a pass: the current one, or else the last one that worked.
+/// Returns the current spec, falling back to the last working spec.
 ///
 /// # Errors
-/// What is wrong with the spec, if there is neither.
+/// The validation message, if neither spec is usable.
 pub(super) fn choose_spec(
     ctx: &Ctx,
     cluster: &ValkeyCluster,

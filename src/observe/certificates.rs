@@ -1,9 +1,9 @@
-//! Reads certificates: the Secret that the spec names, and the one that the operator writes for the
-//! nodes.
+//! Reads certificates from the Secret referenced in the spec and from the Secret that the operator
+//! publishes for the nodes.
 //!
-//! They are read only while no slot owner is missing, so that a forced failover does not wait for
-//! the API server. After a failed read, the last known certificates are used, so that certificates
-//! never block anything else.
+//! Refreshes are skipped while a slot owner is missing, so that a forced failover does not wait for the
+//! API server. If a read fails, the last known certificates are used, so that other work is never
+//! blocked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -23,16 +23,16 @@ use crate::state::context::Ctx;
 use crate::state::node_access::{AGAIN_MS, NodeTransport, Source};
 use crate::valkey::TransportExceptions;
 
-/// Whether the cluster uses TLS or is to use it.
+/// Whether the cluster uses TLS or its spec enables it.
 fn involves_tls(desired: &Desired, pods: &BTreeMap<PodName, Pod>) -> bool {
     desired.template.tls.is_some() || pods.values().any(|p| p.has_certificates)
 }
 
-/// Returns the nodes that are not reached by TLS on the usual port.
+/// Returns the nodes that may not be reachable over TLS on the standard port.
 ///
-/// A Pod that was created without certificates supports only plain text. This fact comes from the
-/// API server: otherwise an attacker in the network could make the operator send its password in
-/// plain text to a Pod with certificates.
+/// A Pod created without certificates only supports plaintext. The operator learns this from the API
+/// server rather than by probing, so that a network attacker cannot trick it into sending its password
+/// in plaintext to a Pod that has certificates.
 pub(crate) fn transport_exceptions(
     desired: &Desired,
     pods: &BTreeMap<PodName, Pod>,
@@ -43,7 +43,8 @@ pub(crate) fn transport_exceptions(
     let can: BTreeSet<IpAddr> = running().filter(|p| p.has_certificates).filter_map(|p| p.ip).collect();
     let bare = running().filter(|p| !p.has_certificates).filter_map(|p| p.ip).filter(|ip| !can.contains(ip));
     let first = |p: &Pod| match aside.get(&p.uid) {
-        // Skip the other port if the node replied on the usual one and is not being switched.
+        // Skip the separate TLS port if the node replied on the standard port and no TLS switch is in
+        // progress.
         Some(false) if !on_the_way => None,
         known => Some(on_the_way || known == Some(&true)),
     };
@@ -56,7 +57,7 @@ pub(crate) fn transport_exceptions(
     }
 }
 
-/// Records on which port each member replied, for the next observation.
+/// Records which port each member replied on, for the next observation.
 pub fn record_transport(
     pods: &BTreeMap<PodName, Pod>,
     nodes: &BTreeMap<PodUid, Observed<NodeReport>>,
@@ -71,7 +72,7 @@ pub fn record_transport(
     }
 }
 
-/// Ensures that the transport to the nodes is known. Reads the Secrets only if it is not.
+/// Determines how to connect to the nodes, reading the Secrets only if that is not known yet.
 pub async fn ensure_transport(
     ctx: &Ctx,
     desired: &Desired,
@@ -115,7 +116,7 @@ pub async fn refresh_certificates(
     memory.credentials.certificates.update_transport(pods);
 }
 
-/// Returns the facts for the planner; `None` for a cluster without TLS.
+/// Returns the certificate state for the planner, or `None` for a cluster without TLS.
 pub fn known_certificates(
     desired: &Desired,
     pods: &BTreeMap<PodName, Pod>,
@@ -138,7 +139,7 @@ async fn read_node_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemo
     known.unread = None;
     match live {
         Ok(Some(secret)) => known.store_node_secret(&secret, &desired.key),
-        // The nodes still have the certificates that it contained.
+        // The Secret is gone, but the nodes still have its certificates loaded.
         Ok(None) => {
             if let Some(read) = &mut known.node_secret {
                 read.version = None;
@@ -173,8 +174,7 @@ async fn try_read_source(
     now: Moment,
     memory: &mut ClusterMemory,
 ) -> kube::Result<()> {
-    // The watch shows the version of a Secret without its contents. ConfigMaps are read again after
-    // a while.
+    // The metadata-only watch reveals changes to Secrets. ConfigMaps are re-read periodically instead.
     let shown = |name: &str| ctx.secret_meta(&desired.key.namespace, name).and_then(|s| s.resource_version());
     let asked = &desired.template.client_certificates.authorities;
     let clients = (asked.clone(), asked.iter().map(|ca| shown(&ca.name)).collect());
@@ -215,7 +215,7 @@ async fn try_read_source(
     Ok(())
 }
 
-/// Reads further CAs for clients. The inner error is a sentence for the user.
+/// Reads additional client CAs. The inner error is a user-facing message.
 async fn read_client_authorities(
     ctx: &Ctx,
     desired: &Desired,
@@ -271,7 +271,7 @@ mod tests {
         let pods = BTreeMap::from([
             pod("a", "10.0.0.1", false),
             pod("b", "10.0.0.2", true),
-            // An address with two Pods belongs to the one with certificates.
+            // If two Pods share an address, the Pod with certificates takes precedence.
             pod("c", "10.0.0.2", false),
         ]);
         let found = transport_exceptions(&asks_for(true), &pods, &BTreeMap::new());
@@ -288,7 +288,7 @@ mod tests {
         ]);
         let known = BTreeMap::from([(PodUid::new("a"), false), (PodUid::new("b"), true)]);
         let found = transport_exceptions(&asks_for(true), &pods, &known);
-        // The port of the third node is not known: the operator has just started.
+        // The third node's port is unknown, as after an operator restart.
         assert_eq!(
             found.separate_port_first,
             BTreeMap::from([(ip("10.0.0.2"), true), (ip("10.0.0.3"), false)])

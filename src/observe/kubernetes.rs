@@ -1,4 +1,4 @@
-//! Converts Pods and workers from the caches into the model. Without I/O: watches fill the caches.
+//! Converts cached Pods and workers into the model. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -24,10 +24,10 @@ use crate::resources::pod::sidecars::EXPORTER;
 use crate::resources::worker::ready_condition;
 pub use crate::resources::worker::worker_from_node;
 
-/// Waiting reasons that are part of every start.
+/// Container waiting reasons that occur during a normal startup.
 pub(super) const STARTING: &[&str] = &["ContainerCreating", "PodInitializing"];
 
-/// Converts a Pod of this operator; `None` if the name is not one that the operator assigns.
+/// Converts a managed Pod. Returns `None` if its name does not follow the operator's naming scheme.
 pub fn observed_pod(p: &KubePod) -> Option<Pod> {
     let (shard, index) = labels::shard_and_index(&p.name_any())?;
     let status = p.status.clone().unwrap_or_default();
@@ -104,8 +104,8 @@ fn has_condition(status: &PodStatus, condition: &str) -> bool {
     status.conditions.iter().flatten().any(|c| c.type_ == condition && c.status == "True")
 }
 
-/// Returns the address of the Pod. A server that has ended keeps its address, even if the kubelet
-/// does not report it any more.
+/// Returns the Pod's IP address. If the server has exited and the kubelet no longer reports the
+/// address, it is recovered from the readiness gate's message.
 fn pod_address(status: &PodStatus) -> Option<IpAddr> {
     let noted = || {
         let ended = matches!(pod_phase(status), Phase::Finished { .. });
@@ -120,19 +120,19 @@ fn readiness_gate(status: &PodStatus) -> Option<bool> {
     conditions.into_iter().find(|c| c.type_ == labels::READINESS_GATE).map(|c| c.status == "True")
 }
 
-/// Returns the original values of changed settings, by setting.
+/// Returns the original values of changed settings, keyed by name.
 fn original_config(annotations: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let ours = annotations.iter().filter_map(|(k, v)| Some((k.strip_prefix(labels::BEFORE)?, v)));
     ours.map(|(k, v)| (k.to_owned(), v.clone())).collect()
 }
 
-/// Returns what prevents the Pod from running, in the words of Kubernetes.
+/// Returns why the Pod is not running, as reported by Kubernetes.
 fn pod_problem(status: &PodStatus) -> Option<PodProblem> {
     let say = |reason: Option<&String>, message: Option<&String>| PodProblem {
         reason: reason.cloned().unwrap_or_default(),
         message: message.map(|m| m.trim().to_owned()).unwrap_or_default(),
     };
-    // The Pod was evicted, or not admitted by its kubelet. The container shows only how it ended.
+    // The kubelet evicted or rejected the Pod. The container status would not show the cause.
     if status.phase.as_deref() == Some("Failed") && status.reason.as_deref().is_some_and(|r| !r.is_empty()) {
         return Some(say(status.reason.as_ref(), status.message.as_ref()));
     }
@@ -156,8 +156,8 @@ fn pod_problem(status: &PodStatus) -> Option<PodProblem> {
         .map(|c| say(c.reason.as_ref(), c.message.as_ref()))
 }
 
-/// Returns the problem of a container beside the server, with its name. Until this container has
-/// started once, the server does not start either.
+/// Returns a sidecar's problem, prefixed with the container name. The server cannot start until the
+/// sidecar has started.
 fn sidecar_problem(c: &ContainerStatus) -> Option<PodProblem> {
     let waiting = c.state.as_ref()?.waiting.as_ref()?;
     let reason = waiting.reason.clone().unwrap_or_default();
@@ -166,8 +166,8 @@ fn sidecar_problem(c: &ContainerStatus) -> Option<PodProblem> {
     (!STARTING.contains(&reason.as_str())).then_some(PodProblem { reason, message })
 }
 
-/// Returns the last message of a server. After an error, the message of a container is the end of
-/// its log. The cause is Valkey's own message about its configuration, or otherwise the last line.
+/// Extracts the cause of a crash from the termination message, which holds the tail of the log. Returns
+/// Valkey's configuration error if there is one, and otherwise the last line.
 fn termination_message(log: &str) -> String {
     let text = match log.find("FATAL CONFIG FILE ERROR") {
         Some(at) => log.get(at..).unwrap_or(log),
@@ -176,18 +176,18 @@ fn termination_message(log: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(300).collect()
 }
 
-/// Message that a kubelet reports as soon as its worker shuts down. On the Pods it is reported
-/// (`DisruptionTarget`) only when their servers have ended.
+/// The message that a kubelet sets on its Node as soon as a shutdown begins. Pods only get the
+/// `DisruptionTarget` condition after their servers have exited.
 const SHUTS_DOWN: &str = "node is shutting down";
 
-/// Whether the kubelet of this worker terminates all its Pods, within the time of the shutdown.
+/// Whether the worker is shutting down gracefully, so that its kubelet is terminating all Pods.
 fn shuts_down(n: &Node) -> bool {
     let said = |c: &NodeCondition| c.message.as_deref().is_some_and(|m| m.contains(SHUTS_DOWN));
     ready_condition(n).is_some_and(|c| c.status == "False" && said(c))
 }
 
-/// Marks the Pods on workers that shut down as disrupted. Their hooks already run, but the Pods
-/// themselves do not show it.
+/// Marks Pods as disrupted if their worker is shutting down. Their preStop hooks are already running,
+/// but their status does not show it.
 pub fn mark_pods_on_stopping_workers<'a>(
     pods: &mut BTreeMap<PodName, Pod>,
     workers: impl Iterator<Item = &'a Node>,
@@ -358,8 +358,8 @@ mod tests {
                 assert_eq!(with(key, effect), (true, false, false), "{key} {effect}");
             }
         }
-        // A soft taint, as the cluster autoscaler sets it: the worker takes members if no other is
-        // better.
+        // With a soft taint such as the cluster autoscaler's, the worker is only used if there is no
+        // better choice.
         assert_eq!(with("DeletionCandidateOfClusterAutoscaler", "PreferNoSchedule"), (false, true, true));
         assert_eq!(with("anything", "PreferNoSchedule"), (false, true, true), "it asks to be left alone");
         assert_eq!(with("anything", "NoSchedule"), (false, false, false), "closed, and no Pod has to leave");

@@ -1,4 +1,4 @@
-//! Reads the Pods of a cluster and the workers from the caches.
+//! Reads a cluster's Pods and the workers from the caches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,22 +14,23 @@ use crate::model::{ClusterKey, Desired, FailedRead, KubernetesState, Pod, PodNam
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 
-/// How long a new Pod may be missing from the cache before its creation is tried again, which is harmless but slow.
+/// How long a new Pod may be missing from the cache before its creation is retried. A retry is harmless
+/// but slow.
 const WATCH_LAG: Duration = Duration::from_secs(1);
 
-/// The Pods of a namespace as of one moment. With two reads, a Pod that the watch adds in between
-/// would be missing, and its name would count as used by another cluster.
+/// A namespace's Pods, from a single cache read. With two reads, a Pod added in between would appear to
+/// be missing and its name taken by another cluster.
 pub(super) struct CachedPods {
-    /// The Pods of this cluster.
+    /// This cluster's Pods.
     pub pods: BTreeMap<PodName, Pod>,
-    /// The names of all other Pods of this operator.
+    /// The names of all other managed Pods.
     pub other_names: BTreeSet<PodName>,
-    /// The Pods of this cluster that cannot be parsed, and are missing from `pods`.
+    /// Errors for this cluster's Pods that cannot be parsed and are therefore missing from `pods`.
     unreadable: Vec<FailedRead>,
 }
 
-/// Returns the Pods in the namespace of a cluster. Marks those that their workers are about to
-/// stop.
+/// Returns the Pods in the cluster's namespace, marking members as disrupted if their worker is
+/// shutting down.
 pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey) -> CachedPods {
     let all = ctx.pods_in(&key.namespace);
     let owned = all.iter().filter(|pod| owning_cluster(&***pod).is_some_and(|o| o.uid == key.uid));

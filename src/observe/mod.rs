@@ -1,7 +1,8 @@
-//! Reads the facts of a pass: the caches that watches fill, and every Valkey node, in parallel and
-//! in limited time.
+//! Builds a pass's snapshot from the watch caches and from every Valkey node. Nodes are queried
+//! concurrently, with timeouts.
 //!
-//! A node that does not reply is recorded and is not an error: it must not stop work on the others.
+//! An unresponsive node is recorded rather than treated as an error, so that it cannot block work on
+//! the other nodes.
 
 mod addresses;
 pub mod certificates;
@@ -42,11 +43,11 @@ use crate::state::api_wait::ApiWait;
 use crate::state::context::Ctx;
 use crate::util::mutex::lock;
 
-/// Returns the facts of one pass over one cluster, and records them for the next one.
+/// Returns a snapshot of the cluster, and updates the history for the next pass.
 ///
 /// # Errors
-/// If the API server does not give the system users' passwords, without which no node can be asked. Any other
-/// failed read is recorded in the snapshot.
+/// If the system users' passwords cannot be read, since no node can be queried without them. Other
+/// failed reads are recorded in the snapshot.
 pub async fn observe(
     ctx: &Ctx,
     cluster: &ValkeyCluster,
@@ -56,7 +57,7 @@ pub async fn observe(
     let api_wait = ApiWait::new(ctx, &spec.key, min_node_timeout_ms(&spec), memory);
     let ObservedMembers { mut snapshot, is_urgent } =
         Box::pin(observe_members(ctx, cluster, spec, &api_wait, memory)).await?;
-    // What is read from here on depends on the reports of the members.
+    // The remaining reads depend on the members' reports.
     podless::add_podless_nodes(ctx, &mut snapshot, memory, is_urgent).await;
     if !is_urgent {
         api_wait.run(Box::pin(objects::add_outdated_objects(ctx, &mut snapshot))).await;
@@ -87,8 +88,7 @@ pub async fn observe(
 /// The first part of an observation.
 struct ObservedMembers {
     snapshot: Snapshot,
-    /// Whether a failover is urgent. It does not wait for the API server, so the next pass reads what
-    /// only the API server knows.
+    /// Whether a failover is urgent. If so, live API reads are deferred to a later pass.
     is_urgent: bool,
 }
 
@@ -102,7 +102,7 @@ async fn observe_members(
 ) -> Result<ObservedMembers> {
     let now = ctx.clock.now();
 
-    // Gather what is needed to connect to the nodes.
+    // Load the credentials, Pods and certificates needed to connect to the nodes.
     secrets::ensure_credentials(ctx, &spec, memory).await?;
     let mut cached = members::cached_pods(ctx, &spec.key);
     certificates::ensure_transport(ctx, &spec, &cached.pods, now, memory).await;
@@ -112,7 +112,7 @@ async fn observe_members(
     let history = history_with_monitors(ctx, &spec, memory);
     let mut recorded = records::last_recorded_state(cluster, &mut memory.published);
     let nodes = nodes::probe_members(ctx, &spec, &cached.pods, &recorded, now, memory).await;
-    // Read after the nodes: if one of them owns slots, the mark was written before.
+    // Read the formed marker after the nodes, because it is written before any node is assigned slots.
     recorded.formation_started |= records::is_marked_as_formed(ctx, &spec.key);
 
     let is_urgent = memory.is_last_pass || nodes::is_failover_urgent(&spec, &nodes, &history, now);
@@ -127,7 +127,7 @@ async fn observe_members(
     let certificates = certificates::known_certificates(&spec, &cached.pods, memory);
     let valkey = valkey_state(cluster, nodes, memory);
 
-    // Complete the spec with what depends on the running cluster.
+    // Adjust the spec for the running cluster.
     let services = ctx.stores.cluster_services.of(&spec.key);
     let config_map = ctx.config_map(&spec.key.namespace, &resources::labels::common_name(&spec.key.name));
     let live = LiveCluster {
@@ -183,8 +183,7 @@ fn valkey_state(
     ValkeyState { nodes, applied, functions, ..ValkeyState::default() }
 }
 
-/// Returns the observations of earlier passes, with what the monitors and the guards of forks have
-/// seen since.
+/// Returns the observation history, updated with the latest state of the monitors and fork guards.
 fn history_with_monitors(ctx: &Ctx, spec: &Desired, memory: &ClusterMemory) -> ObservationHistory {
     ObservationHistory {
         slow: ctx.monitors.slow(&spec.key),
@@ -195,8 +194,7 @@ fn history_with_monitors(ctx: &Ctx, spec: &Desired, memory: &ClusterMemory) -> O
     }
 }
 
-/// Returns for how many nodes the lowest node timeout is allowed. A complete cluster releases its
-/// budget.
+/// Returns how many nodes may use the minimum node timeout. A fully formed cluster releases its budget.
 fn low_timeout_budget(ctx: &Ctx, desired: &Desired, formation_complete: bool) -> usize {
     let uid = &desired.key.uid;
     if formation_complete {

@@ -1,4 +1,4 @@
-//! Observes the Valkey nodes of the members.
+//! Observes the members' Valkey nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -19,14 +19,15 @@ use crate::state::context::Ctx;
 use crate::state::history::PassHistory;
 use crate::state::sampling::{Sampling, ShardMembership};
 
-/// After the loss of a slot owner, passes do nothing else for the node timeout and this time, in
-/// milliseconds.
+/// After a slot owner is lost, passes handle only the failover for the node timeout plus this margin,
+/// in milliseconds.
 const URGENT_MS: i64 = 3_000;
 
-/// The reports of nodes, by the UID of their Pod.
+/// Node reports, keyed by Pod UID.
 type Reports = BTreeMap<PodUid, Observed<NodeReport>>;
 
-/// Observes the nodes of all running Pods; none while the passwords or certificates are unknown.
+/// Observes the nodes of all running Pods. Returns no reports until the passwords and certificates are
+/// known.
 pub(super) async fn probe_members(
     ctx: &Ctx,
     spec: &Desired,
@@ -38,8 +39,8 @@ pub(super) async fn probe_members(
     let Some(access) = memory.access() else { return Reports::new() };
     let PassHistory { observations: past, sampler, .. } = &mut memory.history;
     let running = running_pods_by_address(pods);
-    // The loss of a primary's worker is known first. Its failover must not wait for the other
-    // members there.
+    // A worker failure is first detected on a primary. Treat the worker's other members as unresponsive
+    // too, so that they do not delay the failover.
     let unacknowledged = ctx.monitors.unacknowledged(&spec.key);
     let lost = pods.values().filter(|pod| unacknowledged.contains(&pod.uid));
     let lost_workers: BTreeSet<_> = lost.map(|pod| &pod.worker).collect();
@@ -55,7 +56,7 @@ pub(super) async fn probe_members(
         kept: &memory.connections.observation,
         pod_addresses: &addresses::services::pod_addresses(ctx, &spec.key, &past.clients.pod_addresses),
         bounds: ProbeLimits::default(),
-        // During the formation, all nodes give full reports.
+        // Sampling is disabled during formation.
         sampling: Sampling {
             above: if recorded.formation_complete { ctx.sampling.above } else { usize::MAX },
             ..ctx.sampling
@@ -79,8 +80,7 @@ pub(super) async fn probe_members(
     reports
 }
 
-/// Whether slots are listed for a node that has just stopped replying. The pass then handles only
-/// this.
+/// Whether a slot owner recently became unresponsive. If so, the pass handles only the failover.
 pub(super) fn is_failover_urgent(
     spec: &Desired,
     nodes: &Reports,
@@ -109,8 +109,8 @@ pub(super) async fn add_functions(ctx: &Ctx, s: &mut Snapshot, memory: &mut Clus
         functions::observe_libraries(&owners, agreed, s.now, &asking, &mut memory.functions).await;
 }
 
-/// Keeps a connection to every running node, so that its loss triggers the next pass at once, and
-/// shares the connections of the observation with the metrics of the nodes.
+/// Monitors every running node, so that a lost connection triggers a pass immediately. Also shares the
+/// observation connection pool with the node metrics scraper.
 pub(super) fn keep_connections(ctx: &Ctx, s: &Snapshot, memory: &ClusterMemory) {
     ctx.memory.share_access(&s.desired.key.uid, memory);
     let Some(access) = memory.access() else { return };

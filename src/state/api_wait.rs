@@ -1,5 +1,6 @@
-//! Keeps a pass from waiting for an unresponsive API server after a node has been lost. A later pass has to force a
-//! failover, reset a fence or, with `Safe`, pause writes on the candidates of an election.
+//! Stops a pass from blocking on an unresponsive API server after a node is lost. Blocking would delay
+//! the next pass, which may need to force a failover, reset a fence or, with `Safe`, pause writes on
+//! election candidates.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use crate::model::node_timeout::minority_stops_after_ms;
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Decides for how long one pass waits for the API server.
+/// Limits how long a pass waits for the API server.
 pub(crate) struct ApiWait<'a> {
     ctx: &'a Ctx,
     key: ClusterKey,

@@ -1,4 +1,4 @@
-//! Access to the nodes of a cluster: certificates, users and transport.
+//! The certificates, credentials and transport used to connect to a cluster's nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +16,14 @@ use crate::resources::tls::secret;
 use crate::resources::{self, Credentials, labels};
 use crate::valkey::{self, ConnectOptions, Tls, TransportExceptions};
 
-/// Time after which a certificate is checked again although its Secret is unchanged, in
-/// milliseconds. It may have expired or become valid.
+/// How often to revalidate a certificate whose Secret is unchanged, in milliseconds. It may have
+/// expired or become valid.
 pub(crate) const AGAIN_MS: i64 = 60_000;
 
 /// Transport to the nodes.
 #[derive(Clone, Debug, Default)]
 pub enum NodeTransport {
-    /// Not known yet. There are no connections then; plain text is never used instead.
+    /// Not known yet. The operator does not connect, and never falls back to plaintext.
     #[default]
     Unknown,
     /// Plain text, for a cluster without TLS.
@@ -32,25 +32,25 @@ pub enum NodeTransport {
     Tls(valkey::Tls),
 }
 
-/// Certificates of a cluster, with the access that they give.
+/// A cluster's certificates and the transport derived from them.
 #[derive(Debug, Default)]
 pub struct CertificateState {
     /// Transport to the nodes.
     pub transport: NodeTransport,
     /// Nodes with a different transport.
     pub exceptions: TransportExceptions,
-    /// Whether a member with certificates was last reached on the separate TLS port instead of the
-    /// usual one.
+    /// For each member with certificates, whether it was last reached on the separate TLS port rather
+    /// than the standard port.
     pub(crate) on_separate_port: BTreeMap<PodUid, bool>,
     pub(crate) source: Option<Source>,
-    /// Secret with the certificates of the nodes.
+    /// The certificate Secret that the operator publishes for the nodes.
     pub(crate) node_secret: Option<NodeSecret>,
-    /// Why this process has not been able to read that Secret yet.
+    /// The read error, if this process has not yet managed to read the nodes' Secret.
     pub(crate) unread: Option<FailedRead>,
-    /// CAs that may sign certificates of nodes: those of the Secret that the spec names, when it
-    /// was last usable. The published CAs include those that are for clients only.
+    /// CAs trusted to sign node certificates, from the last usable version of the spec's Secret. The
+    /// published bundle is unsuitable, because it includes client-only CAs.
     authorities: BTreeMap<Fingerprint, Authority>,
-    /// Certificates from which `wire` was made.
+    /// The certificates that `transport` was built from.
     made_of: Option<(Option<PublishedCertificates>, Option<CertificateSet>)>,
 }
 
@@ -60,12 +60,12 @@ pub(crate) struct Source {
     pub(crate) name: String,
     /// `None` if the Secret does not exist.
     pub(crate) version: Option<String>,
-    /// Domain of the host names for which it was checked.
+    /// The hostname domain that the certificate was validated against.
     pub(crate) host_domain: Option<String>,
     pub(crate) held: std::result::Result<(CertificateStore, CertificateSet), String>,
-    /// Further CAs for clients that were requested, and the versions of their Secrets.
+    /// The additional client CAs in the spec, and their Secrets' resource versions.
     pub(crate) clients: (Vec<AuthoritySource>, Vec<Option<String>>),
-    /// CAs that may sign the certificates of clients only.
+    /// CAs trusted only for client certificates.
     pub(crate) only_clients: BTreeSet<Fingerprint>,
 }
 
@@ -84,22 +84,22 @@ impl Source {
     }
 }
 
-/// Secret with the certificates of the nodes, as last read.
+/// The nodes' certificate Secret, as last read.
 #[derive(Debug)]
 pub(crate) struct NodeSecret {
     /// `None` if the Secret was deleted.
     pub(crate) version: Option<String>,
-    /// `None` if it belongs to an earlier cluster of this name.
+    /// `None` if the Secret belongs to an earlier cluster with the same name.
     given: Option<PublishedCertificates>,
     stock: CertificateStore,
     altered: Option<String>,
-    /// Whether it has to be written again with the same content.
+    /// Whether the Secret must be rewritten to update its metadata.
     outdated: bool,
 }
 
 impl CertificateState {
-    /// Returns the CAs that clients must trust, in PEM format; `None` while they are unknown. During a CA rotation,
-    /// these are the old and the new one.
+    /// Returns the PEM bundle of CAs that clients must trust, or `None` if it is not known yet. During
+    /// a CA rotation, it includes both the old and the new CA.
     pub(crate) fn server_ca_bundle(&self) -> Option<String> {
         let source = self.source.as_ref().filter(|source| source.held.is_ok())?;
         let published = self.node_secret.as_ref()?.given.as_ref()?;
@@ -138,8 +138,8 @@ impl CertificateState {
         });
     }
 
-    /// Whether a certificate without these host names is refused. A renewal is not if the published
-    /// certificate lacks them as well: it takes nothing from clients.
+    /// Whether a new certificate must cover this domain's hostnames. It need not if the published
+    /// certificate lacks them too, since the renewal cannot break any client.
     pub(crate) fn requires_names(&self, host_domain: &str) -> bool {
         let published = self.node_secret.as_ref().and_then(|r| Some((&r.stock, r.given.as_ref()?)));
         published.is_none_or(|(stock, given)| {
@@ -147,8 +147,8 @@ impl CertificateState {
         })
     }
 
-    /// Returns the facts for the planner. `host_domain` is the common domain of the host names that
-    /// the spec asks for, if it does.
+    /// Returns the certificate state for the planner. `host_domain` is the nodes' hostname domain, if
+    /// the spec enables hostnames.
     pub(crate) fn observed(&self, host_domain: Option<&str>) -> Certificates {
         let given = self.node_secret.as_ref().and_then(|r| r.given.clone());
         let altered = self.node_secret.as_ref().and_then(|r| r.altered.clone());
@@ -156,7 +156,7 @@ impl CertificateState {
         let wanted = match (altered, source, &given) {
             (Some(why), ..) => Err(why),
             (None, Some(held), _) => held.map_err(Clone::clone),
-            // The spec names no Secret any more: the nodes keep their certificates.
+            // The spec no longer references a Secret, so the nodes keep their certificates.
             (None, None, Some(given)) => Ok(given.current.clone()),
             (None, None, None) => Err("the spec does not specify a certificate Secret".to_owned()),
         };
@@ -177,8 +177,9 @@ impl CertificateState {
         }
     }
 
-    /// Adds to these facts whether the wanted certificate lacks the names of this external domain.
-    /// It is refused if the published one has them, because it would lock out their clients.
+    /// Records whether the desired certificate lacks the external domain's names. If the published
+    /// certificate has them, the desired certificate is rejected, because it would lock out external
+    /// clients.
     pub(crate) fn with_external_names(&self, facts: Certificates, domain: &str) -> Certificates {
         let stock = self.known_certificates();
         let lack = |set: &CertificateSet| certificates::check_external_names(&stock, &set.leaf, domain).err();
@@ -190,13 +191,13 @@ impl CertificateState {
         }
     }
 
-    /// Updates the transport if its certificates have changed. Without a usable certificate it is
-    /// plain text if none of the existing Pods has certificates, otherwise unknown.
+    /// Rebuilds the transport if the certificates have changed. Without a usable certificate, the
+    /// transport is plaintext if no existing Pod has certificates, and unknown otherwise.
     pub(crate) fn update_transport(&mut self, pods: &BTreeMap<PodName, Pod>) {
         let given = self.node_secret.as_ref().and_then(|r| r.given.clone());
         let usable = self.source.as_ref().and_then(|s| Some((s.held.as_ref().ok()?, &s.only_clients)));
         let trust = usable.map(|((store, trust), only_clients)| {
-            // A client must not pass for a node.
+            // Exclude client-only CAs, so that a client cannot impersonate a node.
             self.authorities.clone_from(&store.authorities);
             self.authorities.retain(|id, _| !only_clients.contains(id));
             CertificateSet {
@@ -220,8 +221,8 @@ impl CertificateState {
     }
 }
 
-/// Returns the operator's TLS configuration for nodes with the certificates of `stock`, or with
-/// others of these CAs.
+/// Returns the operator's TLS configuration, which trusts the certificates in `stock` and any
+/// certificate issued by `authorities`.
 pub fn tls_client(
     stock: &CertificateStore,
     authorities: &BTreeMap<Fingerprint, Authority>,
@@ -244,7 +245,7 @@ pub fn tls_client(
     }
 }
 
-/// Returns the operator's access to the nodes of a cluster.
+/// Returns the operator's options for connecting to a cluster's nodes.
 pub fn operator_access(credentials: &Credentials, tls: Option<Tls>) -> ConnectOptions {
     ConnectOptions {
         username: Some(resources::system_users::OPERATOR_USER.to_owned()),

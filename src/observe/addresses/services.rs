@@ -1,5 +1,4 @@
-//! Reads the Services of single nodes and of the primary, and who has the names of those that are
-//! missing.
+//! Reads the per-node and primary Services, and checks missing Services for name conflicts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +18,8 @@ use crate::resources::ownership;
 use crate::state::context::Ctx;
 use crate::view::ClusterView;
 
-/// Returns where the nodes run that announce stable addresses, with those that are `remembered`.
+/// Returns the Pod addresses of nodes that announce stable addresses, merged with the `remembered`
+/// entries.
 pub(crate) fn pod_addresses(ctx: &Ctx, key: &ClusterKey, remembered: &PodAddresses) -> PodAddresses {
     let routes: Vec<_> =
         ctx.stores.cluster_services.of(key).iter().filter_map(|live| recorded_route(live)).collect();
@@ -39,8 +39,8 @@ pub(crate) fn observe_services(
     services.iter().filter_map(|live| observe(live)).collect()
 }
 
-/// Adds to the snapshot whether the names of the next missing Services are free. The cache contains
-/// only objects with the operator's label, so they are read from the API server.
+/// Records in the snapshot whether the names for the next batch of missing Services are available. This
+/// queries the API server, because the cache only holds objects with the operator's label.
 pub(crate) async fn add_missing_services(ctx: &Ctx, s: &mut Snapshot) {
     let wanted = wanted_targets(&ClusterView::new(s)).into_iter();
     let missing: Vec<ServiceTarget> =

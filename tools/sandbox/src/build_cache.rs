@@ -1,5 +1,5 @@
-//! The cache of build results: one directory per kind and content hash. An entry is either complete
-//! or missing.
+//! The build artifact cache, with one directory per kind and content hash. Entries are created
+//! atomically.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use anyhow::{Context as _, Result};
 use sha2::{Digest as _, Sha256};
 
-/// How many entries of each kind are kept: the most recently used ones.
+/// Number of most recently used entries to keep per kind.
 const KEPT: usize = 4;
 
 /// The cache directory.
@@ -78,8 +78,7 @@ impl Cache {
     }
 }
 
-/// Returns a short key for contents: the first 16 hexadecimal digits of the SHA-256 over all parts,
-/// each with its length.
+/// Returns a cache key: the first 16 hex digits of the SHA-256 of the length-prefixed parts.
 pub fn content_key(parts: &[&[u8]]) -> String {
     let mut hash = Sha256::new();
     for part in parts {

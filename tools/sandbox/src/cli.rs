@@ -43,7 +43,7 @@ impl ClusterOptions {
     }
 }
 
-/// Prints a result. A reader that closes the pipe early (`| head`) is no error.
+/// Prints a line to stdout, ignoring a broken pipe (as with `| head`).
 pub fn print_line(text: impl Display) -> Result<()> {
     match writeln!(std::io::stdout(), "{text}") {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),

@@ -35,14 +35,14 @@ pub fn run_on_sandbox(name: &str, progress: &Progress) -> Result<()> {
 pub struct Demo<'a> {
     /// Runs kubectl and returns its output.
     pub kubectl: &'a dyn Fn(&[&str]) -> Result<String>,
-    /// The command line with which the user runs the same kubectl.
+    /// The equivalent kubectl command line, for hints shown to the user.
     pub kubectl_words: &'a str,
     /// An existing namespace for the sample cluster.
     pub namespace: &'a str,
 }
 
 impl Demo<'_> {
-    /// Runs the demo. `setup` has the durations of the phases that prepared it.
+    /// Runs the demo. `setup` holds the durations of the earlier setup phases.
     ///
     /// # Errors
     /// If the cluster does not become Ready, or does not return the key.

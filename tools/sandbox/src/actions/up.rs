@@ -20,16 +20,16 @@ use crate::programs::kubernetes::{Kubernetes, Programs};
 use crate::programs::{images, packages};
 use crate::progress::Progress;
 
-/// The options of `up`.
+/// Options for `up`.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct UpOptions {
-    /// The number of workers. `None` means the existing number, or three.
+    /// The number of workers. Defaults to the current number, or three for a new sandbox.
     pub workers: Option<u8>,
-    /// The number of zones. `None` means the existing number, or none.
+    /// The number of zones. Defaults to the current number, or none for a new sandbox.
     pub zones: Option<u8>,
-    /// The version of Kubernetes. `None` means the existing version, or the default.
+    /// The Kubernetes version. An existing sandbox keeps its version if this is `None`.
     pub kubernetes: Option<Kubernetes>,
-    /// The address families. `None` means the existing ones, or IPv4 only.
+    /// The IP families. Defaults to the current setting, or IPv4 for a new sandbox.
     pub ip_family: Option<IpFamily>,
     /// Builds the operator without optimisation and skips the write checker, which saves minutes.
     pub for_demo: bool,
@@ -106,7 +106,7 @@ fn prepare_artifacts(
     })
 }
 
-/// Combines the options with the shape of the existing sandbox.
+/// Merges the options with the existing sandbox's configuration.
 fn decide(instance: &Instance, options: UpOptions) -> Result<Shape> {
     let before = instance.shape()?;
     let workers = options.workers.or(before.as_ref().map(|shape| shape.workers)).unwrap_or(3);
@@ -133,7 +133,7 @@ fn decide(instance: &Instance, options: UpOptions) -> Result<Shape> {
     Ok(Shape { workers, zones, port, kubernetes, ip_family })
 }
 
-/// Returns the value of an option that an existing sandbox keeps.
+/// Resolves an option that cannot be changed on an existing sandbox.
 fn unchanged<T: Copy + Default + PartialEq + Display>(
     name: &str,
     existing: Option<T>,
@@ -149,7 +149,7 @@ fn unchanged<T: Copy + Default + PartialEq + Display>(
     Ok(existing.or(wanted).unwrap_or_default())
 }
 
-/// The workers. Those that were just started have the time of their start.
+/// Each worker, with its start time if it was just started.
 type Started = Vec<(Worker, Option<Timestamp>)>;
 
 /// Starts the relay and every machine that is not running.
@@ -171,8 +171,8 @@ fn start(instance: &Instance, shape: &Shape) -> Result<Started> {
     Worker::first(shape.workers).map(start).collect()
 }
 
-/// Starts the machine of a worker unless it is running, and connects it to the network. Returns the
-/// time of the start if it was not running.
+/// Connects a worker to the network and starts it if necessary. Returns the start time if it was not
+/// already running.
 ///
 /// # Errors
 /// If it cannot be started.
@@ -235,7 +235,7 @@ fn finish(
     Ok(())
 }
 
-/// Returns the name of the log of the first kubelet that is not Ready.
+/// Returns the kubelet log name for the first worker that is not Ready.
 fn late_worker(instance: &Instance, workers: &[(Worker, Option<Timestamp>)]) -> String {
     let states = cluster::block_on(cluster::worker_states(instance)).unwrap_or_default();
     let ready = |worker: &Worker| states.get(&worker.to_string()).is_some_and(|state| state.why.is_none());

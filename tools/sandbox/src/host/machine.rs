@@ -1,5 +1,5 @@
-//! Starts and stops the machines of the sandbox. A machine is an init process with its own network,
-//! mount and PID namespaces. When that process ends, the kernel kills all others of the machine.
+//! Starts and stops the sandbox's machines. A machine is an init process with its own network, mount
+//! and PID namespaces. When init exits, the kernel kills the machine's other processes.
 
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -13,28 +13,28 @@ use crate::host::procfs;
 use crate::instance::{Instance, MARK, Machine, write_atomically};
 use crate::wait::wait_for;
 
-/// The time until a killed machine has no processes left. The kernel kills all of them at once.
+/// Timeout for a killed machine's processes to exit.
 const END: Duration = Duration::from_secs(20);
-/// The time until a started machine has its init process.
+/// Timeout for a machine's init process to appear.
 const START: Duration = Duration::from_secs(10);
 
 /// The configuration of a machine, which its init process reads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Description {
-    /// An empty file system is mounted on each of these.
+    /// Directories to mount an empty tmpfs on.
     pub(crate) empty: Vec<PathBuf>,
     /// Bind mounts as source and target, visible only on this machine.
     pub(crate) binds: Vec<(PathBuf, PathBuf)>,
-    /// Files to remove at the start, which remain after a crash.
+    /// Files that a crash may have left behind, removed at startup.
     pub(crate) stale: Vec<PathBuf>,
     /// The services to run.
     pub(crate) services: Vec<Service>,
 }
 
-/// A program that is restarted whenever it ends.
+/// A process that is restarted whenever it exits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Service {
-    /// Its name in messages.
+    /// The name used in messages.
     pub(crate) name: String,
     /// The program and its arguments.
     pub(crate) command: Vec<String>,
@@ -71,18 +71,18 @@ pub(crate) fn start_machine(instance: &Instance, machine: Machine, description: 
     })
 }
 
-/// Stops a machine as a power failure does.
+/// Kills a machine abruptly, as a power failure would.
 ///
 /// # Errors
 /// If a process survives SIGKILL.
 pub(crate) fn kill_machine(instance: &Instance, machine: Machine) -> Result<()> {
     let mark = instance.mark(&machine.to_string());
-    // With the init process, the kernel kills all others.
+    // Killing init makes the kernel kill the rest of the PID namespace.
     procfs::kill_all(&format!("machine {machine}"), END, || procfs::first_of(&mark).into_iter().collect())?;
     Ok(())
 }
 
-/// Starts a program of the sandbox that keeps running when this one ends.
+/// Starts a sandbox process that outlives the current process.
 ///
 /// # Errors
 /// If it cannot be started.
@@ -99,7 +99,7 @@ pub(crate) fn spawn_detached(
     let mut child = command
         .env(MARK, instance.mark(part))
         .env("PATH", format!("{}:{}", instance.path("bin").display(), search_path()))
-        // Kubernetes collects garbage less often: CPU time is scarcer than memory.
+        // Run Go's garbage collector less often, because CPU is scarcer than memory here.
         .env("GOGC", "300")
         .current_dir("/")
         .stdin(Stdio::null())
@@ -107,24 +107,22 @@ pub(crate) fn spawn_detached(
         .stderr(out)
         .spawn()
         .with_context(|| format!("cannot start {part}"))?;
-    // Wait for the process, so that it does not stay a zombie as long as this program runs. Its
-    // result is not needed.
+    // Reap the child in the background, so that it does not linger as a zombie.
     std::thread::spawn(move || child.wait());
     Ok(())
 }
 
-/// Returns the search path of the user, with the directories in which Debian keeps programs for
-/// administrators.
+/// Returns the user's `PATH` plus the system directories, including `sbin`.
 pub(crate) fn search_path() -> String {
     let given = std::env::var("PATH").unwrap_or_default();
     format!("{given}:/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin")
 }
 
-/// Returns the path of the `sandbox` program. It is also found if another program of the same
-/// build, such as a test, uses this library.
+/// Returns the path of the `sandbox` binary. This also works from other binaries in the same build,
+/// such as tests.
 ///
 /// # Errors
-/// If it is not near the running program.
+/// If it is not in the current executable's directory or the two directories above.
 pub(crate) fn own_program() -> Result<PathBuf> {
     let running = std::env::current_exe()?;
     running
