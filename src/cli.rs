@@ -282,12 +282,12 @@ mod tests {
     }
 
     #[test]
-    fn the_command_is_well_formed() {
+    fn command_is_well_formed() {
         Flags::command().debug_assert();
     }
 
     #[test]
-    fn defaults_look_after_everything() {
+    fn defaults_watch_all_namespaces() {
         let flags = parse(&[]).unwrap();
         assert_eq!(flags.namespaces, Namespaces::All);
         assert_eq!(flags.api_qps.get(), 200);
@@ -295,15 +295,15 @@ mod tests {
     }
 
     #[test]
-    fn namespaces_are_a_list() {
+    fn parses_namespace_list() {
         let only = Namespaces::Only(vec!["a".into(), "b-1".into()]);
         assert_eq!(parse(&["--namespaces", "b-1, a,,a"]).unwrap().namespaces, only);
-        let refusal = parse(&["--namespaces", "a;b"]).unwrap_err();
-        assert!(refusal.contains("comma-separated"), "{refusal}");
+        let error = parse(&["--namespaces", "a;b"]).unwrap_err();
+        assert!(error.contains("comma-separated"), "{error}");
     }
 
     #[test]
-    fn the_exporter_takes_the_arguments_of_redis_exporter() {
+    fn exporter_accepts_redis_exporter_flags() {
         assert!(parse(&["--log-level", "debug"]).unwrap().command.is_none());
         assert_eq!(parse(&["--node-metrics", "off"]).unwrap().node_metrics.detail(), None);
         let arguments = [
@@ -318,22 +318,22 @@ mod tests {
         assert_eq!(flags.node.to_string(), "rediss://[::1]:7000");
         assert_eq!(flags.listen.0, "[::]:9121".parse().unwrap());
         assert!(!format!("{flags:?}").contains("geheim"));
-        for (odd, remedy) in [
+        for (invalid, remedy) in [
             ("http://u:geheim@x:1", "use redis://HOST:PORT"),
             ("redis://u:geheim@127.0.0.1:1", "put the credentials in REDIS_USER and REDIS_PASSWORD"),
             ("127.0.0.1", "the port is missing"),
             ("redis://x:geheim", "the port must be a number"),
         ] {
-            let refusal = parse(&["exporter", "--redis.addr", odd]).unwrap_err();
-            assert!(refusal.contains(remedy) && !refusal.contains("geheim"), "{refusal}");
+            let error = parse(&["exporter", "--redis.addr", invalid]).unwrap_err();
+            assert!(error.contains(remedy) && !error.contains("geheim"), "{error}");
         }
     }
 
     #[test]
-    fn zero_is_refused() {
+    fn rejects_invalid_values() {
         assert!(parse(&["--api-qps", "0"]).is_err());
         assert!(parse(&["--concurrency", "0"]).is_err());
-        let refusal = parse(&["--log-level", "info,x=loud"]).unwrap_err();
-        assert!(refusal.contains("per-target levels"), "{refusal}");
+        let error = parse(&["--log-level", "info,x=loud"]).unwrap_err();
+        assert!(error.contains("per-target levels"), "{error}");
     }
 }

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reasons_are_labels() {
+    fn maps_errors_to_metric_labels() {
         let api = |code| Error::from(kube::Error::Api(Box::new(Status::failure("no", "No").with_code(code))));
         assert_eq!(api(409).reason(), "api_conflict");
         assert_eq!(api(503).reason(), "api_server");

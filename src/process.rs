@@ -39,9 +39,9 @@ const MIN_THREADS: usize = 2;
 const MAX_THREADS: usize = 4;
 /// How long in-progress passes may take to finish after a signal. A pass's own timeouts are much
 /// shorter, and the Pod's grace period is 30 s.
-const DRAIN: Duration = Duration::from_secs(20);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the fork guards may take at shutdown to abort their full syncs and unpause writes.
-const GUARDS_END: Duration = Duration::from_secs(4);
+const GUARD_STOP_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Runs the operator or the selected subcommand, and returns the exit code.
 pub fn run() -> ExitCode {
@@ -133,14 +133,15 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
     let (metrics, ready) = (Metrics::new()?, Readiness::default());
     let stop_serving = CancellationToken::new();
     let (listener, node_pages) = (http::bind_flag_address(flags.listen).await?, LaterPages::default());
-    let (shown, pages) = (metrics.clone(), node_pages.clone());
-    let served = tokio::spawn(http::serve_with(listener, shown, ready.clone(), pages, stop_serving.clone()));
+    let (served_metrics, pages) = (metrics.clone(), node_pages.clone());
+    let served =
+        tokio::spawn(http::serve_with(listener, served_metrics, ready.clone(), pages, stop_serving.clone()));
 
     let config = client::infer_config().await?;
     let operator_namespace = config.default_namespace.clone();
     let lease_namespace = flags.lease_namespace.clone().unwrap_or_else(|| operator_namespace.clone());
     let clients = client::create_clients(config, flags.api_qps, Timeouts::default())?;
-    let (stores, wakes, drive) = watch::start_watches(&clients.watch, &flags.namespaces, &metrics);
+    let (stores, triggers, drive) = watch::start_watches(&clients.watch, &flags.namespaces, &metrics);
     let watching = tokio::spawn(drive);
     let filled = stores.clone();
     let readiness = ready.clone();
@@ -155,7 +156,7 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
     let (leadership, election) = start_election(flags, lease, &identity, &metrics);
     let network_defaults =
         flags.default_allowed_clients.clone().map(|clients| NetworkDefaults { clients, operator_namespace });
-    let ctx = Ctx::new(clients, (stores, wakes), metrics, leadership, identity);
+    let ctx = Ctx::new(clients, (stores, triggers), metrics, leadership, identity);
     let ctx = Arc::new(Ctx { runtimes, network_defaults, ..ctx });
     let inventory = OperatorInventory { ctx: Arc::clone(&ctx), ready };
     node_pages.set(Arc::new(NodePages::new(inventory, flags.node_metrics.detail())));
@@ -169,7 +170,7 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
 }
 
 /// The leader election task and its cancellation token.
-struct Candidacy {
+struct ElectionTask {
     task: JoinHandle<Ended>,
     stop: CancellationToken,
 }
@@ -179,7 +180,7 @@ fn start_election(
     api: Api<k8s_openapi::api::coordination::v1::Lease>,
     identity: &str,
     metrics: &Metrics,
-) -> (Leadership, Option<Candidacy>) {
+) -> (Leadership, Option<ElectionTask>) {
     if flags.no_lease {
         tracing::warn!("running without leader election: start only one instance");
         metrics.set_leader(true);
@@ -188,21 +189,21 @@ fn start_election(
     let stop = CancellationToken::new();
     let (election, leadership) =
         Election::new(api, LeaseSettings::new(&flags.lease_name, identity), metrics.clone());
-    (leadership, Some(Candidacy { task: tokio::spawn(election.run(stop.clone())), stop }))
+    (leadership, Some(ElectionTask { task: tokio::spawn(election.run(stop.clone())), stop }))
 }
 
 /// Runs the controllers until a signal arrives or another process holds the lease.
 async fn supervise_controllers(
     flags: &Flags,
     ctx: Arc<Ctx>,
-    election: Option<Candidacy>,
+    election: Option<ElectionTask>,
     mut watching: JoinHandle<()>,
     signals: &mut Signals,
 ) -> anyhow::Result<ExitCode> {
     let stop = CancellationToken::new();
-    let mut acting = tokio::spawn(run_controllers(Arc::clone(&ctx), flags.concurrency, stop.clone()));
-    let (mut lost, give_back) = match election {
-        Some(candidacy) => (candidacy.task, Some(candidacy.stop)),
+    let mut controllers = tokio::spawn(run_controllers(Arc::clone(&ctx), flags.concurrency, stop.clone()));
+    let (mut lost, release_lease) = match election {
+        Some(running) => (running.task, Some(running.stop)),
         None => (tokio::spawn(std::future::pending()), None),
     };
     tokio::select! {
@@ -210,7 +211,7 @@ async fn supervise_controllers(
         ended = &mut lost => {
             // Another process is already the leader, so abort in-progress passes instead of draining
             // them.
-            acting.abort();
+            controllers.abort();
             stop_guards(&ctx).await;
             if matches!(ended, Ok(Ended::Unauthorized)) {
                 tracing::error!("the API server rejected this Pod's token; delete the Pod so that its \
@@ -220,24 +221,24 @@ async fn supervise_controllers(
             tracing::error!(?ended, "lost leadership");
             return Ok(ExitCode::from(3));
         }
-        ended = &mut acting => anyhow::bail!("the controllers stopped unexpectedly: {ended:?}"),
+        ended = &mut controllers => anyhow::bail!("the controllers stopped unexpectedly: {ended:?}"),
         ended = &mut watching => anyhow::bail!("the watches stopped unexpectedly: {ended:?}"),
     }
     stop.cancel();
     tokio::select! {
-        ended = tokio::time::timeout(DRAIN, &mut acting) => if ended.is_err() {
-            tracing::warn!(timeout = ?DRAIN, "shutdown timed out, aborting running reconciles");
-            acting.abort();
+        ended = tokio::time::timeout(DRAIN_TIMEOUT, &mut controllers) => if ended.is_err() {
+            tracing::warn!(timeout = ?DRAIN_TIMEOUT, "shutdown timed out, aborting running reconciles");
+            controllers.abort();
         },
         () = signals.next() => {
             tracing::warn!("second signal, aborting running reconciles");
-            acting.abort();
+            controllers.abort();
         }
     }
     stop_guards(&ctx).await;
-    if let Some(give_back) = give_back {
+    if let Some(release_lease) = release_lease {
         // Release the lease last, once the controllers and fork guards have stopped.
-        give_back.cancel();
+        release_lease.cancel();
         let _ = lost.await;
     }
     Ok(ExitCode::SUCCESS)
@@ -246,8 +247,8 @@ async fn supervise_controllers(
 /// Stops the fork guards. Otherwise their write pauses would block clients until the next leader takes
 /// over.
 async fn stop_guards(ctx: &Ctx) {
-    if tokio::time::timeout(GUARDS_END, ctx.memory.stop_guards()).await.is_err() {
-        tracing::warn!(timeout = ?GUARDS_END, "fork guards still running, leaving them to the next leader");
+    if tokio::time::timeout(GUARD_STOP_TIMEOUT, ctx.memory.stop_guards()).await.is_err() {
+        tracing::warn!(timeout = ?GUARD_STOP_TIMEOUT, "fork guards still running, leaving them to the next leader");
     }
 }
 

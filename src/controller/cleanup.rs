@@ -33,12 +33,12 @@ use crate::valkey::{ConnectOptions, Tls, TransportExceptions, commands};
 /// Maximum number of clusters cleaned up concurrently.
 const CONCURRENCY: u16 = 8;
 /// Retry delay for a process without a valid lease.
-const NOT_LEADING: Duration = Duration::from_secs(1);
+const NOT_LEADING_DELAY: Duration = Duration::from_secs(1);
 /// Delay between attempts to release terminating Pods. Their hooks may not have started yet, or may
 /// miss the first attempt.
 const RELEASE_RETRY: Duration = Duration::from_millis(500);
 /// Maximum number of nodes contacted concurrently.
-const PARALLEL: usize = 32;
+const MAX_CONCURRENT_NODES: usize = 32;
 /// How often to check for deletions that the watches missed. The check only reads the caches.
 const CHECK_INTERVAL: Duration = Duration::from_mins(10);
 
@@ -51,12 +51,12 @@ pub async fn run(ctx: Arc<Ctx>, stop: CancellationToken) {
         .reconcile_on(woken)
         .graceful_shutdown_on(stop.cancelled_owned())
         .run(
-            |secret, ctx| async move { one_secret(&secret, &ctx).await }.boxed(),
+            |secret, ctx| async move { reconcile_secret(&secret, &ctx).await }.boxed(),
             |secret, error, ctx| after_failure(&secret, error, &ctx),
             Arc::clone(&ctx),
         )
-        .for_each(|ended| async {
-            match ended {
+        .for_each(|result| async {
+            match result {
                 Ok(_)
                 | Err(controller::Error::ReconcilerFailed(..) | controller::Error::ObjectNotFound(_)) => {}
                 Err(error) => tracing::warn!(%error, "cleanup of deleted clusters failed"),
@@ -65,7 +65,7 @@ pub async fn run(ctx: Arc<Ctx>, stop: CancellationToken) {
         .await;
 }
 
-async fn one_secret(secret: &SecretMeta, ctx: &Arc<Ctx>) -> Result<Action> {
+async fn reconcile_secret(secret: &SecretMeta, ctx: &Arc<Ctx>) -> Result<Action> {
     // A managed Secret without the cluster label and UID annotation does not hold the passwords.
     let Some(cluster) = cluster_of(secret) else { return Ok(Action::await_change()) };
     let waiting_pods = pods_of_deleted_cluster(&cluster, ctx);
@@ -88,13 +88,14 @@ async fn one_secret(secret: &SecretMeta, ctx: &Arc<Ctx>) -> Result<Action> {
     }
     // The caches may be stale, so confirm with a live read.
     let clusters = Api::<ValkeyCluster>::namespaced(ctx.clients.api.clone(), &cluster.namespace);
-    let living = clusters.get_metadata_opt(&cluster.name).await?.and_then(|found| found.uid());
-    if living.as_ref() != Some(&cluster.uid) {
+    let live_uid = clusters.get_metadata_opt(&cluster.name).await?.and_then(|found| found.uid());
+    if live_uid.as_ref() != Some(&cluster.uid) {
         let pods = Api::<Pod>::namespaced(ctx.clients.api.clone(), &cluster.namespace);
-        let of_it = ListParams::default().labels(&format!("{}={}", labels::CLUSTER_UID, cluster.uid));
+        let by_cluster_uid =
+            ListParams::default().labels(&format!("{}={}", labels::CLUSTER_UID, cluster.uid));
         // Each Pod deletion triggers another reconciliation of this Secret. Deliberately orphaned Pods
         // may remain indefinitely.
-        if pods.list_metadata(&of_it.limit(1)).await?.items.is_empty() {
+        if pods.list_metadata(&by_cluster_uid.limit(1)).await?.items.is_empty() {
             delete_secret(secret, &cluster, ctx).await?;
         }
     }
@@ -105,17 +106,17 @@ async fn one_secret(secret: &SecretMeta, ctx: &Arc<Ctx>) -> Result<Action> {
 /// Returns the terminating Pods with this cluster name that the main controller will not release,
 /// because their `ValkeyCluster` is gone or is being deleted with an invalid spec.
 fn pods_of_deleted_cluster(cluster: &ClusterKey, ctx: &Ctx) -> Vec<Arc<Pod>> {
-    let of_name = |p: &Pod| {
+    let is_terminating_member = |p: &Pod| {
         p.metadata.namespace.as_ref() == Some(&cluster.namespace)
             && p.metadata.deletion_timestamp.is_some()
             && p.labels().get(labels::CLUSTER) == Some(&cluster.name)
     };
     let known = |p: &Pod| {
         let uid = p.labels().get(labels::CLUSTER_UID).cloned().unwrap_or_default();
-        ctx.sees_to_the_end_of(&ClusterKey { uid, ..cluster.clone() })
+        ctx.can_reconcile_until_deleted(&ClusterKey { uid, ..cluster.clone() })
     };
     ctx.stores.pods.state_filter(|p| {
-        of_name(p)
+        is_terminating_member(p)
             && !known(p)
             && observe::kubernetes::observed_pod(p).is_some_and(|m| m.phase == Phase::Running)
     })
@@ -139,9 +140,10 @@ async fn remaining_credentials(
 async fn tls_for_remaining_pods(cluster: &ClusterKey, ctx: &Ctx) -> Result<Option<Tls>> {
     let api = Api::<Secret>::namespaced(ctx.clients.api.clone(), &cluster.namespace);
     let Some(live) = api.get_opt(&labels::certificates_name(&cluster.name)).await? else { return Ok(None) };
-    let (stock, given) = resources::tls::secret::read_published(&live).map_err(|e| anyhow::anyhow!("{e}"))?;
+    let (store, published) =
+        resources::tls::secret::read_published(&live).map_err(|e| anyhow::anyhow!("{e}"))?;
     // Some of the published CAs may be for clients only. Nodes present a published certificate.
-    Ok(node_access::tls_client(&stock, &BTreeMap::new(), &given.current.leaf))
+    Ok(node_access::tls_client(&store, &BTreeMap::new(), &published.current.leaf))
 }
 
 /// Whether this is the password Secret. Cleanup of the certificate Secret just waits for the Pods to
@@ -155,16 +157,16 @@ fn holds_passwords(secret: &SecretMeta, cluster: &ClusterKey) -> bool {
 async fn release_pods(pods: &[Arc<Pod>], credentials: &Credentials, tls: Option<&Tls>, ctx: &Ctx) {
     let (plain, encrypted) =
         (operator_access(credentials, None), tls.map(|tls| operator_access(credentials, Some(tls.clone()))));
-    let held: Vec<_> = pods.iter().filter_map(|p| observe::kubernetes::observed_pod(p)).collect();
+    let waiting: Vec<_> = pods.iter().filter_map(|p| observe::kubernetes::observed_pod(p)).collect();
     let encrypted = encrypted.map(|access| {
-        let separate_port_first = held.iter().filter_map(|p| Some((p.ip?, false))).collect();
+        let separate_port_first = waiting.iter().filter_map(|p| Some((p.ip?, false))).collect();
         ConnectOptions {
             exceptions: TransportExceptions { separate_port_first, ..TransportExceptions::default() },
             ..access
         }
     });
-    let mut releases: Vec<BoxFuture<'_, ()>> = Vec::with_capacity(held.len());
-    for pod in &held {
+    let mut releases: Vec<BoxFuture<'_, ()>> = Vec::with_capacity(waiting.len());
+    for pod in &waiting {
         let Some(access) = (if pod.has_certificates { encrypted.as_ref() } else { Some(&plain) }) else {
             continue;
         };
@@ -178,7 +180,7 @@ async fn release_pods(pods: &[Arc<Pod>], credentials: &Credentials, tls: Option<
             .boxed(),
         );
     }
-    parallel::join_limited(releases, PARALLEL).await;
+    parallel::join_limited(releases, MAX_CONCURRENT_NODES).await;
 }
 
 async fn release_pod(
@@ -219,14 +221,14 @@ async fn delete_secret(secret: &SecretMeta, cluster: &ClusterKey, ctx: &Ctx) -> 
 
 fn after_failure(secret: &SecretMeta, error: &Error, ctx: &Ctx) -> Action {
     if matches!(error, Error::NotLeading) {
-        return Action::requeue(NOT_LEADING);
+        return Action::requeue(NOT_LEADING_DELAY);
     }
-    let pause = cluster_of(secret).map_or(Backoff::LONGEST, |cluster| ctx.backoff.failed(&cluster));
+    let delay = cluster_of(secret).map_or(Backoff::LONGEST, |cluster| ctx.backoff.failed(&cluster));
     tracing::warn!(
         namespace = secret.namespace().unwrap_or_default(), secret = secret.name_any(),
-        reason = error.reason(), %error, again_in = ?pause, "cleanup of deleted clusters failed"
+        reason = error.reason(), %error, again_in = ?delay, "cleanup of deleted clusters failed"
     );
-    Action::requeue(pause)
+    Action::requeue(delay)
 }
 
 fn cluster_of(secret: &SecretMeta) -> Option<ClusterKey> {

@@ -18,17 +18,18 @@ use crate::state::context::Ctx;
 use crate::valkey::fence::Fences;
 
 /// Maximum number of clusters handled concurrently.
-const PARALLEL: usize = 32;
+const CONCURRENCY: usize = 32;
 /// Total timeout for all clusters: the part of the Pod's grace period left over by the earlier shutdown
 /// stages.
-const LIMIT: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Disarms this process's fences, and resets those that a standby may reset.
 pub async fn reset_fences(ctx: &Ctx) {
     let clusters = stream::iter(ctx.stores.clusters.state());
-    let resets = clusters.for_each_concurrent(PARALLEL, async |cluster| reset_fences_of(ctx, &cluster).await);
-    if tokio::time::timeout(LIMIT, resets).await.is_err() {
-        tracing::warn!(timeout = ?LIMIT, "not all fences were checked before exiting");
+    let resets =
+        clusters.for_each_concurrent(CONCURRENCY, async |cluster| reset_fences_of(ctx, &cluster).await);
+    if tokio::time::timeout(TIMEOUT, resets).await.is_err() {
+        tracing::warn!(timeout = ?TIMEOUT, "not all fences were checked before exiting");
     }
 }
 

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
     use crate::model::{ApiStep, BlockReason, PodName, PodRef, PodUid, Proposal, Reason, Shard};
 
-    fn lines_of(work: impl FnOnce()) -> Vec<Value> {
+    fn capture_logs(work: impl FnOnce()) -> Vec<Value> {
         let (reader, writer) = std::io::pipe().unwrap();
         let subscriber = tracing_subscriber::fmt().json().with_writer(Mutex::new(writer)).finish();
         tracing::subscriber::with_default(subscriber, work);
@@ -74,13 +74,13 @@ mod tests {
     }
 
     #[test]
-    fn lines_have_fields_and_a_repeated_plan_has_no_lines() {
+    fn logs_fields_and_skips_repeated_plans() {
         let pod = PodRef { name: PodName::new("valkey-a-2-0"), uid: PodUid::new("u"), shard: Shard(2) };
         let proposal = Proposal::new(ApiStep::SetGate { pod, ready: true }, Reason::Report, "in sync");
         let mut planned = Plan { steps: vec![proposal.clone()], ..Plan::default() };
         planned.block(BlockReason::NoWorker, Some(Shard(1)), "all are cordoned".to_owned());
         let mut last = LastPublished::default();
-        let lines = lines_of(|| {
+        let lines = capture_logs(|| {
             for repeats in [0, 1] {
                 log_changed_plan(&planned, &mut last);
                 assert_eq!(last.repeats, repeats);

@@ -38,11 +38,11 @@ use crate::model::ClusterKey;
 use crate::state::context::Ctx;
 
 /// Retry delay for a process without a valid lease. This is not a failure, so there is no backoff.
-const NOT_LEADING: Duration = Duration::from_secs(1);
+const NOT_LEADING_DELAY: Duration = Duration::from_secs(1);
 
 /// Timeout for flushing queued events and status updates at shutdown. The flush delays the next
 /// leader's takeover.
-const FLUSH: Duration = Duration::from_secs(5);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reconciles every cluster once, then on each trigger until `stop` is cancelled. Waits for in-progress
 /// passes and their queued writes before returning.
@@ -57,22 +57,22 @@ where
     let woken = ctx.triggers.woken_clusters();
     let mut gone = ctx.triggers.gone_clusters();
     let everything = stream::iter(ctx.stores.clusters.state());
-    let [free, for_urgent] = [concurrency; 2].map(|turns| Semaphore::new(turns.get().into()));
-    let turns = Arc::new(Turns { free, for_urgent, stop: stop.clone() });
+    let [regular, for_urgent] = [concurrency; 2].map(|permits| Semaphore::new(permits.get().into()));
+    let permits = Arc::new(PassLimiter { regular, for_urgent, stop: stop.clone() });
     let reconcile = Arc::new(reconcile);
     let passes = Controller::for_shared_stream(everything, ctx.stores.clusters.clone())
         .reconcile_on(woken)
         .graceful_shutdown_on(stop.cancelled_owned())
         .run(
             move |cluster, ctx| {
-                let (turns, reconcile) = (Arc::clone(&turns), Arc::clone(&reconcile));
-                async move { turns.run_pass(&cluster, ctx, &*reconcile).await }
+                let (permits, reconcile) = (Arc::clone(&permits), Arc::clone(&reconcile));
+                async move { permits.run_pass(&cluster, ctx, &*reconcile).await }
             },
             retry_after_failure,
             Arc::clone(&ctx),
         )
-        .for_each(|ended| async {
-            match ended {
+        .for_each(|result| async {
+            match result {
                 // `retry_after_failure` has already logged a failed pass. A deleted cluster is not a
                 // failure.
                 Ok(_)
@@ -91,21 +91,21 @@ where
     }
     ctx.status_writers.close();
     let written = async { tokio::join!(ctx.status_writers.wait(), ctx.recorder.flush()) };
-    if tokio::time::timeout(FLUSH, written).await.is_err() {
-        tracing::warn!(timeout = ?FLUSH, "not all events and statuses were written");
+    if tokio::time::timeout(FLUSH_TIMEOUT, written).await.is_err() {
+        tracing::warn!(timeout = ?FLUSH_TIMEOUT, "not all events and statuses were written");
     }
 }
 
 /// Limits the number of concurrent passes. kube's built-in limit does not support priorities.
-struct Turns {
-    free: Semaphore,
+struct PassLimiter {
+    regular: Semaphore,
     /// Extra permits for urgent passes. These are limited too: an overloaded operator loses its
     /// connections to all clusters, and more passes would add to the load.
     for_urgent: Semaphore,
     stop: CancellationToken,
 }
 
-impl Turns {
+impl PassLimiter {
     /// Waits for a permit, then runs a pass.
     async fn run_pass<F>(
         &self,
@@ -118,11 +118,11 @@ impl Turns {
     {
         let key = key_of(triggered).ok_or(Error::Incomplete("namespace or UID"))?;
         let urgent = ctx.urgency.signal(&key.uid);
-        let _turn = tokio::select! {
+        let _permit = tokio::select! {
             biased;
             () = self.stop.cancelled() => return Ok(Action::await_change()),
-            turn = urgent.raised().then(|()| self.for_urgent.acquire()) => turn.ok(),
-            turn = self.free.acquire() => turn.ok(),
+            permit = urgent.raised().then(|()| self.for_urgent.acquire()) => permit.ok(),
+            permit = self.regular.acquire() => permit.ok(),
         };
         ctx.urgency.begin_pass(&key.uid);
         // The object may have changed during the wait. A recreated object with the same name gets its
@@ -133,12 +133,12 @@ impl Turns {
             return Ok(Action::await_change());
         };
         let pass = reconcile(Arc::clone(&cluster), Arc::clone(&ctx));
-        urgent.scope(run_observed_pass(&cluster, key, ctx, pass)).await
+        urgent.scope(run_instrumented_pass(&cluster, key, ctx, pass)).await
     }
 }
 
 /// Runs a pass in a tracing span, catches panics, and records the duration and error metrics.
-fn run_observed_pass(
+fn run_instrumented_pass(
     cluster: &ValkeyCluster,
     key: ClusterKey,
     ctx: Arc<Ctx>,
@@ -147,24 +147,24 @@ fn run_observed_pass(
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     let span =
         tracing::info_span!("pass", namespace, cluster = name, generation = cluster.metadata.generation);
-    let whole = async move {
+    let wrapped = async move {
         let began = Instant::now();
-        let ended = AssertUnwindSafe(pass)
+        let result = AssertUnwindSafe(pass)
             .catch_unwind()
             .await
             .unwrap_or_else(|payload| Err(error_from_panic(payload.as_ref())));
-        ctx.metrics.reconciled(began.elapsed(), ended.as_ref().err().map(Error::reason));
-        if ended.is_ok() {
+        ctx.metrics.reconciled(began.elapsed(), result.as_ref().err().map(Error::reason));
+        if result.is_ok() {
             ctx.backoff.clear(&key);
         }
         // If the cluster was deleted during the pass, drop the state that the pass recreated.
         if !ctx.knows(&key) {
             ctx.forget(&key);
         }
-        ended
+        result
     };
     // Box this large future to keep it off every caller's stack.
-    whole.instrument(span).boxed()
+    wrapped.instrument(span).boxed()
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the signature is kube's")]
@@ -172,12 +172,12 @@ fn retry_after_failure(cluster: Arc<ValkeyCluster>, error: &Error, ctx: Arc<Ctx>
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     if matches!(error, Error::NotLeading) {
         tracing::debug!(namespace, cluster = name, "not leading");
-        return Action::requeue(NOT_LEADING);
+        return Action::requeue(NOT_LEADING_DELAY);
     }
-    let pause =
+    let delay =
         key_of(&cluster).map_or(crate::state::context::Backoff::LONGEST, |key| ctx.backoff.failed(&key));
-    tracing::warn!(namespace, cluster = name, reason = error.reason(), %error, again_in = ?pause, "reconcile failed");
-    Action::requeue(pause)
+    tracing::warn!(namespace, cluster = name, reason = error.reason(), %error, again_in = ?delay, "reconcile failed");
+    Action::requeue(delay)
 }
 
 fn error_from_panic(payload: &(dyn Any + Send)) -> Error {

@@ -21,7 +21,7 @@ use crate::state::context::Ctx;
 use crate::util::parallel;
 
 /// Maximum number of Pods deleted concurrently.
-const PARALLEL: usize = 16;
+const CONCURRENCY: usize = 16;
 
 /// Deletes the cluster's Pods if its namespace is terminating. The Pods wait in their preStop hooks
 /// until the pass releases them.
@@ -42,26 +42,27 @@ pub async fn delete_pods_of_terminating_namespace(
         return Ok(());
     }
     memory.is_namespace_deleted = true;
-    let left: Vec<Arc<Pod>> =
+    let remaining: Vec<Arc<Pod>> =
         ctx.pods_of(&uid).into_iter().filter(|p| p.metadata.deletion_timestamp.is_none()).collect();
-    if !left.is_empty() && !ctx.leadership.holds_lease() {
+    if !remaining.is_empty() && !ctx.leadership.holds_lease() {
         return Err(Error::NotLeading);
     }
     let api: Api<Pod> = Api::namespaced(ctx.clients.api.clone(), &namespace);
     let deletions: Vec<BoxFuture<'_, kube::Result<()>>> =
-        left.iter().map(|pod| delete_pod(&api, pod).boxed()).collect();
-    parallel::join_limited(deletions, PARALLEL).await.into_iter().collect::<kube::Result<()>>()?;
+        remaining.iter().map(|pod| delete_pod(&api, pod).boxed()).collect();
+    parallel::join_limited(deletions, CONCURRENCY).await.into_iter().collect::<kube::Result<()>>()?;
     Ok(())
 }
 
 async fn delete_pod(api: &Api<Pod>, pod: &Pod) -> kube::Result<()> {
-    let exactly = Preconditions { uid: pod.uid(), resource_version: None };
-    let own = pod.spec.as_ref().and_then(|s| s.termination_grace_period_seconds);
-    let how = DeleteParams { grace_period_seconds: short_grace_period(own), ..DeleteParams::default() }
-        .preconditions(exactly);
+    let same_uid = Preconditions { uid: pod.uid(), resource_version: None };
+    let grace_period = pod.spec.as_ref().and_then(|s| s.termination_grace_period_seconds);
+    let params =
+        DeleteParams { grace_period_seconds: short_grace_period(grace_period), ..DeleteParams::default() }
+            .preconditions(same_uid);
     let gone =
         |error: &kube::Error| matches!(error, kube::Error::Api(s) if s.is_not_found() || s.is_conflict());
-    api.delete(&pod.name_any(), &how)
+    api.delete(&pod.name_any(), &params)
         .map_ok(drop)
         .or_else(async |error| if gone(&error) { Ok(()) } else { Err(error) })
         .await

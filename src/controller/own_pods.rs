@@ -15,14 +15,14 @@ use crate::state::context::Ctx;
 /// Interval between checks.
 const INTERVAL: Duration = Duration::from_secs(15);
 /// Maximum backoff while checks fail or the standby keeps landing on the leader's worker.
-const LONGEST: Duration = Duration::from_hours(1);
+const MAX_BACKOFF: Duration = Duration::from_hours(1);
 
 /// Deletes the standby if it shares the leader's worker and its replacement could run elsewhere. Never
 /// returns.
 pub async fn keep_apart(ctx: &Ctx) {
     let mut attempts = 0;
     loop {
-        tokio::time::sleep(doubled_delay(INTERVAL, attempts, LONGEST)).await;
+        tokio::time::sleep(doubled_delay(INTERVAL, attempts, MAX_BACKOFF)).await;
         if !ctx.leadership.holds_lease() {
             continue;
         }
@@ -47,7 +47,7 @@ async fn move_standby(ctx: &Ctx) -> kube::Result<bool> {
         return Ok(false);
     };
     tracing::info!(pod = standby.name_any(), "moving the standby off the leader's worker");
-    let exactly = Preconditions { uid: standby.uid(), resource_version: None };
-    api.delete(&standby.name_any(), &DeleteParams::default().preconditions(exactly)).await?;
+    let same_uid = Preconditions { uid: standby.uid(), resource_version: None };
+    api.delete(&standby.name_any(), &DeleteParams::default().preconditions(same_uid)).await?;
     Ok(true)
 }

@@ -110,15 +110,15 @@ fn cluster_gauges(plan: &Plan, report: &Report) -> ClusterGauges {
 pub async fn publish_invalid_spec(
     ctx: &Ctx,
     cr: &ValkeyCluster,
-    sentence: &str,
+    message: &str,
     memory: &mut ClusterMemory,
 ) -> Result<()> {
-    let wanted = invalid_spec_status(cr, sentence, ctx.clock.now());
+    let desired = invalid_spec_status(cr, message, ctx.clock.now());
     if publishes_metrics(ctx) {
-        ctx.metrics.show_conditions(&cr.namespace().unwrap_or_default(), &cr.name_any(), &wanted.conditions);
+        ctx.metrics.show_conditions(&cr.namespace().unwrap_or_default(), &cr.name_any(), &desired.conditions);
     }
-    if cr.status.as_ref() != Some(&wanted) && ctx.leadership.holds_lease() {
-        status::write_status_now(ctx, cr, &wanted, memory).await?;
+    if cr.status.as_ref() != Some(&desired) && ctx.leadership.holds_lease() {
+        status::write_status_now(ctx, cr, &desired, memory).await?;
     }
     Ok(())
 }

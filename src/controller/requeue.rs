@@ -43,10 +43,10 @@ const FUNCTIONS_DIFFER: Duration = Duration::from_secs(1);
 const DURING_REWIND: Duration = Duration::from_millis(100);
 
 /// Maximum delay while the journal is healthy. Its report is only read during a pass.
-const WHOLE_JOURNAL: Duration = Duration::from_secs(5);
+const JOURNAL_HEALTHY: Duration = Duration::from_secs(5);
 
 /// Maximum delay while polling.
-const SLOWEST: Duration = Duration::from_secs(2);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The delay doubles after this many consecutive passes with an unchanged plan.
 const DOUBLING_PASSES: u32 = 50;
@@ -79,7 +79,11 @@ pub(super) fn requeue_delay(
     if let Some(rewind) = rewind.filter(|rewind| rewind.uid == snapshot.desired.key.uid)
         && (!rewind.has_ended() || snapshot.is_closed_for_rewind())
     {
-        delay = delay.min(doubled_delay(DURING_REWIND, memory.published.repeats / DOUBLING_PASSES, SLOWEST));
+        delay = delay.min(doubled_delay(
+            DURING_REWIND,
+            memory.published.repeats / DOUBLING_PASSES,
+            MAX_POLL_INTERVAL,
+        ));
     }
     if memory.functions.is_repairable {
         delay = delay.min(FUNCTIONS_DIFFER);
@@ -87,7 +91,7 @@ pub(super) fn requeue_delay(
     // A monitor only reports changes that it observed. If only a pass saw a brief fault, such as a
     // `CLIENT PAUSE`, the monitor will not report the recovery.
     if memory.published.status.as_ref().is_some_and(|status| status.state == Some(State::Degraded)) {
-        delay = delay.min(SLOWEST);
+        delay = delay.min(MAX_POLL_INTERVAL);
     }
     if snapshot.kubernetes.transfers.backup.as_ref().is_some_and(|pod| pod.result().is_none()) {
         delay = delay.min(PROGRESS_INTERVAL);
@@ -98,17 +102,17 @@ pub(super) fn requeue_delay(
     }
     if journal_settings(snapshot).is_some() {
         let is_whole = journal_report(snapshot).is_some_and(|report| report.is_whole);
-        delay = delay.min(if is_whole { WHOLE_JOURNAL } else { PROGRESS_INTERVAL });
+        delay = delay.min(if is_whole { JOURNAL_HEALTHY } else { PROGRESS_INTERVAL });
     }
     // Monitors cannot detect a partition between two nodes, which blocks writers until the in-sync set
     // shrinks.
     if snapshot.desired.failover.is_safe {
-        delay = delay.min(SLOWEST);
+        delay = delay.min(MAX_POLL_INTERVAL);
     }
     // Without the Lease, a fence is only renewed or reset after a recent observation.
     let is_renewing = plan.fences.values().any(|order| matches!(order, FenceOrder::Arm(_)));
     if !may_hold_fences(snapshot) && (is_renewing || has_tripped_fence(snapshot)) {
-        delay = delay.min(SLOWEST);
+        delay = delay.min(MAX_POLL_INTERVAL);
     }
     if !memory.history.observations.contested_since.is_empty() {
         delay = delay.min(AFTER_ATTEMPT);
@@ -136,18 +140,18 @@ fn delay_for_plan(
     repeats: u32,
     clusters: usize,
 ) -> Duration {
-    let only_kubelets = results.is_empty() && is_new_and_replies(snapshot);
+    let only_kubelets = results.is_empty() && is_forming_and_responsive(snapshot);
     let soonest_poll = plan.waiting.iter().map(|wait| poll_interval(wait.stage, only_kubelets)).min();
     if plan.balance_record.is_some() || results.iter().any(may_enable_next_step) {
         AFTER_STEP
     } else if repeats == 0 && plan.waiting.iter().any(|wait| may_end_quickly(wait.stage)) {
         soonest_poll.map_or(FIRST_POLL, |interval| interval.min(FIRST_POLL))
     } else if let Some(interval) = soonest_poll {
-        doubled_delay(interval, repeats / DOUBLING_PASSES, SLOWEST)
+        doubled_delay(interval, repeats / DOUBLING_PASSES, MAX_POLL_INTERVAL)
     } else if !results.is_empty() {
         AFTER_ATTEMPT
     } else if plan.blocked.iter().any(may_end_by_itself) {
-        SLOWEST
+        MAX_POLL_INTERVAL
     } else {
         settled_delay(snapshot, clusters)
     }
@@ -199,7 +203,7 @@ fn poll_interval(stage: Stage, only_kubelets: bool) -> Duration {
 }
 
 /// Whether the cluster is still forming and every running Pod's node is responsive.
-fn is_new_and_replies(snapshot: &Snapshot) -> bool {
+fn is_forming_and_responsive(snapshot: &Snapshot) -> bool {
     let replies =
         |pod: &Pod| snapshot.valkey.nodes.get(&pod.uid).is_some_and(|node| node.reported().is_some());
     !snapshot.recorded.formation_complete
@@ -234,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_done_step_is_observed_at_once_and_a_failed_one_later() {
+    fn requeues_sooner_after_success_than_failure() {
         let after = |outcome| {
             let proposal = Proposal::new(ApiStep::MarkFormed, Reason::Form, "");
             delay_ms(
@@ -248,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_that_lasts_is_polled_less_and_less_often() {
+    fn long_waits_back_off() {
         let after = |stage, repeats| {
             let mut memory = ClusterMemory::default();
             memory.published.repeats = repeats;
@@ -259,24 +263,24 @@ mod tests {
     }
 
     #[test]
-    fn settled_delay_is_jittered_and_grows_with_many_clusters() {
+    fn settled_delay_is_jittered_and_scales() {
         for (clusters, shortest) in
             [(0, 20_000), (100, 20_000), (150, 30_000), (200, 40_000), (5_000, 40_000)]
         {
-            let of_cluster = |uid: u32| {
+            let delay_for_uid = |uid: u32| {
                 let mut snapshot = Snapshot::default();
                 snapshot.desired.key.uid = uid.to_string();
                 requeue_delay(&snapshot, &Plan::default(), &[], &ClusterMemory::default(), clusters)
                     .as_millis()
             };
-            let delays: BTreeSet<u128> = (0..100).map(of_cluster).collect();
+            let delays: BTreeSet<u128> = (0..100).map(delay_for_uid).collect();
             assert!(delays.len() > 90, "{delays:?}");
             assert!(delays.iter().all(|ms| (shortest..2 * shortest).contains(ms)), "{clusters}: {delays:?}");
         }
     }
 
     #[test]
-    fn a_deferred_status_and_different_libraries_shorten_the_delay() {
+    fn deferred_status_and_library_mismatch_shorten_delay() {
         let (snapshot, plan, mut memory) = (Snapshot::default(), Plan::default(), ClusterMemory::default());
         memory.published.is_deferred = true;
         assert_eq!(delay_ms(&snapshot, &plan, &[], &memory), 2000);
@@ -285,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_degraded_cluster_is_polled_even_if_nothing_can_be_done() {
+    fn polls_degraded_cluster_with_empty_plan() {
         let delay_in = |state| {
             let mut memory = ClusterMemory::default();
             memory.published.status = Some(ValkeyClusterStatus { state: Some(state), ..Default::default() });
@@ -296,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_looks_less_often_unless_a_primary_is_dead() {
+    fn standby_polls_slowly_unless_primary_died() {
         use LeadershipState::{Leader, LeaseExpired, Standby};
         let delay_as = |leadership, plan: &Plan| {
             delay_ms(&Snapshot { leadership, ..Snapshot::default() }, plan, &[], &ClusterMemory::default())

@@ -20,11 +20,11 @@ const NEW_CLUSTER_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) fn skip_pass(ctx: &Ctx, cluster: &ValkeyCluster, memory: &mut ClusterMemory) -> Option<Duration> {
     let (now, lost_connections) =
         (Instant::now(), key_of(cluster).map_or(0, |key| ctx.monitors.losses(&key)));
-    let is_troubled = memory.history.observations.primary_missing_since.is_some()
+    let has_failure = memory.history.observations.primary_missing_since.is_some()
         || memory.last_pass.is_some_and(|(_, before)| before != lost_connections);
     let is_new = cluster.status.as_ref().is_none_or(|status| status.topology.is_empty());
     let since_last_pass = memory.last_pass.map(|(began, _)| now - began);
-    let delay = time_to_skip(ctx.leadership.state(), since_last_pass, is_troubled, is_new);
+    let delay = time_to_skip(ctx.leadership.state(), since_last_pass, has_failure, is_new);
     if delay.is_none() {
         memory.last_pass = Some((now, lost_connections));
     }
@@ -38,10 +38,10 @@ pub(super) fn skip_pass(ctx: &Ctx, cluster: &ValkeyCluster, memory: &mut Cluster
 fn time_to_skip(
     leadership: LeadershipState,
     since_last_pass: Option<Duration>,
-    is_troubled: bool,
+    has_failure: bool,
     is_new: bool,
 ) -> Option<Duration> {
-    if leadership != LeadershipState::Standby || is_troubled {
+    if leadership != LeadershipState::Standby || has_failure {
         return None;
     }
     let interval = if is_new { NEW_CLUSTER_INTERVAL } else { STANDBY_INTERVAL };
@@ -55,13 +55,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_standby_that_is_woken_rests_unless_something_was_lost() {
-        let a_moment = Some(Duration::from_millis(400));
+    fn standby_skips_passes_while_healthy() {
+        let elapsed = Some(Duration::from_millis(400));
         assert_eq!(
-            time_to_skip(LeadershipState::Standby, a_moment, false, false),
+            time_to_skip(LeadershipState::Standby, elapsed, false, false),
             Some(Duration::from_millis(600))
         );
-        assert_eq!(time_to_skip(LeadershipState::Standby, a_moment, true, false), None);
+        assert_eq!(time_to_skip(LeadershipState::Standby, elapsed, true, false), None);
         assert_eq!(time_to_skip(LeadershipState::Standby, None, false, false), None);
         assert_eq!(time_to_skip(LeadershipState::Standby, Some(STANDBY_INTERVAL), false, false), None);
         assert_eq!(
@@ -71,7 +71,7 @@ mod tests {
         );
         assert_eq!(time_to_skip(LeadershipState::Standby, Some(STANDBY_INTERVAL), true, true), None);
         assert_eq!(time_to_skip(LeadershipState::Standby, Some(NEW_CLUSTER_INTERVAL), false, true), None);
-        assert_eq!(time_to_skip(LeadershipState::Leader, a_moment, false, false), None);
-        assert_eq!(time_to_skip(LeadershipState::LeaseExpired, a_moment, false, false), None);
+        assert_eq!(time_to_skip(LeadershipState::Leader, elapsed, false, false), None);
+        assert_eq!(time_to_skip(LeadershipState::LeaseExpired, elapsed, false, false), None);
     }
 }

@@ -35,14 +35,14 @@ const NOT_DECLARED: &str = "field not declared in schema";
 
 /// Delay before retrying the full status after a [`NOT_DECLARED`] error, in milliseconds. The CRD may
 /// have been updated by then.
-const WHOLE_AGAIN_MS: i64 = 600_000;
+const FULL_STATUS_RETRY_MS: i64 = 600_000;
 
 /// Minimum interval between progress-only updates during cluster creation. Creation goes through a
 /// dozen stages within seconds, and status writes are the most expensive requests for the API server.
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maximum backoff between attempts to write a queued status.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Writes or queues the status if it has changed, unless it can wait for a later pass.
 pub(super) async fn write_changed_status(
@@ -57,7 +57,7 @@ pub(super) async fn write_changed_status(
         return Ok(());
     }
     let is_recent = memory.published.written_at.is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL);
-    let deferred = is_recent && previous.is_some_and(|previous| is_progress_of_creation(previous, &status));
+    let deferred = is_recent && previous.is_some_and(|previous| is_creation_progress(previous, &status));
     if !deferred {
         if previous.is_some_and(|previous| has_same_records(previous, &status)) {
             let queue = &memory.published.queue;
@@ -83,7 +83,7 @@ fn has_same_records(a: &ValkeyClusterStatus, b: &ValkeyClusterStatus) -> bool {
 /// Writes the queued status, retrying failures until a newer status is queued.
 async fn write_queued(ctx: Arc<Ctx>, queue: Arc<StatusQueue>) {
     for failures in 0..u32::MAX {
-        let (turn, Some((cr, status))) = queue.take_turn().await else { return };
+        let (guard, Some((cr, status))) = queue.take_turn().await else { return };
         // Keep retrying without the lease, because an expired lease may still be renewed.
         if ctx.leadership.holds_lease() {
             let Err(error) = write_status(&ctx, &cr, &status, &queue).await else { return };
@@ -93,8 +93,8 @@ async fn write_queued(ctx: Arc<Ctx>, queue: Arc<StatusQueue>) {
         if !key_of(&cr).is_some_and(|key| ctx.knows(&key)) || !queue.put_back((cr, status)) {
             return;
         }
-        drop(turn);
-        tokio::time::sleep(doubled_delay(Backoff::FIRST, failures, LONGEST_PAUSE)).await;
+        drop(guard);
+        tokio::time::sleep(doubled_delay(Backoff::FIRST, failures, MAX_BACKOFF)).await;
     }
 }
 
@@ -102,12 +102,12 @@ async fn write_queued(ctx: Arc<Ctx>, queue: Arc<StatusQueue>) {
 pub(super) async fn write_status_now(
     ctx: &Ctx,
     cr: &ValkeyCluster,
-    wanted: &ValkeyClusterStatus,
+    desired: &ValkeyClusterStatus,
     memory: &mut ClusterMemory,
 ) -> Result<bool> {
     let queue = memory.published.withdraw_queued_status();
-    let _turn = queue.take_turn().await;
-    let is_written = write_status(ctx, cr, wanted, &queue).await?;
+    let _guard = queue.take_turn().await;
+    let is_written = write_status(ctx, cr, desired, &queue).await?;
     if is_written {
         memory.published.written_at = Some(Instant::now());
     }
@@ -117,7 +117,7 @@ pub(super) async fn write_status_now(
 /// Whether the update only reports creation progress: the cluster is still forming, and there is no new
 /// generation or condition type, such as `Degraded`. Restore changes are excluded, because a shard only
 /// counts as closed once the status is written.
-fn is_progress_of_creation(previous: &ValkeyClusterStatus, status: &ValkeyClusterStatus) -> bool {
+fn is_creation_progress(previous: &ValkeyClusterStatus, status: &ValkeyClusterStatus) -> bool {
     status.topology.is_empty()
         && status.restore == previous.restore
         && status.observed_generation == previous.observed_generation
@@ -132,17 +132,18 @@ fn is_progress_of_creation(previous: &ValkeyClusterStatus, status: &ValkeyCluste
 async fn write_status(
     ctx: &Ctx,
     cr: &ValkeyCluster,
-    wanted: &ValkeyClusterStatus,
+    desired: &ValkeyClusterStatus,
     queue: &StatusQueue,
 ) -> Result<bool> {
     // The in-sync sets have their own conditional write. Server-side apply preserves fields that it has
     // never owned.
-    let wanted = &ValkeyClusterStatus { in_sync: Vec::new(), ..wanted.clone() };
+    let desired = &ValkeyClusterStatus { in_sync: Vec::new(), ..desired.clone() };
     let now = ctx.clock.now();
-    let recent = lock(&ctx.crd_outdated).filter(|(refused_at, _)| now.since(*refused_at) < WHOLE_AGAIN_MS);
+    let recent =
+        lock(&ctx.crd_outdated).filter(|(refused_at, _)| now.since(*refused_at) < FULL_STATUS_RETRY_MS);
     let mut crd = recent.map_or(InstalledCrd::Current, |(_, crd)| crd);
     loop {
-        match (apply_status(ctx, cr, &crd.declared(wanted), queue).await, crd.earlier()) {
+        match (apply_status(ctx, cr, &crd.declared(desired), queue).await, crd.earlier()) {
             (Err(Error::Kube(error)), Some(earlier)) if is_not_declared(&error) => {
                 crd = earlier;
                 if lock(&ctx.crd_outdated).replace((now, crd)).is_none() {
@@ -170,7 +171,7 @@ fn is_not_declared(error: &kube::Error) -> bool {
 async fn apply_status(
     ctx: &Ctx,
     cr: &ValkeyCluster,
-    wanted: &ValkeyClusterStatus,
+    desired: &ValkeyClusterStatus,
     queue: &StatusQueue,
 ) -> Result<bool> {
     // Parse only the response's metadata, because the spec may be invalid.
@@ -185,7 +186,7 @@ async fn apply_status(
             "apiVersion": ValkeyCluster::api_version(&()),
             "kind": ValkeyCluster::kind(&()),
             "metadata": { "name": cr.name_any(), "resourceVersion": version },
-            "status": wanted,
+            "status": desired,
         });
         match api.patch_status(&cr.name_any(), &params, &Patch::Apply(&body)).await {
             Ok(written) => {
@@ -198,7 +199,7 @@ async fn apply_status(
                 match live.filter(|l| l.uid() == cr.uid()) {
                     // Do not overwrite a newer spec's status with results for an older spec.
                     Some(l) if l.metadata.generation != cr.metadata.generation => return Ok(false),
-                    Some(l) if has_newer_rewind(&l, wanted) => return Ok(false),
+                    Some(l) if has_newer_rewind(&l, desired) => return Ok(false),
                     Some(l) => version = l.resource_version(),
                     None => return Ok(false),
                 }
@@ -215,9 +216,9 @@ async fn read_untyped(ctx: &Ctx, cr: &ValkeyCluster) -> kube::Result<Option<Dyna
     api.get_opt(&cr.name_any()).await
 }
 
-/// Whether another leader has advanced a rewind since `wanted` was derived.
-fn has_newer_rewind(live: &DynamicObject, wanted: &ValkeyClusterStatus) -> bool {
+/// Whether another leader has advanced a rewind since `desired` was derived.
+fn has_newer_rewind(live: &DynamicObject, desired: &ValkeyClusterStatus) -> bool {
     let Some(rewind) = live.data.pointer("/status/rewind") else { return false };
     serde_json::from_value::<RewindStatus>(rewind.clone())
-        .is_ok_and(|live| live.supersedes(wanted.rewind.as_ref()))
+        .is_ok_and(|live| live.supersedes(desired.rewind.as_ref()))
 }

@@ -21,34 +21,34 @@ use crate::valkey::protocol::node_metrics::Detail;
 
 /// Maximum number of nodes across all in-flight responses, including responses that clients have yet to
 /// read. Each node takes 9 KB.
-const NODES: u32 = 2000;
+const MAX_NODES: u32 = 2000;
 /// The node limit with [`Detail::All`]. A node with statistics for 40 commands takes 150 KB, so this
 /// allows 200 MB of the operator's 512 MiB memory limit.
-const DETAILED_NODES: u32 = 1333;
+const MAX_DETAILED_NODES: u32 = 1333;
 /// How long a scrape waits for capacity when the node limit is reached.
-const TURN: Duration = Duration::from_secs(2);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of similar names suggested for an unknown cluster.
-const SIMILAR: usize = 3;
+const MAX_SUGGESTIONS: usize = 3;
 /// Maximum path length in bytes, excluding `/metrics/`. A namespace has at most 63 characters, and a
 /// cluster name 40.
-const LONGEST: usize = 200;
+const MAX_PATH_BYTES: usize = 200;
 
 /// The endpoints under `/metrics/`.
 pub struct NodePages<I> {
     inventory: I,
     detail: Option<Detail>,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl<I: Inventory> NodePages<I> {
     /// Creates the endpoints. A `detail` of `None` disables node metrics.
     pub fn new(inventory: I, detail: Option<Detail>) -> Self {
-        let turns = Arc::new(Semaphore::new(detail.map_or(0, most_nodes) as usize));
-        Self { inventory, detail, turns }
+        let permits = Arc::new(Semaphore::new(detail.map_or(0, max_nodes) as usize));
+        Self { inventory, detail, permits }
     }
 
     async fn answer(&self, path: &str, host: &str) -> Option<Page> {
-        let path = path.strip_prefix("/metrics/").filter(|rest| rest.len() <= LONGEST)?;
+        let path = path.strip_prefix("/metrics/").filter(|rest| rest.len() <= MAX_PATH_BYTES)?;
         let path: Vec<&str> = path.split('/').collect();
         if let ["load", namespace, name] = path.as_slice() {
             return Some(self.load_page(&((*namespace).to_owned(), (*name).to_owned())));
@@ -65,7 +65,7 @@ impl<I: Inventory> NodePages<I> {
         Some(match path.as_slice() {
             ["targets"] => discovery_targets(&self.inventory.names(), host),
             ["nodes", namespace, name] => {
-                self.one(((*namespace).to_owned(), (*name).to_owned()), detail).await
+                self.cluster_page(((*namespace).to_owned(), (*name).to_owned()), detail).await
             }
             _ if !self.inventory.leads() => Page::metrics(STANDBY),
             _ => {
@@ -84,13 +84,13 @@ impl<I: Inventory> NodePages<I> {
         }
     }
 
-    async fn one(&self, wanted: Name, detail: Detail) -> Page {
+    async fn cluster_page(&self, requested: Name, detail: Detail) -> Page {
         let names = self.inventory.names();
-        let shown = format!("{}/{}", wanted.0, wanted.1);
-        if !names.contains(&wanted) {
+        let shown = format!("{}/{}", requested.0, requested.1);
+        if !names.contains(&requested) {
             return error_page(StatusCode::NOT_FOUND, &unknown_cluster_message(&shown, &names));
         }
-        match self.inventory.cluster(&wanted) {
+        match self.inventory.cluster(&requested) {
             Some(cluster) => self.metrics(vec![cluster], detail).await,
             None => error_page(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -101,12 +101,14 @@ impl<I: Inventory> NodePages<I> {
 
     async fn metrics(&self, clusters: Vec<Cluster>, detail: Detail) -> Page {
         let nodes: usize = clusters.iter().map(|cluster| cluster.nodes.len()).sum();
-        let nodes = u32::try_from(nodes).unwrap_or(u32::MAX).min(most_nodes(detail));
-        let Ok(Ok(turn)) = timeout(TURN, Arc::clone(&self.turns).acquire_many_owned(nodes)).await else {
+        let nodes = u32::try_from(nodes).unwrap_or(u32::MAX).min(max_nodes(detail));
+        let Ok(Ok(permit)) =
+            timeout(PERMIT_TIMEOUT, Arc::clone(&self.permits).acquire_many_owned(nodes)).await
+        else {
             return error_page(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent scrapes");
         };
         let text = scrape_nodes(&clusters, self.inventory.connector(), detail).await;
-        Page::metrics(Bytes::from_owner(Held { text, _turn: turn }))
+        Page::metrics(Bytes::from_owner(BodyWithPermit { text, _permit: permit }))
     }
 }
 
@@ -122,41 +124,41 @@ const NO_LOAD: &str = "no load data for this cluster; only the leader measures l
 const STANDBY: &str = "# This operator replica is on standby. The leader serves the node metrics.\n";
 
 /// Returns the maximum number of nodes across all in-flight responses.
-fn most_nodes(detail: Detail) -> u32 {
+fn max_nodes(detail: Detail) -> u32 {
     match detail {
-        Detail::Basic => NODES,
-        Detail::All => DETAILED_NODES,
+        Detail::Basic => MAX_NODES,
+        Detail::All => MAX_DETAILED_NODES,
     }
 }
 
 /// A response body that holds its permit until the last byte is sent.
-struct Held {
+struct BodyWithPermit {
     text: String,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for BodyWithPermit {
     fn as_ref(&self) -> &[u8] {
         self.text.as_bytes()
     }
 }
 
-fn error_page(status: StatusCode, sentence: &str) -> Page {
-    Page::sentence(status, format!("{sentence}\n"))
+fn error_page(status: StatusCode, message: &str) -> Page {
+    Page::sentence(status, format!("{message}\n"))
 }
 
 /// Returns the error message for an unknown cluster, suggesting similar names.
-fn unknown_cluster_message(wanted: &str, names: &[Name]) -> String {
+fn unknown_cluster_message(requested: &str, names: &[Name]) -> String {
     let mut similar: Vec<(usize, String)> = names
         .iter()
         .map(|(namespace, name)| format!("{namespace}/{name}"))
-        .map(|name| (strsim::levenshtein(wanted, &name), name))
+        .map(|name| (strsim::levenshtein(requested, &name), name))
         .collect();
     similar.sort();
-    let similar: Vec<String> = similar.into_iter().take(SIMILAR).map(|(_, name)| name).collect();
+    let similar: Vec<String> = similar.into_iter().take(MAX_SUGGESTIONS).map(|(_, name)| name).collect();
     match similar.as_slice() {
-        [] => format!("there is no ValkeyCluster {wanted:?}, and no others exist"),
-        _ => format!("there is no ValkeyCluster {wanted:?}; similar names: {}", similar.join(", ")),
+        [] => format!("there is no ValkeyCluster {requested:?}, and no others exist"),
+        _ => format!("there is no ValkeyCluster {requested:?}; similar names: {}", similar.join(", ")),
     }
 }
 

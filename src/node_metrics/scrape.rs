@@ -16,11 +16,11 @@ use crate::valkey::protocol::reply::Reply;
 use crate::valkey::{CommandTimeouts, ConnectOptions, ConnectionPool, Connector};
 
 /// Timeout for the whole scrape.
-const SCRAPE: Duration = Duration::from_secs(2);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Per-node timeout, including connection setup.
-const REPLY: Duration = Duration::from_secs(1);
+const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of nodes queried concurrently.
-const AT_ONCE: usize = 64;
+const CONCURRENCY: usize = 64;
 
 /// A node to scrape.
 #[derive(Clone, Debug)]
@@ -47,7 +47,7 @@ pub struct Cluster {
 enum Answer {
     /// `INFO` and `CLUSTER INFO`.
     Replies(String, String),
-    Silent,
+    Unresponsive,
     /// The scrape's deadline cut the query short.
     Unknown,
 }
@@ -57,26 +57,27 @@ enum Answer {
 /// Connected nodes are queried first, so that unreachable nodes cannot use up the time. Connected nodes
 /// that miss the overall deadline are omitted rather than reported as down.
 pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detail: Detail) -> String {
-    let (page, end) = (Mutex::new(NodeMetrics::new(detail)), Instant::now() + SCRAPE);
+    let (page, deadline) = (Mutex::new(NodeMetrics::new(detail)), Instant::now() + SCRAPE_TIMEOUT);
     let mut nodes: Vec<(&Cluster, &Node)> =
         clusters.iter().flat_map(|cluster| cluster.nodes.iter().map(move |node| (cluster, node))).collect();
     nodes.sort_by_key(|(_, node)| !node.connected);
-    let mut asks: Vec<BoxFuture<'_, bool>> = Vec::with_capacity(nodes.len());
+    let mut queries: Vec<BoxFuture<'_, bool>> = Vec::with_capacity(nodes.len());
     for (cluster, node) in nodes {
         let page = &page;
         let add = async move {
-            let answer = cluster.ask(node, connector, detail, end).await;
+            let answer = cluster.query(node, connector, detail, deadline).await;
             // Render each reply as it arrives, to avoid buffering them all.
             match &answer {
                 Answer::Replies(info, cluster) => lock(page).add_node(Some(&node.member), info, cluster),
-                Answer::Silent => lock(page).add_silent(Some(&node.member)),
+                Answer::Unresponsive => lock(page).add_silent(Some(&node.member)),
                 Answer::Unknown => {}
             }
             matches!(answer, Answer::Unknown)
         };
-        asks.push(add.boxed());
+        queries.push(add.boxed());
     }
-    let left_out = parallel::join_limited(asks, AT_ONCE).await.into_iter().filter(|unknown| *unknown).count();
+    let left_out =
+        parallel::join_limited(queries, CONCURRENCY).await.into_iter().filter(|unknown| *unknown).count();
     if left_out > 0 {
         tracing::warn!(left_out, "scrape timed out and skipped nodes; use one target per cluster");
     }
@@ -84,10 +85,17 @@ pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detai
 }
 
 impl Cluster {
-    async fn ask(&self, node: &Node, connector: &dyn Connector, detail: Detail, end: Instant) -> Answer {
-        let Some(address) = node.address else { return Answer::Silent };
-        let left = end.saturating_duration_since(Instant::now()).min(REPLY);
-        let too_late = if node.connected && left < REPLY { Answer::Unknown } else { Answer::Silent };
+    async fn query(
+        &self,
+        node: &Node,
+        connector: &dyn Connector,
+        detail: Detail,
+        deadline: Instant,
+    ) -> Answer {
+        let Some(address) = node.address else { return Answer::Unresponsive };
+        let left = deadline.saturating_duration_since(Instant::now()).min(NODE_TIMEOUT);
+        let too_late =
+            if node.connected && left < NODE_TIMEOUT { Answer::Unknown } else { Answer::Unresponsive };
         if left.is_zero() {
             return too_late;
         }
@@ -103,7 +111,7 @@ impl Cluster {
             Ok(Ok((info, cluster))) => Answer::Replies(info, cluster),
             Ok(Err(why)) => {
                 tracing::debug!(%address, %why, "failed to scrape a node");
-                Answer::Silent
+                Answer::Unresponsive
             }
             Err(_) => too_late,
         }
@@ -119,8 +127,8 @@ impl Cluster {
         // timeouts match.
         let access = ConnectOptions { limits: CommandTimeouts::brief(), ..self.access.clone() };
         let node = self.kept.connector(connector).connect(address, &access).await?;
-        let burst = [[&["INFO"], detail.sections()].concat(), vec!["CLUSTER", "INFO"]];
-        let mut answers = node.call_many(&burst).await.into_iter();
+        let pipeline = [[&["INFO"], detail.sections()].concat(), vec!["CLUSTER", "INFO"]];
+        let mut answers = node.call_many(&pipeline).await.into_iter();
         let mut next = || answers.next().unwrap_or(Err(ValkeyError::Reset));
         let text = |reply: &Reply| reply.lossy_text().map(std::borrow::Cow::into_owned);
         Ok((text(&next()?)?, text(&next()?)?))

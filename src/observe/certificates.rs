@@ -20,7 +20,7 @@ use crate::resources::labels;
 use crate::resources::tls::certificates::{self};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
-use crate::state::node_access::{AGAIN_MS, NodeTransport, Source};
+use crate::state::node_access::{NodeTransport, REVALIDATE_INTERVAL_MS, Source};
 use crate::valkey::TransportExceptions;
 
 /// Whether the cluster uses TLS or its spec enables it.
@@ -36,20 +36,21 @@ fn involves_tls(desired: &Desired, pods: &BTreeMap<PodName, Pod>) -> bool {
 pub(crate) fn transport_exceptions(
     desired: &Desired,
     pods: &BTreeMap<PodName, Pod>,
-    aside: &BTreeMap<PodUid, bool>,
+    on_separate_port: &BTreeMap<PodUid, bool>,
 ) -> TransportExceptions {
-    let on_the_way = desired.template.tls.is_none() || pods.values().any(|p| !p.has_certificates);
+    let is_switching = desired.template.tls.is_none() || pods.values().any(|p| !p.has_certificates);
     let running = || pods.values().filter(|p| p.phase == Phase::Running);
-    let can: BTreeSet<IpAddr> = running().filter(|p| p.has_certificates).filter_map(|p| p.ip).collect();
-    let bare = running().filter(|p| !p.has_certificates).filter_map(|p| p.ip).filter(|ip| !can.contains(ip));
-    let first = |p: &Pod| match aside.get(&p.uid) {
+    let tls_ips: BTreeSet<IpAddr> = running().filter(|p| p.has_certificates).filter_map(|p| p.ip).collect();
+    let plain_ips =
+        running().filter(|p| !p.has_certificates).filter_map(|p| p.ip).filter(|ip| !tls_ips.contains(ip));
+    let first = |p: &Pod| match on_separate_port.get(&p.uid) {
         // Skip the separate TLS port if the node replied on the standard port and no TLS switch is in
         // progress.
-        Some(false) if !on_the_way => None,
-        known => Some(on_the_way || known == Some(&true)),
+        Some(false) if !is_switching => None,
+        known => Some(is_switching || known == Some(&true)),
     };
     TransportExceptions {
-        plain_text: bare.collect(),
+        plain_text: plain_ips.collect(),
         separate_port_first: running()
             .filter(|p| p.has_certificates)
             .filter_map(|p| Some((p.ip?, first(p)?)))
@@ -63,11 +64,11 @@ pub fn record_transport(
     nodes: &BTreeMap<PodUid, Observed<NodeReport>>,
     memory: &mut ClusterMemory,
 ) {
-    let aside = &mut memory.credentials.certificates.on_separate_port;
-    aside.retain(|uid, _| nodes.contains_key(uid));
+    let on_separate_port = &mut memory.credentials.certificates.on_separate_port;
+    on_separate_port.retain(|uid, _| nodes.contains_key(uid));
     for pod in pods.values().filter(|p| p.has_certificates) {
         if let Some(node) = nodes.get(&pod.uid).and_then(Observed::reported) {
-            aside.insert(pod.uid.clone(), TlsMode::of(node) != Some(TlsMode::Tls));
+            on_separate_port.insert(pod.uid.clone(), TlsMode::of(node) != Some(TlsMode::Tls));
         }
     }
 }
@@ -81,9 +82,9 @@ pub async fn ensure_transport(
     memory: &mut ClusterMemory,
 ) {
     if !involves_tls(desired, pods) {
-        let secured = &mut memory.credentials.certificates;
-        (secured.transport, secured.exceptions) = (NodeTransport::Plain, TransportExceptions::default());
-        secured.unread = None;
+        let tls_state = &mut memory.credentials.certificates;
+        (tls_state.transport, tls_state.exceptions) = (NodeTransport::Plain, TransportExceptions::default());
+        tls_state.unread = None;
         return;
     }
     if !matches!(memory.credentials.certificates.transport, NodeTransport::Tls(_)) {
@@ -91,8 +92,8 @@ pub async fn ensure_transport(
         read_source(ctx, desired, now, memory).await;
         memory.credentials.certificates.update_transport(pods);
     }
-    let secured = &mut memory.credentials.certificates;
-    secured.exceptions = transport_exceptions(desired, pods, &secured.on_separate_port);
+    let tls_state = &mut memory.credentials.certificates;
+    tls_state.exceptions = transport_exceptions(desired, pods, &tls_state.on_separate_port);
 }
 
 /// Reads the certificates again if they may have changed.
@@ -107,9 +108,9 @@ pub async fn refresh_certificates(
         return;
     }
     let name = labels::certificates_name(&desired.key.name);
-    let shown = ctx.secret_meta(&desired.key.namespace, &name).and_then(|s| s.resource_version());
+    let cached_version = ctx.secret_meta(&desired.key.namespace, &name).and_then(|s| s.resource_version());
     let known = &memory.credentials.certificates;
-    if shown.as_deref() != known.version() || known.unread.is_some() {
+    if cached_version.as_deref() != known.version() || known.unread.is_some() {
         read_node_secret(ctx, desired, memory).await;
     }
     read_source(ctx, desired, now, memory).await;
@@ -175,13 +176,14 @@ async fn try_read_source(
     memory: &mut ClusterMemory,
 ) -> kube::Result<()> {
     // The metadata-only watch reveals changes to Secrets. ConfigMaps are re-read periodically instead.
-    let shown = |name: &str| ctx.secret_meta(&desired.key.namespace, name).and_then(|s| s.resource_version());
-    let asked = &desired.template.client_certificates.authorities;
-    let clients = (asked.clone(), asked.iter().map(|ca| shown(&ca.name)).collect());
+    let cached_version =
+        |name: &str| ctx.secret_meta(&desired.key.namespace, name).and_then(|s| s.resource_version());
+    let authorities = &desired.template.client_certificates.authorities;
+    let clients = (authorities.clone(), authorities.iter().map(|ca| cached_version(&ca.name)).collect());
     let host_domain = labels::host_domain(desired);
     let fresh = |s: &Source| {
-        let same = s.name == name && s.version == shown(&name) && s.clients == clients;
-        same && s.host_domain == host_domain && now.since(s.at) < AGAIN_MS
+        let same = s.name == name && s.version == cached_version(&name) && s.clients == clients;
+        same && s.host_domain == host_domain && now.since(s.at) < REVALIDATE_INTERVAL_MS
     };
     if memory.credentials.certificates.source.as_ref().is_some_and(fresh) {
         return Ok(());
@@ -191,7 +193,7 @@ async fn try_read_source(
     let version = live.as_ref().and_then(ResourceExt::resource_version);
     let names =
         host_domain.as_deref().filter(|domain| memory.credentials.certificates.requires_names(domain));
-    let mut held = match live {
+    let mut contents = match live {
         Some(secret) => certificates::read_wanted_certificates(&secret, names, now),
         None => Err(format!(
             "there is no Secret {name} in this namespace: create it with ca.crt, tls.crt and tls.key, or \
@@ -199,19 +201,19 @@ async fn try_read_source(
         )),
     };
     let mut only_clients = BTreeSet::new();
-    for source in asked {
+    for source in authorities {
         let text = read_client_authorities(ctx, desired, source).await?;
-        let added = held
+        let added = contents
             .as_mut()
             .map_err(|why| why.clone())
             .and_then(|(store, trust)| certificates::add_client_authorities((store, trust), source, &text?));
         match added {
             Ok(added) => only_clients.extend(added),
-            Err(why) => held = Err(why),
+            Err(why) => contents = Err(why),
         }
     }
     memory.credentials.certificates.source =
-        Some(Source { at: now, name, version, host_domain, held, clients, only_clients });
+        Some(Source { at: now, name, version, host_domain, contents, clients, only_clients });
     Ok(())
 }
 
@@ -255,7 +257,7 @@ mod tests {
         (pod.name.clone(), pod)
     }
 
-    fn asks_for(tls: bool) -> Desired {
+    fn desired_with_tls(tls: bool) -> Desired {
         let mut desired = Desired::default();
         desired.template.tls =
             tls.then_some(TlsSettings { secret: None, client_auth: crate::model::ClientAuth::Optional });
@@ -267,62 +269,65 @@ mod tests {
     }
 
     #[test]
-    fn plain_text_is_for_pods_that_were_made_without_certificates() {
+    fn plaintext_only_for_pods_without_certificates() {
         let pods = BTreeMap::from([
             pod("a", "10.0.0.1", false),
             pod("b", "10.0.0.2", true),
             // If two Pods share an address, the Pod with certificates takes precedence.
             pod("c", "10.0.0.2", false),
         ]);
-        let found = transport_exceptions(&asks_for(true), &pods, &BTreeMap::new());
+        let found = transport_exceptions(&desired_with_tls(true), &pods, &BTreeMap::new());
         assert_eq!(found.plain_text, BTreeSet::from([ip("10.0.0.1")]));
         assert_eq!(found.separate_port_first, BTreeMap::from([(ip("10.0.0.2"), true)]));
     }
 
     #[test]
-    fn a_settled_cluster_is_asked_at_one_port() {
+    fn settled_node_uses_single_port() {
         let pods = BTreeMap::from([
             pod("a", "10.0.0.1", true),
             pod("b", "10.0.0.2", true),
             pod("c", "10.0.0.3", true),
         ]);
         let known = BTreeMap::from([(PodUid::new("a"), false), (PodUid::new("b"), true)]);
-        let found = transport_exceptions(&asks_for(true), &pods, &known);
+        let found = transport_exceptions(&desired_with_tls(true), &pods, &known);
         // The third node's port is unknown, as after an operator restart.
         assert_eq!(
             found.separate_port_first,
             BTreeMap::from([(ip("10.0.0.2"), true), (ip("10.0.0.3"), false)])
         );
-        let found = transport_exceptions(&asks_for(false), &pods, &known);
+        let found = transport_exceptions(&desired_with_tls(false), &pods, &known);
         assert_eq!(found.separate_port_first.len(), 3, "they are being switched back");
     }
 
     #[test]
-    fn a_cluster_stays_in_plain_text_until_its_certificate_can_be_used() {
+    fn stays_plaintext_until_certificate_is_usable() {
         let pods = BTreeMap::from([pod("a", "10.0.0.1", false)]);
         let mut memory = ClusterMemory::default();
         assert_eq!(
-            without_unusable_tls(asks_for(true), &pods, false).template.tls,
+            without_unusable_tls(desired_with_tls(true), &pods, false).template.tls,
             None,
             "nothing is known of it yet"
         );
         assert!(
-            without_unusable_tls(asks_for(true), &BTreeMap::new(), false).template.tls.is_some(),
+            without_unusable_tls(desired_with_tls(true), &BTreeMap::new(), false).template.tls.is_some(),
             "a new one waits"
         );
-        let secured = &mut memory.credentials.certificates;
-        secured.update_transport(&pods);
-        assert!(matches!(secured.transport, NodeTransport::Plain), "its nodes are spoken to all the same");
+        let tls_state = &mut memory.credentials.certificates;
+        tls_state.update_transport(&pods);
+        assert!(matches!(tls_state.transport, NodeTransport::Plain), "its nodes are spoken to all the same");
         let encrypted = BTreeMap::from([pod("a", "10.0.0.1", true)]);
         for pods in [BTreeMap::new(), encrypted] {
-            secured.update_transport(&pods);
-            assert!(matches!(secured.transport, NodeTransport::Unknown), "TLS is never taken back: {pods:?}");
+            tls_state.update_transport(&pods);
+            assert!(
+                matches!(tls_state.transport, NodeTransport::Unknown),
+                "TLS is never taken back: {pods:?}"
+            );
         }
     }
 
     #[test]
-    fn tls_is_never_taken_back() {
+    fn never_falls_back_from_tls() {
         let pods = BTreeMap::from([pod("a", "10.0.0.1", true)]);
-        assert!(without_unusable_tls(asks_for(true), &pods, false).template.tls.is_some());
+        assert!(without_unusable_tls(desired_with_tls(true), &pods, false).template.tls.is_some());
     }
 }

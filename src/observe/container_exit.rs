@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_could_not_be_started_has_not_run_since_1970() {
+    fn start_error_has_zero_run_time() {
         let end = json!({ "exitCode": 128, "reason": "StartError",
             "startedAt": "1970-01-01T00:00:00Z", "finishedAt": "2026-01-02T03:04:07Z" });
         assert_eq!(
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kill_is_one_whatever_the_reason_says() {
+    fn detects_sigkill_regardless_of_reason() {
         for reason in ["OOMKilled", "Error", "ContainerStatusUnknown"] {
             let end = json!({ "exitCode": 137, "reason": reason,
                 "startedAt": "2026-01-02T03:04:05Z", "finishedAt": "2026-01-02T03:04:25Z" });
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn without_times_of_its_own_the_container_ended_when_its_pod_last_changed() {
+    fn falls_back_to_pod_timestamps() {
         let changed = json!([
             { "type": "PodScheduled", "status": "True", "lastTransitionTime": "2026-01-02T03:04:05Z" },
             { "type": "Ready", "status": "False", "lastTransitionTime": "2026-01-02T03:04:35Z" }]);

@@ -11,7 +11,7 @@ use super::valkey::{ProbeLimits, with_probe_timeouts};
 use crate::model::functions::{Functions, Libraries, Newest, NodeLibraries};
 use crate::model::{Moment, NodeId, NodeReport, Slots};
 use crate::resources::system_users::OPERATOR_USER;
-use crate::state::{LibraryWatch, Trace};
+use crate::state::{LibraryCounters, LibraryWatch};
 use crate::util::parallel;
 use crate::valkey::connection::{ConnectOptions, Connection, Connector};
 use crate::valkey::protocol::error::ValkeyError;
@@ -44,38 +44,38 @@ pub async fn observe_libraries(
     owners: &[(IpAddr, &NodeReport)],
     agreed: Libraries,
     now: Moment,
-    asking: &OwnerAccess<'_>,
+    options: &OwnerAccess<'_>,
     watched: &mut LibraryWatch,
 ) -> Functions {
     let unchanged = Functions { agreed, ..Functions::default() };
-    let has_some = |n: &NodeReport| n.memory.is_some_and(|m| m.libraries > 0);
-    if unchanged.agreed.is_empty() && !owners.iter().any(|(_, n)| has_some(n)) {
+    let has_libraries = |n: &NodeReport| n.memory.is_some_and(|m| m.libraries > 0);
+    if unchanged.agreed.is_empty() && !owners.iter().any(|(_, n)| has_libraries(n)) {
         *watched = LibraryWatch::default();
         return unchanged;
     }
     let all = Slots::from_ranges(owners.iter().flat_map(|(_, n)| n.slots().ranges().iter().copied()));
-    let may_look = |n: &NodeReport| {
+    let has_permission = |n: &NodeReport| {
         let line = n.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
         line.is_some_and(|line| line.split(' ').any(|word| word == REQUIRED_PERMISSION))
     };
     let early = watched.read_at.is_some_and(|at| now.since(at) < INTERVAL_MS);
-    if early || !all.is_all() || !owners.iter().all(|(_, n)| may_look(n)) {
+    if early || !all.is_all() || !owners.iter().all(|(_, n)| has_permission(n)) {
         return unchanged;
     }
     watched.read_at = Some(now);
-    let access = with_probe_timeouts(asking.access, &ProbeLimits::default());
-    let mut reads: Vec<BoxFuture<'_, Result<(Trace, NodeLibraries), ValkeyError>>> =
+    let access = with_probe_timeouts(options.access, &ProbeLimits::default());
+    let mut reads: Vec<BoxFuture<'_, Result<(LibraryCounters, NodeLibraries), ValkeyError>>> =
         Vec::with_capacity(owners.len());
     for (ip, node) in owners {
-        let addr = SocketAddr::new(*ip, asking.port);
+        let addr = SocketAddr::new(*ip, options.port);
         let (known, access) = (watched.read.get(&node.id), &access);
         reads.push(
-            async move { read_libraries(asking.connector.connect(addr, access).await?.as_ref(), known).await }.boxed(),
+            async move { read_libraries(options.connector.connect(addr, access).await?.as_ref(), known).await }.boxed(),
         );
     }
     let answers = parallel::join_limited(reads, ProbeLimits::default().parallel).await;
-    let is_whole = answers.iter().all(Result::is_ok);
-    let read: BTreeMap<NodeId, (Trace, NodeLibraries)> = owners
+    let is_complete = answers.iter().all(Result::is_ok);
+    let read: BTreeMap<NodeId, (LibraryCounters, NodeLibraries)> = owners
         .iter()
         .zip(answers)
         .filter_map(|((_, n), answer)| Some((n.id.clone(), answer.ok()?)))
@@ -83,7 +83,7 @@ pub async fn observe_libraries(
     if read.iter().any(|(id, found)| watched.read.get(id) != Some(found)) {
         watched.since = now;
     }
-    if !is_whole {
+    if !is_complete {
         // Cache the partial results to avoid fetching them again.
         watched.read.extend(read);
         return unchanged;
@@ -92,9 +92,9 @@ pub async fn observe_libraries(
         watched.since = now;
     }
     watched.read = read;
-    let on = watched.read.iter().map(|(id, (_, held))| (id.clone(), held.clone())).collect();
+    let per_node = watched.read.iter().map(|(id, (_, cached))| (id.clone(), cached.clone())).collect();
     let settled = now.since(watched.since) >= SETTLED_MS;
-    let functions = Functions { by_node: on, settled, ..unchanged };
+    let functions = Functions { by_node: per_node, settled, ..unchanged };
     watched.is_repairable = functions.differing().any(|(_, newest)| newest != Newest::Unclear);
     functions
 }
@@ -102,20 +102,20 @@ pub async fn observe_libraries(
 /// Returns a node's libraries, reusing `known` if the node's command counters show no change.
 pub(crate) async fn read_libraries(
     node: &dyn Connection,
-    known: Option<&(Trace, NodeLibraries)>,
-) -> Result<(Trace, NodeLibraries), ValkeyError> {
+    known: Option<&(LibraryCounters, NodeLibraries)>,
+) -> Result<(LibraryCounters, NodeLibraries), ValkeyError> {
     let info = commands::info(node, &["commandstats"]).await?;
     let calls = |names: &[&str]| names.iter().map(|n| info.calls(&format!("function|{n}"))).sum();
-    let trace: Trace = (calls(&["load", "restore"]), calls(&["delete", "flush", "restore"]));
-    if let Some((before, held)) = known
-        && *before == trace
+    let counters: LibraryCounters = (calls(&["load", "restore"]), calls(&["delete", "flush", "restore"]));
+    if let Some((before, cached)) = known
+        && *before == counters
     {
-        return Ok((trace, held.clone()));
+        return Ok((counters, cached.clone()));
     }
     let libraries = functions::library_digests(&functions::list_libraries(node).await?);
     // Ignore deletions from before the first read, or from before the node owned slots.
-    let deleted = known.is_some_and(|(before, held)| held.deleted || trace.1 > before.1);
-    Ok((trace, NodeLibraries { libraries, deleted }))
+    let deleted = known.is_some_and(|(before, cached)| cached.deleted || counters.1 > before.1);
+    Ok((counters, NodeLibraries { libraries, deleted }))
 }
 
 #[cfg(test)]

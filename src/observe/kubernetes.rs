@@ -107,12 +107,12 @@ fn has_condition(status: &PodStatus, condition: &str) -> bool {
 /// Returns the Pod's IP address. If the server has exited and the kubelet no longer reports the
 /// address, it is recovered from the readiness gate's message.
 fn pod_address(status: &PodStatus) -> Option<IpAddr> {
-    let noted = || {
+    let from_gate = || {
         let ended = matches!(pod_phase(status), Phase::Finished { .. });
         let gate = status.conditions.iter().flatten().find(|c| c.type_ == labels::READINESS_GATE);
         gate.filter(|_| ended).and_then(|c| labels::address_in_gate_message(c.message.as_deref()?))
     };
-    status.pod_ip.as_deref().and_then(|ip| ip.parse().ok()).or_else(noted)
+    status.pod_ip.as_deref().and_then(|ip| ip.parse().ok()).or_else(from_gate)
 }
 
 fn readiness_gate(status: &PodStatus) -> Option<bool> {
@@ -128,32 +128,35 @@ fn original_config(annotations: &BTreeMap<String, String>) -> BTreeMap<String, S
 
 /// Returns why the Pod is not running, as reported by Kubernetes.
 fn pod_problem(status: &PodStatus) -> Option<PodProblem> {
-    let say = |reason: Option<&String>, message: Option<&String>| PodProblem {
+    let to_problem = |reason: Option<&String>, message: Option<&String>| PodProblem {
         reason: reason.cloned().unwrap_or_default(),
         message: message.map(|m| m.trim().to_owned()).unwrap_or_default(),
     };
     // The kubelet evicted or rejected the Pod. The container status would not show the cause.
     if status.phase.as_deref() == Some("Failed") && status.reason.as_deref().is_some_and(|r| !r.is_empty()) {
-        return Some(say(status.reason.as_ref(), status.message.as_ref()));
+        return Some(to_problem(status.reason.as_ref(), status.message.as_ref()));
     }
     if let Some(state) = server_status(status).and_then(|c| c.state.as_ref()) {
         if let Some(end) = &state.terminated {
-            return Some(say(end.reason.as_ref(), end.message.as_deref().map(termination_message).as_ref()));
+            return Some(to_problem(
+                end.reason.as_ref(),
+                end.message.as_deref().map(termination_message).as_ref(),
+            ));
         }
         if let Some(w) =
             state.waiting.as_ref().filter(|w| !STARTING.contains(&w.reason.as_deref().unwrap_or_default()))
         {
-            return Some(say(w.reason.as_ref(), w.message.as_ref()));
+            return Some(to_problem(w.reason.as_ref(), w.message.as_ref()));
         }
     }
-    if let Some(beside) = status.init_container_statuses.iter().flatten().find_map(sidecar_problem) {
-        return Some(beside);
+    if let Some(sidecar) = status.init_container_statuses.iter().flatten().find_map(sidecar_problem) {
+        return Some(sidecar);
     }
     let conditions = status.conditions.iter().flatten();
     conditions
         .into_iter()
         .find(|c| c.type_ == "PodScheduled" && c.status == "False")
-        .map(|c| say(c.reason.as_ref(), c.message.as_ref()))
+        .map(|c| to_problem(c.reason.as_ref(), c.message.as_ref()))
 }
 
 /// Returns a sidecar's problem, prefixed with the container name. The server cannot start until the
@@ -161,8 +164,8 @@ fn pod_problem(status: &PodStatus) -> Option<PodProblem> {
 fn sidecar_problem(c: &ContainerStatus) -> Option<PodProblem> {
     let waiting = c.state.as_ref()?.waiting.as_ref()?;
     let reason = waiting.reason.clone().unwrap_or_default();
-    let words = waiting.message.as_deref().unwrap_or(&reason).trim().to_owned();
-    let message = format!("container {}: {words}", c.name);
+    let detail = waiting.message.as_deref().unwrap_or(&reason).trim().to_owned();
+    let message = format!("container {}: {detail}", c.name);
     (!STARTING.contains(&reason.as_str())).then_some(PodProblem { reason, message })
 }
 
@@ -178,12 +181,13 @@ fn termination_message(log: &str) -> String {
 
 /// The message that a kubelet sets on its Node as soon as a shutdown begins. Pods only get the
 /// `DisruptionTarget` condition after their servers have exited.
-const SHUTS_DOWN: &str = "node is shutting down";
+const SHUTDOWN_MESSAGE: &str = "node is shutting down";
 
 /// Whether the worker is shutting down gracefully, so that its kubelet is terminating all Pods.
-fn shuts_down(n: &Node) -> bool {
-    let said = |c: &NodeCondition| c.message.as_deref().is_some_and(|m| m.contains(SHUTS_DOWN));
-    ready_condition(n).is_some_and(|c| c.status == "False" && said(c))
+fn is_shutting_down(n: &Node) -> bool {
+    let reports_shutdown =
+        |c: &NodeCondition| c.message.as_deref().is_some_and(|m| m.contains(SHUTDOWN_MESSAGE));
+    ready_condition(n).is_some_and(|c| c.status == "False" && reports_shutdown(c))
 }
 
 /// Marks Pods as disrupted if their worker is shutting down. Their preStop hooks are already running,
@@ -193,7 +197,7 @@ pub fn mark_pods_on_stopping_workers<'a>(
     workers: impl Iterator<Item = &'a Node>,
 ) {
     let ending: BTreeSet<WorkerName> =
-        workers.filter(|n| shuts_down(n)).map(|n| WorkerName::new(n.name_any())).collect();
+        workers.filter(|n| is_shutting_down(n)).map(|n| WorkerName::new(n.name_any())).collect();
     for pod in pods.values_mut() {
         pod.disrupted |= pod.worker.as_ref().is_some_and(|w| ending.contains(w));
     }
@@ -222,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_member() {
+    fn converts_running_pod() {
         let p = read(json!({
             "podIP": "10.0.0.7", "phase": "Running",
             "conditions": [{ "type": labels::READINESS_GATE, "status": "False" }],
@@ -234,15 +238,16 @@ mod tests {
     }
 
     #[test]
-    fn the_memory_limit_is_the_one_that_is_in_force() {
-        let limit = |asked: serde_json::Value, in_force: serde_json::Value| {
-            let server = json!({ "name": "server", "image": "valkey:9", "resources": { "limits": asked } });
-            let beside = json!({ "name": "beside", "resources": { "limits": { "memory": "1Mi" } } });
+    fn uses_lower_memory_limit_during_resize() {
+        let limit = |requested: serde_json::Value, applied: serde_json::Value| {
+            let server =
+                json!({ "name": "server", "image": "valkey:9", "resources": { "limits": requested } });
+            let sidecar = json!({ "name": "beside", "resources": { "limits": { "memory": "1Mi" } } });
             let status = json!({ "name": "server", "image": "", "imageID": "", "ready": true, "restartCount": 0,
-                "resources": { "limits": in_force } });
+                "resources": { "limits": applied } });
             let object = json!({
                 "metadata": { "name": "valkey-a-1-0", "uid": "u", "labels": { labels::SHARD_INDEX: "1", labels::NODE_INDEX: "0" } },
-                "spec": { "containers": [beside, server] },
+                "spec": { "containers": [sidecar, server] },
                 "status": { "containerStatuses": [status] }
             });
             observed_pod(&serde_json::from_value(object).unwrap()).unwrap().memory_limit
@@ -255,28 +260,32 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_in_the_ambient_mesh_stays_there_until_the_spec_says_otherwise() {
+    fn keeps_ambient_mesh_unless_spec_overrides() {
         const MODE: &str = "istio.io/dataplane-mode";
-        let wanted = |in_spec: Option<&str>, of_pod: Option<&str>, redirection: Option<&str>| {
+        let desired_mode = |in_spec: Option<&str>, pod_label: Option<&str>, redirection: Option<&str>| {
             let map = |key: &str, value: Option<&str>| value.map_or(json!({}), |value| json!({ key: value }));
             let cluster = json!({ "metadata": { "name": "a", "namespace": "ns", "uid": "u" },
                 "spec": { "shards": 1, "podMetadata": { "labels": map(MODE, in_spec) } } });
             let desired = crate::api::desired(&serde_json::from_value(cluster).unwrap()).unwrap();
-            let pod = json!({ "metadata": { "name": "valkey-a-0-0", "uid": "p", "labels": map(MODE, of_pod),
+            let pod = json!({ "metadata": { "name": "valkey-a-0-0", "uid": "p", "labels": map(MODE, pod_label),
                 "annotations": map("ambient.istio.io/redirection", redirection) } });
             let pod = observed_pod(&serde_json::from_value(pod).unwrap()).unwrap();
             let desired = ambient_mesh::with_current_mesh(desired, &[(pod.name.clone(), pod)].into());
             desired.template.metadata.labels.get(MODE).cloned()
         };
-        assert_eq!(wanted(None, None, None).as_deref(), Some("none"));
-        assert_eq!(wanted(None, None, Some("enabled")), None);
-        assert_eq!(wanted(Some("none"), None, Some("enabled")).as_deref(), Some("none"));
-        assert_eq!(wanted(Some("ambient"), None, None).as_deref(), Some("ambient"));
-        assert_eq!(wanted(None, Some("none"), Some("enabled")).as_deref(), Some("none"), "it is leaving");
+        assert_eq!(desired_mode(None, None, None).as_deref(), Some("none"));
+        assert_eq!(desired_mode(None, None, Some("enabled")), None);
+        assert_eq!(desired_mode(Some("none"), None, Some("enabled")).as_deref(), Some("none"));
+        assert_eq!(desired_mode(Some("ambient"), None, None).as_deref(), Some("ambient"));
+        assert_eq!(
+            desired_mode(None, Some("none"), Some("enabled")).as_deref(),
+            Some("none"),
+            "it is leaving"
+        );
     }
 
     #[test]
-    fn a_server_that_ended_says_how() {
+    fn reports_termination_details() {
         let p = read(json!({ "phase": "Failed", "containerStatuses": [{
             "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
             "state": { "terminated": { "exitCode": 1, "reason": "Error", "message": "Bad directive\n",
@@ -286,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_ended_with_its_worker_keeps_its_address() {
+    fn exited_server_keeps_address() {
         let ended = json!([{ "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
             "state": { "terminated": { "exitCode": 137, "reason": "Unknown" } } }]);
         let with = |message: &str| {
@@ -302,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_that_cannot_be_pulled_and_a_pod_without_worker() {
+    fn reports_pull_and_scheduling_errors() {
         let p = read(json!({ "phase": "Pending", "containerStatuses": [{
             "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
             "state": { "waiting": { "reason": "ErrImagePull", "message": "not found" } } }] }));
@@ -317,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_on_a_stopping_worker_is_disrupted_without_being_deleted() {
+    fn disruption_target_marks_pod_disrupted() {
         let with = |status: &str| {
             read(json!({ "phase": "Running",
                 "conditions": [
@@ -336,16 +345,16 @@ mod tests {
     }
 
     #[allow(clippy::needless_pass_by_value)] // `json!` returns values
-    fn of(spec: serde_json::Value, ready: &str) -> Worker {
+    fn build_worker(spec: serde_json::Value, ready: &str) -> Worker {
         let n = json!({ "metadata": { "name": "w1", "labels": { "topology.kubernetes.io/zone": "a" } }, "spec": spec,
             "status": { "conditions": [{ "type": "Ready", "status": ready }] } });
         worker_from_node(&serde_json::from_value(n).unwrap(), &Template::default())
     }
 
     #[test]
-    fn a_worker_that_is_removed_is_draining_and_a_mere_candidate_is_not() {
+    fn only_removal_taints_mean_draining() {
         let with = |key: &str, effect: &str| {
-            let w = of(json!({ "taints": [{ "key": key, "effect": effect }] }), "True");
+            let w = build_worker(json!({ "taints": [{ "key": key, "effect": effect }] }), "True");
             (w.draining, w.schedulable, w.avoid)
         };
         for key in [
@@ -364,30 +373,35 @@ mod tests {
         assert_eq!(with("anything", "PreferNoSchedule"), (false, true, true), "it asks to be left alone");
         assert_eq!(with("anything", "NoSchedule"), (false, false, false), "closed, and no Pod has to leave");
         assert_eq!(with("node.kubernetes.io/not-ready", "NoExecute"), (false, false, false));
-        let plain = of(json!({}), "True");
+        let plain = build_worker(json!({}), "True");
         assert!(!plain.draining && !plain.avoid && !plain.out_of_service);
     }
 
     #[test]
-    fn closed_workers() {
-        assert!(of(json!({}), "True").schedulable);
-        assert!(!of(json!({}), "Unknown").schedulable);
+    fn detects_unschedulable_workers() {
+        assert!(build_worker(json!({}), "True").schedulable);
+        assert!(!build_worker(json!({}), "Unknown").schedulable);
         assert!(
-            of(json!({}), "Unknown").unreachable_since.is_some()
-                && of(json!({}), "False").unreachable_since.is_none()
+            build_worker(json!({}), "Unknown").unreachable_since.is_some()
+                && build_worker(json!({}), "False").unreachable_since.is_none()
         );
         let taint = json!({ "taints": [{ "key": OUT_OF_SERVICE, "effect": "NoExecute" }] });
-        assert!(of(taint, "Unknown").out_of_service);
-        assert!(!of(json!({ "unschedulable": true }), "True").schedulable);
-        assert!(!of(json!({ "taints": [{ "key": "x", "effect": "NoSchedule" }] }), "True").schedulable);
-        assert!(of(json!({ "taints": [{ "key": "x", "effect": "PreferNoSchedule" }] }), "True").schedulable);
-        assert_eq!(of(json!({}), "True").zone, Some(Zone::new("a")));
-        assert!(of(json!({ "unschedulable": true }), "True").draining);
+        assert!(build_worker(taint, "Unknown").out_of_service);
+        assert!(!build_worker(json!({ "unschedulable": true }), "True").schedulable);
+        assert!(
+            !build_worker(json!({ "taints": [{ "key": "x", "effect": "NoSchedule" }] }), "True").schedulable
+        );
+        assert!(
+            build_worker(json!({ "taints": [{ "key": "x", "effect": "PreferNoSchedule" }] }), "True")
+                .schedulable
+        );
+        assert_eq!(build_worker(json!({}), "True").zone, Some(Zone::new("a")));
+        assert!(build_worker(json!({ "unschedulable": true }), "True").draining);
     }
 
     #[test]
-    fn pods_on_a_worker_that_shuts_down_are_disrupted() {
-        let of = |name: &str, ready: &str, message: &str| -> Node {
+    fn worker_shutdown_disrupts_pods() {
+        let build_worker = |name: &str, ready: &str, message: &str| -> Node {
             let condition = json!({ "type": "Ready", "status": ready, "message": message });
             let n = json!({ "metadata": { "name": name }, "status": { "conditions": [condition] } });
             serde_json::from_value(n).unwrap()
@@ -398,20 +412,27 @@ mod tests {
             mark_pods_on_stopping_workers(&mut pods, workers.iter());
             pods.values().all(|p| p.disrupted)
         };
-        assert!(disrupted(&[of("w1", "False", "[container runtime is down, node is shutting down]")]));
-        assert!(!disrupted(&[of("w1", "False", "container runtime is down")]));
-        assert!(!disrupted(&[of("w1", "True", "kubelet is posting ready status")]));
-        assert!(!disrupted(&[of("w2", "False", "node is shutting down"), of("w1", "True", "")]));
+        assert!(disrupted(&[build_worker(
+            "w1",
+            "False",
+            "[container runtime is down, node is shutting down]"
+        )]));
+        assert!(!disrupted(&[build_worker("w1", "False", "container runtime is down")]));
+        assert!(!disrupted(&[build_worker("w1", "True", "kubelet is posting ready status")]));
+        assert!(!disrupted(&[
+            build_worker("w2", "False", "node is shutting down"),
+            build_worker("w1", "True", "")
+        ]));
     }
 
     #[test]
-    fn what_the_spec_tolerates_and_selects() {
+    fn honors_tolerations_and_node_selector() {
         let n: Node = serde_json::from_value(json!({
             "metadata": { "name": "w1", "labels": { "pool": "cache" } },
             "spec": { "taints": [{ "key": "dedicated", "value": "cache", "effect": "NoSchedule" }] },
             "status": { "conditions": [{ "type": "Ready", "status": "True" }] } }))
         .unwrap();
-        let open = |selector: serde_json::Value, tolerations: serde_json::Value| {
+        let is_schedulable = |selector: serde_json::Value, tolerations: serde_json::Value| {
             let scheduling = Scheduling {
                 node_selector: serde_json::from_value(selector).unwrap(),
                 tolerations: serde_json::from_value(tolerations).unwrap(),
@@ -419,12 +440,12 @@ mod tests {
             };
             worker_from_node(&n, &Template { scheduling, ..Template::default() }).schedulable
         };
-        assert!(!open(json!({}), json!([])));
-        assert!(open(json!({}), json!([{ "key": "dedicated", "value": "cache" }])));
-        assert!(open(json!({ "pool": "cache" }), json!([{ "operator": "Exists" }])));
-        assert!(!open(json!({ "pool": "other" }), json!([{ "operator": "Exists" }])));
-        assert!(!open(json!({}), json!([{ "key": "dedicated", "value": "other" }])));
-        assert!(!open(
+        assert!(!is_schedulable(json!({}), json!([])));
+        assert!(is_schedulable(json!({}), json!([{ "key": "dedicated", "value": "cache" }])));
+        assert!(is_schedulable(json!({ "pool": "cache" }), json!([{ "operator": "Exists" }])));
+        assert!(!is_schedulable(json!({ "pool": "other" }), json!([{ "operator": "Exists" }])));
+        assert!(!is_schedulable(json!({}), json!([{ "key": "dedicated", "value": "other" }])));
+        assert!(!is_schedulable(
             json!({}),
             json!([{ "key": "dedicated", "operator": "Exists", "effect": "NoExecute" }])
         ));

@@ -8,13 +8,13 @@ use crate::model::balance::SizeSurvey;
 use crate::model::{LeadershipState, Pod, Snapshot};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
-use crate::state::load_watch::{LoadOrder, LoadWatch};
+use crate::state::load_watch::{LoadWatch, LoadWatchConfig};
 
 /// Adds the latest load measurement. Only the leader measures load, and only after the cluster has
 /// formed.
 pub(super) fn add_load(ctx: &Ctx, s: &mut Snapshot, memory: &mut ClusterMemory) {
-    let measures = s.recorded.formation_complete && s.leadership != LeadershipState::Standby;
-    let (Some(settings), Some(access), true) = (s.desired.balance, memory.access(), measures) else {
+    let should_measure = s.recorded.formation_complete && s.leadership != LeadershipState::Standby;
+    let (Some(settings), Some(access), true) = (s.desired.balance, memory.access(), should_measure) else {
         memory.load = None;
         return;
     };
@@ -24,16 +24,16 @@ pub(super) fn add_load(ctx: &Ctx, s: &mut Snapshot, memory: &mut ClusterMemory) 
     let primaries = s.kubernetes.pods.values().filter(owns_slots);
     let primaries =
         primaries.filter_map(|pod| Some((pod.shard, SocketAddr::new(pod.ip?, ctx.ports.client)))).collect();
-    let order = LoadOrder { settings, has_io_threads: s.desired.has_io_threads(), primaries, access };
-    memory.load.take_if(|watch| !watch.measures_for(&settings));
-    let start = || LoadWatch::start(order.clone(), Arc::clone(&ctx.connector), s.now);
-    s.valkey.load = memory.load.get_or_insert_with(start).renew(order);
+    let config = LoadWatchConfig { settings, has_io_threads: s.desired.has_io_threads(), primaries, access };
+    memory.load.take_if(|watch| !watch.matches_settings(&settings));
+    let start = || LoadWatch::start(config.clone(), Arc::clone(&ctx.connector), s.now);
+    s.valkey.load = memory.load.get_or_insert_with(start).renew(config);
 }
 
 /// Adds the measured slot sizes, regardless of `spec.balance`. Only the leader measures them.
 pub(super) fn add_sizes(ctx: &Ctx, s: &mut Snapshot, memory: &mut ClusterMemory) {
-    let measures = s.leadership != LeadershipState::Standby && SizeSurvey::is_needed(s);
-    let Some(access) = memory.access().filter(|_| measures) else {
+    let should_measure = s.leadership != LeadershipState::Standby && SizeSurvey::is_needed(s);
+    let Some(access) = memory.access().filter(|_| should_measure) else {
         memory.sizes = None;
         return;
     };

@@ -145,7 +145,7 @@ async fn observe_members(
             .certificates
             .source
             .as_ref()
-            .is_some_and(|s| s.held.is_ok()),
+            .is_some_and(|s| s.contents.is_ok()),
     };
     let desired = effective_spec(spec, &live);
     let kubernetes = members::kubernetes_state(ctx, &desired, cached, &services, memory);

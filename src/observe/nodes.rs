@@ -103,10 +103,11 @@ pub(super) async fn add_functions(ctx: &Ctx, s: &mut Snapshot, memory: &mut Clus
         s.kubernetes.pods.values().filter_map(|p| Some((p.ip?, s.valkey.nodes.get(&p.uid)?.reported()?)));
     let owners: Vec<_> = reports.filter(|(_, node)| !node.slots().is_empty()).collect();
     let connector = memory.connections.observation.connector(ctx.connector.as_ref());
-    let asking = functions::OwnerAccess { access: &access, connector: &connector, port: ctx.ports.client };
+    let owner_access =
+        functions::OwnerAccess { access: &access, connector: &connector, port: ctx.ports.client };
     let agreed = s.valkey.functions.agreed.clone();
     s.valkey.functions =
-        functions::observe_libraries(&owners, agreed, s.now, &asking, &mut memory.functions).await;
+        functions::observe_libraries(&owners, agreed, s.now, &owner_access, &mut memory.functions).await;
 }
 
 /// Monitors every running node, so that a lost connection triggers a pass immediately. Also shares the
@@ -115,8 +116,8 @@ pub(super) fn keep_connections(ctx: &Ctx, s: &Snapshot, memory: &ClusterMemory) 
     ctx.memory.share_access(&s.desired.key.uid, memory);
     let Some(access) = memory.access() else { return };
     let running = s.kubernetes.pods.values().filter(|p| p.phase == Phase::Running);
-    let wanted: Vec<_> =
+    let targets: Vec<_> =
         running.filter_map(|p| Some((p.uid.clone(), SocketAddr::new(p.ip?, ctx.ports.client)))).collect();
     let _runtime = ctx.runtimes.monitors.enter();
-    ctx.monitors.keep(&s.desired.key, &wanted, &access);
+    ctx.monitors.keep(&s.desired.key, &targets, &access);
 }

@@ -48,9 +48,9 @@ pub(super) async fn add_outdated_objects(ctx: &Ctx, s: &mut Snapshot) {
     let desired = &s.desired;
     let (namespace, name) = (&desired.key.namespace, labels::common_name(&desired.key.name));
     let mut services = Comparison::Same;
-    for wanted in resources::build_services(desired, s.is_deserted()) {
-        let cached = ctx.service(namespace, &wanted.name_any());
-        services = services.max(compare_object(ctx, desired, &wanted, cached).await);
+    for expected in resources::build_services(desired, s.is_deserted()) {
+        let cached = ctx.service(namespace, &expected.name_any());
+        services = services.max(compare_object(ctx, desired, &expected, cached).await);
     }
     let file =
         compare_object(ctx, desired, &resources::build_config_map(desired), ctx.config_map(namespace, &name))
@@ -83,24 +83,24 @@ pub(super) async fn add_outdated_objects(ctx: &Ctx, s: &mut Snapshot) {
 async fn compare_object<K: Owned>(
     ctx: &Ctx,
     desired: &Desired,
-    wanted: &K,
+    expected: &K,
     cached: Option<Arc<K>>,
 ) -> Comparison {
     if let Some(live) = cached {
         if let Some(why) = ownership::other_cluster_conflict(&K::kind(&()), live.meta(), &desired.key.name) {
             return Comparison::Foreign(why);
         }
-        return if resources::has_drifted(wanted, live.as_ref()) {
+        return if resources::has_drifted(expected, live.as_ref()) {
             Comparison::Outdated
         } else {
             Comparison::Same
         };
     }
     let api: Api<K> = Api::namespaced(ctx.clients.api.clone(), &desired.key.namespace);
-    let live = match api.get_metadata_opt(&wanted.name_any()).await {
+    let live = match api.get_metadata_opt(&expected.name_any()).await {
         Ok(live) => live,
         Err(error) => {
-            let object = format!("{} {}", K::kind(&()), wanted.name_any());
+            let object = format!("{} {}", K::kind(&()), expected.name_any());
             return Comparison::Unknown(failed_read(ctx, &object, error));
         }
     };
@@ -109,15 +109,15 @@ async fn compare_object<K: Owned>(
     conflict.map_or(Comparison::Outdated, Comparison::Foreign)
 }
 
-/// Compares an optional object, which should not exist if `wanted` is `None`.
+/// Compares an optional object, which should not exist if `expected` is `None`.
 async fn compare_optional<K: Owned>(
     ctx: &Ctx,
     desired: &Desired,
-    wanted: Option<K>,
+    expected: Option<K>,
     cached: Option<Arc<K>>,
 ) -> Comparison {
-    match (wanted, cached) {
-        (Some(wanted), live) => compare_object(ctx, desired, &wanted, live).await,
+    match (expected, cached) {
+        (Some(expected), live) => compare_object(ctx, desired, &expected, live).await,
         (None, Some(live)) if live.meta().deletion_timestamp.is_none() => Comparison::Outdated,
         (None, _) => Comparison::Same,
     }
@@ -126,20 +126,21 @@ async fn compare_optional<K: Owned>(
 /// Compares the `NetworkPolicies` for member and transfer Pods.
 async fn compare_policies(ctx: &Ctx, desired: &Desired) -> Comparison {
     let cached = |name: fn(&str) -> String| ctx.policy(&desired.key.namespace, &name(&desired.key.name));
-    let wanted = resources::build_network_policy(desired);
-    let of_members = compare_object(ctx, desired, &wanted, cached(labels::common_name)).await;
-    let wanted = resources::build_transfer_policy(desired);
-    let of_transfers = compare_optional(ctx, desired, wanted, cached(labels::transfer_policy_name)).await;
-    of_members.max(of_transfers)
+    let expected = resources::build_network_policy(desired);
+    let member_policy = compare_object(ctx, desired, &expected, cached(labels::common_name)).await;
+    let expected = resources::build_transfer_policy(desired);
+    let transfer_policy =
+        compare_optional(ctx, desired, expected, cached(labels::transfer_policy_name)).await;
+    member_policy.max(transfer_policy)
 }
 
 async fn compare_disruption_budgets(ctx: &Ctx, s: &Snapshot) -> Comparison {
     let has_surplus = !surplus_budgets(ctx, s).is_empty();
     let mut worst = if has_surplus { Comparison::Outdated } else { Comparison::Same };
     for shard in disruption_budgets::protected_shards(s) {
-        let wanted = disruption_budgets::build(&s.desired, shard);
-        let cached = ctx.budget(&s.desired.key.namespace, &wanted.name_any());
-        worst = worst.max(compare_object(ctx, &s.desired, &wanted, cached).await);
+        let expected = disruption_budgets::build(&s.desired, shard);
+        let cached = ctx.budget(&s.desired.key.namespace, &expected.name_any());
+        worst = worst.max(compare_object(ctx, &s.desired, &expected, cached).await);
     }
     worst
 }
@@ -171,11 +172,11 @@ fn compare_endpoint_slices(ctx: &Ctx, s: &Snapshot) -> Comparison {
 pub(crate) fn endpoint_slice_changes(ctx: &Ctx, s: &Snapshot) -> (Vec<EndpointSlice>, Vec<String>) {
     let own = ctx.stores.endpoint_slices.of(&s.desired.key);
     let mut live: BTreeMap<String, _> = own.into_iter().map(|slice| (slice.name_any(), slice)).collect();
-    let mut wanted = name_slices::build_endpoint_slices(s);
-    wanted.retain(|slice| {
+    let mut expected = name_slices::build_endpoint_slices(s);
+    expected.retain(|slice| {
         live.remove(&slice.name_any()).is_none_or(|live| resources::has_drifted(slice, &live))
     });
-    (wanted, live.into_keys().collect())
+    (expected, live.into_keys().collect())
 }
 
 fn compare_system_secret(ctx: &Ctx, s: &Snapshot) -> Comparison {

@@ -15,7 +15,7 @@ use crate::state::context::Ctx;
 const SLOW_START_MS: i64 = 10_000;
 /// Minimum interval between event reads, in milliseconds. Each request makes the API server scan all
 /// events in the namespace, and a busy API server slows down Pod startup.
-const AGAIN_MS: i64 = 5_000;
+const REFRESH_INTERVAL_MS: i64 = 5_000;
 
 /// Attaches the latest Warning event to each stuck Pod whose status gives no reason. Read errors are
 /// ignored.
@@ -35,7 +35,7 @@ pub(super) async fn explain_slow_starts(
     let slow: Vec<&mut Pod> = pods.values_mut().filter(|p| slow(p)).collect();
     let uids: Vec<&PodUid> = slow.iter().map(|pod| &pod.uid).collect();
     let (read, known) = &memory.slow_starts;
-    let is_due = |uid: &&PodUid| now.since(*read) >= AGAIN_MS || !known.contains_key(uid);
+    let is_due = |uid: &&PodUid| now.since(*read) >= REFRESH_INTERVAL_MS || !known.contains_key(uid);
     // A standby does not write the status, so it does not need the events.
     if uids.iter().any(is_due) && ctx.leadership.holds_lease() {
         let events = read_warnings(ctx, namespace, &uids).await;
@@ -55,11 +55,11 @@ fn slow_start() -> PodProblem {
 /// Lists these Pods' Warning events in a single request. The result may include other Pods' events.
 async fn read_warnings(ctx: &Ctx, namespace: &str, pods: &[&PodUid]) -> Vec<Event> {
     let api: Api<Event> = Api::namespaced(ctx.clients.api.clone(), namespace);
-    let about = match pods {
+    let selector = match pods {
         [uid] => format!("involvedObject.uid={uid},type=Warning"),
         _ => "involvedObject.kind=Pod,type=Warning".to_owned(),
     };
-    match api.list(&ListParams::default().fields(&about)).await {
+    match api.list(&ListParams::default().fields(&selector)).await {
         Ok(list) => list.items,
         Err(error) => {
             tracing::debug!(%error, "failed to read pod events");
@@ -70,8 +70,8 @@ async fn read_warnings(ctx: &Ctx, namespace: &str, pods: &[&PodUid]) -> Vec<Even
 
 fn newest_problem(events: &[Event], pod: &PodUid) -> PodProblem {
     let time = |e: &&Event| e.last_timestamp.as_ref().map(|t| t.0).or(e.event_time.as_ref().map(|t| t.0));
-    let of_pod = events.iter().filter(|e| e.involved_object.uid.as_deref() == Some(pod.as_str()));
-    of_pod.max_by_key(time).map_or_else(slow_start, |newest| PodProblem {
+    let pod_events = events.iter().filter(|e| e.involved_object.uid.as_deref() == Some(pod.as_str()));
+    pod_events.max_by_key(time).map_or_else(slow_start, |newest| PodProblem {
         reason: newest.reason.clone().unwrap_or_default(),
         message: newest.message.clone().unwrap_or_default(),
     })

@@ -18,12 +18,12 @@ pub fn altered_labels(pod: &Pod) -> BTreeMap<String, String> {
         return BTreeMap::new();
     };
     let Some(image) = requested_image(pod) else { return BTreeMap::new() };
-    let mut wanted = member_labels(&owner.name, &owner.uid, image, place);
+    let mut expected = member_labels(&owner.name, &owner.uid, image, place);
     // This runs for every Pod in every pass, so only parse the annotation if it mentions the label.
-    let note = pod.annotations().get(ADDED_METADATA).filter(|note| note.contains(VERSION));
-    wanted.extend(note.and_then(|note| decode_added(note).labels.remove_entry(VERSION)));
-    wanted.retain(|key, value| pod.labels().get(key) != Some(value));
-    wanted
+    let annotation = pod.annotations().get(ADDED_METADATA).filter(|annotation| annotation.contains(VERSION));
+    expected.extend(annotation.and_then(|annotation| decode_added(annotation).labels.remove_entry(VERSION)));
+    expected.retain(|key, value| pod.labels().get(key) != Some(value));
+    expected
 }
 
 #[cfg(test)]
@@ -46,19 +46,19 @@ mod tests {
     }
 
     #[test]
-    fn each_label_that_is_gone_or_altered_is_found() {
-        let right = altered_labels(&member("valkey-a-2-1", &BTreeMap::new()));
-        assert_eq!(right["valkey.io/cluster"], "a");
+    fn detects_missing_and_altered_labels() {
+        let correct = altered_labels(&member("valkey-a-2-1", &BTreeMap::new()));
+        assert_eq!(correct["valkey.io/cluster"], "a");
         assert_eq!(
-            (right["valkey.io/shard-index"].as_str(), right["valkey.io/node-index"].as_str()),
+            (correct["valkey.io/shard-index"].as_str(), correct["valkey.io/node-index"].as_str()),
             ("2", "1")
         );
-        assert_eq!(altered_labels(&member("valkey-a-2-1", &right)), BTreeMap::new());
-        for key in right.keys() {
-            let mut other = right.clone();
+        assert_eq!(altered_labels(&member("valkey-a-2-1", &correct)), BTreeMap::new());
+        for key in correct.keys() {
+            let mut other = correct.clone();
             other.insert(key.clone(), "7".to_owned());
             let found = altered_labels(&member("valkey-a-2-1", &other));
-            assert_eq!(found, [(key.clone(), right[key].clone())].into(), "altered");
+            assert_eq!(found, [(key.clone(), correct[key].clone())].into(), "altered");
             other.remove(key);
             assert_eq!(altered_labels(&member("valkey-a-2-1", &other)), found, "removed");
         }
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_webhook_changes_neither_the_image_nor_the_version_of_a_member() {
+    fn ignores_image_rewritten_by_webhook() {
         let mut pod = built(&[]);
         pod.spec.as_mut().unwrap().containers[0].image = Some("mirror.example/valkey@sha256:0123".into());
         assert_eq!(requested_image(&pod), Some("valkey:9.1.2"));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn the_version_of_the_spec_holds_as_long_as_the_spec_has_it() {
+    fn spec_version_label_overrides_image_version() {
         let version = |value: &str| BTreeMap::from([(VERSION.to_owned(), value.to_owned())]);
         let mut pod = built(&[(VERSION, "1.2.3")]);
         assert_eq!((pod.labels()[VERSION].as_str(), altered_labels(&pod)), ("1.2.3", BTreeMap::new()));

@@ -44,10 +44,10 @@ fn server_of(spec: &PodSpec) -> Option<&Container> {
 /// Pod-level limit. The first two differ during an in-place resize, and the kubelet only applies a
 /// lower limit once usage is below it.
 pub(super) fn memory_limit(spec: &PodSpec, status: &PodStatus) -> Option<u64> {
-    let asked = server_of(spec).and_then(|c| c.resources.as_ref());
-    let in_force = server_status(status).and_then(|c| c.resources.as_ref());
+    let requested_resources = server_of(spec).and_then(|c| c.resources.as_ref());
+    let applied_resources = server_status(status).and_then(|c| c.resources.as_ref());
     let bytes = |r: &ResourceRequirements| quantity::parse_whole_units(&r.limits.as_ref()?.get("memory")?.0);
-    [asked, in_force, spec.resources.as_ref()]
+    [requested_resources, applied_resources, spec.resources.as_ref()]
         .into_iter()
         .flatten()
         .filter_map(bytes)

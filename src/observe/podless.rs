@@ -84,8 +84,9 @@ async fn add_unwatched_members(ctx: &Ctx, s: &mut Snapshot, access: &ConnectOpti
         let ours = live.filter(|p| owning_cluster(p).is_some_and(|o| o.uid == s.desired.key.uid));
         // Compare addresses, because a new Pod may reuse the name of a force-deleted Pod that is still
         // running.
-        let at = probes.iter().find(|p| p.uid == id).map(|p| p.addr.ip());
-        if let Some(pod) = ours.as_ref().and_then(kubernetes::observed_pod).filter(|pod| pod.ip == at) {
+        let probed_ip = probes.iter().find(|p| p.uid == id).map(|p| p.addr.ip());
+        if let Some(pod) = ours.as_ref().and_then(kubernetes::observed_pod).filter(|pod| pod.ip == probed_ip)
+        {
             s.valkey.podless_nodes.remove(&NodeId::new(id.as_str()));
             s.valkey.nodes.insert(pod.uid.clone(), seen);
             s.kubernetes.pods.insert(name, pod);

@@ -17,7 +17,7 @@ const MAX_LISTED_NODES: usize = 100;
 
 /// Maximum length of a request annotation, such as a backup or verification request. Longer values are
 /// truncated, because the status echoes them.
-const LONGEST_REQUEST: usize = 256;
+const MAX_REQUEST_CHARS: usize = 256;
 
 /// Returns the state recorded in the latest status. The formation flags are never cleared, so they
 /// count if set in either this process's last write or the cached object.
@@ -52,12 +52,13 @@ pub(super) fn agreed_functions(cluster: &ValkeyCluster, published: &LastPublishe
 
 /// Returns the requests that users made through annotations.
 pub(super) fn user_requests(cluster: &ValkeyCluster, published: &LastPublished) -> UserRequests {
-    let wanted = cluster.annotations().get(annotations::HAND_OVER);
+    let failover_request = cluster.annotations().get(annotations::HAND_OVER);
     let request = |name: &str| {
-        cluster.annotations().get(name).map(|value| value.chars().take(LONGEST_REQUEST).collect())
+        cluster.annotations().get(name).map(|value| value.chars().take(MAX_REQUEST_CHARS).collect())
     };
     UserRequests {
-        hand_over: wanted.map(|wanted| hand_over_request(wanted, published.last_status(cluster))),
+        hand_over: failover_request
+            .map(|failover_request| hand_over_request(failover_request, published.last_status(cluster))),
         declared_dead: listed_nodes(cluster, annotations::GONE),
         accept_loss: listed_nodes(cluster, annotations::ACCEPT_LOSS),
         refill: listed_nodes(cluster, annotations::REFILL),

@@ -56,27 +56,32 @@ pub struct ProbeContext<'a> {
 /// Returns a report for every node, inferring the peer lists of nodes outside the sample.
 pub async fn observe_sampled(
     probes: &[Probe],
-    looks: &mut ReportSampler,
-    around: &ProbeContext<'_>,
-    asking: &ProbeOptions<'_>,
+    sampler: &mut ReportSampler,
+    context: &ProbeContext<'_>,
+    options: &ProbeOptions<'_>,
 ) -> BTreeMap<PodUid, Observed<NodeReport>> {
-    let asked: BTreeSet<PodUid> = probes.iter().map(|p| p.uid.clone()).collect();
-    let Some(first) = looks.first_round(&asked, asking.sampling, around.now) else {
-        asking.kept.retain(&BTreeSet::new());
-        let ProbeOptions { settings, access, connector, bounds, pod_addresses, .. } = asking;
+    let requested: BTreeSet<PodUid> = probes.iter().map(|p| p.uid.clone()).collect();
+    let Some(first) = sampler.first_round(&requested, options.sampling, context.now) else {
+        options.kept.retain(&BTreeSet::new());
+        let ProbeOptions { settings, access, connector, bounds, pod_addresses, .. } = options;
         let mut seen = observe_nodes(probes, settings, access, *connector, bounds).await;
         pod_addresses.locate_in_reports(&mut seen);
         return seen;
     };
-    asking.kept.retain(&probes.iter().map(|p| p.addr).collect());
-    let how = |uid: &PodUid| {
-        if first.whole.contains(uid) { Depth::Whole } else { Depth::Brief { leads: looks.owns_slots(uid) } }
+    options.kept.retain(&probes.iter().map(|p| p.addr).collect());
+    let depth_for = |uid: &PodUid| {
+        if first.whole.contains(uid) {
+            Depth::Whole
+        } else {
+            Depth::Brief { is_slot_owner: sampler.owns_slots(uid) }
+        }
     };
-    let answers = asking.all(probes.iter().map(|p| (p, how(&p.uid))).collect()).await;
-    let second = looks.second_round(&first, &answers, around.shards, |uid| around.long_silent.contains(uid));
+    let answers = options.probe_all(probes.iter().map(|p| (p, depth_for(&p.uid))).collect()).await;
+    let second =
+        sampler.second_round(&first, &answers, context.shards, |uid| context.long_silent.contains(uid));
     let more = probes.iter().filter(|p| second.whole.contains(&p.uid));
-    let more = asking.all(more.map(|p| (p, Depth::Whole)).collect()).await;
-    let mut seen = looks.finish(second, answers, more);
+    let more = options.probe_all(more.map(|p| (p, Depth::Whole)).collect()).await;
+    let mut seen = sampler.finish(second, answers, more);
     node::share_equal_peer_lists(seen.values_mut());
     seen
 }
@@ -87,27 +92,30 @@ enum Depth {
     Whole,
     /// A summary only. For a slot owner, it includes slots and memory usage.
     Brief {
-        leads: bool,
+        is_slot_owner: bool,
     },
 }
 
 impl ProbeOptions<'_> {
-    async fn all(&self, targets: Vec<(&Probe, Depth)>) -> BTreeMap<PodUid, ProbeResult> {
+    async fn probe_all(&self, targets: Vec<(&Probe, Depth)>) -> BTreeMap<PodUid, ProbeResult> {
         let access = with_probe_timeouts(self.access, &self.bounds);
         let silent = with_retry_timeouts(&access, &self.bounds);
-        let mut asks: Vec<BoxFuture<'_, ProbeResult>> = Vec::with_capacity(targets.len());
+        let mut queries: Vec<BoxFuture<'_, ProbeResult>> = Vec::with_capacity(targets.len());
         for (probe, depth) in &targets {
-            asks.push(self.one(probe.addr, if probe.silent { &silent } else { &access }, *depth).boxed());
+            queries.push(
+                self.probe_with_retry(probe.addr, if probe.silent { &silent } else { &access }, *depth)
+                    .boxed(),
+            );
         }
-        let answers = parallel::join_limited(asks, self.bounds.parallel).await;
+        let answers = parallel::join_limited(queries, self.bounds.parallel).await;
         targets.iter().map(|(probe, _)| probe.uid.clone()).zip(answers).collect()
     }
 
-    async fn one(&self, addr: SocketAddr, access: &ConnectOptions, depth: Depth) -> ProbeResult {
-        let answer = match self.ask(addr, access, depth).await {
+    async fn probe_with_retry(&self, addr: SocketAddr, access: &ConnectOptions, depth: Depth) -> ProbeResult {
+        let answer = match self.query(addr, access, depth).await {
             // The pooled connection's server has exited. Reconnect in case another process is listening
             // at this address.
-            Err(ValkeyError::Reset) => self.ask(addr, access, depth).await,
+            Err(ValkeyError::Reset) => self.query(addr, access, depth).await,
             answer => answer,
         };
         answer.unwrap_or_else(|why| {
@@ -116,48 +124,48 @@ impl ProbeOptions<'_> {
         })
     }
 
-    async fn ask(
+    async fn query(
         &self,
         addr: SocketAddr,
         access: &ConnectOptions,
         depth: Depth,
     ) -> Result<ProbeResult, ValkeyError> {
         let node = self.kept.connector(self.connector).connect(addr, access).await?;
-        if let Depth::Brief { leads } = depth {
-            match read_summary(node.as_ref(), self.settings, leads).await {
+        if let Depth::Brief { is_slot_owner } = depth {
+            match read_summary(node.as_ref(), self.settings, is_slot_owner).await {
                 Ok(brief) => return Ok(ProbeResult::Summary(Box::new(brief))),
                 Err(why) if why.is_connection() => return Err(why),
                 // The node does not support or permit these commands, so fall back to a full report.
                 Err(_) => {}
             }
         }
-        let (mut report, numbers) = read_report_and_counters(node.as_ref(), self.settings).await?;
+        let (mut report, cluster_counters) = read_report_and_counters(node.as_ref(), self.settings).await?;
         self.pod_addresses.locate_peers(&mut report.peers);
-        Ok(ProbeResult::Full(Box::new(report), numbers))
+        Ok(ProbeResult::Full(Box::new(report), cluster_counters))
     }
 }
 
 /// Reads a node's summary with one pipeline.
 async fn read_summary(
     node: &dyn Connection,
-    asked: &[String],
-    leads: bool,
+    requested: &[String],
+    is_slot_owner: bool,
 ) -> Result<NodeSummary, ValkeyError> {
-    let mut burst =
+    let mut pipeline =
         vec![vec!["CLUSTER", "MYID"], vec!["CLUSTER", "INFO"], vec!["INFO", "replication", "keyspace"]];
-    if leads {
-        burst.push(vec!["INFO", "memory", "keyspace", "errorstats"]);
-        burst.push(SLOT_STATS.to_vec());
+    if is_slot_owner {
+        pipeline.push(vec!["INFO", "memory", "keyspace", "errorstats"]);
+        pipeline.push(SLOT_STATS.to_vec());
     }
-    burst.push(config_get_command(asked));
-    let answers: Result<Vec<Reply>, ValkeyError> = node.call_many(&burst).await.into_iter().collect();
+    pipeline.push(config_get_command(requested));
+    let answers: Result<Vec<Reply>, ValkeyError> = node.call_many(&pipeline).await.into_iter().collect();
     let mut answers = answers?.into_iter();
     let mut next = || answers.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
     let id = NodeId::new(next()?.text()?);
     let cluster = ClusterInfo::parse(next()?.text()?)?;
     let info = Info::parse(&next()?.lossy_text()?)?;
-    let memory = if leads { Info::parse(&next()?.lossy_text()?)?.memory() } else { None };
-    let slots = if leads { parse_owned_slots(&next()?)? } else { Slots::none() };
+    let memory = if is_slot_owner { Info::parse(&next()?.lossy_text()?)?.memory() } else { None };
+    let slots = if is_slot_owner { parse_owned_slots(&next()?)? } else { Slots::none() };
     let mut config = next()?.text_fields()?;
     let replication = info.replication()?;
     Ok(NodeSummary {

@@ -42,10 +42,10 @@ pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut Cluste
     let polls = &mut memory.connections.transfers;
     let [backup, restore] = [TransferKind::Backup, TransferKind::Restore].map(|kind| {
         let (mut pod, earlier) = (read(kind), polls.remove(&kind));
-        let poll = pod.as_ref().and_then(|pod| poll_of(pod, earlier, &status_path(pod)));
+        let poll = pod.as_ref().and_then(|pod| poller_for(pod, earlier, &status_path(pod)));
         if let (Some(pod), Some(poll)) = (&mut pod, poll) {
             let (progress, silence) = poll.latest();
-            pod.state = TransferState::Running(present_progress(progress.unwrap_or_default(), silence));
+            pod.state = TransferState::Running(without_stale_lag(progress.unwrap_or_default(), silence));
             polls.insert(kind, poll);
         }
         pod
@@ -54,7 +54,7 @@ pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut Cluste
     let transfers = Transfers { backup, restore, journals, contact: None };
     let (poll, active) = (&mut memory.connections.journal, transfers.active_journal());
     let earlier = poll.take();
-    *poll = active.and_then(|(_, pod)| poll_of(pod, earlier, JOURNAL_PATH));
+    *poll = active.and_then(|(_, pod)| poller_for(pod, earlier, JOURNAL_PATH));
     let contact = poll.as_ref().map(ProgressPoll::latest).map(|(report, silence)| JournalContact {
         report,
         silent_ms: silence.as_millis().try_into().unwrap_or(u64::MAX),
@@ -70,12 +70,12 @@ fn status_path(pod: &TransferPod) -> String {
 }
 
 /// Clears the lag if the Pod has become unresponsive. The other progress figures remain valid.
-fn present_progress(last: TransferProgress, silence: Duration) -> TransferProgress {
+fn without_stale_lag(last: TransferProgress, silence: Duration) -> TransferProgress {
     if silence < STALE_LAG { last } else { TransferProgress { lag_bytes: None, ..last } }
 }
 
 /// Returns the poller for a running Pod, reusing `earlier` if it polls the same Pod.
-fn poll_of<T>(pod: &TransferPod, earlier: Option<ProgressPoll<T>>, path: &str) -> Option<ProgressPoll<T>>
+fn poller_for<T>(pod: &TransferPod, earlier: Option<ProgressPoll<T>>, path: &str) -> Option<ProgressPoll<T>>
 where
     T: DeserializeOwned + Clone + Send + Sync + 'static,
 {
@@ -102,7 +102,7 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
     let mut containers = status.container_statuses.iter().flatten();
     let container = containers.find(|container| container.name == TRANSFER).and_then(|c| c.state.clone());
     let container = container.unwrap_or_default();
-    let words = |reason: &Option<String>, message: &Option<String>| {
+    let describe = |reason: &Option<String>, message: &Option<String>| {
         message.iter().chain(reason).find(|text| !text.is_empty()).cloned().unwrap_or_default()
     };
     if let Some(end) = &container.terminated {
@@ -110,7 +110,7 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
     }
     // The kubelet rejected or evicted the Pod.
     if status.phase.as_deref() == Some("Failed") {
-        let why = format!("Pod {name} failed: {}", words(&status.reason, &status.message));
+        let why = format!("Pod {name} failed: {}", describe(&status.reason, &status.message));
         return TransferState::Ended(TransferResult::Failed(why));
     }
     if container.running.is_some() {
@@ -121,8 +121,8 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
         .filter(|waiting| !STARTING.contains(&waiting.reason.as_deref().unwrap_or_default()));
     let unscheduled =
         status.conditions.iter().flatten().find(|c| c.type_ == "PodScheduled" && c.status == "False");
-    let unscheduled = unscheduled.map(|c| explain_unscheduled_transfer(&words(&c.reason, &c.message)));
-    let problem = waiting.map(|w| words(&w.reason, &w.message)).or(unscheduled);
+    let unscheduled = unscheduled.map(|c| explain_unscheduled_transfer(&describe(&c.reason, &c.message)));
+    let problem = waiting.map(|w| describe(&w.reason, &w.message)).or(unscheduled);
     let late = || format!("it is still being created after a minute; kubectl describe pod {name} shows why");
     let problem = problem.or_else(|| (age_ms > SLOW_START_MS).then(late));
     TransferState::Pending(problem.map(|problem| format!("Pod {name} cannot start: {problem}")))
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_without_a_result_is_a_failure_with_its_cause() {
+    fn exit_without_result_reports_cause() {
         let failure = |status| match state_of(status) {
             TransferState::Ended(TransferResult::Failed(why)) => why,
             other => panic!("{other:?}"),
@@ -181,14 +181,14 @@ mod tests {
     }
 
     #[test]
-    fn the_lag_of_a_silent_pod_is_unknown() {
+    fn unresponsive_pod_has_unknown_lag() {
         let last = TransferProgress { done: 5, lag_bytes: Some(0), ..TransferProgress::default() };
-        assert_eq!(present_progress(last.clone(), Duration::from_secs(1)), last);
-        assert_eq!(present_progress(last.clone(), STALE_LAG), TransferProgress { lag_bytes: None, ..last });
+        assert_eq!(without_stale_lag(last.clone(), Duration::from_secs(1)), last);
+        assert_eq!(without_stale_lag(last.clone(), STALE_LAG), TransferProgress { lag_bytes: None, ..last });
     }
 
     #[test]
-    fn a_pod_without_a_worker_has_a_next_step() {
+    fn suggests_fix_for_unschedulable_pod() {
         for (cause, next) in [
             ("pod has unbound immediate PersistentVolumeClaims", "run kubectl describe pvc"),
             (
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_obstacle_is_a_problem_of_a_pending_pod() {
+    fn reports_pending_pod_only_when_stuck() {
         let waiting = |reason| state_of(container(&json!({ "waiting": { "reason": reason } })));
         assert_eq!(waiting("ContainerCreating"), TransferState::Pending(None));
         let late = transfer_state("p", &PodStatus::default(), SLOW_START_MS + 1);

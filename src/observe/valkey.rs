@@ -31,9 +31,9 @@ use crate::valkey::protocol::{
 };
 
 /// Position of `CLUSTER GETSLOTMIGRATIONS` in the pipeline.
-const JOBS: usize = 4;
+const MIGRATIONS_INDEX: usize = 4;
 /// Position of `ACL LIST` in the pipeline.
-const USERS: usize = 5;
+const USERS_INDEX: usize = 5;
 /// The setting that holds a node's replication password. Only the password's digest is kept.
 const PRIMARY_PASSWORD: &str = "primaryauth";
 
@@ -46,7 +46,7 @@ pub struct ProbeLimits {
     pub reply: Duration,
     /// Shorter connection timeout for a node that was already unresponsive, so that it does not slow
     /// down every pass.
-    pub again: Duration,
+    pub reconnect: Duration,
     /// Maximum number of nodes observed concurrently.
     pub parallel: usize,
 }
@@ -56,7 +56,7 @@ impl Default for ProbeLimits {
         Self {
             connect: Duration::from_millis(500),
             reply: Duration::from_secs(1),
-            again: Duration::from_millis(150),
+            reconnect: Duration::from_millis(150),
             parallel: 32,
         }
     }
@@ -74,16 +74,16 @@ pub struct Probe {
     pub silent: bool,
 }
 
-/// Returns the nodes' reports. `asked` lists the settings to read.
+/// Returns the nodes' reports. `setting_names` lists the settings to read.
 pub async fn observe_nodes(
     probes: &[Probe],
-    asked: &[String],
+    setting_names: &[String],
     access: &ConnectOptions,
     connector: &dyn Connector,
     bounds: &ProbeLimits,
 ) -> BTreeMap<PodUid, Observed<NodeReport>> {
     let targets: Vec<_> = probes.iter().map(|p| (&p.uid, p.addr, p.silent)).collect();
-    let mut seen = probe_all(&targets, asked, access, connector, bounds).await;
+    let mut seen = probe_all(&targets, setting_names, access, connector, bounds).await;
     node::share_equal_peer_lists(seen.values_mut());
     seen
 }
@@ -98,9 +98,9 @@ pub async fn observe_podless_nodes(
 ) -> BTreeMap<NodeId, Observed<NodeReport>> {
     let targets: Vec<_> = addresses.iter().map(|(id, addr)| (id, *addr, true)).collect();
     let mut seen = probe_all(&targets, &[], access, connector, bounds).await;
-    for (id, what) in &mut seen {
-        if what.reported().is_some_and(|report| report.id != *id) {
-            *what = Observed::Unreachable(ProbeFailure::Refused);
+    for (id, observed) in &mut seen {
+        if observed.reported().is_some_and(|report| report.id != *id) {
+            *observed = Observed::Unreachable(ProbeFailure::Refused);
         }
     }
     seen
@@ -108,18 +108,21 @@ pub async fn observe_podless_nodes(
 
 async fn probe_all<K: Ord + Clone + Send + Sync>(
     targets: &[(&K, SocketAddr, bool)],
-    asked: &[String],
+    setting_names: &[String],
     access: &ConnectOptions,
     connector: &dyn Connector,
     bounds: &ProbeLimits,
 ) -> BTreeMap<K, Observed<NodeReport>> {
     let access = with_probe_timeouts(access, bounds);
-    let brief = with_retry_timeouts(&access, bounds);
-    let mut asks: Vec<BoxFuture<'_, Observed<NodeReport>>> = Vec::with_capacity(targets.len());
+    let retry_access = with_retry_timeouts(&access, bounds);
+    let mut queries: Vec<BoxFuture<'_, Observed<NodeReport>>> = Vec::with_capacity(targets.len());
     for (_, addr, silent) in targets {
-        asks.push(probe_node(*addr, asked, if *silent { &brief } else { &access }, connector).boxed());
+        queries.push(
+            probe_node(*addr, setting_names, if *silent { &retry_access } else { &access }, connector)
+                .boxed(),
+        );
     }
-    let seen = parallel::join_limited(asks, bounds.parallel).await;
+    let seen = parallel::join_limited(queries, bounds.parallel).await;
     targets.iter().map(|(key, ..)| (*key).clone()).zip(seen).collect()
 }
 
@@ -131,16 +134,19 @@ pub(super) fn with_probe_timeouts(access: &ConnectOptions, bounds: &ProbeLimits)
 
 /// Returns the connection options for a node that was already unresponsive.
 pub(super) fn with_retry_timeouts(access: &ConnectOptions, bounds: &ProbeLimits) -> ConnectOptions {
-    ConnectOptions { limits: CommandTimeouts { connect: bounds.again, ..access.limits }, ..access.clone() }
+    ConnectOptions {
+        limits: CommandTimeouts { connect: bounds.reconnect, ..access.limits },
+        ..access.clone()
+    }
 }
 
 async fn probe_node(
     addr: SocketAddr,
-    asked: &[String],
+    setting_names: &[String],
     access: &ConnectOptions,
     connector: &dyn Connector,
 ) -> Observed<NodeReport> {
-    match connect_and_read(addr, asked, access, connector).await {
+    match connect_and_read(addr, setting_names, access, connector).await {
         Ok(report) => Observed::Reported(report),
         Err(why) => {
             tracing::debug!(%addr, %why, "node did not respond");
@@ -151,26 +157,26 @@ async fn probe_node(
 
 async fn connect_and_read(
     addr: SocketAddr,
-    asked: &[String],
+    setting_names: &[String],
     access: &ConnectOptions,
     connector: &dyn Connector,
 ) -> Result<NodeReport, ValkeyError> {
     let node = connector.connect(addr, access).await?;
-    read_report(node.as_ref(), asked).await
+    read_report(node.as_ref(), setting_names).await
 }
 
 /// Reads a node's report with one pipeline.
-pub async fn read_report(node: &dyn Connection, asked: &[String]) -> Result<NodeReport, ValkeyError> {
-    read_report_and_counters(node, asked).await.map(|(report, _)| report)
+pub async fn read_report(node: &dyn Connection, setting_names: &[String]) -> Result<NodeReport, ValkeyError> {
+    read_report_and_counters(node, setting_names).await.map(|(report, _)| report)
 }
 
 /// Reads a node's report and its cluster-wide counters with one pipeline.
 pub(super) async fn read_report_and_counters(
     node: &dyn Connection,
-    asked: &[String],
+    setting_names: &[String],
 ) -> Result<(NodeReport, ClusterCounters), ValkeyError> {
-    let settings = config_get_command(asked);
-    let mut burst = vec![
+    let settings = config_get_command(setting_names);
+    let mut pipeline = vec![
         vec!["CLUSTER", "NODES"],
         vec!["CLUSTER", "INFO"],
         vec![
@@ -189,20 +195,20 @@ pub(super) async fn read_report_and_counters(
         vec!["CLUSTER", "GETSLOTMIGRATIONS"],
         vec!["ACL", "LIST"],
     ];
-    if !asked.is_empty() {
-        burst.push(settings);
+    if !setting_names.is_empty() {
+        pipeline.push(settings);
     }
-    let mut answers = node.call_many(&burst).await;
+    let mut answers = node.call_many(&pipeline).await;
     // Treat the migration list as empty if it is unavailable. Versions before 9.0 lack the command, and
     // a loading node rejects it while answering the rest of the pipeline (measured on 9.1.2).
-    let loads = matches!(answers.get(JOBS), Some(Err(ValkeyError::Loading)));
+    let is_loading = matches!(answers.get(MIGRATIONS_INDEX), Some(Err(ValkeyError::Loading)));
     let is_missing =
-        |a: &Result<Reply, ValkeyError>| a.as_ref().is_err_and(ValkeyError::is_unknown_command) || loads;
-    if let Some(answer) = answers.get_mut(JOBS).filter(|a| is_missing(a)) {
+        |a: &Result<Reply, ValkeyError>| a.as_ref().is_err_and(ValkeyError::is_unknown_command) || is_loading;
+    if let Some(answer) = answers.get_mut(MIGRATIONS_INDEX).filter(|a| is_missing(a)) {
         *answer = Ok(Reply::List(Vec::new()));
     }
     // A node set up by an earlier release does not yet permit the operator to run `ACL LIST`.
-    if let Some(answer) = answers.get_mut(USERS).filter(|a| matches!(a, Err(ValkeyError::Denied(_)))) {
+    if let Some(answer) = answers.get_mut(USERS_INDEX).filter(|a| matches!(a, Err(ValkeyError::Denied(_)))) {
         *answer = Ok(Reply::Nil);
     }
     let answers: Result<Vec<Reply>, ValkeyError> = answers.into_iter().collect();
@@ -212,23 +218,23 @@ pub(super) async fn read_report_and_counters(
     let cluster = ClusterInfo::parse(next()?.text()?)?;
     let info = Info::parse(&next()?.lossy_text()?)?;
     let user = AclUser::parse(&next()?)?;
-    let admitted = user.is_some_and(|user| user.is_on() && may_import(&user, &info));
+    let can_replicate = user.is_some_and(|user| user.is_on() && may_import(&user, &info));
     let now_us = info.number::<i64>("server_time_usec")?;
     let jobs = parse_slot_migrations(&next()?, now_us)?;
     let users = match next()? {
         Reply::Nil => None,
         list => Some(parse_acl_list(&list)?),
     };
-    let mut config = if asked.is_empty() { BTreeMap::new() } else { next()?.text_fields()? };
+    let mut config = if setting_names.is_empty() { BTreeMap::new() } else { next()?.text_fields()? };
     let primary_password = primary_password(&mut config);
-    let report = assemble_report(nodes, cluster, &info, jobs, admitted, config)?;
-    let loading = report.loading || loads;
+    let report = assemble_report(nodes, cluster, &info, jobs, can_replicate, config)?;
+    let loading = report.loading || is_loading;
     Ok((NodeReport { loading, users, primary_password, ..report }, cluster.counters()))
 }
 
 /// Returns the command that reads these settings.
-pub(super) fn config_get_command(asked: &[String]) -> Vec<&str> {
-    ["CONFIG", "GET", PRIMARY_PASSWORD].into_iter().chain(asked.iter().map(String::as_str)).collect()
+pub(super) fn config_get_command(setting_names: &[String]) -> Vec<&str> {
+    ["CONFIG", "GET", PRIMARY_PASSWORD].into_iter().chain(setting_names.iter().map(String::as_str)).collect()
 }
 
 /// Removes the password from the settings and returns its digest.
@@ -241,7 +247,7 @@ fn assemble_report(
     cluster: ClusterInfo,
     info: &Info,
     jobs: Vec<SlotMigration>,
-    admitted: bool,
+    can_replicate: bool,
     config: BTreeMap<String, String>,
 ) -> Result<NodeReport, ValkeyError> {
     let (own, others): (Vec<NodeLine>, Vec<NodeLine>) =
@@ -272,7 +278,7 @@ fn assemble_report(
         redirects: info.errors("MOVED"),
         hand_overs: cluster.hand_overs,
         loading: info.is_loading(),
-        replication_enabled: admitted,
+        replication_enabled: can_replicate,
         users: None,
         primary_password: None,
         config,
@@ -286,14 +292,14 @@ fn may_import(user: &AclUser, info: &Info) -> bool {
 }
 
 fn open_slots(open: &[OpenSlot]) -> OpenSlots {
-    let with = |direction| {
+    let by_direction = |direction| {
         let mut by_node: BTreeMap<NodeId, Vec<SlotRange>> = BTreeMap::new();
         for o in open.iter().filter(|o| o.direction == direction) {
             by_node.entry(o.other.clone()).or_default().push(SlotRange { first: o.slot, last: o.slot });
         }
         by_node.into_iter().map(|(id, ranges)| (id, Slots::from_ranges(ranges))).collect()
     };
-    OpenSlots { outgoing: with(Direction::Migrating), incoming: with(Direction::Importing) }
+    OpenSlots { outgoing: by_direction(Direction::Migrating), incoming: by_direction(Direction::Importing) }
 }
 
 /// Returns the node's cluster role. During a failover, its replication role can briefly disagree, in

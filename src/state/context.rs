@@ -222,7 +222,7 @@ impl Ctx {
 
     /// Returns whether the main controller will reconcile this `ValkeyCluster` until its last Pod is
     /// gone. It cannot if the cluster is being deleted with an invalid spec.
-    pub fn sees_to_the_end_of(&self, key: &ClusterKey) -> bool {
+    pub fn can_reconcile_until_deleted(&self, key: &ClusterKey) -> bool {
         let found = self.stores.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
         let usable = |c: &ValkeyCluster| c.metadata.deletion_timestamp.is_none() || api::desired(c).is_ok();
         found.is_some_and(|c| c.metadata.uid.as_deref() == Some(key.uid.as_str()) && usable(&c))
@@ -289,9 +289,9 @@ impl Backoff {
     pub fn failed(&self, key: &ClusterKey) -> Duration {
         let mut counts = lock(&self.0);
         let count = counts.entry(key.clone()).or_default();
-        let pause = doubled_delay(Self::FIRST, *count, Self::LONGEST);
+        let delay = doubled_delay(Self::FIRST, *count, Self::LONGEST);
         *count = count.saturating_add(1);
-        pause
+        delay
     }
 
     /// Resets the count after a success, or when the object is deleted.
@@ -305,11 +305,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_a_bound_and_restart_after_a_success() {
+    fn backoff_doubles_caps_and_resets() {
         let key = |uid: &str| ClusterKey { namespace: "n".into(), name: "c".into(), uid: uid.into() };
         let backoff = Backoff::default();
-        let pauses: Vec<u128> = (0..9).map(|_| backoff.failed(&key("1")).as_millis()).collect();
-        assert_eq!(pauses, [250, 500, 1000, 2000, 4000, 8000, 16000, 30000, 30000]);
+        let delays: Vec<u128> = (0..9).map(|_| backoff.failed(&key("1")).as_millis()).collect();
+        assert_eq!(delays, [250, 500, 1000, 2000, 4000, 8000, 16000, 30000, 30000]);
         for _ in 0..100 {
             assert_eq!(backoff.failed(&key("1")), Backoff::LONGEST);
         }

@@ -77,7 +77,7 @@ mod tests {
     use crate::plan::plan;
 
     #[test]
-    fn freed_quota_ends_the_backoff() {
+    fn freed_quota_clears_backoff() {
         let mut s = parse_world(&["cluster 2x1 healthy", "pod 0-1 revision=old"]).unwrap();
         let mut history = PassHistory::default();
         history.record_observation(&s);

@@ -22,7 +22,7 @@ const PARALLEL: usize = 8;
 
 /// Measurement settings and targets, updated by each pass.
 #[derive(Clone, Debug)]
-pub struct LoadOrder {
+pub struct LoadWatchConfig {
     /// `spec.balance`.
     pub settings: BalanceSettings,
     /// Whether the nodes run with `io-threads`.
@@ -37,27 +37,27 @@ pub struct LoadOrder {
 #[derive(Debug)]
 pub struct LoadWatch {
     since: Moment,
-    order: watch::Sender<LoadOrder>,
+    config: watch::Sender<LoadWatchConfig>,
     latest: watch::Receiver<Option<Arc<Load>>>,
     task: JoinHandle<()>,
 }
 
 impl LoadWatch {
     /// Starts measuring, taking the first sample immediately.
-    pub fn start(order: LoadOrder, connector: Arc<dyn Connector>, since: Moment) -> Self {
-        let ((order, orders), (results, latest)) = (watch::channel(order), watch::channel(None));
-        Self { since, order, latest, task: tokio::spawn(measure(orders, results, connector)) }
+    pub fn start(config: LoadWatchConfig, connector: Arc<dyn Connector>, since: Moment) -> Self {
+        let ((config, config_updates), (results, latest)) = (watch::channel(config), watch::channel(None));
+        Self { since, config, latest, task: tokio::spawn(measure(config_updates, results, connector)) }
     }
 
     /// Whether this watch uses the metric and window that `settings` specifies.
-    pub fn measures_for(&self, settings: &BalanceSettings) -> bool {
-        let own = self.order.borrow().settings;
+    pub fn matches_settings(&self, settings: &BalanceSettings) -> bool {
+        let own = self.config.borrow().settings;
         (own.by, own.window_ms) == (settings.by, settings.window_ms)
     }
 
     /// Updates the configuration for future samples and returns the latest result.
-    pub fn renew(&self, order: LoadOrder) -> LoadObservation {
-        self.order.send_replace(order);
+    pub fn renew(&self, config: LoadWatchConfig) -> LoadObservation {
+        self.config.send_replace(config);
         LoadObservation { since: self.since, latest: self.latest.borrow().clone() }
     }
 }
@@ -69,47 +69,48 @@ impl Drop for LoadWatch {
 }
 
 async fn measure(
-    orders: watch::Receiver<LoadOrder>,
+    config_updates: watch::Receiver<LoadWatchConfig>,
     results: watch::Sender<Option<Arc<Load>>>,
     connector: Arc<dyn Connector>,
 ) {
-    let mut window = LoadWindow::new(orders.borrow().settings.by);
+    let mut window = LoadWindow::new(config_updates.borrow().settings.by);
     let began = Instant::now();
     loop {
         let now = Moment(i64::try_from(began.elapsed().as_millis()).unwrap_or(i64::MAX));
-        let order = orders.borrow().clone();
-        let look = look_at_primaries(&order, connector.as_ref(), &mut window, now).await;
-        window.record(look.inspect_err(|why| tracing::debug!(%why, "failed to read the load")).ok());
+        let config = config_updates.borrow().clone();
+        let sample = sample_primaries(&config, connector.as_ref(), &mut window, now).await;
+        window.record(sample.inspect_err(|why| tracing::debug!(%why, "failed to read the load")).ok());
         results.send_replace(window.load());
-        sleep(Duration::from_millis(window.interval_ms(&order.settings).unsigned_abs())).await;
+        sleep(Duration::from_millis(window.interval_ms(&config.settings).unsigned_abs())).await;
     }
 }
 
 /// Reads all primaries' counters, and also samples key sizes if the window needs them.
-async fn look_at_primaries(
-    order: &LoadOrder,
+async fn sample_primaries(
+    config: &LoadWatchConfig,
     connector: &dyn Connector,
     window: &mut LoadWindow,
     now: Moment,
 ) -> Result<Look, ValkeyError> {
-    let samples = window.needs_key_sizes(&order.settings, now) && !order.primaries.is_empty();
-    let reads = order.primaries.values().map(|at| read_primary(order, connector, *at, samples).boxed());
+    let needs_sizes = window.needs_key_sizes(&config.settings, now) && !config.primaries.is_empty();
+    let reads =
+        config.primaries.values().map(|addr| read_primary(config, connector, *addr, needs_sizes).boxed());
     let read = parallel::join_limited(reads.collect(), PARALLEL).await;
     let (readings, sizes): (Vec<_>, Vec<_>) = read.into_iter().collect::<Result<_, _>>()?;
-    if samples {
+    if needs_sizes {
         window.record_key_sizes(sizes.into_iter().flatten().collect(), now);
     }
-    Ok(order.primaries.keys().copied().zip(readings).collect())
+    Ok(config.primaries.keys().copied().zip(readings).collect())
 }
 
 async fn read_primary(
-    order: &LoadOrder,
+    config: &LoadWatchConfig,
     connector: &dyn Connector,
-    at: SocketAddr,
-    samples: bool,
+    addr: SocketAddr,
+    needs_sizes: bool,
 ) -> Result<(Reading, Vec<(u16, u64)>), ValkeyError> {
-    let node = connector.connect(at, &order.access).await?;
-    let reading = read_counters(node.as_ref(), order.has_io_threads).await?;
-    let sizes = if samples { sample_key_sizes(node.as_ref(), &reading).await? } else { Vec::new() };
+    let node = connector.connect(addr, &config.access).await?;
+    let reading = read_counters(node.as_ref(), config.has_io_threads).await?;
+    let sizes = if needs_sizes { sample_key_sizes(node.as_ref(), &reading).await? } else { Vec::new() };
     Ok((reading, sizes))
 }

@@ -304,7 +304,7 @@ impl OperatorMemory {
 }
 
 /// A node's library load and delete counts. If they are unchanged, so are its libraries.
-pub(crate) type Trace = (u64, u64);
+pub(crate) type LibraryCounters = (u64, u64);
 
 /// Function libraries from earlier observations.
 #[derive(Debug, Default)]
@@ -312,7 +312,7 @@ pub struct LibraryWatch {
     pub(crate) read_at: Option<Moment>,
     /// Time of the last change.
     pub(crate) since: Moment,
-    pub(crate) read: BTreeMap<NodeId, (Trace, NodeLibraries)>,
+    pub(crate) read: BTreeMap<NodeId, (LibraryCounters, NodeLibraries)>,
     /// Whether the libraries have a repairable mismatch, which shortens the requeue delay.
     pub is_repairable: bool,
 }
@@ -322,7 +322,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_budget_of_low_timeouts_is_shared() {
+    fn clusters_share_low_timeout_budget() {
         let all = OperatorMemory::default();
         assert_eq!(all.reserve_low_timeout("a", 30), 30);
         assert_eq!(all.reserve_low_timeout("b", 12), 0);

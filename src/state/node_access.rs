@@ -18,7 +18,7 @@ use crate::valkey::{self, ConnectOptions, Tls, TransportExceptions};
 
 /// How often to revalidate a certificate whose Secret is unchanged, in milliseconds. It may have
 /// expired or become valid.
-pub(crate) const AGAIN_MS: i64 = 60_000;
+pub(crate) const REVALIDATE_INTERVAL_MS: i64 = 60_000;
 
 /// Transport to the nodes.
 #[derive(Clone, Debug, Default)]
@@ -51,7 +51,7 @@ pub struct CertificateState {
     /// published bundle is unsuitable, because it includes client-only CAs.
     authorities: BTreeMap<Fingerprint, Authority>,
     /// The certificates that `transport` was built from.
-    made_of: Option<(Option<PublishedCertificates>, Option<CertificateSet>)>,
+    built_from: Option<(Option<PublishedCertificates>, Option<CertificateSet>)>,
 }
 
 #[derive(Debug)]
@@ -62,7 +62,7 @@ pub(crate) struct Source {
     pub(crate) version: Option<String>,
     /// The hostname domain that the certificate was validated against.
     pub(crate) host_domain: Option<String>,
-    pub(crate) held: std::result::Result<(CertificateStore, CertificateSet), String>,
+    pub(crate) contents: std::result::Result<(CertificateStore, CertificateSet), String>,
     /// The additional client CAs in the spec, and their Secrets' resource versions.
     pub(crate) clients: (Vec<AuthoritySource>, Vec<Option<String>>),
     /// CAs trusted only for client certificates.
@@ -77,7 +77,7 @@ impl Source {
             name: String::new(),
             version: None,
             host_domain: None,
-            held: Err(why),
+            contents: Err(why),
             clients: (Vec::new(), Vec::new()),
             only_clients: BTreeSet::new(),
         }
@@ -90,8 +90,8 @@ pub(crate) struct NodeSecret {
     /// `None` if the Secret was deleted.
     pub(crate) version: Option<String>,
     /// `None` if the Secret belongs to an earlier cluster with the same name.
-    given: Option<PublishedCertificates>,
-    stock: CertificateStore,
+    published_certs: Option<PublishedCertificates>,
+    cert_store: CertificateStore,
     altered: Option<String>,
     /// Whether the Secret must be rewritten to update its metadata.
     outdated: bool,
@@ -101,16 +101,16 @@ impl CertificateState {
     /// Returns the PEM bundle of CAs that clients must trust, or `None` if it is not known yet. During
     /// a CA rotation, it includes both the old and the new CA.
     pub(crate) fn server_ca_bundle(&self) -> Option<String> {
-        let source = self.source.as_ref().filter(|source| source.held.is_ok())?;
-        let published = self.node_secret.as_ref()?.given.as_ref()?;
+        let source = self.source.as_ref().filter(|source| source.contents.is_ok())?;
+        let published = self.node_secret.as_ref()?.published_certs.as_ref()?;
         self.known_certificates().bundle(&(&published.current.authorities - &source.only_clients))
     }
 
     /// Returns all known certificates.
     pub fn known_certificates(&self) -> CertificateStore {
-        let mut all = self.node_secret.as_ref().map(|r| r.stock.clone()).unwrap_or_default();
-        if let Some((stock, _)) = self.source.as_ref().and_then(|s| s.held.as_ref().ok()) {
-            all.extend(stock);
+        let mut all = self.node_secret.as_ref().map(|r| r.cert_store.clone()).unwrap_or_default();
+        if let Some((cert_store, _)) = self.source.as_ref().and_then(|s| s.contents.as_ref().ok()) {
+            all.extend(cert_store);
         }
         all
     }
@@ -126,14 +126,19 @@ impl CertificateState {
         let version = secret.resource_version();
         let outdated = labels::looks_like_part_of_an_application(&secret.metadata);
         self.node_secret = Some(match secret::read_published(secret) {
-            Ok((stock, given)) => {
-                NodeSecret { version, given: ours.then_some(given), stock, altered: None, outdated }
-            }
+            Ok((cert_store, published_certs)) => NodeSecret {
+                version,
+                published_certs: ours.then_some(published_certs),
+                cert_store,
+                altered: None,
+                outdated,
+            },
             // The nodes still have the previous certificates.
             Err(why) => {
                 let before = self.node_secret.take();
-                let (given, stock) = before.map(|b| (b.given, b.stock)).unwrap_or_default();
-                NodeSecret { version, given, stock, altered: ours.then_some(why), outdated }
+                let (published_certs, cert_store) =
+                    before.map(|b| (b.published_certs, b.cert_store)).unwrap_or_default();
+                NodeSecret { version, published_certs, cert_store, altered: ours.then_some(why), outdated }
             }
         });
     }
@@ -141,37 +146,38 @@ impl CertificateState {
     /// Whether a new certificate must cover this domain's hostnames. It need not if the published
     /// certificate lacks them too, since the renewal cannot break any client.
     pub(crate) fn requires_names(&self, host_domain: &str) -> bool {
-        let published = self.node_secret.as_ref().and_then(|r| Some((&r.stock, r.given.as_ref()?)));
-        published.is_none_or(|(stock, given)| {
-            certificates::check_names(stock, &given.current.leaf, host_domain).is_ok()
+        let published =
+            self.node_secret.as_ref().and_then(|r| Some((&r.cert_store, r.published_certs.as_ref()?)));
+        published.is_none_or(|(cert_store, published_certs)| {
+            certificates::check_names(cert_store, &published_certs.current.leaf, host_domain).is_ok()
         })
     }
 
     /// Returns the certificate state for the planner. `host_domain` is the nodes' hostname domain, if
     /// the spec enables hostnames.
     pub(crate) fn observed(&self, host_domain: Option<&str>) -> Certificates {
-        let given = self.node_secret.as_ref().and_then(|r| r.given.clone());
+        let published_certs = self.node_secret.as_ref().and_then(|r| r.published_certs.clone());
         let altered = self.node_secret.as_ref().and_then(|r| r.altered.clone());
-        let source = self.source.as_ref().map(|s| s.held.as_ref().map(|(_, trust)| trust.clone()));
-        let wanted = match (altered, source, &given) {
+        let source = self.source.as_ref().map(|s| s.contents.as_ref().map(|(_, trust)| trust.clone()));
+        let wanted = match (altered, source, &published_certs) {
             (Some(why), ..) => Err(why),
-            (None, Some(held), _) => held.map_err(Clone::clone),
+            (None, Some(contents), _) => contents.map_err(Clone::clone),
             // The spec no longer references a Secret, so the nodes keep their certificates.
-            (None, None, Some(given)) => Ok(given.current.clone()),
+            (None, None, Some(published_certs)) => Ok(published_certs.current.clone()),
             (None, None, None) => Err("the spec does not specify a certificate Secret".to_owned()),
         };
-        let stock = self.known_certificates();
-        let expires = given.as_ref().and_then(|g| stock.earliest_expiry(&g.current));
+        let cert_store = self.known_certificates();
+        let expires = published_certs.as_ref().and_then(|g| cert_store.earliest_expiry(&g.current));
         let without_names = wanted.as_ref().ok().zip(host_domain).and_then(|(trust, host_domain)| {
-            certificates::check_names(&stock, &trust.leaf, host_domain).err()
+            certificates::check_names(&cert_store, &trust.leaf, host_domain).err()
         });
         let is_outdated = self.node_secret.as_ref().is_some_and(|r| r.outdated);
-        let missing = given.is_some() && (self.version().is_none() || is_outdated);
+        let missing = published_certs.is_some() && (self.version().is_none() || is_outdated);
         Certificates {
             wanted,
             without_names,
             without_external_names: None,
-            published: given,
+            published: published_certs,
             missing,
             expires,
         }
@@ -181,8 +187,9 @@ impl CertificateState {
     /// certificate has them, the desired certificate is rejected, because it would lock out external
     /// clients.
     pub(crate) fn with_external_names(&self, facts: Certificates, domain: &str) -> Certificates {
-        let stock = self.known_certificates();
-        let lack = |set: &CertificateSet| certificates::check_external_names(&stock, &set.leaf, domain).err();
+        let cert_store = self.known_certificates();
+        let lack =
+            |set: &CertificateSet| certificates::check_external_names(&cert_store, &set.leaf, domain).err();
         match facts.wanted.as_ref().ok().and_then(lack) {
             Some(why) if facts.published.as_ref().is_some_and(|p| lack(&p.current).is_none()) => {
                 Certificates { wanted: Err(why), ..facts }
@@ -194,8 +201,8 @@ impl CertificateState {
     /// Rebuilds the transport if the certificates have changed. Without a usable certificate, the
     /// transport is plaintext if no existing Pod has certificates, and unknown otherwise.
     pub(crate) fn update_transport(&mut self, pods: &BTreeMap<PodName, Pod>) {
-        let given = self.node_secret.as_ref().and_then(|r| r.given.clone());
-        let usable = self.source.as_ref().and_then(|s| Some((s.held.as_ref().ok()?, &s.only_clients)));
+        let published_certs = self.node_secret.as_ref().and_then(|r| r.published_certs.clone());
+        let usable = self.source.as_ref().and_then(|s| Some((s.contents.as_ref().ok()?, &s.only_clients)));
         let trust = usable.map(|((store, trust), only_clients)| {
             // Exclude client-only CAs, so that a client cannot impersonate a node.
             self.authorities.clone_from(&store.authorities);
@@ -205,35 +212,35 @@ impl CertificateState {
                 leaf: trust.leaf.clone(),
             }
         });
-        let made_of = Some((given, trust));
-        if self.made_of == made_of && matches!(self.transport, NodeTransport::Tls(_)) {
+        let built_from = Some((published_certs, trust));
+        if self.built_from == built_from && matches!(self.transport, NodeTransport::Tls(_)) {
             return;
         }
-        let Some((given, trust)) = &made_of else { return };
-        let own = given.as_ref().map(|g| &g.current.leaf).or(trust.as_ref().map(|t| &t.leaf));
+        let Some((published_certs, trust)) = &built_from else { return };
+        let own = published_certs.as_ref().map(|g| &g.current.leaf).or(trust.as_ref().map(|t| &t.leaf));
         self.transport =
             match own.and_then(|own| tls_client(&self.known_certificates(), &self.authorities, own)) {
                 Some(tls) => NodeTransport::Tls(tls),
                 None if no_pod_has_certificates(pods) => NodeTransport::Plain,
                 None => NodeTransport::Unknown,
             };
-        self.made_of = made_of;
+        self.built_from = built_from;
     }
 }
 
-/// Returns the operator's TLS configuration, which trusts the certificates in `stock` and any
+/// Returns the operator's TLS configuration, which trusts the certificates in `cert_store` and any
 /// certificate issued by `authorities`.
 pub fn tls_client(
-    stock: &CertificateStore,
+    cert_store: &CertificateStore,
     authorities: &BTreeMap<Fingerprint, Authority>,
     own: &Fingerprint,
 ) -> Option<valkey::Tls> {
     let authorities: Vec<_> = authorities.values().map(|a| a.der.clone()).collect();
-    let leaves: Vec<_> = stock.leaves.values().filter_map(|l| l.chain.first().cloned()).collect();
-    let names: Vec<String> = stock.leaves.values().flat_map(|l| l.names.clone()).collect();
-    let leaf = stock.leaves.get(own)?;
+    let leaves: Vec<_> = cert_store.leaves.values().filter_map(|l| l.chain.first().cloned()).collect();
+    let names: Vec<String> = cert_store.leaves.values().flat_map(|l| l.names.clone()).collect();
+    let leaf = cert_store.leaves.get(own)?;
     let mut tls = valkey::Tls::new(&authorities, &leaves, &names, (&leaf.chain, &leaf.key));
-    for (_, other) in stock.leaves.iter().filter(|(id, _)| *id != own) {
+    for (_, other) in cert_store.leaves.iter().filter(|(id, _)| *id != own) {
         tls = tls.and_then(|tls| tls.or_presenting(&other.chain, &other.key));
     }
     match tls {
@@ -276,7 +283,7 @@ mod tests {
     }
 
     fn source(
-        held: Result<(CertificateStore, CertificateSet), String>,
+        contents: Result<(CertificateStore, CertificateSet), String>,
         only_clients: BTreeSet<Fingerprint>,
     ) -> Source {
         Source {
@@ -284,17 +291,17 @@ mod tests {
             name: "certs".to_owned(),
             version: None,
             host_domain: None,
-            held,
+            contents,
             clients: (Vec::new(), Vec::new()),
             only_clients,
         }
     }
 
     #[test]
-    fn a_ca_for_clients_is_never_trusted_for_nodes() {
+    fn never_trusts_client_ca_for_nodes() {
         let usable = usable();
-        let (store, trust) = usable.held.clone().unwrap();
-        let of_nodes: Vec<_> = trust.authorities.difference(&usable.only_clients).cloned().collect();
+        let (store, trust) = usable.contents.clone().unwrap();
+        let node_cas: Vec<_> = trust.authorities.difference(&usable.only_clients).cloned().collect();
         let unreadable = || Some(source(Err("there is no ConfigMap client-ca".to_owned()), BTreeSet::new()));
         let desired = Desired::default();
         let published = PublishedCertificates { current: trust, previous: None };
@@ -307,9 +314,9 @@ mod tests {
 
         let mut state = CertificateState { source: Some(usable), ..CertificateState::default() };
         state.store_node_secret(&secret, &desired.key);
-        assert_eq!(trusted(&mut state), of_nodes);
+        assert_eq!(trusted(&mut state), node_cas);
         state.source = unreadable();
-        assert_eq!(trusted(&mut state), of_nodes, "as before");
+        assert_eq!(trusted(&mut state), node_cas, "as before");
 
         let mut restarted = CertificateState { source: unreadable(), ..CertificateState::default() };
         restarted.store_node_secret(&secret, &desired.key);
@@ -317,9 +324,9 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_needs_the_host_names_that_the_published_certificate_has() {
+    fn renewal_requires_only_published_hostnames() {
         let usable = usable();
-        let (store, trust) = usable.held.clone().unwrap();
+        let (store, trust) = usable.contents.clone().unwrap();
         let mut state = CertificateState { source: Some(usable), ..CertificateState::default() };
         assert!(state.requires_names("nodes.ns.svc"), "nothing is published yet");
         let desired = Desired::default();
@@ -329,15 +336,15 @@ mod tests {
             &desired.key,
         );
         assert!(!state.requires_names("nodes.ns.svc"));
-        let shown = state.observed(Some("nodes.ns.svc"));
-        assert_eq!(shown.wanted, Ok(trust));
-        let why = shown.without_names.unwrap();
+        let observed = state.observed(Some("nodes.ns.svc"));
+        assert_eq!(observed.wanted, Ok(trust));
+        let why = observed.without_names.unwrap();
         assert!(why.contains("is missing the DNS name *.nodes.ns.svc"), "{why}");
         assert_eq!(state.observed(None).without_names, None);
     }
 
     #[test]
-    fn a_renewal_must_not_drop_the_external_names() {
+    fn renewal_must_keep_external_names() {
         let (ca, mut store) = (Ca::new("nodes").unwrap(), CertificateStore::default());
         let authorities = store.add_authorities(&ca.pem).unwrap();
         let [with, without] = ["*.example.com", "*.example.org"].map(|name| {

@@ -19,7 +19,7 @@ use crate::resources::pod::transfer::STATUS_PORT;
 /// The polling interval, also used as the request timeout.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum reply size in bytes. The journal's reply can be large, because it lists every primary.
-const LONGEST: usize = 1 << 20;
+const MAX_REPLY_BYTES: usize = 1 << 20;
 
 /// Polls one HTTP endpoint on one Pod until dropped.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ async fn read_page<T: DeserializeOwned>(address: SocketAddr, path: &str) -> anyh
     let (mut sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
     let request = Request::get(path).header("host", address.to_string()).body(Empty::<Bytes>::new())?;
     let read = async move {
-        let body = Limited::new(sender.send_request(request).await?.into_body(), LONGEST);
+        let body = Limited::new(sender.send_request(request).await?.into_body(), MAX_REPLY_BYTES);
         Ok(serde_json::from_slice(&body.collect().await.map_err(anyhow::Error::from_boxed)?.to_bytes())?)
     };
     tokio::join!(read, connection).0

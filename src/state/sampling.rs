@@ -46,22 +46,22 @@ impl Default for Sampling {
 /// Chooses which of a cluster's nodes to sample, and remembers their last full reports.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct ReportSampler {
-    turn: usize,
+    rotation: usize,
     now: Moment,
-    known: BTreeMap<PodUid, Known>,
+    known: BTreeMap<PodUid, CachedReport>,
     /// Recently sampled peer lists, keyed by cluster counters. Older lists are kept because changes
     /// take a moment to reach all nodes.
     lists: VecDeque<(ClusterCounters, PeerEntries)>,
 }
 
 /// Maximum number of recent peer lists to keep.
-const KINDS: usize = 16;
+const MAX_RECENT_LISTS: usize = 16;
 
 /// Maximum number of shards that give full reports because the plan is waiting for them.
-const AWAITED: usize = 8;
+const MAX_AWAITED_SHARDS: usize = 8;
 
 #[derive(Clone, PartialEq, Debug)]
-struct Known {
+struct CachedReport {
     /// The last full report, without its peer list.
     report: NodeReport,
     /// Time of this report.
@@ -92,23 +92,23 @@ impl ReportSampler {
     /// Starts observing these Pods' nodes. Returns `None` if the cluster is too small for sampling.
     pub fn first_round(
         &mut self,
-        asked: &BTreeSet<PodUid>,
+        uids: &BTreeSet<PodUid>,
         sampling: Sampling,
         now: Moment,
     ) -> Option<FirstRound> {
-        if asked.len() <= sampling.above {
+        if uids.len() <= sampling.above {
             *self = Self::default();
             return None;
         }
-        self.known.retain(|uid, _| asked.contains(uid));
-        self.turn = self.turn.wrapping_add(1);
+        self.known.retain(|uid, _| uids.contains(uid));
+        self.rotation = self.rotation.wrapping_add(1);
         self.now = now;
         let settled = |uid: &&PodUid| self.known.get(*uid).is_some_and(|k| !k.is_due);
         let owns = |uid: &&PodUid| self.owns_slots(uid);
-        let owners: Vec<&PodUid> = asked.iter().filter(settled).filter(owns).collect();
+        let owners: Vec<&PodUid> = uids.iter().filter(settled).filter(owns).collect();
         let sample: BTreeSet<PodUid> = self.next_in_rotation(&owners, sampling.owners).cloned().collect();
-        let all: Vec<&PodUid> = asked.iter().collect();
-        let unsettled = asked.iter().filter(|uid| !settled(uid));
+        let all: Vec<&PodUid> = uids.iter().collect();
+        let unsettled = uids.iter().filter(|uid| !settled(uid));
         let whole =
             unsettled.chain(self.next_in_rotation(&all, sampling.others)).chain(&sample).cloned().collect();
         Some(FirstRound { sample, whole })
@@ -120,58 +120,59 @@ impl ReportSampler {
         all: &[&'u PodUid],
         count: usize,
     ) -> impl Iterator<Item = &'u PodUid> + use<'u> {
-        let start = self.turn.wrapping_mul(count).checked_rem(all.len()).unwrap_or(0);
+        let start = self.rotation.wrapping_mul(count).checked_rem(all.len()).unwrap_or(0);
         let next: Vec<&PodUid> = all.iter().cycle().skip(start).take(count.min(all.len())).copied().collect();
         next.into_iter()
     }
 
-    /// Evaluates the first round and selects additional nodes for a full report. `long` returns whether
+    /// Evaluates the first round and selects additional nodes for a full report. `is_long_unreachable` returns whether
     /// a node has been unreachable for a long time.
     pub fn second_round(
         &mut self,
         first: &FirstRound,
         answers: &BTreeMap<PodUid, ProbeResult>,
         shards: &ShardMembership,
-        long: impl Fn(&PodUid) -> bool,
+        is_long_unreachable: impl Fn(&PodUid) -> bool,
     ) -> SecondRound {
         let sampled: Vec<(ClusterCounters, PeerEntries)> = answers
             .iter()
             .filter(|(uid, _)| first.sample.contains(*uid))
             .filter_map(|(_, answer)| match answer {
-                ProbeResult::Full(n, numbers) if !n.slots().is_empty() => {
-                    Some((*numbers, n.peers.shared_lines()))
+                ProbeResult::Full(n, counters) if !n.slots().is_empty() => {
+                    Some((*counters, n.peers.shared_lines()))
                 }
                 ProbeResult::Full(..) | ProbeResult::Summary(_) | ProbeResult::Silent(_) => None,
             })
             .collect();
         let lists = self.lists(&sampled);
-        let (mut inferred, mut odd) = (BTreeMap::new(), BTreeSet::new());
+        let (mut inferred, mut unconfirmed) = (BTreeMap::new(), BTreeSet::new());
         for (uid, answer) in answers {
             let report = match answer {
                 ProbeResult::Full(n, _) if is_settled(n) => continue,
-                ProbeResult::Summary(brief) => self.known.get(uid).and_then(|known| {
+                ProbeResult::Summary(summary) => self.known.get(uid).and_then(|known| {
                     let ago = self.now.since(known.at);
-                    brief.infer_report(&known.report, ago, lists.get(&brief.counters)?)
+                    summary.infer_report(&known.report, ago, lists.get(&summary.counters)?)
                 }),
                 ProbeResult::Full(..) | ProbeResult::Silent(_) => None,
             };
             match report {
                 Some(report) => drop(inferred.insert(uid.clone(), report)),
-                None => drop(odd.insert(uid.clone())),
+                None => drop(unconfirmed.insert(uid.clone())),
             }
         }
-        let restless: BTreeSet<Shard> = odd.iter().filter_map(|uid| shards.of(uid)).collect();
-        let is_brief = |uid: &&PodUid| matches!(answers.get(*uid), Some(ProbeResult::Summary(_)));
+        let restless: BTreeSet<Shard> = unconfirmed.iter().filter_map(|uid| shards.of(uid)).collect();
+        let is_summary = |uid: &&PodUid| matches!(answers.get(*uid), Some(ProbeResult::Summary(_)));
         let mut whole: BTreeSet<PodUid> = answers
             .keys()
-            .filter(is_brief)
+            .filter(is_summary)
             .filter(|uid| {
                 let shard = shards.of(uid);
-                odd.contains(*uid) || shard.is_some_and(|s| restless.contains(&s) || shards.is_restless(s))
+                unconfirmed.contains(*uid)
+                    || shard.is_some_and(|s| restless.contains(&s) || shards.is_unsettled(s))
             })
             .cloned()
             .collect();
-        if must_prove_death(&sampled, answers, shards, long) {
+        if must_prove_death(&sampled, answers, shards, is_long_unreachable) {
             whole.extend(majority_of_owners(&sampled, &inferred));
         }
         inferred.retain(|uid, _| !whole.contains(uid));
@@ -185,20 +186,20 @@ impl ReportSampler {
         sampled: &[(ClusterCounters, PeerEntries)],
     ) -> BTreeMap<ClusterCounters, PeerEntries> {
         let mut now: BTreeMap<ClusterCounters, PeerEntries> = BTreeMap::new();
-        for (numbers, lines) in sampled {
+        for (counters, lines) in sampled {
             let lines = without_suspicion(lines);
-            now.entry(*numbers).and_modify(|all| *all = common_entries(all, &lines)).or_insert(lines);
+            now.entry(*counters).and_modify(|all| *all = common_entries(all, &lines)).or_insert(lines);
         }
         if now.is_empty() {
             return now;
         }
-        self.lists.retain(|(numbers, _)| !now.contains_key(numbers));
-        let before = self.lists.iter().map(|(numbers, lines)| {
-            (*numbers, now.values().fold(Arc::clone(lines), |all, lines| common_entries(&all, lines)))
+        self.lists.retain(|(counters, _)| !now.contains_key(counters));
+        let before = self.lists.iter().map(|(counters, lines)| {
+            (*counters, now.values().fold(Arc::clone(lines), |all, lines| common_entries(&all, lines)))
         });
         let all = before.chain(now.clone()).collect();
         self.lists.extend(now);
-        let old = self.lists.len().saturating_sub(KINDS);
+        let old = self.lists.len().saturating_sub(MAX_RECENT_LISTS);
         self.lists.drain(..old);
         all
     }
@@ -235,7 +236,7 @@ impl ReportSampler {
     fn store_report(&mut self, uid: &PodUid, report: &NodeReport) {
         let report = NodeReport { peers: Peers::default(), ..report.clone() };
         let is_due = !is_settled(&report);
-        self.known.insert(uid.clone(), Known { report, at: self.now, is_due });
+        self.known.insert(uid.clone(), CachedReport { report, at: self.now, is_due });
     }
 
     /// Requests full reports from shards that a step changed or that the plan is waiting for.
@@ -246,7 +247,8 @@ impl ReportSampler {
         shards: &ShardMembership,
     ) {
         let changed = done.flat_map(changed_shards);
-        let awaited: BTreeSet<Shard> = waiting.iter().filter_map(|w| w.shard).take(AWAITED).collect();
+        let awaited: BTreeSet<Shard> =
+            waiting.iter().filter_map(|w| w.shard).take(MAX_AWAITED_SHARDS).collect();
         let requested: BTreeSet<Shard> = changed.chain(awaited).collect();
         for (uid, known) in &mut self.known {
             known.is_due |= shards.of(uid).is_some_and(|s| requested.contains(&s));
@@ -286,7 +288,7 @@ fn must_prove_death(
     sampled: &[(ClusterCounters, PeerEntries)],
     answers: &BTreeMap<PodUid, ProbeResult>,
     shards: &ShardMembership,
-    long: impl Fn(&PodUid) -> bool,
+    is_long_unreachable: impl Fn(&PodUid) -> bool,
 ) -> bool {
     let answering: BTreeSet<&NodeId> = answers
         .values()
@@ -304,7 +306,7 @@ fn must_prove_death(
     is_owner_suspected
         || answers.iter().any(|(uid, answer)| {
             matches!(answer, ProbeResult::Silent(ProbeFailure::Timeout))
-                && long(uid)
+                && is_long_unreachable(uid)
                 && sampled.iter().any(|(_, lines)| !lists_as_alive(lines, shards.addresses.get(uid)))
         })
 }
@@ -344,7 +346,7 @@ impl ShardMembership {
         self.of.get(uid).copied()
     }
 
-    fn is_restless(&self, shard: Shard) -> bool {
+    fn is_unsettled(&self, shard: Shard) -> bool {
         self.restless.contains(&shard)
     }
 }

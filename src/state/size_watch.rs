@@ -57,14 +57,14 @@ async fn measure(
     connector: Arc<dyn Connector>,
     access: ConnectOptions,
 ) -> Vec<Result<Sample, ValkeyError>> {
-    let reads = primaries.iter().map(|at| read_primary(connector.as_ref(), *at, &access).boxed());
+    let reads = primaries.iter().map(|addr| read_primary(connector.as_ref(), *addr, &access).boxed());
     parallel::join_limited(reads.collect(), PARALLEL).await
 }
 
 async fn read_primary(
     connector: &dyn Connector,
-    at: SocketAddr,
+    addr: SocketAddr,
     access: &ConnectOptions,
 ) -> Result<Sample, ValkeyError> {
-    read_sizes(connector.connect(at, access).await?.as_ref()).await
+    read_sizes(connector.connect(addr, access).await?.as_ref()).await
 }

@@ -40,8 +40,8 @@ impl StatusQueue {
     /// Acquires the write lock and takes the queued status. Other writers wait until the guard is
     /// dropped.
     pub async fn take_turn(&self) -> (MutexGuard<'_, ()>, Option<QueuedStatus>) {
-        let turn = self.writing.lock().await;
-        (turn, lock(&self.next).take())
+        let guard = self.writing.lock().await;
+        (guard, lock(&self.next).take())
     }
 
     /// Discards the queued status.

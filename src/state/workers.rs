@@ -12,7 +12,7 @@ use crate::util::mutex::lock;
 
 /// Maximum number of cache entries, one per combination of scheduling rules and resources. An entry
 /// takes about 0.5 MB per 1,000 workers.
-const KEPT: usize = 16;
+const MAX_ENTRIES: usize = 16;
 
 /// An LRU cache of conversions, with the most recently used entry last.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ struct Conversion {
 }
 
 impl Conversion {
-    fn is_of(&self, nodes: &[Arc<Node>]) -> bool {
+    fn was_built_from(&self, nodes: &[Arc<Node>]) -> bool {
         self.nodes.iter().map(Weak::as_ptr).eq(nodes.iter().map(Arc::as_ptr))
     }
 }
@@ -56,23 +56,23 @@ impl ConvertedWorkers {
             |c: &Arc<Conversion>| c.scheduling == template.scheduling && c.resources == template.resources;
         // Release the lock while converting, so that passes do not block each other.
         let known = lock(&self.0).iter().find(|c| fits(c)).cloned();
-        if let Some(known) = known.as_ref().filter(|known| known.is_of(nodes)) {
+        if let Some(known) = known.as_ref().filter(|known| known.was_built_from(nodes)) {
             lock(&self.0).sort_by_key(|c| Arc::ptr_eq(c, known));
             return Arc::clone(&known.by_name);
         }
         let current = nodes.iter().filter(|node| runs_linux(node)).map(|node| {
             let address = Arc::as_ptr(node).addr();
-            let kept = known.as_ref().and_then(|known| known.workers.get(&address)).cloned();
-            (address, kept.unwrap_or_else(|| Arc::new(convert(node, template))))
+            let cached = known.as_ref().and_then(|known| known.workers.get(&address)).cloned();
+            (address, cached.unwrap_or_else(|| Arc::new(convert(node, template))))
         });
         let workers: BTreeMap<_, _> = current.collect();
         let by_name =
-            Arc::new(workers.values().map(|kept| (kept.name.clone(), Worker::clone(kept))).collect());
+            Arc::new(workers.values().map(|cached| (cached.name.clone(), Worker::clone(cached))).collect());
         let nodes = nodes.iter().map(Arc::downgrade).collect();
         let (scheduling, resources) = (template.scheduling.clone(), template.resources.clone());
         let mut all = lock(&self.0);
         all.retain(|c| !fits(c));
-        if all.len() >= KEPT {
+        if all.len() >= MAX_ENTRIES {
             all.remove(0);
         }
         all.push(Arc::new(Conversion {
@@ -98,11 +98,11 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_is_converted_again_only_after_a_change_or_for_other_rules() {
-        let kept = ConvertedWorkers::default();
+    fn reconverts_only_when_node_or_rules_change() {
+        let cached = ConvertedWorkers::default();
         let converted = |nodes: &[Arc<Node>], template: &Template| {
             let mut names = Vec::new();
-            let workers = kept.convert_changed(nodes, template, |node, template| {
+            let workers = cached.convert_changed(nodes, template, |node, template| {
                 names.extend(node.metadata.name.clone());
                 worker_from_node(node, template)
             });

@@ -45,7 +45,7 @@ fn parse_sources(reply: &Reply) -> Result<Sources, ValkeyError> {
     let Reply::List(items) = reply else {
         return Err(ValkeyError::Protocol("FUNCTION LIST did not return a list".to_owned()));
     };
-    let one = |item: &Reply| {
+    let library = |item: &Reply| {
         let fields = item.fields()?;
         let field = |name: &str| {
             fields
@@ -54,7 +54,7 @@ fn parse_sources(reply: &Reply) -> Result<Sources, ValkeyError> {
         };
         Ok((field("library_name")?.text()?.to_owned(), field("library_code")?.bytes()?))
     };
-    items.iter().map(one).collect()
+    items.iter().map(library).collect()
 }
 
 #[cfg(test)]
@@ -66,11 +66,11 @@ mod tests {
     }
 
     #[test]
-    fn a_library_is_read_whatever_bytes_are_in_it() {
+    fn parses_non_utf8_library() {
         let code = Reply::Bytes(b"#!lua name=a\n-- \xff".to_vec());
-        let one =
+        let library =
             vec![text("library_name"), text("a"), text("engine"), text("LUA"), text("library_code"), code];
-        let read = parse_sources(&Reply::List(vec![Reply::List(one)])).unwrap();
+        let read = parse_sources(&Reply::List(vec![Reply::List(library)])).unwrap();
         assert_eq!(read, Sources::from([("a".to_owned(), b"#!lua name=a\n-- \xff".to_vec())]));
         assert!(parse_sources(&Reply::Nil).is_err());
         assert!(

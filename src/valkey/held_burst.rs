@@ -165,11 +165,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn other_work_gets_a_turn_while_a_long_burst_is_built() {
+    async fn long_burst_does_not_starve_callback() {
         let commands = vec![vec![b"PING".as_slice()]; 10_000];
-        let had_a_turn = ValkeyError::Server("had a turn".to_owned());
-        let meanwhile = || err(had_a_turn.clone());
+        let callback_ran = ValkeyError::Server("had a turn".to_owned());
+        let meanwhile = || err(callback_ran.clone());
         let outcome = run_in_one_go(Box::new(Cooperative), &Cooperative, commands, meanwhile, ok(())).await;
-        assert_eq!(outcome, Err(had_a_turn));
+        assert_eq!(outcome, Err(callback_ran));
     }
 }

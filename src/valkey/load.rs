@@ -14,11 +14,11 @@ use crate::model::{NodeId, SLOTS};
 const SAMPLED_KEYS: usize = 4;
 
 /// Slots sampled per pipeline, which takes the node about a millisecond.
-const BURST_SLOTS: usize = 128;
+const SLOTS_PER_PIPELINE: usize = 128;
 
 /// Slots per request when measuring only sizes. This bounds memory use: a decoded reply takes 3 kB per
 /// slot, and many clusters may scale at once.
-const SURVEYED_SLOTS: u16 = 1024;
+const SLOTS_PER_REQUEST: u16 = 1024;
 
 /// Reads all slots' counters with one pipeline.
 pub async fn read_counters(node: &dyn Connection, has_io_threads: bool) -> Result<Reading, ValkeyError> {
@@ -31,12 +31,12 @@ async fn read_slot_counters(
     slots: RangeInclusive<u16>,
 ) -> Result<Reading, ValkeyError> {
     let (first, last) = (slots.start().to_string(), slots.end().to_string());
-    let burst = [
+    let pipeline = [
         vec!["CLUSTER", "MYID"],
         vec!["INFO", "server", "cpu", "memory", "commandstats"],
         vec!["CLUSTER", "SLOT-STATS", "SLOTSRANGE", &first, &last],
     ];
-    let replies = node.call_many(&burst).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let replies = node.call_many(&pipeline).await.into_iter().collect::<Result<Vec<_>, _>>()?;
     let [id, info, slots] = replies.as_slice() else {
         return Err(ValkeyError::Protocol("a reply is missing".to_owned()));
     };
@@ -54,9 +54,9 @@ async fn read_slot_counters(
 /// Returns a primary's counters and its key sizes from [`sample_key_sizes`].
 pub async fn read_sizes(node: &dyn Connection) -> Result<(Reading, Vec<(u16, u64)>), ValkeyError> {
     // `io-threads` only affects the main thread's CPU time, which is not needed here.
-    let read_from = |first: u16| read_slot_counters(node, false, first..=first + SURVEYED_SLOTS - 1);
+    let read_from = |first: u16| read_slot_counters(node, false, first..=first + SLOTS_PER_REQUEST - 1);
     let mut reading = read_from(0).await?;
-    for first in (SURVEYED_SLOTS..SLOTS).step_by(SURVEYED_SLOTS.into()) {
+    for first in (SLOTS_PER_REQUEST..SLOTS).step_by(SLOTS_PER_REQUEST.into()) {
         reading.slots.extend(read_from(first).await?.slots);
     }
     let sizes = sample_key_sizes(node, &reading).await?;
@@ -71,7 +71,7 @@ pub async fn sample_key_sizes(
     let filled: Vec<u16> =
         reading.slots.iter().filter(|stats| stats.keys > 0).map(|stats| stats.slot).collect();
     let mut means = Vec::with_capacity(filled.len());
-    for slots in filled.chunks(BURST_SLOTS) {
+    for slots in filled.chunks(SLOTS_PER_PIPELINE) {
         let listed = commands::keys_in_slots(node, 0, slots, SAMPLED_KEYS).await?.keys;
         let keys: Vec<&Key> = listed.iter().flatten().collect();
         let mut sizes = commands::memory_usage(node, 0, &keys).await?.into_iter();

@@ -56,7 +56,7 @@ impl ConnectionPool {
     /// Returns a connector that takes connections from this pool, and opens missing ones with
     /// `connector`.
     pub fn connector<'c>(&'c self, connector: &'c dyn Connector) -> PooledConnector<'c> {
-        PooledConnector { kept: self, connector }
+        PooledConnector { pool: self, connector }
     }
 
     fn take(&self, addr: SocketAddr, access: &ConnectOptions) -> Option<Box<dyn Connection>> {
@@ -77,7 +77,7 @@ fn can_reuse(a: &ConnectOptions, b: &ConnectOptions) -> bool {
 
 /// A connector that reuses pooled connections when possible.
 pub struct PooledConnector<'c> {
-    kept: &'c ConnectionPool,
+    pool: &'c ConnectionPool,
     connector: &'c dyn Connector,
 }
 
@@ -88,13 +88,13 @@ impl Connector for PooledConnector<'_> {
         access: &'a ConnectOptions,
     ) -> BoxFuture<'a, Result<Box<dyn Connection>, ValkeyError>> {
         Box::pin(async move {
-            let node = match self.kept.take(addr, access) {
+            let node = match self.pool.take(addr, access) {
                 Some(node) => node,
                 None => self.connector.connect(addr, access).await?,
             };
             let idle = Some(Idle { access: access.clone(), node });
-            let (kept, faulty) = (self.kept.clone(), AtomicBool::new(false));
-            Ok(Box::new(PooledConnection { addr, idle, kept, faulty }) as Box<dyn Connection>)
+            let (pool, faulty) = (self.pool.clone(), AtomicBool::new(false));
+            Ok(Box::new(PooledConnection { addr, idle, pool, faulty }) as Box<dyn Connection>)
         })
     }
 }
@@ -103,7 +103,7 @@ impl Connector for PooledConnector<'_> {
 struct PooledConnection {
     addr: SocketAddr,
     idle: Option<Idle>,
-    kept: ConnectionPool,
+    pool: ConnectionPool,
     /// Whether the last call hit a connection error or has not completed.
     faulty: AtomicBool,
 }
@@ -113,33 +113,33 @@ impl PooledConnection {
         self.idle.as_ref().map(|idle| idle.node.as_ref()).ok_or(ValkeyError::Reset)
     }
 
-    fn begins(&self) {
+    fn begin_call(&self) {
         self.faulty.store(true, Ordering::Relaxed);
     }
 
-    fn ends(&self, fine: bool) {
-        self.faulty.store(!fine, Ordering::Relaxed);
+    fn end_call(&self, is_healthy: bool) {
+        self.faulty.store(!is_healthy, Ordering::Relaxed);
     }
 }
 
 impl Drop for PooledConnection {
     fn drop(&mut self) {
         if let Some(idle) = self.idle.take().filter(|_| !self.faulty.load(Ordering::Relaxed)) {
-            lock(&self.kept.0).entry(self.addr).or_default().push(idle);
+            lock(&self.pool.0).entry(self.addr).or_default().push(idle);
         }
     }
 }
 
-fn is_fine(answer: &Result<Reply, ValkeyError>) -> bool {
+fn is_connection_healthy(answer: &Result<Reply, ValkeyError>) -> bool {
     answer.as_ref().err().is_none_or(|why| !why.is_connection())
 }
 
 impl Connection for PooledConnection {
     fn call<'a>(&'a self, argv: &'a [&'a str]) -> BoxFuture<'a, Result<Reply, ValkeyError>> {
         Box::pin(async move {
-            self.begins();
+            self.begin_call();
             let answer = self.node()?.call(argv).await;
-            self.ends(is_fine(&answer));
+            self.end_call(is_connection_healthy(&answer));
             answer
         })
     }
@@ -149,12 +149,12 @@ impl Connection for PooledConnection {
         commands: &'a [Vec<&'a [u8]>],
     ) -> BoxFuture<'a, Vec<Result<Reply, ValkeyError>>> {
         Box::pin(async move {
-            self.begins();
+            self.begin_call();
             let answers = match self.node() {
                 Ok(node) => node.call_many_bytes(commands).await,
                 Err(why) => vec![Err(why); commands.len()],
             };
-            self.ends(answers.iter().all(is_fine));
+            self.end_call(answers.iter().all(is_connection_healthy));
             answers
         })
     }

@@ -63,12 +63,12 @@ impl TinyServer {
         Self { addr, task, open }
     }
 
-    /// Waits until exactly `wanted` connections are open.
-    pub(crate) async fn until_open(&mut self, wanted: usize) {
-        let wait = self.open.wait_for(|n| *n == wanted);
+    /// Waits until exactly `expected` connections are open.
+    pub(crate) async fn until_open(&mut self, expected: usize) {
+        let wait = self.open.wait_for(|n| *n == expected);
         tokio::time::timeout(Duration::from_secs(5), wait)
             .await
-            .unwrap_or_else(|_| panic!("not {wanted} connections within 5 s"))
+            .unwrap_or_else(|_| panic!("not {expected} connections within 5 s"))
             .unwrap();
     }
 }
@@ -77,7 +77,7 @@ async fn serve(stream: TcpStream, script: Arc<Script>) {
     let (read, mut write) = stream.into_split();
     let mut read = BufReader::new(read);
     while let Some(argv) = command(&mut read).await {
-        let answer = script(&argv).or_else(|| greeting(&argv));
+        let answer = script(&argv).or_else(|| default_reply(&argv));
         match answer {
             Some(text) if text == CLOSE => return,
             Some(text) if text == SILENCE => {
@@ -95,7 +95,7 @@ pub(crate) const CLOSE: &str = "close";
 /// A script returns this to stop replying.
 pub(crate) const SILENCE: &str = "silence";
 
-fn greeting(argv: &[String]) -> Option<String> {
+fn default_reply(argv: &[String]) -> Option<String> {
     match argv[0].to_ascii_uppercase().as_str() {
         "HELLO" if argv[1] == "2" => Some("*2\r\n$5\r\nproto\r\n:2\r\n".to_owned()),
         "HELLO" => Some("%2\r\n$6\r\nserver\r\n$6\r\nvalkey\r\n$5\r\nproto\r\n:3\r\n".to_owned()),

@@ -58,7 +58,7 @@ async fn get(pages: &NodePages<Clusters>, path: &str) -> (u16, String) {
 }
 
 #[tokio::test]
-async fn one_cluster_is_shown_by_every_replica_and_all_by_the_leader() {
+async fn standby_serves_only_per_cluster_metrics() {
     let series = r#"valkey_namespace="shop",valkey_cluster="cache",valkey_pod="valkey-cache-0-0",worker="worker-0"} 0"#;
     for leads in [true, false] {
         let pages = pages(leads, Some(Detail::Basic));
@@ -71,7 +71,7 @@ async fn one_cluster_is_shown_by_every_replica_and_all_by_the_leader() {
 }
 
 #[tokio::test]
-async fn an_unknown_cluster_is_refused_with_similar_names() {
+async fn unknown_cluster_suggests_similar_names() {
     let pages = pages(true, Some(Detail::All));
     let (status, text) = get(&pages, "/metrics/nodes/shop/cahce").await;
     assert!(status == 404 && text.ends_with("similar names: shop/cache, shop/new\n"), "{status} {text}");
@@ -94,7 +94,7 @@ async fn an_unknown_cluster_is_refused_with_similar_names() {
 }
 
 #[tokio::test]
-async fn targets_are_one_a_cluster_at_the_address_that_was_asked() {
+async fn per_cluster_targets_use_host_header() {
     let pages = pages(false, Some(Detail::Basic));
     let (status, text) = get(&pages, "/metrics/targets").await;
     let all: serde_json::Value = serde_json::from_str(&text).unwrap();
@@ -106,7 +106,7 @@ async fn targets_are_one_a_cluster_at_the_address_that_was_asked() {
 }
 
 #[tokio::test]
-async fn pages_are_off_or_not_ready() {
+async fn fails_when_disabled_or_not_ready() {
     let off = pages(true, None);
     let (status, text) = get(&off, "/metrics/nodes").await;
     assert!(status == 404 && text.contains("--node-metrics=basic"), "{status} {text}");
@@ -117,7 +117,7 @@ async fn pages_are_off_or_not_ready() {
 }
 
 #[tokio::test]
-async fn the_load_is_read_back_as_it_was_also_without_metrics_of_nodes() {
+async fn serves_load_regardless_of_node_metrics() {
     let world = ["cluster 3x0 healthy", "balance by=CPU", "all nodes data=9", "load weights 0-16383=3 7=900"];
     let facts = load_facts(&cluster_view(&parse_world(&world).unwrap())).unwrap();
     for detail in [Some(Detail::Basic), None] {
@@ -130,7 +130,7 @@ async fn the_load_is_read_back_as_it_was_also_without_metrics_of_nodes() {
 }
 
 #[tokio::test]
-async fn a_load_that_is_not_known_is_not_found() {
+async fn unknown_load_returns_404() {
     let pages = pages(true, Some(Detail::Basic));
     for unknown in ["/metrics/load/shop/new", "/metrics/load/other/cache"] {
         let (status, text) = get(&pages, unknown).await;
@@ -143,7 +143,7 @@ async fn a_load_that_is_not_known_is_not_found() {
 
 /// Clients that never read their responses can only hold a bounded amount of memory.
 #[tokio::test(start_paused = true)]
-async fn pages_that_no_client_reads_are_limited() {
+async fn limits_unread_responses() {
     let mut pages = pages(true, Some(Detail::Basic));
     let large = cluster(&vec![None; 5000]);
     pages.inventory.all.insert(("shop".into(), "large".into()), Some(large));

@@ -6,17 +6,17 @@ use crate::valkey::FredConnector;
 use crate::valkey::testing::{SILENCE, TinyServer, bulk, recorded};
 
 /// Starts a mock node that serves recorded replies.
-async fn node(what: &str) -> TinyServer {
-    node_at("127.0.0.1:0", what).await
+async fn node(fixture: &str) -> TinyServer {
+    node_at("127.0.0.1:0", fixture).await
 }
 
-async fn node_at(address: &str, what: &str) -> TinyServer {
-    let text = recorded("9.1", what);
-    let wanted = |section: &&str| {
+async fn node_at(address: &str, fixture: &str) -> TinyServer {
+    let text = recorded("9.1", fixture);
+    let is_basic = |section: &&str| {
         let title = section.lines().next().unwrap_or_default().trim().to_lowercase();
         Detail::Basic.sections().contains(&title.as_str())
     };
-    let basic: String = text.split("# ").filter(wanted).flat_map(|section| ["# ", section]).collect();
+    let basic: String = text.split("# ").filter(is_basic).flat_map(|section| ["# ", section]).collect();
     let (basic, text, cluster) = (bulk(&basic), bulk(&text), bulk(&recorded("9.1", "cluster-info-formed")));
     TinyServer::start_at(address.parse().unwrap(), move |argv| {
         match argv.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
@@ -50,7 +50,7 @@ fn up(text: &str, value: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_do_not_reply_are_down_and_delay_nothing() {
+async fn reports_unresponsive_nodes_down_without_blocking() {
     let (primary, replica) = (node("everything-primary").await, node("everything-replica").await);
     let hangs =
         TinyServer::start(|argv| (argv.len() > 2 && argv[0] == "INFO").then(|| SILENCE.to_owned())).await;
@@ -86,7 +86,7 @@ fn cpu_seconds() -> f64 {
 /// many_nodes`.
 #[tokio::test(flavor = "multi_thread")]
 #[allow(clippy::print_stdout, clippy::cast_precision_loss, reason = "a measurement")]
-async fn a_scrape_of_many_nodes() {
+async fn scrapes_many_nodes() {
     let count: usize = std::env::var("NODES").map_or(150, |n| n.parse().unwrap());
     let primary = node_at("0.0.0.0:0", "everything-primary").await;
     let replica = node_at("0.0.0.0:0", "everything-replica").await;

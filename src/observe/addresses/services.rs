@@ -42,9 +42,9 @@ pub(crate) fn observe_services(
 /// Records in the snapshot whether the names for the next batch of missing Services are available. This
 /// queries the API server, because the cache only holds objects with the operator's label.
 pub(crate) async fn add_missing_services(ctx: &Ctx, s: &mut Snapshot) {
-    let wanted = wanted_targets(&ClusterView::new(s)).into_iter();
+    let targets = wanted_targets(&ClusterView::new(s)).into_iter();
     let missing: Vec<ServiceTarget> =
-        wanted.filter(|target| !s.kubernetes.services.contains_key(target)).take(MOST_IN_A_PASS).collect();
+        targets.filter(|target| !s.kubernetes.services.contains_key(target)).take(MOST_IN_A_PASS).collect();
     let key = &s.desired.key;
     let api: Api<Service> = Api::namespaced(ctx.clients.api.clone(), &key.namespace);
     for target in missing {

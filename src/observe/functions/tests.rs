@@ -39,7 +39,7 @@ impl Pair {
             agreed: Libraries::new(),
         };
         let begun = Instant::now();
-        while pair.seen().await.len() < 2 {
+        while pair.reports().await.len() < 2 {
             assert!(begun.elapsed() < Duration::from_secs(10), "the servers do not start");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -58,7 +58,7 @@ impl Pair {
         self.call(i, &["FUNCTION", "LOAD", "REPLACE", &library(answer)]).await;
     }
 
-    async fn seen(&self) -> Vec<(IpAddr, NodeReport)> {
+    async fn reports(&self) -> Vec<(IpAddr, NodeReport)> {
         let probe = |s: &Server| Probe { uid: PodUid::new(s.ip.to_string()), addr: s.addr(), silent: false };
         let probes: Vec<Probe> = self.servers.iter().map(probe).collect();
         let seen = observe_nodes(&probes, &[], &self.access, &FredConnector, &ProbeLimits::default()).await;
@@ -67,12 +67,13 @@ impl Pair {
     }
 
     /// Runs an observation at time `ms` and remembers the agreed libraries, as the status would.
-    async fn look(&mut self, ms: i64) -> Functions {
-        let seen = self.seen().await;
+    async fn observe_at(&mut self, ms: i64) -> Functions {
+        let seen = self.reports().await;
         let owners: Vec<_> = seen.iter().map(|(ip, n)| (*ip, n)).collect();
-        let asking = OwnerAccess { access: &self.access, connector: &FredConnector, port: REAL_PORTS.client };
+        let options =
+            OwnerAccess { access: &self.access, connector: &FredConnector, port: REAL_PORTS.client };
         let found =
-            observe_libraries(&owners, self.agreed.clone(), Moment(ms), &asking, &mut self.watched).await;
+            observe_libraries(&owners, self.agreed.clone(), Moment(ms), &options, &mut self.watched).await;
         self.agreed = found.agreement();
         found
     }
@@ -98,42 +99,42 @@ fn changes(f: &Functions) -> Vec<(&str, Newest<'_>)> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn changes_of_functions_are_seen_and_given_time_on_real_servers() {
+async fn detects_library_changes_on_real_servers() {
     for program in real_programs() {
         let mut pair = Pair::new(&program).await;
-        assert_eq!(pair.look(0).await, Functions::default());
+        assert_eq!(pair.observe_at(0).await, Functions::default());
         assert_eq!(pair.reads().await, 0, "a cluster without functions is not asked for them");
 
         let [one, two] = ["one", "two"].map(|answer| library_digest(library(answer).as_bytes()));
         pair.load(0, "one").await;
         pair.load(1, "one").await;
-        pair.look(10_000).await;
+        pair.observe_at(10_000).await;
         assert_eq!(pair.agreed, Libraries::from([("lib".to_owned(), one.clone())]));
         let reads = pair.reads().await;
         for ms in [11_000, 12_000, 40_000] {
-            assert!(changes(&pair.look(ms).await).is_empty());
+            assert!(changes(&pair.observe_at(ms).await).is_empty());
         }
         assert_eq!(pair.reads().await, reads, "nothing was changed, and nothing is read again");
 
         // On one node, replace the library with different code of the same length.
         pair.load(0, "two").await;
         for (ms, settled) in [(50_000, false), (54_999, false), (56_000, true)] {
-            let seen = pair.look(ms).await;
+            let seen = pair.observe_at(ms).await;
             assert_eq!((changes(&seen), seen.settled), (vec![("lib", Newest::Is(&two))], settled), "{ms}");
         }
         // A restarted operator waits again, and knows from the status which library is newer.
         pair.watched = LibraryWatch::default();
-        let seen = pair.look(60_000).await;
+        let seen = pair.observe_at(60_000).await;
         assert_eq!((changes(&seen), seen.settled), (vec![("lib", Newest::Is(&two))], false));
 
         // The client updates the second node, then deletes the library from it.
         pair.load(1, "two").await;
-        pair.look(70_000).await;
+        pair.observe_at(70_000).await;
         assert_eq!(pair.agreed["lib"], two);
         pair.call(1, &["FUNCTION", "DELETE", "lib"]).await;
-        assert_eq!(changes(&pair.look(80_000).await), [("lib", Newest::Deleted)]);
+        assert_eq!(changes(&pair.observe_at(80_000).await), [("lib", Newest::Deleted)]);
         pair.call(0, &["FUNCTION", "FLUSH"]).await;
-        pair.look(90_000).await;
+        pair.observe_at(90_000).await;
         assert!(pair.agreed.is_empty());
     }
 }

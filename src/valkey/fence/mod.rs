@@ -19,7 +19,7 @@ use connection::FenceConnection;
 pub use connection::{Permit, Renewal};
 
 /// Retry delay after a renewal failed or was not permitted.
-const RETRY: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Renewals run up to this much early, so that they are batched across clusters.
 const TICK: Duration = Duration::from_millis(125);
@@ -71,12 +71,12 @@ async fn renew(mut orders: watch::Receiver<Option<Renewal>>) {
         let order = orders.borrow_and_update().clone();
         let next = match order {
             None => None,
-            Some(renewal) if !(renewal.permit)() => Some(began + RETRY),
+            Some(renewal) if !(renewal.permit)() => Some(began + RETRY_DELAY),
             Some(renewal) => match connection.renew(&renewal).await {
                 Ok(()) => Some(began + Duration::from_millis(RENEWAL_MS)),
                 Err(why) => {
                     tracing::debug!(addr = %renewal.addr, %why, "failed to renew a fence");
-                    Some(began + RETRY)
+                    Some(began + RETRY_DELAY)
                 }
             },
         };

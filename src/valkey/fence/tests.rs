@@ -17,10 +17,10 @@ use crate::valkey::connection::ConnectOptions;
 use crate::valkey::protocol::Info;
 use crate::valkey::{Connection, Connector, FredConnector, commands};
 
-const OPEN: WriteCondition = WriteCondition { replicas: 0, lag_s: 10 };
+const UNFENCED: WriteCondition = WriteCondition { replicas: 0, lag_s: 10 };
 
 /// Long enough for an unrenewed fence to trip.
-const PAST_CLOSING: Duration = Duration::from_millis(CLOSES_AFTER_MS + 1000);
+const PAST_TRIP_TIME: Duration = Duration::from_millis(CLOSES_AFTER_MS + 1000);
 
 struct Node {
     server: Server,
@@ -43,9 +43,9 @@ impl Node {
         commands::info(self.admin.as_ref(), &["replication", "commandstats"]).await.unwrap()
     }
 
-    async fn is_closed(&self) -> bool {
+    async fn has_tripped(&self) -> bool {
         let settings = commands::config_get(self.admin.as_ref(), &["min-replicas-*"]).await.unwrap();
-        WriteCondition::in_settings(&settings) != Some(OPEN)
+        WriteCondition::in_settings(&settings) != Some(UNFENCED)
     }
 
     fn write(&mut self) -> Result<(), String> {
@@ -74,7 +74,7 @@ fn pod() -> PodUid {
 }
 
 fn fence() -> Fence {
-    Fence { open: OPEN, closed: OPEN.closed(1), expires_after_ms: None, replicated_slot: None }
+    Fence { open: UNFENCED, closed: UNFENCED.closed(1), expires_after_ms: None, replicated_slot: None }
 }
 
 fn always() -> Permit {
@@ -113,17 +113,17 @@ async fn on_each_version(test: impl AsyncFn(Node, Node)) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_renewed_fence_stays_open_when_the_primary_is_busy_and_when_the_operator_ends() {
+async fn stall_and_operator_exit_never_trip_fence() {
     on_each_version(async |mut primary, mut replica| {
         let fences = primary.arm(fence(), always()).await;
         replica.server.kill();
         primary.server.signal("STOP");
-        sleep(PAST_CLOSING).await;
+        sleep(PAST_TRIP_TIME).await;
         primary.server.signal("CONT");
-        sleep(PAST_CLOSING).await;
+        sleep(PAST_TRIP_TIME).await;
         drop(fences);
-        sleep(PAST_CLOSING).await;
-        assert!(!primary.is_closed().await);
+        sleep(PAST_TRIP_TIME).await;
+        assert!(!primary.has_tripped().await);
         assert_eq!(primary.write(), Ok(()));
     })
     .await;
@@ -131,13 +131,13 @@ async fn a_renewed_fence_stays_open_when_the_primary_is_busy_and_when_the_operat
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_closed_fence_stops_the_writes_only_while_the_replica_is_silent_too() {
+async fn tripped_fence_requires_responsive_replica() {
     on_each_version(async |mut primary, replica| {
         let holds_lease = Arc::new(AtomicBool::new(true));
         let permit = Arc::clone(&holds_lease);
         let _fences = primary.arm(fence(), Arc::new(move || permit.load(Ordering::Relaxed))).await;
         holds_lease.store(false, Ordering::Relaxed);
-        wait_until("the fence is closed", async || primary.is_closed().await).await;
+        wait_until("the fence is closed", async || primary.has_tripped().await).await;
         assert_eq!(primary.write(), Ok(()));
 
         replica.server.signal("STOP");
@@ -148,14 +148,14 @@ async fn a_closed_fence_stops_the_writes_only_while_the_replica_is_silent_too() 
         wait_until("writes go on", async || primary.write().is_ok()).await;
 
         holds_lease.store(true, Ordering::Relaxed);
-        wait_until("a late renewal opens the fence", async || !primary.is_closed().await).await;
+        wait_until("a late renewal opens the fence", async || !primary.has_tripped().await).await;
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_fence_that_only_bridges_the_node_timeout_opens_by_itself() {
+async fn expiring_fence_resets_itself() {
     on_each_version(async |primary, _replica| {
         let mut fences = primary.arm(Fence { expires_after_ms: Some(2000), ..fence() }, always()).await;
         fences.keep([(pod(), None)].into());
@@ -163,24 +163,24 @@ async fn a_fence_that_only_bridges_the_node_timeout_opens_by_itself() {
             primary.info().await.get("cmdstat_config|set").is_some_and(|s| s.starts_with("calls=2,"))
         };
         wait_until("the fence has closed and opened", has_run_both).await;
-        assert!(!primary.is_closed().await);
+        assert!(!primary.has_tripped().await);
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_replica_that_is_promoted_behind_its_fence_refuses_writes() {
+async fn fenced_replica_rejects_writes_after_promotion() {
     on_each_version(async |primary, mut replica| {
         let is_ok =
             async || replica.client.call(&["READONLY"]).and(replica.client.call(&["GET", "key"])).is_ok();
         wait_until("the replica serves", is_ok).await;
         let mut fences = replica.arm(Fence { replicated_slot: Some(7), ..fence() }, always()).await;
-        sleep(PAST_CLOSING).await;
-        assert!(!replica.is_closed().await);
+        sleep(PAST_TRIP_TIME).await;
+        assert!(!replica.has_tripped().await);
 
         fences.keep([(pod(), None)].into());
-        wait_until("the fence is closed", async || replica.is_closed().await).await;
+        wait_until("the fence is closed", async || replica.has_tripped().await).await;
         primary.server.signal("STOP");
         replica.client.call(&["CLUSTER", "FAILOVER", "TAKEOVER"]).unwrap();
         wait_until("writes fail", async || replica.write().is_err_and(|why| why.contains("NOREPLICAS")))

@@ -24,7 +24,7 @@ pub use task::Primary;
 
 /// How long a guard's failure is remembered. This exceeds or equals the maximum backoff for creating a
 /// Pod.
-const REMEMBERED: Duration = Duration::from_mins(10);
+const FAILURE_RETENTION: Duration = Duration::from_mins(10);
 
 /// Why a guard rejected an order.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,7 +51,7 @@ impl ForkGuards {
         let mut guards = lock(&self.0);
         guards.retain(|_, guard| {
             let (state, changed) = *lock(&guard.shared.state);
-            state.is_running || (state.failure.is_some() && changed.elapsed() < REMEMBERED)
+            state.is_running || (state.failure.is_some() && changed.elapsed() < FAILURE_RETENTION)
         });
         guards.iter().map(|(uid, guard)| (uid.clone(), guard.shared.current_state())).collect()
     }

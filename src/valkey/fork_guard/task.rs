@@ -23,7 +23,7 @@ use crate::valkey::{commands, pause};
 
 /// Reply timeout for a dead man's switch. It is long because timing out closes the connection, which
 /// disarms the switch.
-const SWITCH_REPLY: Duration = Duration::from_mins(1);
+const SWITCH_REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The primary to guard.
 pub struct Primary {
@@ -238,7 +238,7 @@ impl Task {
     async fn arm_switch(&self) -> Option<AbortOnDropHandle<()>> {
         let Primary { connector, addr, access, .. } = &self.primary;
         let mut access = access.clone();
-        access.limits.long_reply = SWITCH_REPLY;
+        access.limits.long_reply = SWITCH_REPLY_TIMEOUT;
         let node = connector.connect(*addr, &access).await;
         let node = node
             .inspect_err(|error| tracing::debug!(%addr, %error, "failed to arm the dead man's switch"))

@@ -21,7 +21,7 @@ fn code<T>(result: Result<T, ValkeyError>) -> &'static str {
 }
 
 #[tokio::test]
-async fn answers_of_every_kind_become_replies() {
+async fn converts_every_reply_type() {
     let server = TinyServer::start(answers(&[
         ("A", "_\r\n"),
         ("B", ":12\r\n"),
@@ -48,28 +48,28 @@ async fn answers_of_every_kind_become_replies() {
 }
 
 #[tokio::test]
-async fn a_burst_has_one_answer_for_each_command_also_when_some_are_refused() {
+async fn pipeline_returns_one_result_per_command() {
     let server =
         TinyServer::start(answers(&[("A", ":1\r\n"), ("B", "-LOADING wait\r\n"), ("C", "*1\r\n:3\r\n")]))
             .await;
     let node = connect(server.addr).await.unwrap();
-    let burst = [vec!["A"], vec!["B"], vec!["C"]];
+    let pipeline = [vec!["A"], vec!["B"], vec!["C"]];
     assert_eq!(
-        node.call_many(&burst).await,
+        node.call_many(&pipeline).await,
         [Ok(Reply::Int(1)), Err(ValkeyError::Loading), Ok(Reply::List(vec![Reply::Int(3)]))]
     );
-    assert_eq!(node.call_many(&burst[1..2]).await, [Err(ValkeyError::Loading)]);
-    assert_eq!(node.call_many(&burst[2..]).await, [Ok(Reply::List(vec![Reply::Int(3)]))]);
+    assert_eq!(node.call_many(&pipeline[1..2]).await, [Err(ValkeyError::Loading)]);
+    assert_eq!(node.call_many(&pipeline[2..]).await, [Ok(Reply::List(vec![Reply::Int(3)]))]);
     assert!(node.call_many(&[]).await.is_empty());
 }
 
 #[tokio::test]
-async fn unbound_port_is_refused_and_not_tried_until_the_limit() {
+async fn unbound_port_fails_fast() {
     assert_eq!(code(connect(unbound_port()).await), "Refused");
 }
 
 #[tokio::test]
-async fn wrong_credentials_are_distinguished_from_a_missing_reply() {
+async fn wrong_credentials_return_auth_error() {
     let refuse = |argv: &[String]| {
         (argv[0] == "HELLO")
             .then(|| "-WRONGPASS invalid username-password pair or user is disabled.\r\n".to_owned())
@@ -79,7 +79,7 @@ async fn wrong_credentials_are_distinguished_from_a_missing_reply() {
 }
 
 #[tokio::test]
-async fn a_silent_server_costs_the_limit_and_no_more() {
+async fn unresponsive_server_times_out() {
     let server = TinyServer::start(|_| Some(SILENCE.to_owned())).await;
     let begun = Instant::now();
     assert_eq!(code(connect(server.addr).await), "Timeout");
@@ -87,7 +87,7 @@ async fn a_silent_server_costs_the_limit_and_no_more() {
 }
 
 #[tokio::test]
-async fn a_silent_command_costs_the_limit_and_no_more() {
+async fn command_timeout_closes_connection() {
     let server = TinyServer::start(answers(&[("STOP", SILENCE)])).await;
     let node = connect(server.addr).await.unwrap();
     let begun = Instant::now();
@@ -108,7 +108,7 @@ async fn a_silent_command_costs_the_limit_and_no_more() {
 }
 
 #[tokio::test]
-async fn a_dead_connection_is_known_at_once_and_refuses_commands() {
+async fn closed_connection_fails_immediately() {
     let server = TinyServer::start(answers(&[("DIE", CLOSE)])).await;
     let node = connect(server.addr).await.unwrap();
     assert_eq!(code(node.call(&["DIE"]).await), "Reset");
@@ -118,7 +118,7 @@ async fn a_dead_connection_is_known_at_once_and_refuses_commands() {
 }
 
 #[tokio::test]
-async fn an_idle_connection_notices_the_end_of_the_server() {
+async fn idle_connection_detects_server_exit() {
     let server = TinyServer::start(|_| None).await;
     let node = connect(server.addr).await.unwrap();
     drop(server);
@@ -127,7 +127,7 @@ async fn an_idle_connection_notices_the_end_of_the_server() {
 }
 
 #[tokio::test]
-async fn dropped_connections_and_cancelled_connects_leave_no_socket() {
+async fn drop_and_cancellation_close_sockets() {
     let mut server = TinyServer::start(|_| None).await;
     let nodes = futures::future::join_all((0..50).map(|_| connect(server.addr))).await;
     let failed: Vec<_> = nodes.iter().filter_map(|n| n.as_ref().err()).collect();

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fence_is_armed_while_it_is_renewed_and_its_commands_wait() {
+    fn armed_requires_renewals_and_blocked_client() {
         let (mut log, start) = (ContactLog::default(), Instant::now());
         let mut is_armed = |second: u64, kills: u32, blocked: u32| {
             let info = format!(

@@ -24,11 +24,11 @@ use contact::ContactLog;
 
 /// Maximum concurrent connection attempts. This allows a thousand nodes per second without a spike at
 /// startup.
-const OPENING: usize = 64;
+const MAX_CONCURRENT_CONNECTS: usize = 64;
 
 /// Clusters first seen within the same window are polled as a batch. The window is short because a
 /// batch of a thousand nodes would delay failovers.
-const BATCH: Duration = Duration::from_millis(50);
+const BATCH_WINDOW: Duration = Duration::from_millis(50);
 
 /// Returns whether the current work should be abandoned for something more urgent.
 pub type Interrupt = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -39,12 +39,12 @@ pub struct HealthMonitors<C, M> {
     opening: Arc<Semaphore>,
     started: Instant,
     events: mpsc::UnboundedSender<Event<C, M>>,
-    kept: Mutex<BTreeMap<C, BTreeMap<M, Kept>>>,
+    handles: Mutex<BTreeMap<C, BTreeMap<M, MonitorHandle>>>,
     counts: Arc<Mutex<LinkCounts>>,
     losses: Arc<Mutex<BTreeMap<C, u64>>>,
 }
 
-struct Kept {
+struct MonitorHandle {
     first_tick: Instant,
     addr: SocketAddr,
     link: Arc<Mutex<Link>>,
@@ -80,7 +80,7 @@ impl State {
     }
 }
 
-impl Drop for Kept {
+impl Drop for MonitorHandle {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -105,25 +105,27 @@ where
     /// Creates an empty set of monitors. Every change is sent to `events`; a closed receiver is
     /// ignored.
     pub fn new(settings: LinkSettings, events: mpsc::UnboundedSender<Event<C, M>>) -> Self {
-        let opening = Arc::new(Semaphore::new(OPENING));
-        let (kept, counts, losses) = (Mutex::default(), Arc::default(), Arc::default());
-        Self { settings, opening, started: Instant::now(), events, kept, counts, losses }
+        let opening = Arc::new(Semaphore::new(MAX_CONCURRENT_CONNECTS));
+        let (handles, counts, losses) = (Mutex::default(), Arc::default(), Arc::default());
+        Self { settings, opening, started: Instant::now(), events, handles, counts, losses }
     }
 
     /// Reconciles the cluster's monitors with `members`: starts missing monitors, stops obsolete ones,
     /// and restarts any whose address changed. New credentials only apply on the next reconnect,
     /// because the node might reject a new connection.
-    pub fn keep(&self, cluster: &C, wanted: &[(M, SocketAddr)], access: &ConnectOptions) {
-        let mut all = lock(&self.kept);
+    pub fn keep(&self, cluster: &C, members: &[(M, SocketAddr)], access: &ConnectOptions) {
+        let mut all = lock(&self.handles);
         let links = all.entry(cluster.clone()).or_default();
-        links.retain(|member, kept| wanted.iter().any(|(m, addr)| m == member && *addr == kept.addr));
+        links.retain(|member, handle| members.iter().any(|(m, addr)| m == member && *addr == handle.addr));
         // A cluster's monitors stay in one batch, so that they notice a lost worker at the same time.
-        let first_tick =
-            links.values().next().map_or_else(|| last_tick(self.started, BATCH), |kept| kept.first_tick);
-        for (member, addr) in wanted {
+        let first_tick = links
+            .values()
+            .next()
+            .map_or_else(|| last_tick(self.started, BATCH_WINDOW), |handle| handle.first_tick);
+        for (member, addr) in members {
             let access = options_for_member(access, *addr);
-            if let Some(kept) = links.get(member) {
-                lock(&kept.link).access = access;
+            if let Some(handle) = links.get(member) {
+                lock(&handle.link).access = access;
             } else {
                 links.insert(member.clone(), self.start(cluster, member, *addr, access, first_tick));
             }
@@ -135,14 +137,14 @@ where
 
     /// Returns the connections to the members of this cluster.
     pub fn reserve(&self, cluster: &C) -> BTreeMap<SocketAddr, SharedConnection> {
-        let all = lock(&self.kept);
+        let all = lock(&self.handles);
         let monitors = all.get(cluster).into_iter().flat_map(BTreeMap::values);
-        monitors.filter_map(|kept| Some((kept.addr, lock(&kept.link).connection.clone()?))).collect()
+        monitors.filter_map(|handle| Some((handle.addr, lock(&handle.link).connection.clone()?))).collect()
     }
 
     /// Drops all monitors of a deleted cluster.
     pub fn forget(&self, cluster: &C) {
-        lock(&self.kept).remove(cluster);
+        lock(&self.handles).remove(cluster);
         lock(&self.losses).remove(cluster);
     }
 
@@ -162,18 +164,18 @@ where
 
     /// Whether the connection to this member is up.
     pub fn is_up(&self, cluster: &C, member: &M) -> bool {
-        lock(&self.kept)
+        lock(&self.handles)
             .get(cluster)
             .and_then(|links| links.get(member))
-            .is_some_and(|kept| lock(&kept.state).is_up())
+            .is_some_and(|handle| lock(&handle.state).is_up())
     }
 
     /// Returns the cluster's slow members. Returns none if at least half are slow, because the cause
     /// could then be the network or the operator itself.
     pub fn slow(&self, cluster: &C) -> BTreeSet<M> {
-        let all = lock(&self.kept);
+        let all = lock(&self.handles);
         let Some(links) = all.get(cluster) else { return BTreeSet::new() };
-        let slow = links.iter().filter(|(_, kept)| *lock(&kept.state) == State::Slow);
+        let slow = links.iter().filter(|(_, handle)| *lock(&handle.state) == State::Slow);
         let slow: BTreeSet<M> = slow.map(|(member, _)| member.clone()).collect();
         if 2 * slow.len() < links.len() { slow } else { BTreeSet::new() }
     }
@@ -181,36 +183,36 @@ where
     /// Returns the members whose hosts have stopped acknowledging TCP packets. Nodes that are merely
     /// busy are not included.
     pub fn unacknowledged(&self, cluster: &C) -> BTreeSet<M> {
-        let all = lock(&self.kept);
+        let all = lock(&self.handles);
         let links = all.get(cluster).into_iter().flatten();
-        let lost = links.filter(|(_, kept)| *lock(&kept.state) == State::Unacknowledged);
+        let lost = links.filter(|(_, handle)| *lock(&handle.state) == State::Unacknowledged);
         lost.map(|(member, _)| member.clone()).collect()
     }
 
     /// Returns a predicate that is true while any member not in `known` has a host that is not
     /// acknowledging packets.
     pub fn unacknowledged_beyond(&self, cluster: &C, known: &BTreeSet<M>) -> Interrupt {
-        let all = lock(&self.kept);
+        let all = lock(&self.handles);
         let others = all.get(cluster).into_iter().flatten().filter(|(member, _)| !known.contains(member));
-        let states: Vec<_> = others.map(|(_, kept)| Arc::clone(&kept.state)).collect();
+        let states: Vec<_> = others.map(|(_, handle)| Arc::clone(&handle.state)).collect();
         Arc::new(move || states.iter().any(|state| *lock(state) == State::Unacknowledged))
     }
 
     /// Returns the last monitored state of each disconnected member.
     pub fn last_contacts(&self, cluster: &C) -> BTreeMap<M, LastContact> {
-        let all = lock(&self.kept);
-        let lost = all.get(cluster).into_iter().flatten().filter(|(_, kept)| !lock(&kept.state).is_up());
-        lost.filter_map(|(member, kept)| Some((member.clone(), lock(&kept.contact).last?))).collect()
+        let all = lock(&self.handles);
+        let lost = all.get(cluster).into_iter().flatten().filter(|(_, handle)| !lock(&handle.state).is_up());
+        lost.filter_map(|(member, handle)| Some((member.clone(), lock(&handle.contact).last?))).collect()
     }
 
     /// Returns the current connection counts.
     pub fn counts(&self) -> LinkCounts {
-        let all = lock(&self.kept);
+        let all = lock(&self.handles);
         let links = || all.values().flat_map(BTreeMap::values);
         let lost = lock(&self.counts).lost.clone();
         LinkCounts {
             wanted: links().count(),
-            up: links().filter(|kept| lock(&kept.state).is_up()).count(),
+            up: links().filter(|handle| lock(&handle.state).is_up()).count(),
             lost,
         }
     }
@@ -222,7 +224,7 @@ where
         addr: SocketAddr,
         access: ConnectOptions,
         first_tick: Instant,
-    ) -> Kept {
+    ) -> MonitorHandle {
         let contact = Arc::<Mutex<ContactLog>>::default();
         let link = Arc::new(Mutex::new(Link { access, connection: None }));
         let monitor = HealthMonitor {
@@ -235,9 +237,10 @@ where
         };
         let state = Arc::new(Mutex::new(State::default()));
         let (cluster, member, events) = (cluster.clone(), member.clone(), self.events.clone());
-        let (counts, losses, now) = (Arc::clone(&self.counts), Arc::clone(&self.losses), Arc::clone(&state));
+        let (counts, losses, shared_state) =
+            (Arc::clone(&self.counts), Arc::clone(&self.losses), Arc::clone(&state));
         let report = move |change: Change| {
-            let mut state = lock(&now);
+            let mut state = lock(&shared_state);
             *state = state.after(&change);
             drop(state);
             if let Change::Lost(why) = &change {
@@ -250,7 +253,7 @@ where
             let _ = events.send(event);
         };
         let task = tokio::spawn(monitor.run(report)).abort_handle();
-        Kept { first_tick, addr, link, task, state, contact }
+        MonitorHandle { first_tick, addr, link, task, state, contact }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::valkey::{Connection, Reply, ValkeyError};
 
 type Events = mpsc::UnboundedReceiver<Event<&'static str, u8>>;
 
-fn links() -> (HealthMonitors<&'static str, u8>, Events) {
+fn monitors() -> (HealthMonitors<&'static str, u8>, Events) {
     let (sender, events) = mpsc::unbounded_channel();
     let settings = LinkSettings {
         interval: Duration::from_millis(50),
@@ -28,35 +28,35 @@ async fn next(events: &mut Events) -> Event<&'static str, u8> {
 }
 
 #[tokio::test]
-async fn the_end_of_a_process_is_known_without_a_ping_and_its_return_too() {
+async fn detects_exit_and_restart_without_polling() {
     let (sender, mut events) = mpsc::unbounded_channel();
     let never = Duration::from_hours(1);
     let settings = LinkSettings { interval: never, heartbeat: never, ..LinkSettings::default() };
-    let links = HealthMonitors::new(settings, sender);
+    let monitors = HealthMonitors::new(settings, sender);
     let server = TinyServer::start(|_| None).await;
     let addr = server.addr;
-    links.keep(&"a", &[(1, addr)], &access());
+    monitors.keep(&"a", &[(1, addr)], &access());
     let up = next(&mut events).await;
     assert_eq!((up.cluster, up.member, up.change), ("a", 1, Change::Up));
-    assert!(links.is_up(&"a", &1));
-    let (lost_here, lost_elsewhere) = (links.lost_since(&"a"), links.lost_since(&"b"));
+    assert!(monitors.is_up(&"a", &1));
+    let (lost_here, lost_elsewhere) = (monitors.lost_since(&"a"), monitors.lost_since(&"b"));
     assert!(!lost_here());
 
     drop(server);
     let lost = next(&mut events).await;
     assert_eq!(lost.change, Change::Lost(ValkeyError::Reset));
-    let counts = links.counts();
+    let counts = monitors.counts();
     assert_eq!((counts.wanted, counts.up, counts.lost), (1, 0, BTreeMap::from([("Reset", 1)])));
-    assert!(lost_here() && !lost_elsewhere() && !links.lost_since(&"a")());
+    assert!(lost_here() && !lost_elsewhere() && !monitors.lost_since(&"a")());
 
     let _again = TinyServer::start_at(addr, |_| None).await;
     assert_eq!(next(&mut events).await.change, Change::Up);
-    assert_eq!(links.counts().up, 1);
+    assert_eq!(monitors.counts().up, 1);
 }
 
 #[tokio::test]
-async fn a_node_that_stops_answering_is_lost_after_the_time_out() {
-    let (links, mut events) = links();
+async fn unresponsive_node_is_lost_after_timeout() {
+    let (monitors, mut events) = monitors();
     let mute = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let script = {
         let mute = Arc::clone(&mute);
@@ -66,30 +66,30 @@ async fn a_node_that_stops_answering_is_lost_after_the_time_out() {
         }
     };
     let server = TinyServer::start(script).await;
-    links.keep(&"a", &[(1, server.addr)], &access());
+    monitors.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     mute.store(true, std::sync::atomic::Ordering::SeqCst);
     let stuck = Instant::now();
     let lost = next(&mut events).await;
     assert_eq!(lost.change, Change::Lost(ValkeyError::Timeout));
-    assert!(links.unacknowledged(&"a").is_empty(), "its kernel has acknowledged the command");
+    assert!(monitors.unacknowledged(&"a").is_empty(), "its kernel has acknowledged the command");
     let after = lost.at - stuck;
     assert!(after >= Duration::from_millis(150) && after < Duration::from_secs(1), "{after:?}");
 }
 
 #[tokio::test]
-async fn a_primary_with_a_replica_gets_heartbeats() {
+async fn primary_with_replica_gets_heartbeats() {
     let (sender, _events) = mpsc::unbounded_channel();
     let (interval, heartbeat) = (Duration::from_millis(500), Duration::from_millis(1));
     let settings = LinkSettings { interval, heartbeat, ..LinkSettings::default() };
-    let links = HealthMonitors::new(settings, sender);
+    let monitors = HealthMonitors::new(settings, sender);
     let (commands, mut received) = mpsc::unbounded_channel();
     let primary = move |argv: &[String]| {
         let _ = commands.send(argv[0].clone());
         is_poll(argv).then(|| bulk("slave0:ip=10.0.0.2,state=online\r\n"))
     };
     let server = TinyServer::start(primary).await;
-    links.keep(&"a", &[(1, server.addr)], &access());
+    monitors.keep(&"a", &[(1, server.addr)], &access());
     let three_pings_in_a_row = async {
         let mut pings = 0;
         while pings < 3 {
@@ -100,59 +100,59 @@ async fn a_primary_with_a_replica_gets_heartbeats() {
 }
 
 #[test]
-fn a_host_counts_as_lost_until_it_is_connected_again() {
+fn host_stays_lost_until_reconnected() {
     let lost = State::Up.after(&Change::Lost(ValkeyError::Unreachable));
     assert!(lost == State::Unacknowledged && !lost.is_up());
     assert!(lost.after(&Change::Up).is_up());
 }
 
 #[tokio::test]
-async fn a_server_that_is_loading_is_there() {
-    let (links, mut events) = links();
+async fn loading_server_counts_as_up() {
+    let (monitors, mut events) = monitors();
     let loading = |argv: &[String]| is_poll(argv).then(|| "-LOADING wait\r\n".to_owned());
     let server = TinyServer::start(loading).await;
-    links.keep(&"a", &[(1, server.addr)], &access());
+    monitors.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     // Wait for several polling intervals.
     tokio::time::sleep(Duration::from_millis(300)).await;
-    assert!(links.is_up(&"a", &1) && events.try_recv().is_err());
+    assert!(monitors.is_up(&"a", &1) && events.try_recv().is_err());
 }
 
 #[tokio::test]
-async fn wanted_links_are_kept_untouched_and_others_closed() {
-    let (links, mut events) = links();
+async fn closes_only_obsolete_connections() {
+    let (monitors, mut events) = monitors();
     let (mut one, mut two) = (TinyServer::start(|_| None).await, TinyServer::start(|_| None).await);
-    links.keep(&"a", &[(1, one.addr), (2, two.addr)], &access());
-    links.keep(&"b", &[(1, two.addr)], &access());
+    monitors.keep(&"a", &[(1, one.addr), (2, two.addr)], &access());
+    monitors.keep(&"b", &[(1, two.addr)], &access());
     for _ in 0..3 {
         assert_eq!(next(&mut events).await.change, Change::Up);
     }
-    links.keep(&"a", &[(1, one.addr)], &access());
+    monitors.keep(&"a", &[(1, one.addr)], &access());
     two.until_open(1).await;
     one.until_open(1).await;
-    assert!(links.is_up(&"a", &1) && !links.is_up(&"a", &2));
+    assert!(monitors.is_up(&"a", &1) && !monitors.is_up(&"a", &2));
 
     // A new address causes a reconnect, but new credentials do not.
-    links.keep(&"a", &[(1, two.addr)], &access());
+    monitors.keep(&"a", &[(1, two.addr)], &access());
     assert_eq!(next(&mut events).await.member, 1);
     one.until_open(0).await;
     let other = ConnectOptions { password: Some("new".to_owned()), ..access() };
-    links.keep(&"a", &[(1, two.addr)], &other);
-    assert!(links.is_up(&"a", &1));
+    monitors.keep(&"a", &[(1, two.addr)], &other);
+    assert!(monitors.is_up(&"a", &1));
 
-    links.forget(&"a");
-    links.keep(&"b", &[], &access());
+    monitors.forget(&"a");
+    monitors.keep(&"b", &[], &access());
     two.until_open(0).await;
-    assert_eq!(links.counts().wanted, 0);
+    assert_eq!(monitors.counts().wanted, 0);
     assert!(events.try_recv().is_err(), "a link that is dropped on purpose is not a loss");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn one_slow_node_is_reported_and_none_where_half_are_slow() {
+async fn reports_only_slow_minority() {
     let (sender, mut events) = mpsc::unbounded_channel();
     let (interval, slow) = (Duration::from_millis(20), Duration::from_millis(100));
     let settings = LinkSettings { interval, slow, ..LinkSettings::default() };
-    let links = HealthMonitors::new(settings, sender);
+    let monitors = HealthMonitors::new(settings, sender);
     let late = |argv: &[String]| {
         if is_poll(argv) {
             std::thread::sleep(Duration::from_millis(150));
@@ -161,24 +161,24 @@ async fn one_slow_node_is_reported_and_none_where_half_are_slow() {
     };
     let servers = [TinyServer::start(late).await, TinyServer::start(|_| None).await];
     let third = TinyServer::start(|_| None).await;
-    links.keep(&"a", &[(1, servers[0].addr), (2, servers[1].addr), (3, third.addr)], &access());
+    monitors.keep(&"a", &[(1, servers[0].addr), (2, servers[1].addr), (3, third.addr)], &access());
     for _ in 0..3 {
         assert_eq!(next(&mut events).await.change, Change::Up);
     }
     let event = next(&mut events).await;
     assert_eq!((event.member, event.change), (1, Change::Slow(true)));
-    assert_eq!(links.slow(&"a"), BTreeSet::from([1]));
-    assert!(links.is_up(&"a", &1), "it answers");
-    links.keep(&"a", &[(1, servers[0].addr), (2, servers[1].addr)], &access());
-    assert!(links.slow(&"a").is_empty(), "half of them");
-    assert!(links.slow(&"b").is_empty(), "there are none");
+    assert_eq!(monitors.slow(&"a"), BTreeSet::from([1]));
+    assert!(monitors.is_up(&"a", &1), "it answers");
+    monitors.keep(&"a", &[(1, servers[0].addr), (2, servers[1].addr)], &access());
+    assert!(monitors.slow(&"a").is_empty(), "half of them");
+    assert!(monitors.slow(&"b").is_empty(), "there are none");
 }
 
 #[tokio::test]
-async fn a_replica_that_waits_for_a_fork_is_reported_once() {
-    let (links, mut events) = links();
-    let asked = Arc::new(tokio::sync::Semaphore::new(0));
-    let count = Arc::clone(&asked);
+async fn reports_waiting_sync_once() {
+    let (monitors, mut events) = monitors();
+    let polls = Arc::new(tokio::sync::Semaphore::new(0));
+    let count = Arc::clone(&polls);
     let waits = move |argv: &[String]| {
         is_poll(argv).then(|| {
             count.add_permits(1);
@@ -186,16 +186,16 @@ async fn a_replica_that_waits_for_a_fork_is_reported_once() {
         })
     };
     let server = TinyServer::start(waits).await;
-    links.keep(&"a", &[(1, server.addr)], &access());
+    monitors.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     assert_eq!(next(&mut events).await.change, Change::Unsettled);
-    let _three_replies = asked.acquire_many(3).await.unwrap();
+    let _three_replies = polls.acquire_many(3).await.unwrap();
     assert!(events.try_recv().is_err());
 }
 
 #[tokio::test]
-async fn a_command_by_hand_is_reported() {
-    let (links, mut events) = links();
+async fn reports_command_run_by_hand() {
+    let (monitors, mut events) = monitors();
     let replies = std::sync::atomic::AtomicUsize::new(0);
     let changes = move |argv: &[String]| {
         is_poll(argv).then(|| {
@@ -204,19 +204,19 @@ async fn a_command_by_hand_is_reported() {
         })
     };
     let server = TinyServer::start(changes).await;
-    links.keep(&"a", &[(1, server.addr)], &access());
+    monitors.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     assert_eq!(next(&mut events).await.change, Change::Unsettled);
 }
 
 #[tokio::test]
 async fn shared_connection_keeps_replies_in_order() {
-    let (links, mut events) = links();
+    let (monitors, mut events) = monitors();
     let server =
         TinyServer::start(answers(&[("A", ":1\r\n"), ("B", "-BUSY script\r\n"), ("STOP", SILENCE)])).await;
-    links.keep(&"a", &[(1, server.addr)], &access());
+    monitors.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
-    let shared = links.reserve(&"a").remove(&server.addr).unwrap();
+    let shared = monitors.reserve(&"a").remove(&server.addr).unwrap();
     // A command that is cancelled while it is queued must not be sent.
     assert!(futures::poll!(shared.call(&["STOP"])).is_pending());
     assert_eq!(shared.call_many(&[vec!["B"], vec!["A"]]).await, [Err(ValkeyError::Busy), Ok(Reply::Int(1))]);
@@ -228,10 +228,10 @@ async fn shared_connection_keeps_replies_in_order() {
 
 #[tokio::test]
 async fn logs_in_with_previous_password() {
-    let (links, mut events) = links();
+    let (monitors, mut events) = monitors();
     let server =
         TinyServer::start(|argv| argv.contains(&"new".into()).then(|| "-WRONGPASS no\r\n".into())).await;
     let rotating = ConnectOptions { password: Some("new".into()), former: Some("old".into()), ..access() };
-    links.keep(&"a", &[(1, server.addr)], &rotating);
+    monitors.keep(&"a", &[(1, server.addr)], &rotating);
     assert_eq!(next(&mut events).await.change, Change::Up);
 }

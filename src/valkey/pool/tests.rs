@@ -8,7 +8,7 @@ use crate::valkey::FredConnector;
 use crate::valkey::testing::{SILENCE, TinyServer, access};
 
 /// Returns a server that counts connections by their `HELLO` commands.
-async fn counted() -> (TinyServer, Arc<AtomicUsize>) {
+async fn counting_server() -> (TinyServer, Arc<AtomicUsize>) {
     let opened = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&opened);
     let server = TinyServer::start(move |argv| {
@@ -21,78 +21,78 @@ async fn counted() -> (TinyServer, Arc<AtomicUsize>) {
     (server, opened)
 }
 
-async fn ask(
-    kept: &ConnectionPool,
+async fn call_pooled(
+    pool: &ConnectionPool,
     addr: SocketAddr,
     access: &ConnectOptions,
     word: &str,
 ) -> Result<Reply, ValkeyError> {
-    kept.connector(&FredConnector).connect(addr, access).await?.call(&[word]).await
+    pool.connector(&FredConnector).connect(addr, access).await?.call(&[word]).await
 }
 
 #[tokio::test]
-async fn a_connection_without_a_fault_is_used_again() {
-    let (server, opened) = counted().await;
-    let kept = ConnectionPool::default();
+async fn reuses_healthy_connections() {
+    let (server, opened) = counting_server().await;
+    let pool = ConnectionPool::default();
     for _ in 0..3 {
-        ask(&kept, server.addr, &access(), "PING").await.unwrap();
-        assert_eq!((kept.len(), opened.load(Ordering::Relaxed)), (1, 1));
+        call_pooled(&pool, server.addr, &access(), "PING").await.unwrap();
+        assert_eq!((pool.len(), opened.load(Ordering::Relaxed)), (1, 1));
     }
     // An error reply does not evict the connection.
-    ask(&kept, server.addr, &access(), "WHAT").await.unwrap_err();
-    assert_eq!(kept.len(), 1);
+    call_pooled(&pool, server.addr, &access(), "WHAT").await.unwrap_err();
+    assert_eq!(pool.len(), 1);
     // Two concurrent connections both return to the pool.
-    let keeping = kept.connector(&FredConnector);
+    let pooled = pool.connector(&FredConnector);
     let access = access();
-    let first = keeping.connect(server.addr, &access).await.unwrap();
-    let second = keeping.connect(server.addr, &access).await.unwrap();
+    let first = pooled.connect(server.addr, &access).await.unwrap();
+    let second = pooled.connect(server.addr, &access).await.unwrap();
     assert!(first.call(&["PING"]).await.is_ok() && second.call(&["PING"]).await.is_ok());
     drop((first, second));
-    assert_eq!((kept.len(), opened.load(Ordering::Relaxed)), (2, 2));
-    ask(&kept, server.addr, &access, "PING").await.unwrap();
-    assert_eq!((kept.len(), opened.load(Ordering::Relaxed)), (2, 2));
+    assert_eq!((pool.len(), opened.load(Ordering::Relaxed)), (2, 2));
+    call_pooled(&pool, server.addr, &access, "PING").await.unwrap();
+    assert_eq!((pool.len(), opened.load(Ordering::Relaxed)), (2, 2));
 }
 
 #[tokio::test]
-async fn other_credentials_and_other_pods_drop_it() {
-    let (mut server, opened) = counted().await;
-    let kept = ConnectionPool::default();
-    ask(&kept, server.addr, &access(), "PING").await.unwrap();
-    let patient = ConnectOptions {
+async fn evicts_on_new_credentials_or_removed_pod() {
+    let (mut server, opened) = counting_server().await;
+    let pool = ConnectionPool::default();
+    call_pooled(&pool, server.addr, &access(), "PING").await.unwrap();
+    let long_timeout = ConnectOptions {
         limits: CommandTimeouts { connect: std::time::Duration::from_secs(9), ..access().limits },
         ..access()
     };
-    ask(&kept, server.addr, &patient, "PING").await.unwrap();
+    call_pooled(&pool, server.addr, &long_timeout, "PING").await.unwrap();
     assert_eq!(
         opened.load(Ordering::Relaxed),
         1,
         "how long a connection may take is no matter of one that is open"
     );
     let former = ConnectOptions { former: Some("before".to_owned()), ..access() };
-    ask(&kept, server.addr, &former, "PING").await.unwrap();
-    assert_eq!((kept.len(), opened.load(Ordering::Relaxed)), (1, 2));
+    call_pooled(&pool, server.addr, &former, "PING").await.unwrap();
+    assert_eq!((pool.len(), opened.load(Ordering::Relaxed)), (1, 2));
     server.until_open(1).await;
-    kept.retain(&BTreeSet::from([server.addr]));
-    assert_eq!(kept.len(), 1);
-    kept.retain(&BTreeSet::new());
-    assert!(kept.is_empty());
+    pool.retain(&BTreeSet::from([server.addr]));
+    assert_eq!(pool.len(), 1);
+    pool.retain(&BTreeSet::new());
+    assert!(pool.is_empty());
     server.until_open(0).await;
 }
 
 #[tokio::test]
-async fn one_that_failed_or_was_closed_is_not_kept() {
-    let (mut server, opened) = counted().await;
-    let kept = ConnectionPool::default();
-    assert_eq!(ask(&kept, server.addr, &access(), "STUCK").await, Err(ValkeyError::Timeout));
-    assert!(kept.is_empty());
-    ask(&kept, server.addr, &access(), "PING").await.unwrap();
-    assert_eq!((kept.len(), opened.load(Ordering::Relaxed)), (1, 2));
+async fn evicts_failed_and_closed_connections() {
+    let (mut server, opened) = counting_server().await;
+    let pool = ConnectionPool::default();
+    assert_eq!(call_pooled(&pool, server.addr, &access(), "STUCK").await, Err(ValkeyError::Timeout));
+    assert!(pool.is_empty());
+    call_pooled(&pool, server.addr, &access(), "PING").await.unwrap();
+    assert_eq!((pool.len(), opened.load(Ordering::Relaxed)), (1, 2));
     server.until_open(1).await;
     let addr = server.addr;
     drop(server);
     let answer = tokio::time::timeout(std::time::Duration::from_secs(5), async {
         loop {
-            match ask(&kept, addr, &access(), "PING").await {
+            match call_pooled(&pool, addr, &access(), "PING").await {
                 // The connection was reused just before its closure was detected.
                 Err(ValkeyError::Reset) | Ok(_) => tokio::task::yield_now().await,
                 answer => return answer,
@@ -100,5 +100,5 @@ async fn one_that_failed_or_was_closed_is_not_kept() {
         }
     });
     assert_eq!(answer.await.unwrap(), Err(ValkeyError::Refused));
-    assert!(kept.is_empty());
+    assert!(pool.is_empty());
 }

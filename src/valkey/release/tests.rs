@@ -96,38 +96,46 @@ impl Guard {
 async fn relay_until_killed(listener: TcpListener, server: &Server, segments: Arc<AtomicI64>) {
     let mut links = JoinSet::new();
     for _ in 0..3 {
-        let (near, _) = listener.accept().await.unwrap();
-        links.spawn(forward(near, TcpStream::connect(server.addr()).await.unwrap(), Arc::clone(&segments)));
+        let (downstream, _) = listener.accept().await.unwrap();
+        links.spawn(forward(
+            downstream,
+            TcpStream::connect(server.addr()).await.unwrap(),
+            Arc::clone(&segments),
+        ));
     }
-    let (mut far, last) = links.join_next().await.unwrap().unwrap();
+    let (mut upstream, last) = links.join_next().await.unwrap().unwrap();
     server.signal("STOP");
-    far.write_all(&last).await.unwrap();
-    drop(far);
+    upstream.write_all(&last).await.unwrap();
+    drop(upstream);
     links.shutdown().await;
     server.signal("CONT");
 }
 
 /// Proxies one connection until the countdown ends. Returns the server-side socket and the final,
 /// unsent segment.
-async fn forward(mut near: TcpStream, mut far: TcpStream, segments: Arc<AtomicI64>) -> (TcpStream, Vec<u8>) {
-    near.set_nodelay(true).and(far.set_nodelay(true)).unwrap();
+async fn forward(
+    mut downstream: TcpStream,
+    mut upstream: TcpStream,
+    segments: Arc<AtomicI64>,
+) -> (TcpStream, Vec<u8>) {
+    downstream.set_nodelay(true).and(upstream.set_nodelay(true)).unwrap();
     loop {
         let (mut request, mut reply) = (Vec::with_capacity(4096), Vec::with_capacity(4096));
         tokio::select! {
-            _ = near.read_buf(&mut request) => {
+            _ = downstream.read_buf(&mut request) => {
                 if segments.fetch_sub(1, Ordering::Relaxed) <= 1 {
-                    return (far, request);
+                    return (upstream, request);
                 }
-                far.write_all(&request).await.unwrap();
+                upstream.write_all(&request).await.unwrap();
             }
-            _ = far.read_buf(&mut reply) => near.write_all(&reply).await.unwrap(),
+            _ = upstream.read_buf(&mut reply) => downstream.write_all(&reply).await.unwrap(),
         }
     }
 }
 
 #[tokio::test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn writers_stay_paused_wherever_a_release_is_killed_on_real_servers() {
+async fn interrupted_release_keeps_pause_on_real_servers() {
     for program in real_programs() {
         let node = Node::start(&program).await;
         for last_segment in 1.. {
@@ -160,7 +168,7 @@ async fn writers_stay_paused_wherever_a_release_is_killed_on_real_servers() {
 
 #[tokio::test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn each_release_executes_one_write_also_for_a_user_of_an_earlier_release_on_real_servers() {
+async fn releases_writes_with_old_acl_on_real_servers() {
     for program in real_programs() {
         let node = Node::start(&program).await;
         node.call(&["ACL", "SETUSER", OPERATOR_USER, "-client|unblock"]).await;
@@ -175,7 +183,7 @@ async fn each_release_executes_one_write_also_for_a_user_of_an_earlier_release_o
 
 #[tokio::test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn writers_stay_paused_after_a_release_during_a_hand_over_on_real_servers() {
+async fn release_during_failover_keeps_pause_on_real_servers() {
     for program in real_programs() {
         let node = Node::start(&program).await;
         // This replica acknowledges nothing, so the failover lasts until it is aborted.
@@ -195,7 +203,7 @@ async fn writers_stay_paused_after_a_release_during_a_hand_over_on_real_servers(
 
 #[tokio::test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_release_shortens_the_pause_of_a_node_that_refuses_writes_on_real_servers() {
+async fn shortens_pause_despite_noreplicas_on_real_servers() {
     for program in real_programs() {
         let node = Node::start(&program).await;
         node.call(&["CONFIG", "SET", "min-replicas-to-write", "1"]).await;
@@ -208,7 +216,7 @@ async fn a_release_shortens_the_pause_of_a_node_that_refuses_writes_on_real_serv
 
 #[tokio::test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_release_returns_on_a_node_that_has_become_a_replica_on_real_servers() {
+async fn release_succeeds_after_demotion_on_real_servers() {
     for program in real_programs() {
         let (node, primary) = (Node::start(&program).await, Node::start(&program).await);
         let mut guard = Guard::connect(node.server.addr()).await;

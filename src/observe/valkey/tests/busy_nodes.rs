@@ -26,7 +26,7 @@ fn credentials() -> Credentials {
     Credentials::new("operator00000000", "replication00000", "exporter00000000")
 }
 
-async fn look(server: &Server) -> Observed<NodeReport> {
+async fn observe_server(server: &Server) -> Observed<NodeReport> {
     let (username, password) = (Some(OPERATOR_USER.to_owned()), Some(credentials().operator));
     let access = ConnectOptions { username, password, ..ConnectOptions::default() };
     let probe = Probe { uid: PodUid::new("u"), addr: server.addr(), silent: false };
@@ -34,13 +34,13 @@ async fn look(server: &Server) -> Observed<NodeReport> {
     seen.remove(&PodUid::new("u")).unwrap()
 }
 
-/// Polls the node until its report satisfies `wanted`. Panics on any failure other than a timeout or a
+/// Polls the node until its report satisfies `condition`. Panics on any failure other than a timeout or a
 /// refused connection.
-async fn until(server: &Server, what: &str, wanted: impl Fn(&NodeReport) -> bool) -> NodeReport {
+async fn wait_until(server: &Server, what: &str, condition: impl Fn(&NodeReport) -> bool) -> NodeReport {
     let begun = Instant::now();
     loop {
-        match look(server).await {
-            Observed::Reported(report) if wanted(&report) => return report,
+        match observe_server(server).await {
+            Observed::Reported(report) if condition(&report) => return report,
             Observed::Reported(_) | Observed::Unreachable(ProbeFailure::Timeout | ProbeFailure::Refused) => {}
             other => panic!("{what}: {other:?}"),
         }
@@ -55,12 +55,12 @@ async fn client(server: &Server) -> Box<dyn Connection> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn a_dump_by_the_socket_and_a_load_hide_no_report_on_real_servers() {
+async fn observes_dumping_and_loading_nodes_on_real_servers() {
     for program in real_programs() {
         let mut subnet = Subnet::claim(PORT);
         let socket = ["--unixsocket", "socket", "--repl-diskless-sync-delay", "60"];
         let dumped = start_server(&program, &mut subnet, &credentials(), &socket);
-        until(&dumped, "it starts", |_| true).await;
+        wait_until(&dumped, "it starts", |_| true).await;
         // The first command of `valkey-cli -s SOCKET --rdb FILE`.
         let mut dump = UnixStream::connect(dumped.dir().join("socket")).await.unwrap();
         dump.write_all(b"SYNC\r\n").await.unwrap();
@@ -69,25 +69,26 @@ async fn a_dump_by_the_socket_and_a_load_hide_no_report_on_real_servers() {
         while !admin.call(&["INFO", "replication"]).await.unwrap().text().unwrap().contains("slave0:") {
             assert!(begun.elapsed() < Duration::from_secs(5), "the client is not listed");
         }
-        assert!(until(&dumped, "it is read", |_| true).await.online_replicas.is_empty());
+        assert!(wait_until(&dumped, "it is read", |_| true).await.online_replicas.is_empty());
 
         let primary = start_server(&program, &mut subnet, &credentials(), &[]);
         let replica = start_server(&program, &mut subnet, &credentials(), &SLOW);
-        let id = until(&primary, "the primary starts", |_| true).await.id;
-        until(&replica, "the replica starts", |_| true).await;
-        let (leads, follows) = (client(&primary).await, client(&replica).await);
-        leads.call(&["ACL", "SETUSER", REPLICATION_USER, "on"]).await.unwrap();
-        leads.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await.unwrap().ok().unwrap();
-        until(&primary, "the primary serves", |n| n.state_ok).await;
+        let id = wait_until(&primary, "the primary starts", |_| true).await.id;
+        wait_until(&replica, "the replica starts", |_| true).await;
+        let (primary_client, replica_client) = (client(&primary).await, client(&replica).await);
+        primary_client.call(&["ACL", "SETUSER", REPLICATION_USER, "on"]).await.unwrap();
+        primary_client.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await.unwrap().ok().unwrap();
+        wait_until(&primary, "the primary serves", |n| n.state_ok).await;
         let names: Vec<String> = (0..KEYS).map(|n| format!("k{n}")).collect();
-        let burst: Vec<Vec<&str>> = names.iter().map(|n| vec!["SET", n, "a value of some length"]).collect();
-        assert!(leads.call_many(&burst).await.iter().all(Result::is_ok));
+        let pipeline: Vec<Vec<&str>> =
+            names.iter().map(|n| vec!["SET", n, "a value of some length"]).collect();
+        assert!(primary_client.call_many(&pipeline).await.iter().all(Result::is_ok));
         let (ip, bus) = (primary.ip.to_string(), REAL_PORTS.bus.to_string());
         let port = REAL_PORTS.client.to_string();
-        follows.call(&["CLUSTER", "MEET", &ip, &port, &bus]).await.unwrap().ok().unwrap();
-        until(&replica, "they know each other", |n| n.peers.contains_key(&id)).await;
-        follows.call(&["CLUSTER", "REPLICATE", id.as_str()]).await.unwrap().ok().unwrap();
-        until(&replica, "it says that it loads", |n| n.loading).await;
+        replica_client.call(&["CLUSTER", "MEET", &ip, &port, &bus]).await.unwrap().ok().unwrap();
+        wait_until(&replica, "they know each other", |n| n.peers.contains_key(&id)).await;
+        replica_client.call(&["CLUSTER", "REPLICATE", id.as_str()]).await.unwrap().ok().unwrap();
+        wait_until(&replica, "it says that it loads", |n| n.loading).await;
     }
 }
 
@@ -103,24 +104,27 @@ fn start_on_ipv6(program: &str) -> (Server, u16) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn nodes_at_ipv6_addresses_are_met_and_followed_on_real_servers() {
+async fn replicates_over_ipv6_on_real_servers() {
     for program in real_programs() {
         let ((primary, bus), (replica, _)) = (start_on_ipv6(&program), start_on_ipv6(&program));
-        let id = until(&primary, "the primary starts", |_| true).await.id;
-        let other = until(&replica, "the replica starts", |_| true).await.id;
-        let (leads, follows) = (client(&primary).await, client(&replica).await);
-        leads.call(&["ACL", "SETUSER", REPLICATION_USER, "on"]).await.unwrap();
-        leads.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await.unwrap().ok().unwrap();
-        commands::cluster_meet(follows.as_ref(), primary.ip, primary.addr().port(), bus).await.unwrap();
-        let known = until(&replica, "they know each other", |n| n.peers.contains_key(&id)).await;
+        let id = wait_until(&primary, "the primary starts", |_| true).await.id;
+        let other = wait_until(&replica, "the replica starts", |_| true).await.id;
+        let (primary_client, replica_client) = (client(&primary).await, client(&replica).await);
+        primary_client.call(&["ACL", "SETUSER", REPLICATION_USER, "on"]).await.unwrap();
+        primary_client.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await.unwrap().ok().unwrap();
+        commands::cluster_meet(replica_client.as_ref(), primary.ip, primary.addr().port(), bus)
+            .await
+            .unwrap();
+        let known = wait_until(&replica, "they know each other", |n| n.peers.contains_key(&id)).await;
         assert_eq!(known.peers.get(&id).unwrap().ip, Some(primary.ip));
-        commands::cluster_replicate(follows.as_ref(), &id).await.unwrap();
+        commands::cluster_replicate(replica_client.as_ref(), &id).await.unwrap();
         let in_sync = |n: &NodeReport| matches!(n.role, Role::Replica { link, .. } if link.in_sync());
-        until(&replica, "the replica is in sync", in_sync).await;
+        wait_until(&replica, "the replica is in sync", in_sync).await;
         let listed = |n: &NodeReport| n.peers.get(&other).is_some_and(|p| p.replica_of.as_ref() == Some(&id));
-        let whole = until(&primary, "the primary lists it", |n| listed(n) && !n.online_replicas.is_empty());
-        assert_eq!(whole.await.online_replicas, [replica.ip].into());
-        let info = follows.call(&["INFO", "replication"]).await.unwrap();
+        let synced =
+            wait_until(&primary, "the primary lists it", |n| listed(n) && !n.online_replicas.is_empty());
+        assert_eq!(synced.await.online_replicas, [replica.ip].into());
+        let info = replica_client.call(&["INFO", "replication"]).await.unwrap();
         let replication = Info::parse(info.text().unwrap()).unwrap().replication().unwrap();
         assert!(
             matches!(&replication, Replication::Replica { host, .. } if host.parse() == Ok(primary.ip)),

@@ -63,32 +63,34 @@ static NESTED: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
 });
 
 #[test]
-fn lists_within_lists_do_not_end_the_process() {
+fn survives_deeply_nested_lists() {
     // Shutting down the runtime drops the nested lists recursively on the calling thread, so it needs
     // the large stack too.
-    let room = std::thread::Builder::new().stack_size(crate::valkey::STACK);
-    room.spawn(nested_lists_are_read).unwrap().join().unwrap();
+    let builder = std::thread::Builder::new().stack_size(crate::valkey::STACK);
+    builder.spawn(read_nested_lists).unwrap().join().unwrap();
 }
 
-fn nested_lists_are_read() {
+fn read_nested_lists() {
     // Use the same threads and stack size as the operator, so that other threads keep running while one
     // parses the lists.
-    let threads = tokio::runtime::Builder::new_multi_thread()
+    let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(4)
         .thread_stack_size(crate::valkey::STACK)
         .enable_all()
         .build()
         .unwrap();
-    let lies: Vec<BadReply> =
+    let bad_replies: Vec<BadReply> =
         NESTED.iter().map(|nested| ("lists within lists", nested.as_slice(), false)).collect();
-    threads
-        .block_on(threads.spawn(async move { affect_no_other_report(&lies, Duration::from_secs(2)).await }))
+    runtime
+        .block_on(runtime.spawn(async move {
+            assert_other_reports_unaffected(&bad_replies, Duration::from_secs(2)).await
+        }))
         .unwrap();
 }
 
 #[tokio::test]
-async fn a_malformed_reply_does_not_affect_other_reports() {
-    let lies: &[BadReply] = &[
+async fn isolates_malformed_replies() {
+    let bad_replies: &[BadReply] = &[
         ("a text without end", b"$9223372036854775807\r\n", true),
         ("a line without end", b"+", true),
         ("a list of everything", b"*9223372036854775807\r\n", true),
@@ -98,16 +100,16 @@ async fn a_malformed_reply_does_not_affect_other_reports() {
         ("silence", b"", false),
         ("no node of its own", b"$3\r\nabc\r\n", false),
     ];
-    affect_no_other_report(lies, Duration::from_millis(300)).await;
+    assert_other_reports_unaffected(bad_replies, Duration::from_millis(300)).await;
 }
 
 /// A description, the reply, and whether infinite data follows the reply.
 type BadReply = (&'static str, &'static [u8], bool);
 
-async fn affect_no_other_report(lies: &[BadReply], limit: Duration) {
+async fn assert_other_reports_unaffected(bad_replies: &[BadReply], limit: Duration) {
     let honest = recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary");
     let good = TinyServer::start(honest).await;
-    for (what, answer, endless) in lies {
+    for (what, answer, endless) in bad_replies {
         let bad = broken_server(answer, *endless).await;
         let probe = |uid: &str, addr| Probe { uid: PodUid::new(uid), addr, silent: false };
         let bounds = ProbeLimits { connect: limit, reply: limit, ..ProbeLimits::default() };
@@ -137,8 +139,8 @@ async fn affect_no_other_report(lies: &[BadReply], limit: Duration) {
 type WellFormed = (&'static str, &'static [(&'static str, &'static str)], (bool, &'static str, u64, usize));
 
 #[tokio::test]
-async fn a_false_reply_changes_only_the_report_of_its_node() {
-    const LIES: &[WellFormed] = &[
+async fn isolates_incorrect_replies() {
+    const CASES: &[WellFormed] = &[
         ("the truth", &[], (true, "0-5460", 1, 0)),
         (
             "another's id",
@@ -158,16 +160,17 @@ async fn a_false_reply_changes_only_the_report_of_its_node() {
     let reply = |what: &str| crate::valkey::testing::recorded("9.1", what);
     let honest = || recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary");
     let good = TinyServer::start(honest()).await;
-    let (of_good, of_bad) = (PodUid::new("good"), PodUid::new("bad"));
+    let (good_uid, bad_uid) = (PodUid::new("good"), PodUid::new("bad"));
     let probe = |uid: &PodUid, addr| Probe { uid: uid.clone(), addr, silent: false };
-    let look = async |probes: &[Probe]| {
+    let observe_all = async |probes: &[Probe]| {
         observe_nodes(probes, &[], &access(), &FredConnector, &ProbeLimits::default()).await
     };
-    let alone = look(&[probe(&of_good, good.addr)]).await.remove(&of_good);
+    let alone = observe_all(&[probe(&good_uid, good.addr)]).await.remove(&good_uid);
     let own = alone.as_ref().and_then(Observed::reported).unwrap().id.clone();
-    for (what, changes, (is_own, slots, epoch, failed)) in LIES {
-        let lie = |what| changes.iter().fold(reply(what), |text, (from, to)| text.replace(from, to));
-        let (nodes, info) = (lie("nodes-formed"), lie("cluster-info-formed"));
+    for (what, changes, (is_own, slots, epoch, failed)) in CASES {
+        let altered_reply =
+            |what| changes.iter().fold(reply(what), |text, (from, to)| text.replace(from, to));
+        let (nodes, info) = (altered_reply("nodes-formed"), altered_reply("cluster-info-formed"));
         let rest = honest();
         let bad = TinyServer::start(move |argv| match argv.join(" ").as_str() {
             "CLUSTER NODES" => Some(bulk(&nodes)),
@@ -175,9 +178,9 @@ async fn a_false_reply_changes_only_the_report_of_its_node() {
             _ => rest(argv),
         })
         .await;
-        let mut seen = look(&[probe(&of_bad, bad.addr), probe(&of_good, good.addr)]).await;
-        assert_eq!(seen.remove(&of_good), alone, "{what}");
-        let seen = seen.remove(&of_bad);
+        let mut seen = observe_all(&[probe(&bad_uid, bad.addr), probe(&good_uid, good.addr)]).await;
+        assert_eq!(seen.remove(&good_uid), alone, "{what}");
+        let seen = seen.remove(&bad_uid);
         let report = seen.as_ref().and_then(Observed::reported).unwrap();
         assert_eq!(
             (report.id == own, report.slots().to_string().as_str(), report.epoch),

@@ -45,8 +45,8 @@ async fn observe(probes: &[(&str, SocketAddr)]) -> BTreeMap<PodUid, Observed<Nod
         .iter()
         .map(|(uid, addr)| Probe { uid: PodUid::new(*uid), addr: *addr, silent: false })
         .collect();
-    let asked = ["cluster-node-timeout".to_owned(), "nosuch".to_owned()];
-    observe_nodes(&probes, &asked, &access(), &FredConnector, &ProbeLimits::default()).await
+    let settings = ["cluster-node-timeout".to_owned(), "nosuch".to_owned()];
+    observe_nodes(&probes, &settings, &access(), &FredConnector, &ProbeLimits::default()).await
 }
 
 fn report_of<'a>(seen: &'a BTreeMap<PodUid, Observed<NodeReport>>, uid: &str) -> &'a NodeReport {
@@ -54,7 +54,7 @@ fn report_of<'a>(seen: &'a BTreeMap<PodUid, Observed<NodeReport>>, uid: &str) ->
 }
 
 #[tokio::test]
-async fn a_primary_reports_its_recorded_state() {
+async fn parses_recorded_primary() {
     for line in LINES {
         let primary =
             TinyServer::start(recorded_server(line, "nodes-formed", "cluster-info-formed", "info-primary"))
@@ -73,14 +73,14 @@ async fn a_primary_reports_its_recorded_state() {
 }
 
 #[tokio::test]
-async fn a_loading_node_gives_a_report_without_slot_migrations() {
-    let most = recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-replica");
+async fn loading_node_reports_no_migrations() {
+    let fallback = recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-replica");
     let jobs = |argv: &[String]| argv.join(" ") == "CLUSTER GETSLOTMIGRATIONS";
     let loads = move |argv: &[String]| {
         if jobs(argv) {
             Some("-LOADING Valkey is loading the dataset in memory\r\n".to_owned())
         } else {
-            most(argv)
+            fallback(argv)
         }
     };
     let server = TinyServer::start(loads).await;
@@ -90,7 +90,7 @@ async fn a_loading_node_gives_a_report_without_slot_migrations() {
 }
 
 #[tokio::test]
-async fn listed_flags_become_facts_of_the_peer() {
+async fn parses_peer_flags_and_open_slots() {
     for line in LINES {
         let info = ("cluster-info-lost-shard", "info-primary");
         let server = TinyServer::start(recorded_server(line, "nodes-noaddr", info.0, info.1)).await;
@@ -114,12 +114,12 @@ async fn listed_flags_become_facts_of_the_peer() {
 }
 
 #[tokio::test]
-async fn each_kind_of_failure_is_found_within_a_second() {
+async fn classifies_failures_within_timeout() {
     let refuse = |argv: &[String]| (argv[0] == "HELLO").then(|| "-WRONGPASS no\r\n".to_owned());
     let loading = |argv: &[String]| (argv[0] == "CLUSTER").then(|| "-LOADING wait\r\n".to_owned());
-    let most = recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary");
+    let fallback = recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary");
     let denied = move |argv: &[String]| {
-        if argv[0] == "ACL" { Some("-NOPERM no\r\n".to_owned()) } else { most(argv) }
+        if argv[0] == "ACL" { Some("-NOPERM no\r\n".to_owned()) } else { fallback(argv) }
     };
     let (auth, busy) = (TinyServer::start(refuse).await, TinyServer::start(loading).await);
     let (garbled, mute) =
@@ -168,7 +168,7 @@ async fn each_kind_of_failure_is_found_within_a_second() {
 }
 
 #[tokio::test]
-async fn another_node_at_the_address_means_that_the_podless_node_is_gone() {
+async fn reused_address_means_podless_node_is_gone() {
     let script = recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary");
     let server = TinyServer::start(script).await;
     let own = recorded("9.1", "nodes-formed");
@@ -181,7 +181,7 @@ async fn another_node_at_the_address_means_that_the_podless_node_is_gone() {
 }
 
 #[test]
-fn a_view_without_its_own_line_is_not_understood() {
+fn rejects_node_list_without_myself() {
     let nodes = parse_cluster_nodes(&recorded("9.1", "nodes-formed")).unwrap();
     let others: Vec<NodeLine> = nodes.into_iter().filter(|n| !n.has_flag(Flag::Myself)).collect();
     let cluster = ClusterInfo::parse(&recorded("9.1", "cluster-info-formed")).unwrap();

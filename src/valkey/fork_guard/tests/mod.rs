@@ -13,7 +13,7 @@ use crate::valkey::testing::{CLOSE, SILENCE, TinyServer, access, bulk};
 use crate::valkey::{Connector, FredConnector};
 
 const MIB: u64 = 1 << 20;
-const WAITS: &str = "slave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0\r\n";
+const SYNC_WAITING: &str = "slave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0\r\n";
 const FORKED: &str = "rdb_bgsave_in_progress:1\r\n";
 const ALLOW: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 0";
 const FORBID: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 2147483647";
@@ -78,7 +78,7 @@ impl Primary {
         self.guards.start(&on, super::Primary { node, connector, addr, access: access() }, order).await
     }
 
-    fn show(&self, lines: &str) {
+    fn set_info(&self, lines: &str) {
         *lock(&self.info) = lines.to_owned();
     }
 
@@ -90,7 +90,7 @@ impl Primary {
 
     /// Waits until the guard's state satisfies the predicate. `None` means that the guard exited
     /// successfully.
-    async fn until(&self, is_reached: impl Fn(Option<GuardState>) -> bool) {
+    async fn wait_for_state(&self, is_reached: impl Fn(Option<GuardState>) -> bool) {
         let until = Instant::now() + Duration::from_secs(10);
         while !is_reached(self.guards.states().into_values().next()) {
             assert!(Instant::now() < until, "{:?}", self.guards.states());
@@ -100,18 +100,18 @@ impl Primary {
 }
 
 #[tokio::test]
-async fn writers_of_a_full_primary_are_paced_from_before_its_only_fork_until_after_it() {
-    let primary = Primary::start(83, WAITS).await;
+async fn throttles_full_primary_throughout_fork() {
+    let primary = Primary::start(83, SYNC_WAITING).await;
     primary.guard(&[]).await.unwrap();
     let mut before: Vec<String> =
         lock(&primary.commands).iter().take_while(|command| *command != ALLOW).cloned().collect();
     // Each release sends its unpause and pause on separate connections, so their order varies.
     before[2..].chunks_mut(2).for_each(<[String]>::sort);
     assert_eq!(before, [MARK, PAUSE, PAUSE, LIFT, PAUSE, LIFT]);
-    primary.show(&[WAITS, FORKED].concat());
-    primary.until(|state| state.is_some_and(|state| state.is_running && !state.allows_sync)).await;
-    primary.show("");
-    primary.until(|state| state.is_none()).await;
+    primary.set_info(&[SYNC_WAITING, FORKED].concat());
+    primary.wait_for_state(|state| state.is_some_and(|state| state.is_running && !state.allows_sync)).await;
+    primary.set_info("");
+    primary.wait_for_state(|state| state.is_none()).await;
     let commands = primary.commands();
     let mut settings: Vec<&String> =
         commands.iter().filter(|command| command.starts_with("CONFIG")).collect();
@@ -121,38 +121,38 @@ async fn writers_of_a_full_primary_are_paced_from_before_its_only_fork_until_aft
 }
 
 #[tokio::test]
-async fn writers_of_a_small_primary_and_a_pause_of_an_administrator_are_left_alone() {
+async fn skips_pause_if_small_or_already_paused() {
     for (used_mib, lines) in [(10, ""), (83, "paused_timeout_milliseconds:60000\r\n")] {
         let primary = Primary::start(used_mib, lines).await;
         primary.guard(&[]).await.unwrap();
-        primary.until(|state| state.is_none()).await;
+        primary.wait_for_state(|state| state.is_none()).await;
         assert_eq!(primary.commands(), [ALLOW, FORBID]);
     }
 }
 
 #[tokio::test]
-async fn no_sync_is_allowed_while_a_replica_without_room_waits_for_it() {
-    let primary = Primary::start(10, WAITS).await;
+async fn excluded_replica_blocks_sync() {
+    let primary = Primary::start(10, SYNC_WAITING).await;
     primary.guard(&[[10, 0, 0, 2]]).await.unwrap();
-    primary.until(|state| state.is_none()).await;
+    primary.wait_for_state(|state| state.is_none()).await;
     assert!(!primary.commands().contains(&ALLOW.to_owned()), "{:?}", primary.commands());
 }
 
 #[tokio::test]
-async fn a_fork_without_room_does_not_begin_and_a_running_one_is_ended() {
-    let primary = Primary::start(127, WAITS).await;
+async fn low_memory_prevents_or_aborts_fork() {
+    let primary = Primary::start(127, SYNC_WAITING).await;
     assert_eq!(primary.guard(&[]).await, Err(Refusal::Failed(GuardFailure::NoRoom)));
     assert!(primary.commands().is_empty());
-    let primary = Primary::start(83, &[WAITS, FORKED, "current_cow_size:50000000\r\n"].concat()).await;
+    let primary = Primary::start(83, &[SYNC_WAITING, FORKED, "current_cow_size:50000000\r\n"].concat()).await;
     assert_eq!(primary.guard(&[]).await, Err(Refusal::Failed(GuardFailure::NoRoom)));
     assert_eq!(primary.commands(), [FORBID, "CLIENT KILL ID 4"]);
 }
 
 #[tokio::test]
-async fn a_source_that_dies_in_its_fork_is_remembered() {
-    let primary = Primary::start(83, &[WAITS, FORKED].concat()).await;
+async fn records_source_lost_during_fork() {
+    let primary = Primary::start(83, &[SYNC_WAITING, FORKED].concat()).await;
     primary.guard(&[]).await.unwrap();
-    primary.show(CLOSE);
+    primary.set_info(CLOSE);
     let is_lost = |state: GuardState| !state.is_running && state.failure == Some(GuardFailure::SourceLost);
-    primary.until(|state| state.is_some_and(is_lost)).await;
+    primary.wait_for_state(|state| state.is_some_and(is_lost)).await;
 }

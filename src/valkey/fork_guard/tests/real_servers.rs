@@ -24,7 +24,7 @@ const KEYS: u64 = 3000;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fault {
     Frozen,
-    CutOff,
+    Partitioned,
     Killed,
     Terminated,
 }
@@ -58,10 +58,10 @@ fn network(to: SocketAddr) -> (SocketAddr, Process) {
     listener.set_nonblocking(true).unwrap();
     let forward = async move {
         let listener = tokio::net::TcpListener::from_std(listener).unwrap();
-        while let Ok((mut near, _)) = listener.accept().await {
-            let mut far = tokio::net::TcpStream::connect(to).await.unwrap();
-            near.set_nodelay(true).and(far.set_nodelay(true)).unwrap();
-            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+        while let Ok((mut downstream, _)) = listener.accept().await {
+            let mut upstream = tokio::net::TcpStream::connect(to).await.unwrap();
+            downstream.set_nodelay(true).and(upstream.set_nodelay(true)).unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut downstream, &mut upstream).await });
         }
     };
     (addr, Process::start(forward))
@@ -109,7 +109,7 @@ fn full_primary(program: &str, subnet: &mut Subnet) -> (Server, Client) {
     (server, client)
 }
 
-fn survives(program: &str, fault: Fault) {
+fn assert_survives(program: &str, fault: Fault) {
     let mut subnet = Subnet::claim(PORT);
     let (server, mut client) = full_primary(program, &mut subnet);
     let used = client.info(&["memory"]).unwrap().count("used_memory");
@@ -142,10 +142,10 @@ fn survives(program: &str, fault: Fault) {
     wait_until("the primary forks", || state().1);
     let at_fork = state().0;
     wait_until("writers are admitted during the fork", || state().0 > at_fork + 50);
-    let mut kept = Vec::new();
+    let mut frozen = Vec::new();
     match fault {
-        Fault::Frozen => kept.push(first.freeze()),
-        Fault::CutOff => kept.push(network.freeze()),
+        Fault::Frozen => frozen.push(first.freeze()),
+        Fault::Partitioned => frozen.push(network.freeze()),
         Fault::Killed => drop(first.freeze()),
         Fault::Terminated => Builder::new_current_thread().build().unwrap().block_on(guards.stop()),
     }
@@ -173,12 +173,12 @@ fn survives(program: &str, fault: Fault) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-fn writers_are_never_free_in_the_fork_of_a_stopped_guard_on_real_servers() {
+fn guard_failure_keeps_writes_paused_on_real_servers() {
     std::thread::scope(|scope| {
         for program in real_programs() {
             scope.spawn(move || {
-                for fault in [Fault::Frozen, Fault::CutOff, Fault::Killed, Fault::Terminated] {
-                    survives(&program, fault);
+                for fault in [Fault::Frozen, Fault::Partitioned, Fault::Killed, Fault::Terminated] {
+                    assert_survives(&program, fault);
                 }
             });
         }
