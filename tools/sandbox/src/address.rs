@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of workers. Their IPv4 addresses end in 11 to 60.
-pub const MOST_WORKERS: u8 = 50;
+pub const MAX_WORKERS: u8 = 50;
 /// The port of the API server inside the sandbox.
 pub const API_PORT: u16 = 6443;
 
@@ -48,7 +48,7 @@ impl IpFamily {
 
     /// Returns one address per family, comma-separated as Kubernetes flags expect.
     pub fn listed<T: ToString>(self, address: impl Fn(&Addresses) -> T) -> String {
-        let all: Vec<String> = self.all().iter().map(|one| address(one).to_string()).collect();
+        let all: Vec<String> = self.all().iter().map(|addresses| address(addresses).to_string()).collect();
         all.join(",")
     }
 }
@@ -136,14 +136,14 @@ impl Addresses {
 pub struct Worker(u8);
 
 impl Worker {
-    /// Returns the worker with this number, or `None` above [`MOST_WORKERS`].
+    /// Returns the worker with this number, or `None` above [`MAX_WORKERS`].
     pub fn new(number: u8) -> Option<Self> {
-        (1..=MOST_WORKERS).contains(&number).then_some(Self(number))
+        (1..=MAX_WORKERS).contains(&number).then_some(Self(number))
     }
 
-    /// Returns the first `count` workers, at most [`MOST_WORKERS`].
+    /// Returns the first `count` workers, at most [`MAX_WORKERS`].
     pub fn first(count: u8) -> impl Iterator<Item = Self> + Clone {
-        (1..=count.min(MOST_WORKERS)).map(Self)
+        (1..=count.min(MAX_WORKERS)).map(Self)
     }
 
     /// Returns the worker's 1-based number.
@@ -152,7 +152,7 @@ impl Worker {
     }
 
     /// Returns the name of the control plane's end of the worker's veth pair.
-    pub fn cable(self) -> String {
+    pub fn veth(self) -> String {
         format!("v{}", self.0)
     }
 
@@ -184,21 +184,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_workers_share_an_address_and_none_has_the_control_planes() {
+    fn worker_addresses_are_unique() {
         for family in IpFamily::Dual.all() {
-            let all: BTreeSet<_> = Worker::first(MOST_WORKERS).map(|worker| family.worker(worker)).collect();
-            assert_eq!(all.len(), usize::from(MOST_WORKERS));
+            let all: BTreeSet<_> = Worker::first(MAX_WORKERS).map(|worker| family.worker(worker)).collect();
+            assert_eq!(all.len(), usize::from(MAX_WORKERS));
             assert!(!all.contains(&family.control));
-            let pods: BTreeSet<_> =
-                Worker::first(MOST_WORKERS).map(|worker| family.pods_of(worker)).collect();
-            assert_eq!(pods.len(), usize::from(MOST_WORKERS));
+            let pods: BTreeSet<_> = Worker::first(MAX_WORKERS).map(|worker| family.pods_of(worker)).collect();
+            assert_eq!(pods.len(), usize::from(MAX_WORKERS));
         }
     }
 
     #[test]
-    fn addresses_are_listed_with_the_primary_family_first() {
+    fn lists_primary_family_first() {
         let worker = Worker(2);
-        let listed = |family: IpFamily| family.listed(|one| one.worker(worker));
+        let listed = |family: IpFamily| family.listed(|addresses| addresses.worker(worker));
         assert_eq!(listed(IpFamily::Ipv4), "10.200.0.12");
         assert_eq!(listed(IpFamily::Ipv6), "fd00:200::c");
         assert_eq!(listed(IpFamily::Dual), "10.200.0.12,fd00:200::c");
@@ -208,13 +207,13 @@ mod tests {
     }
 
     #[test]
-    fn workers_are_dealt_to_zones_in_turn() {
+    fn assigns_zones_round_robin() {
         let zones: Vec<_> = Worker::first(4).map(|worker| worker.zone(3)).collect();
         assert_eq!(zones, ["z1", "z2", "z3", "z1"]);
     }
 
     #[test]
-    fn names_are_read_back_and_nonsense_is_refused_with_a_sentence() {
+    fn parses_worker_names() {
         assert_eq!("w3".parse::<Worker>().unwrap().to_string(), "w3");
         assert_eq!("3".parse::<Worker>().unwrap().to_string(), "w3");
         for text in ["w0", "w51", "x1", ""] {

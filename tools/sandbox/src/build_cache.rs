@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use sha2::{Digest as _, Sha256};
 
 /// Number of most recently used entries to keep per kind.
-const KEPT: usize = 4;
+const MAX_ENTRIES: usize = 4;
 
 /// The cache directory.
 #[derive(Debug, Clone)]
@@ -58,11 +58,11 @@ impl Cache {
         lock.lock().with_context(|| format!("cannot lock the cache of {kind}"))?;
         let entry = parent.join(key);
         if !entry.is_dir() {
-            let half = parent.join(".half");
-            clear(&half)?;
-            fs::create_dir(&half)?;
-            make(&half)?;
-            fs::rename(&half, &entry)?;
+            let staging = parent.join(".half");
+            clear(&staging)?;
+            fs::create_dir(&staging)?;
+            make(&staging)?;
+            fs::rename(&staging, &entry)?;
         }
         File::open(&entry)?.set_modified(SystemTime::now())?;
         prune(&parent)?;
@@ -106,7 +106,7 @@ fn prune(parent: &Path) -> Result<()> {
         entries.push((entry.metadata()?.modified()?, entry.path()));
     }
     entries.sort();
-    for (_, old) in entries.iter().rev().skip(KEPT) {
+    for (_, old) in entries.iter().rev().skip(MAX_ENTRIES) {
         clear(old)?;
     }
     Ok(())
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_made_once_and_never_half() {
+    fn creates_entries_once_and_atomically() {
         let cache = scratch("once");
         let failed = cache.entry("thing", "k", |dir| {
             fs::write(dir.join("half"), "")?;
@@ -147,19 +147,19 @@ mod tests {
     }
 
     #[test]
-    fn only_the_entries_used_last_are_kept() {
+    fn evicts_least_recently_used() {
         let cache = scratch("prune");
-        for number in 0..KEPT + 2 {
+        for number in 0..MAX_ENTRIES + 2 {
             cache.entry("thing", &number.to_string(), |_| Ok(())).unwrap();
         }
         let left: Vec<bool> =
-            (0..KEPT + 2).map(|n| cache.dir().join(format!("thing/{n}")).exists()).collect();
+            (0..MAX_ENTRIES + 2).map(|n| cache.dir().join(format!("thing/{n}")).exists()).collect();
         assert_eq!(left, [false, false, true, true, true, true]);
         clear(cache.dir()).unwrap();
     }
 
     #[test]
-    fn parts_of_a_key_do_not_run_together() {
+    fn key_depends_on_part_boundaries() {
         assert_ne!(content_key(&[b"ab", b"c"]), content_key(&[b"a", b"bc"]));
         assert_eq!(content_key(&[b"a"]).len(), 16);
     }

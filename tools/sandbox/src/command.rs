@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 use crate::progress::Step;
 
 /// How long to keep reading output after a command exits. A background child may hold the pipe open.
-const LEFT_BEHIND: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of output lines included in an error.
 const TAIL: usize = 15;
 
@@ -97,13 +97,13 @@ pub fn run_for_output(command: &mut Command, limit: Duration, step: Option<&Step
 /// open forever.
 struct Stream {
     text: Arc<Mutex<Vec<u8>>>,
-    over: Receiver<()>,
+    finished: Receiver<()>,
 }
 
 impl Stream {
     fn of(source: Option<impl Read + Send + 'static>) -> Self {
         let text = Arc::new(Mutex::new(Vec::new()));
-        let (sender, over) = channel();
+        let (sender, finished) = channel();
         let all = Arc::clone(&text);
         std::thread::spawn(move || {
             let mut buffer = vec![0; 1 << 16];
@@ -114,13 +114,13 @@ impl Stream {
             }
             drop(sender);
         });
-        Self { text, over }
+        Self { text, finished }
     }
 
     /// Returns the collected output. Call this after the command has exited.
     fn end(self) -> Vec<u8> {
         // Wait until the reader drops the sender at EOF, or until the timeout.
-        let _ = self.over.recv_timeout(LEFT_BEHIND);
+        let _ = self.finished.recv_timeout(DRAIN_TIMEOUT);
         std::mem::take(&mut *self.text.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_that_hangs_is_killed_and_named() {
+    fn kills_command_on_timeout() {
         let begun = Instant::now();
         let error = run_for_stdout(Command::new("sleep").arg("60"), Duration::from_millis(100)).unwrap_err();
         assert!(begun.elapsed() < Duration::from_secs(30));
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_is_left_behind_keeps_nothing_waiting() {
+    fn background_child_does_not_block() {
         let begun = Instant::now();
         let text =
             run_for_stdout(Command::new("sh").args(["-c", "sleep 60 & echo said"]), Duration::from_secs(50))
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_shows_the_last_words() {
+    fn error_includes_output_tail() {
         let error =
             run_for_stdout(Command::new("sh").args(["-c", "echo why >&2; exit 3"]), Duration::from_secs(10));
         let text = error.unwrap_err().to_string();
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn tail_keeps_the_order() {
+    fn tail_preserves_order() {
         assert_eq!(last_lines("a\nb\nc\n", 2), ["b", "c"]);
         assert_eq!(last_lines("", 2), Vec::<&str>::new());
     }

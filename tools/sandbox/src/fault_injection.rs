@@ -17,7 +17,7 @@ impl Sandbox {
     /// # Errors
     /// If there is no such worker.
     pub fn cut(&self, worker: Worker) -> Result<()> {
-        network::set_cable(&self.instance, self.known(worker)?, false)
+        network::set_link_up(&self.instance, self.known(worker)?, false)
     }
 
     /// Connects a worker to the network again.
@@ -25,7 +25,7 @@ impl Sandbox {
     /// # Errors
     /// If there is no such worker.
     pub fn heal(&self, worker: Worker) -> Result<()> {
-        network::set_cable(&self.instance, self.known(worker)?, true)
+        network::set_link_up(&self.instance, self.known(worker)?, true)
     }
 
     /// Simulates a power failure: the worker becomes unreachable, and all its processes are killed.

@@ -16,7 +16,7 @@ pub const MARK: &str = "VALKEY_SANDBOX_MACHINE";
 pub const CGROUP: &str = "valkey-sandbox";
 /// Maximum sandbox name length. The name appears in network namespace names and in socket paths, which
 /// are limited to 108 bytes.
-const LONGEST: usize = 20;
+const MAX_NAME_LENGTH: usize = 20;
 
 /// One sandbox: its name and its directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,9 +70,11 @@ impl Instance {
     /// If the name is empty, too long, or contains anything but lower-case letters, digits and
     /// dashes.
     pub fn named(name: &str) -> Result<Self> {
-        let fits = (1..=LONGEST).contains(&name.len());
+        let fits = (1..=MAX_NAME_LENGTH).contains(&name.len());
         if !fits || !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-') {
-            bail!("`{name}` is not a valid name: use 1 to {LONGEST} lowercase letters, digits and dashes");
+            bail!(
+                "`{name}` is not a valid name: use 1 to {MAX_NAME_LENGTH} lowercase letters, digits and dashes"
+            );
         }
         let base = std::env::var_os("SANDBOX_STATE").filter(|value| !value.is_empty());
         let base = base.map_or_else(|| PathBuf::from("/var/lib/valkey-sandbox"), PathBuf::from);
@@ -206,9 +208,9 @@ pub fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent)?;
     }
-    let half = path.with_extension("half");
-    fs::write(&half, content).with_context(|| format!("cannot write {}", half.display()))?;
-    fs::rename(&half, path).with_context(|| format!("cannot write {}", path.display()))
+    let temp_path = path.with_extension("half");
+    fs::write(&temp_path, content).with_context(|| format!("cannot write {}", temp_path.display()))?;
+    fs::rename(&temp_path, path).with_context(|| format!("cannot write {}", path.display()))
 }
 
 #[cfg(test)]
@@ -226,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_name_is_refused() {
+    fn rejects_invalid_names() {
         for name in ["", "Upper", "a/b", "..", "a-name-that-is-far-too-long"] {
             assert!(Instance::named(name).is_err(), "{name}");
         }

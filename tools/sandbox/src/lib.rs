@@ -55,16 +55,16 @@ pub use crate::programs::kubernetes::Kubernetes;
 pub use crate::programs::{crd, image_archive, images, servers, valkey_releases};
 use crate::programs::{golang, haproxy, packages};
 use crate::progress::Progress;
-pub use crate::wait::{wait_for, wait_shown};
+pub use crate::wait::{wait_for, wait_with_progress};
 pub use start::{cargo_for, root};
 
 /// The default name of a sandbox.
 pub const DEFAULT_NAME: &str = "default";
 /// Timeout for [`Sandbox::kubectl`]. It does not apply to interactive commands, such as
 /// `kubectl get --watch`.
-const KUBECTL: Duration = Duration::from_mins(5);
+const KUBECTL_TIMEOUT: Duration = Duration::from_mins(5);
 /// Timeout for connecting to a Pod, which normally responds immediately.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running sandbox.
 #[derive(Debug, Clone)]
@@ -110,7 +110,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// If the name is invalid.
-    pub fn traces(name: &str) -> Result<Vec<String>> {
+    pub fn leftovers(name: &str) -> Result<Vec<String>> {
         Ok(down::list_leftovers(&Instance::named(name)?))
     }
 
@@ -156,7 +156,7 @@ impl Sandbox {
     pub fn kubectl<S: AsRef<OsStr>>(&self, arguments: impl IntoIterator<Item = S>) -> Result<String> {
         let mut command = self.kubectl_command();
         command.args(arguments);
-        let output = run_for_output(&mut command, KUBECTL, None)?;
+        let output = run_for_output(&mut command, KUBECTL_TIMEOUT, None)?;
         crate::command::stdout_of_success(&command, &output)
     }
 
@@ -186,7 +186,7 @@ impl Sandbox {
     /// # Errors
     /// If `resolv.conf` cannot be written.
     pub fn command_in_worker(&self, worker: Worker, program: impl AsRef<OsStr>) -> Result<Command> {
-        network::inside_with_names(&self.instance, self.known(worker)?, program)
+        network::inside_with_cluster_dns(&self.instance, self.known(worker)?, program)
     }
 
     /// Opens a connection to a Pod or worker from inside the sandbox. The stream can be used in any
@@ -195,7 +195,7 @@ impl Sandbox {
     /// # Errors
     /// If the address does not answer within five seconds.
     pub async fn connect(&self, address: SocketAddr) -> Result<tokio::net::TcpStream> {
-        relay::connect_inside(self.instance.clone(), Machine::Control, address, CONNECT).await
+        relay::connect_inside(self.instance.clone(), Machine::Control, address, CONNECT_TIMEOUT).await
     }
 
     /// Like [`Sandbox::connect`], but from a worker. This reaches the worker's own Pods even while it
@@ -205,7 +205,7 @@ impl Sandbox {
     /// If there is no such worker, or the address does not answer within five seconds.
     pub async fn connect_from(&self, worker: Worker, address: SocketAddr) -> Result<tokio::net::TcpStream> {
         let machine = Machine::Worker(self.known(worker)?);
-        relay::connect_inside(self.instance.clone(), machine, address, CONNECT).await
+        relay::connect_inside(self.instance.clone(), machine, address, CONNECT_TIMEOUT).await
     }
 
     /// Makes the worker assign this address to its next Pod, if it is free.

@@ -75,7 +75,7 @@ impl Progress {
             name: name.to_owned(),
             started: now,
             bar,
-            said: Mutex::new(Said { at: now, text: String::new() }),
+            last_note: Mutex::new(LastNote { at: now, text: String::new() }),
             ended: false,
         }
     }
@@ -111,11 +111,11 @@ pub struct Step {
     name: String,
     started: Instant,
     bar: Option<ProgressBar>,
-    said: Mutex<Said>,
+    last_note: Mutex<LastNote>,
     ended: bool,
 }
 
-struct Said {
+struct LastNote {
     at: Instant,
     text: String,
 }
@@ -129,13 +129,13 @@ impl Step {
             bar.set_message(text);
             return;
         }
-        let mut said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
-        if said.at.elapsed() >= HEARTBEAT {
+        let mut last_note = self.last_note.lock().unwrap_or_else(PoisonError::into_inner);
+        if last_note.at.elapsed() >= HEARTBEAT {
             let seconds = self.started.elapsed().as_secs();
             self.progress.line(format_args!("{}: {text} ({seconds} s so far)", self.name));
-            said.at = Instant::now();
+            last_note.at = Instant::now();
         }
-        said.text = text;
+        last_note.text = text;
     }
 
     /// Ends the step successfully, with an optional detail.
@@ -164,7 +164,7 @@ impl Step {
 impl Drop for Step {
     fn drop(&mut self) {
         if !self.ended {
-            let last = self.said.lock().unwrap_or_else(PoisonError::into_inner).text.clone();
+            let last = self.last_note.lock().unwrap_or_else(PoisonError::into_inner).text.clone();
             self.close("✗", &last, self.started.elapsed());
         }
     }
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finished_steps_keep_their_order_and_failed_ones_do_not_count() {
+    fn lists_successful_steps_in_completion_order() {
         let progress = Progress::hidden();
         let first = progress.step("first");
         let second = progress.step("second");

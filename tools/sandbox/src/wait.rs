@@ -21,7 +21,7 @@ pub fn wait_for<T>(what: &str, limit: Duration, ready: impl FnMut() -> Result<T>
 ///
 /// # Errors
 /// See [`wait_for`].
-pub fn wait_shown<T>(
+pub fn wait_with_progress<T>(
     what: &str,
     limit: Duration,
     step: &Step,
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_error_says_what_was_waited_for_and_why_it_did_not_come() {
+    fn timeout_reports_condition_and_cause() {
         let error = wait_for("rain", Duration::ZERO, || -> Result<()> { anyhow::bail!("the sky is blue") });
         assert_eq!(
             format!("{:#}", error.unwrap_err()),
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn the_value_is_returned_as_soon_as_it_is_there() {
+    fn returns_first_success() {
         let mut left = 3;
         let value = wait_for("countdown", Duration::from_secs(10), || {
             left -= 1;

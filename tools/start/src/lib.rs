@@ -18,8 +18,8 @@ pub const TEST_COMMANDS: [(&str, &str); 5] = [
 /// binary.
 pub fn root() -> PathBuf {
     let built = env!("CARGO_MANIFEST_DIR");
-    let runs = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| built.into());
-    let here = Path::new(&runs);
+    let package_dir = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| built.into());
+    let here = Path::new(&package_dir);
     here.ancestors().find(|folder| folder.join("Cargo.lock").is_file()).unwrap_or(here).to_owned()
 }
 
@@ -28,11 +28,12 @@ pub fn root() -> PathBuf {
 pub const OPTIMISED: &str = "VALKEY_SANDBOX_OPTIMISED";
 /// The CPU-intensive packages and their `opt-level`. `Cargo.toml` explains why they are not optimised
 /// by default. Simulated runs take 1.7 times as long at level 1 as at level 3.
-const COMPUTING: [(&str, u8); 4] =
+const CPU_INTENSIVE: [(&str, u8); 4] =
     [("valkey-cluster-core", 3), ("simulation", 3), ("valkey-cluster-operator", 1), ("testkit", 1)];
 /// Other profile settings for the CPU-intensive packages. They have no `debug_assert!` or unsafe code,
 /// so debug assertions would only check the standard library. Overflows still panic.
-const COMPUTING_SETTINGS: [&str; 3] = ["codegen-units=2", "debug-assertions=false", "overflow-checks=true"];
+const CPU_INTENSIVE_SETTINGS: [&str; 3] =
+    ["codegen-units=2", "debug-assertions=false", "overflow-checks=true"];
 
 /// Returns a `cargo` command that runs in the repository root, using the cargo that launched this
 /// process. The package variables set by `cargo run` are removed, because build scripts read them and
@@ -60,9 +61,9 @@ pub fn cargo_for(optimised: bool) -> Command {
 /// Configures a one-off build for a long run: optimises the CPU-intensive libraries, and disables debug
 /// information and incremental compilation.
 fn optimise(cargo: &mut Command) {
-    for (package, level) in COMPUTING {
+    for (package, level) in CPU_INTENSIVE {
         let level = format!("opt-level={level}");
-        for setting in COMPUTING_SETTINGS.into_iter().chain([level.as_str()]) {
+        for setting in CPU_INTENSIVE_SETTINGS.into_iter().chain([level.as_str()]) {
             cargo.arg("--config").arg(format!("profile.dev.package.{package}.{setting}"));
         }
     }

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unknown_fields_are_refused_where_the_api_server_drops_them() {
+    fn rejects_unknown_fields_unless_preserved() {
         let spec = schema_of_spec(None);
         assert_eq!(spec["additionalProperties"], false);
         assert_eq!(spec["properties"]["shards"]["type"], "integer");

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn images_have_four_parts() {
+    fn splits_image_references() {
         for (image, parts) in [
             ("localhost/valkey-cluster-operator:dev", ["localhost", "valkey-cluster-operator", "dev", ""]),
             ("ghcr.io/team/op@sha256:01", ["ghcr.io", "team/op", "", "sha256:01"]),
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_with_a_comment_is_a_value() {
+    fn commented_keys_are_values() {
         let text = "# Title\n\ngroup:\n  # One\n  # line.\n  a: 1\n\n# A map.\nb:\n  c: 2\n";
         let values = documented_values(text).unwrap();
         let seen: Vec<_> =

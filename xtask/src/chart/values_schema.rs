@@ -14,7 +14,7 @@ pub(super) fn chart_schema(values: &[ChartValue]) -> Result<Value> {
     let mut groups: BTreeMap<&str, Map<String, Value>> = BTreeMap::new();
     for value in values {
         let (group, field) = value.name.split_once('.').unwrap_or(("", &value.name));
-        let mut schema = schema_of_value(value)?;
+        let mut schema = value_schema(value)?;
         if let Some(schema) = schema.as_object_mut() {
             schema.insert("description".to_owned(), json!(value.description));
         }
@@ -29,10 +29,10 @@ pub(super) fn chart_schema(values: &[ChartValue]) -> Result<Value> {
 }
 
 /// Returns a value's schema, which is usually inferred from its default.
-fn schema_of_value(value: &ChartValue) -> Result<Value> {
+fn value_schema(value: &ChartValue) -> Result<Value> {
     Ok(match (value.name.as_str(), &value.default) {
-        ("spec", _) => schema_of_cluster(),
-        ("monitoring.alerts", _) => schema_of_alerts(),
+        ("spec", _) => cluster_schema(),
+        ("monitoring.alerts", _) => alerts_schema(),
         // `--set` parses an all-digit tag as a number.
         ("image.tag", _) => json!({ "type": ["string", "integer"] }),
         (field @ ("imagePullSecrets" | "resources"), _) => schema_of_spec(Some(field)),
@@ -63,14 +63,14 @@ fn schema_of_value(value: &ChartValue) -> Result<Value> {
         (_, Value::Number(_)) => json!({ "type": "integer", "minimum": 1 }),
         (_, Value::String(_)) => json!({ "type": "string" }),
         (_, Value::Array(_)) => json!({ "type": "array", "items": { "type": "object" } }),
-        (_, Value::Object(_)) => schema_of_labels(),
+        (_, Value::Object(_)) => labels_schema(),
         (name, Value::Null) => bail!("the default of {name} has no type: add the value to {}", file!()),
     })
 }
 
 /// Returns the schema of a cluster's spec. The template fills in the number of shards if it is
 /// missing.
-fn schema_of_cluster() -> Value {
+fn cluster_schema() -> Value {
     let mut spec = schema_of_spec(None);
     if let Some(Value::Array(required)) = spec.get_mut("required") {
         required.retain(|field| field != "shards");
@@ -83,19 +83,19 @@ fn schema_of_cluster() -> Value {
 
 /// Returns the schema for labels or annotations. The templates convert the values to strings. Decimals
 /// are rejected, because YAML would already have parsed 1.10 as 1.1.
-fn schema_of_labels() -> Value {
+fn labels_schema() -> Value {
     json!({ "type": "object", "additionalProperties": { "type": ["string", "integer", "boolean"] } })
 }
 
 /// Returns the schema for per-alert overrides.
-fn schema_of_alerts() -> Value {
+fn alerts_schema() -> Value {
     let names: Vec<&str> = GROUPS.iter().flat_map(|(_, alerts)| *alerts).map(|alert| alert.name).collect();
     let change = json!({
         "enabled": { "type": "boolean" },
         "for": { "type": "string", "pattern": "^([0-9]+(ms|[smhdwy]))+$" },
         "severity": { "type": "string", "minLength": 1 },
-        "labels": schema_of_labels(),
-        "annotations": schema_of_labels(),
+        "labels": labels_schema(),
+        "annotations": labels_schema(),
         // `--set` parses a decimal as a string.
         "threshold": { "type": ["number", "string"], "minimum": 0, "pattern": "^[0-9]+([.][0-9]+)?$" },
         "expr": { "type": "string", "minLength": 1 },

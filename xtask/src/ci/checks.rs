@@ -49,9 +49,9 @@ const SEARCHES: [&str; 8] = [
 /// `just mutants`, `just bench-transfer` and `just rdb-files`.
 const BY_HAND: [&str; 2] = ["every_mutant_is_noticed", "::by_hand_"];
 /// Long enough for a clean build on two slow CPUs while scenarios are running.
-const CARGO: Duration = Duration::from_mins(80);
+const CARGO_TIMEOUT: Duration = Duration::from_mins(80);
 /// Number of output lines shown for a failed command.
-const SHOWN: usize = 60;
+const TAIL_LINES: usize = 60;
 
 /// Checks the formatting.
 pub(crate) fn check_formatting(progress: &Progress) -> Result<Count> {
@@ -74,7 +74,7 @@ pub(crate) fn target_folder() -> PathBuf {
 
 fn run_check(what: &str, mut command: Command, progress: &Progress) -> Result<Count> {
     let step = progress.step(what);
-    let output = run_for_output(&mut command, CARGO, Some(&step))?;
+    let output = run_for_output(&mut command, CARGO_TIMEOUT, Some(&step))?;
     if output.status.success() {
         step.done("");
         return Ok(Count::passed());
@@ -91,17 +91,17 @@ fn run_check(what: &str, mut command: Command, progress: &Progress) -> Result<Co
 pub fn validate_crd(file: &Path, versions: Versions, progress: &Progress) -> Result<Count> {
     let step = progress.step(&format!("validate {}", file.display()));
     let mut count = Count::default();
-    let mut taken = Vec::new();
+    let mut accepted = Vec::new();
     for Answer { version, refusal } in crd::validate(file, versions, &Cache::open()?, progress)? {
         count.add(match refusal {
             None => {
-                taken.push(version);
+                accepted.push(version);
                 Count::passed()
             }
             Some(why) => Count::failed(format!("Kubernetes {version} refuses {}: {why}", file.display())),
         });
     }
-    step.done(format_args!("accepted by {}", taken.join(", ")));
+    step.done(format_args!("accepted by {}", accepted.join(", ")));
     Ok(count)
 }
 
@@ -161,7 +161,7 @@ pub(crate) fn run_searches(background: &Background, progress: &Progress) -> Resu
 
 fn run_test_programs(what: &str, mut command: Command, progress: &Progress) -> Result<Count> {
     let step = progress.step(what);
-    let output = run_for_output(&mut command, CARGO, Some(&step)).context("cargo test")?;
+    let output = run_for_output(&mut command, CARGO_TIMEOUT, Some(&step)).context("cargo test")?;
     let text = String::from_utf8_lossy(&output.stdout);
     let mut count = count_results(&text);
     for row in text.lines().filter(|line| line.starts_with('|')) {
@@ -184,7 +184,7 @@ fn show_failure(what: &str, reports: &[String], stderr: &[u8]) {
     println!("FAILED {what}");
     let stderr = String::from_utf8_lossy(stderr);
     for text in reports.iter().map(String::as_str).chain([stderr.as_ref()]) {
-        for line in last_lines(text, SHOWN) {
+        for line in last_lines(text, TAIL_LINES) {
             println!("  {line}");
         }
     }

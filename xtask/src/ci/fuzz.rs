@@ -19,19 +19,19 @@ use crate::ci::checks::target_folder;
 /// How long each fuzzer runs, in seconds.
 const SECONDS: u64 = 15;
 /// Overall timeout per fuzzer, allowing for CPU contention.
-const LIMIT: Duration = Duration::from_mins(10);
+const RUN_TIMEOUT: Duration = Duration::from_mins(10);
 /// Timeout per input, in seconds. An input takes milliseconds, but the fuzzer runs at low CPU priority.
-const SLOW: u32 = 20;
+const INPUT_TIMEOUT_SECONDS: u32 = 20;
 /// Memory limit per fuzzer in MiB, including its corpus.
-const MEMORY: u32 = 1024;
+const MEMORY_LIMIT_MIB: u32 = 1024;
 /// Maximum input size in bytes, enough for a reply that lists a few hundred nodes.
-const LONGEST: u32 = 1 << 16;
+const MAX_INPUT_BYTES: u32 = 1 << 16;
 /// Number of fuzzers run concurrently.
-const AT_ONCE: usize = 2;
+const CONCURRENCY: usize = 2;
 /// Long enough for a clean build of the fuzzer and its dependencies on two slow CPUs.
-const BUILD: Duration = Duration::from_hours(1);
+const BUILD_TIMEOUT: Duration = Duration::from_hours(1);
 /// Number of output lines shown for a failed fuzzer.
-const SHOWN: usize = 40;
+const TAIL_LINES: usize = 40;
 
 /// Builds the fuzzer and runs every target. A failing target reports the input that triggered the
 /// failure.
@@ -48,21 +48,21 @@ pub(crate) fn run_fuzzers(background: &Background, progress: &Progress) -> Resul
     }
     let program = build_fuzzer(background, progress)?;
     let home = Cache::open()?.dir().join("fuzz");
-    for some in TARGETS.chunks(AT_ONCE) {
+    for batch in TARGETS.chunks(CONCURRENCY) {
         let step = progress
-            .step(&format!("fuzzers {}", some.iter().map(|t| t.name).collect::<Vec<_>>().join(" and ")));
+            .step(&format!("fuzzers {}", batch.iter().map(|t| t.name).collect::<Vec<_>>().join(" and ")));
         let report: Vec<Result<String>> = std::thread::scope(|scope| {
             let running: Vec<_> =
-                some.iter().map(|t| scope.spawn(|| run_fuzzer(background, &program, t, &home))).collect();
+                batch.iter().map(|t| scope.spawn(|| run_fuzzer(background, &program, t, &home))).collect();
             let joined = running
                 .into_iter()
                 .map(|r| r.join().unwrap_or_else(|_| anyhow::bail!("the thread panicked")));
             joined.collect()
         });
-        for (target, report) in some.iter().zip(report) {
+        for (target, report) in batch.iter().zip(report) {
             match report {
-                Ok(figures) => {
-                    progress.line(format_args!("  fuzzer {}: {figures}", target.name));
+                Ok(stats) => {
+                    progress.line(format_args!("  fuzzer {}: {stats}", target.name));
                     count.add(Count::passed());
                 }
                 Err(error) => count.add(Count::failed(format!("fuzzer {}: {error:#}", target.name))),
@@ -77,45 +77,52 @@ pub(crate) fn run_fuzzers(background: &Background, progress: &Progress) -> Resul
 /// dependencies are not.
 fn build_fuzzer(background: &Background, progress: &Progress) -> Result<PathBuf> {
     let step = progress.step("build the fuzzers");
-    let what = ["build", "--locked", "--bin", "fuzz", "--message-format=json-render-diagnostics"];
-    let mut cargo = cargo_command(what.into_iter().chain(["--manifest-path", "fuzz/Cargo.toml"]));
+    let arguments = ["build", "--locked", "--bin", "fuzz", "--message-format=json-render-diagnostics"];
+    let mut cargo = cargo_command(arguments.into_iter().chain(["--manifest-path", "fuzz/Cargo.toml"]));
     cargo
         .env("CARGO_TARGET_DIR", target_folder().join("fuzz"))
         .env("RUSTC_WORKSPACE_WRAPPER", crate::root().join("fuzz/rustc"));
-    let program = executable_path(&run_shown(&mut background.command(cargo), BUILD, &step)?, "fuzz")?;
+    let program = executable_path(&run_shown(&mut background.command(cargo), BUILD_TIMEOUT, &step)?, "fuzz")?;
     step.done("");
     Ok(program)
 }
 
 /// Runs a target on its seeds and the corpus from earlier runs, and returns its final statistics.
 fn run_fuzzer(background: &Background, program: &Path, target: &Target, home: &Path) -> Result<String> {
-    let kept = home.join(target.name);
-    fs::create_dir_all(&kept)?;
+    let corpus = home.join(target.name);
+    fs::create_dir_all(&corpus)?;
     let seeds: Vec<String> =
         target.seeds(&crate::root())?.iter().map(|path| path.display().to_string()).collect();
     let mut command = Command::new(program);
     command
         .env("FUZZ", target.name)
         .arg(format!("-max_total_time={SECONDS}"))
-        .args([format!("-timeout={SLOW}"), format!("-rss_limit_mb={MEMORY}"), format!("-max_len={LONGEST}")])
-        .args([format!("-seed_inputs={}", seeds.join(",")), format!("-artifact_prefix={}-", kept.display())])
+        .args([
+            format!("-timeout={INPUT_TIMEOUT_SECONDS}"),
+            format!("-rss_limit_mb={MEMORY_LIMIT_MIB}"),
+            format!("-max_len={MAX_INPUT_BYTES}"),
+        ])
+        .args([
+            format!("-seed_inputs={}", seeds.join(",")),
+            format!("-artifact_prefix={}-", corpus.display()),
+        ])
         .args(["-print_final_stats=1", "-verbosity=1"])
-        .arg(&kept);
-    let output = run_for_output(&mut background.command(command), LIMIT, None)?;
+        .arg(&corpus);
+    let output = run_for_output(&mut background.command(command), RUN_TIMEOUT, None)?;
     let report = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {
-        let last = last_lines(&report, SHOWN).join("\n  ");
+        let last = last_lines(&report, TAIL_LINES).join("\n  ");
         anyhow::bail!(
             "it found something; try it again with `FUZZ={} {} <file>`:\n  {last}",
             target.name,
             program.display()
         );
     }
-    last_figures(&report)
+    final_stats(&report)
 }
 
 /// Extracts the execution count and coverage from libFuzzer's output.
-fn last_figures(report: &str) -> Result<String> {
+fn final_stats(report: &str) -> Result<String> {
     let runs = report
         .lines()
         .find_map(|l| l.strip_prefix("stat::number_of_executed_units:"))
@@ -133,10 +140,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_figures_are_the_last_ones() {
+    fn parses_final_stats() {
         let report = "#2\tINITED cov: 12 ft: 12 corp: 1/1b\n#4096\tpulse  cov: 40 ft: 12\n\nDone 9000 runs\n\
                     stat::number_of_executed_units: 9000\n";
-        assert_eq!(last_figures(report).unwrap(), "9000 runs, 40 places of the code reached");
-        assert!(last_figures("stat::number_of_executed_units: 5").is_err());
+        assert_eq!(final_stats(report).unwrap(), "9000 runs, 40 places of the code reached");
+        assert!(final_stats("stat::number_of_executed_units: 5").is_err());
     }
 }

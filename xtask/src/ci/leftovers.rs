@@ -9,15 +9,15 @@ use sandbox::progress::Progress;
 use sandbox::{Sandbox, UpOptions, wait_for};
 
 /// Time limit for `up` on a sandbox that is already running.
-const AGAIN: Duration = Duration::from_secs(15);
+const SECOND_UP_LIMIT: Duration = Duration::from_secs(15);
 /// Multiplier for time limits, in case the host is busy.
-const BUSY: u32 = 10;
+const BUSY_HOST_FACTOR: u32 = 10;
 /// Name of the sandbox whose `up` is killed.
 const CRASHED: &str = "killed-on-its-way";
 /// Timeout for that sandbox's two machines to start. Its binaries and images are already cached.
-const HALF_WAY: Duration = Duration::from_mins(2);
+const MACHINE_START_TIMEOUT: Duration = Duration::from_mins(2);
 const MACHINES: usize = 2;
-const SHORT: Duration = Duration::from_secs(10);
+const IPTABLES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs all checks, removing the named sandbox in the process.
 pub(crate) fn check_up_and_down(name: &str, progress: &Progress) -> Count {
@@ -42,13 +42,13 @@ fn check_second_up(name: &str, progress: &Progress) -> Result<()> {
     Sandbox::up(name, UpOptions::default(), progress)?;
     let took = began.elapsed();
     progress.line(format_args!("a second up: {:.1} s", took.as_secs_f64()));
-    ensure!(took < AGAIN * BUSY, "it took {:.0} s", took.as_secs_f64());
+    ensure!(took < SECOND_UP_LIMIT * BUSY_HOST_FACTOR, "it took {:.0} s", took.as_secs_f64());
     Ok(())
 }
 
 fn check_down(name: &str, progress: &Progress) -> Result<()> {
     Sandbox::down(name, progress)?;
-    let left = Sandbox::traces(name)?;
+    let left = Sandbox::leftovers(name)?;
     ensure!(left.is_empty(), "left behind: {}", left.join(", "));
     Ok(())
 }
@@ -59,17 +59,18 @@ fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
     Sandbox::down(CRASHED, progress)?;
     let rules = packet_filter_rules();
     let mut up = spawn_up()?;
-    let half_way = wait_for("an up to be half way", HALF_WAY, || {
-        let machines = Sandbox::traces(CRASHED)?.iter().filter(|trace| trace.starts_with("process")).count();
+    let half_way = wait_for("an up to be half way", MACHINE_START_TIMEOUT, || {
+        let machines =
+            Sandbox::leftovers(CRASHED)?.iter().filter(|trace| trace.starts_with("process")).count();
         ensure!(machines >= MACHINES, "{machines} machines run");
         Ok(())
     });
-    let whole = up.try_wait()?.is_some();
+    let has_finished = up.try_wait()?.is_some();
     up.kill()?;
     up.wait()?;
     let ended = check_down(CRASHED, progress);
     half_way?;
-    ensure!(!whole, "up had ended before it could be killed");
+    ensure!(!has_finished, "up had ended before it could be killed");
     ended?;
     ensure!(packet_filter_rules() == rules, "rules of the packet filter are left on the host");
     Ok(())
@@ -84,8 +85,8 @@ fn spawn_up() -> Result<Child> {
 
 /// Returns the host's iptables rules without counters, or an empty list if they cannot be read.
 fn packet_filter_rules() -> Vec<String> {
-    let text =
-        sandbox::command::run_for_stdout(&mut Command::new("iptables-save"), SHORT).unwrap_or_default();
+    let text = sandbox::command::run_for_stdout(&mut Command::new("iptables-save"), IPTABLES_TIMEOUT)
+        .unwrap_or_default();
     let rule = |line: &&str| line.starts_with("-A") || line.starts_with(':');
     let without_counters = |line: &str| line.split(" [").next().unwrap_or(line).to_owned();
     text.lines().filter(rule).map(without_counters).collect()

@@ -3,7 +3,7 @@
 use e2e::scenarios::Count;
 
 /// Number of lines per failure to repeat in the final summary.
-const REPEATED: usize = 8;
+const SUMMARY_LINES: usize = 8;
 
 /// Totals libtest's `test result:` lines and collects each failed test's panic message.
 pub(crate) fn count_results(text: &str) -> Count {
@@ -53,7 +53,7 @@ fn panic_reports(text: &str) -> Vec<String> {
             }
         }
     }
-    let shown = |lines: Vec<&str>| lines.into_iter().take(REPEATED).collect::<Vec<_>>().join("\n  ");
+    let shown = |lines: Vec<&str>| lines.into_iter().take(SUMMARY_LINES).collect::<Vec<_>>().join("\n  ");
     out.into_iter().map(|(name, lines)| format!("{name}: {}", shown(lines).trim_end())).collect()
 }
 
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_of_many_test_programs_add_up() {
+    fn sums_results_across_binaries() {
         let text = "running 2 tests\n\
                     test result: ok. 2 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.01s\n\
                     test result: FAILED. 40 passed; 3 failed; 0 ignored; 0 measured; 7 filtered out; finished in 1.20s\n";
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_shown_without_the_tests_that_passed_after_it() {
+    fn failure_report_omits_passed_tests() {
         let failure =
             "test a ... FAILED\n---- a stdout ----\nit is 2\ntest result: FAILED. 1 passed; 1 failed";
         let passed =
@@ -82,13 +82,13 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_crashed_is_shown() {
+    fn reports_crashed_binary() {
         let text = "running 1 test\ntest a ... \nrunning 0 tests\ntest result: ok. 0 passed\n";
         assert_eq!(failed_programs(text), ["running 1 test\ntest a ... "]);
     }
 
     #[test]
-    fn failures_are_repeated_at_the_end() {
+    fn summary_includes_panic_messages() {
         let text = "failures:\n\n\
                     ---- a::b stdout ----\n\
                     | a table |\n\

@@ -127,7 +127,7 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
     });
     phases.run("tests compiled", || checks::compile_tests(progress));
     let background = Arc::new(Background::new(name));
-    let beside = start_background_checks(Arc::clone(&background), progress.clone());
+    let background_checks = start_background_checks(Arc::clone(&background), progress.clone());
     run_tests_and_build_last_release(&background, &mut phases, progress);
     let began = Instant::now();
     let targets: Vec<Target> = names().map(Target::Sandbox).collect();
@@ -145,8 +145,8 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
         Ok(block_in_place(|| leftovers::check_up_and_down(name, progress)))
     });
     let began = Instant::now();
-    let checked =
-        block_in_place(|| beside.join()).unwrap_or_else(|_| Count::failed("checks: a panic".to_owned()));
+    let checked = block_in_place(|| background_checks.join())
+        .unwrap_or_else(|_| Count::failed("checks: a panic".to_owned()));
     phases.add("scenarios and the checks beside them", scenario_time + began.elapsed(), checked);
     phases.print_times()
 }

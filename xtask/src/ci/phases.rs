@@ -7,7 +7,7 @@ use e2e::scenarios::Count;
 use sandbox::progress::Progress;
 
 /// Phases shorter than this are omitted from the timing table.
-const WORTH_A_LINE: Duration = Duration::from_secs(3);
+const MIN_REPORTED_DURATION: Duration = Duration::from_secs(3);
 
 /// The durations and test results of the phases run so far.
 pub(crate) struct Phases {
@@ -47,7 +47,7 @@ impl Phases {
     /// first.
     pub(crate) fn print_times(mut self) -> Count {
         self.times.sort_by_key(|(_, took)| *took);
-        for (name, took) in self.times.iter().filter(|(_, took)| *took >= WORTH_A_LINE) {
+        for (name, took) in self.times.iter().filter(|(_, took)| *took >= MIN_REPORTED_DURATION) {
             self.progress.line(format_args!("{:6.0} s  {name}", took.as_secs_f64()));
         }
         self.progress
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_of_one_name_add_up() {
+    fn sums_durations_by_name() {
         let mut phases = Phases::new(&Progress::hidden());
         phases.add("a", Duration::from_secs(1), Count::passed());
         phases.add("a", Duration::from_secs(2), Count::passed());

@@ -10,12 +10,12 @@ use crate::files::{File, write_files};
 /// The image directory, relative to the repository root.
 const FOLDER: &str = "docs/pictures";
 /// Maximum image size in bytes, so that the manual's pages load quickly.
-const LARGEST_RECORDING: usize = 60_000;
+const MAX_IMAGE_BYTES: usize = 60_000;
 
 /// Renders a capture and saves the image in [`FOLDER`].
 pub(crate) fn save_picture(capture: &Capture) -> Result<()> {
     let Capture { name, typed, frames } = capture;
     let picture = terminal::draw_terminal(typed, frames);
-    ensure!(picture.len() <= LARGEST_RECORDING, "the picture {name} has {} bytes", picture.len());
+    ensure!(picture.len() <= MAX_IMAGE_BYTES, "the picture {name} has {} bytes", picture.len());
     write_files(&crate::root().join(FOLDER), &[File::new(format!("{name}.svg"), picture)])
 }

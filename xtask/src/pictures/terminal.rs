@@ -9,14 +9,14 @@ use std::time::Duration;
 use e2e::harness::capture::{COLUMNS, Frame};
 
 /// Minimum frame duration, long enough for a reader to spot what changed.
-const SHORTEST: Duration = Duration::from_secs(1);
+const MIN_FRAME_TIME: Duration = Duration::from_secs(1);
 /// How long the last frame is shown.
 const PAUSE: Duration = Duration::from_secs(4);
 /// The margin and line height, in pixels.
 const MARGIN: usize = 12;
-const LINE: usize = 18;
+const LINE_HEIGHT: usize = 18;
 /// Character width in pixels, which is 0.6 times the font size in most monospaced fonts.
-const LETTER: f64 = 8.4;
+const CHAR_WIDTH: f64 = 8.4;
 const TEXT: &str = "font-family=\"ui-monospace, Menlo, Consolas, monospace\" font-size=\"14\" \
                     fill=\"#e6edf3\"";
 const BACKGROUND: &str = "#161b22";
@@ -29,7 +29,7 @@ const STYLES: &str = "text{white-space:pre}.c1{font-weight:bold}.c2{fill:#8b949e
 pub(super) fn draw_terminal(command: &str, frames: &[Frame]) -> String {
     let frames = readable_frames(frames);
     let lines = 1 + frames.iter().map(|frame| frame.text.lines().count()).max().unwrap_or(0);
-    let height = lines * LINE + 2 * MARGIN;
+    let height = lines * LINE_HEIGHT + 2 * MARGIN;
     let begin = frames.first().map_or(Duration::ZERO, |frame| frame.at);
     let length = frames.last().map_or(begin, |frame| frame.at).saturating_sub(begin) + PAUSE;
     let (mut moves, mut film) = (String::new(), String::new());
@@ -48,7 +48,7 @@ pub(super) fn draw_terminal(command: &str, frames: &[Frame]) -> String {
     );
     write_line(&mut content, 0, 0, &escape_text(&format!("$ {command}")));
     let _ = writeln!(content, "<g id=\"film\">\n{film}</g>");
-    let width = f64::from(COLUMNS) * LETTER + 2.0 * as_pixels(MARGIN);
+    let width = f64::from(COLUMNS) * CHAR_WIDTH + 2.0 * as_pixels(MARGIN);
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" {TEXT}>\n\
          <rect width=\"100%\" height=\"100%\" fill=\"{BACKGROUND}\"/>\n\
@@ -67,7 +67,9 @@ fn readable_frames(frames: &[Frame]) -> Vec<Frame> {
     let mut shown: Vec<Frame> = Vec::new();
     for frame in frames {
         match shown.last_mut() {
-            Some(last) if frame.at.saturating_sub(last.at) < SHORTEST => last.text.clone_from(&frame.text),
+            Some(last) if frame.at.saturating_sub(last.at) < MIN_FRAME_TIME => {
+                last.text.clone_from(&frame.text)
+            }
             _ => shown.push(frame.clone()),
         }
     }
@@ -76,7 +78,7 @@ fn readable_frames(frames: &[Frame]) -> Vec<Frame> {
 }
 
 fn write_line(out: &mut String, top: usize, row: usize, content: &str) {
-    let y = top + MARGIN + row * LINE + LINE * 3 / 4;
+    let y = top + MARGIN + row * LINE_HEIGHT + LINE_HEIGHT * 3 / 4;
     let _ = writeln!(out, "<text x=\"{MARGIN}\" y=\"{y}\">{content}</text>");
 }
 
@@ -107,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_follow_each_other_in_their_colours() {
+    fn renders_coloured_frames_in_order() {
         let frames = [frame(200, "\u{1b}[33mbusy\u{1b}[0m  1 < 2\r\n\r\nlast\r\n"), frame(1200, "done\r\n")];
         let expected = r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 864 96" TEXT>
 <rect width="100%" height="100%" fill="#161b22"/>
@@ -127,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_that_repeat_or_pass_too_fast_are_left_out() {
+    fn drops_duplicate_and_brief_frames() {
         let frames = [
             frame(0, "a"),
             frame(1000, "half of"),

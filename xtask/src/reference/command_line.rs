@@ -137,15 +137,15 @@ fn sentence(help: Option<&StyledStr>) -> String {
 
 /// Adds the permissions that a command requires, if it reads a cluster.
 fn add_permissions(page: &mut Page, command: &str) -> Result<()> {
-    if COMMANDS.iter().any(|rights| rights.command == command) {
+    if COMMANDS.iter().any(|permissions| permissions.command == command) {
         let role: Role = serde_saphyr::from_str(&role_manifest(Some(command), "any"))?;
-        let rights: Vec<String> = role.rules.iter().flatten().map(rule_in_words).collect();
-        page.text(&format!("**Permissions:** {}.", rights.join("; ")));
+        let permissions: Vec<String> = role.rules.iter().flatten().map(describe_rule).collect();
+        page.text(&format!("**Permissions:** {}.", permissions.join("; ")));
     }
     Ok(())
 }
 
-fn rule_in_words(rule: &PolicyRule) -> String {
+fn describe_rule(rule: &PolicyRule) -> String {
     format!("{} on {}", enumeration(&rule.verbs, "and"), enumeration(rule.resources.iter().flatten(), "and"))
 }
 

@@ -7,7 +7,7 @@ use super::page::{Page, code, link};
 use super::schema::Field;
 
 /// A nested object with at most this many fields needs no table of its own.
-const MOST_INLINE_FIELDS: usize = 3;
+const MAX_INLINE_FIELDS: usize = 3;
 
 /// The columns shown alongside name, type and description.
 #[derive(Clone, Copy)]
@@ -84,7 +84,7 @@ impl<'a> FieldTables<'a> {
 }
 
 fn needs_section(field: &Field) -> bool {
-    let is_large = field.descendants().len() > MOST_INLINE_FIELDS;
+    let is_large = field.descendants().len() > MAX_INLINE_FIELDS;
     field.details().is_some() || (field.has_fields() && (is_top_level(field) || is_large))
 }
 

@@ -160,10 +160,10 @@ pub(super) fn code(text: impl AsRef<str>) -> String {
 }
 
 /// Formats names as "`a`, `b` and `c`", using the given conjunction.
-pub(super) fn enumeration(names: impl IntoIterator<Item = impl AsRef<str>>, and: &str) -> String {
+pub(super) fn enumeration(names: impl IntoIterator<Item = impl AsRef<str>>, conjunction: &str) -> String {
     let names: Vec<String> = names.into_iter().map(code).collect();
     match names.split_last() {
-        Some((last, others)) if !others.is_empty() => format!("{} {and} {last}", others.join(", ")),
+        Some((last, others)) if !others.is_empty() => format!("{} {conjunction} {last}", others.join(", ")),
         _ => names.concat(),
     }
 }
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_linked_everywhere_but_in_its_own_section() {
+    fn links_names_outside_their_own_section() {
         let mut fields = Page::new("a.md", "A", "a test");
         fields.text("See `spec.users[].name`, not `name`.");
         fields.name(2, "spec.users[].name");
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_drops_empty_columns_and_keeps_each_row_on_one_line() {
+    fn table_drops_empty_columns_and_newlines() {
         let mut page = Page::new("a.md", "A", "a test");
         page.table(["A", "B", "C"], [["`a|b`", "", "c\nd"].map(str::to_owned)]);
         let text = page.render(&Links::to_names_of(&[]));
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn no_line_begins_within_backticks_or_with_a_number() {
+    fn never_wraps_in_code_or_before_numbers() {
         let long = "x".repeat(WIDTH - 5);
         assert_eq!(wrap(&format!("{long} is 1. Next"), "* "), format!("* {long}\n  is 1. Next"));
         assert_eq!(wrap(&format!("{long} `a b c`"), ""), format!("{long}\n`a b c`"));

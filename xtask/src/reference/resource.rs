@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shared_object_is_described_once_and_linked_from_each_use() {
+    fn shared_objects_are_described_once() {
         let text = spec_page(&root_field().unwrap()).unwrap().render(&Links::to_names_of(&[]));
         assert_eq!(text.matches("| `addressingStyle` |").count(), 1);
         assert_eq!(text.matches("storage`](#specbackupstorage) |").count(), 3);

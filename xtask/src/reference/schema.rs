@@ -171,11 +171,11 @@ impl Field {
         let schema = &self.schema;
         // On an object with declared fields, `maxProperties` only serves to reject unknown fields, so
         // omit it.
-        let most_keys = schema.max_properties.filter(|_| schema.properties.is_none());
+        let max_keys = schema.max_properties.filter(|_| schema.properties.is_none());
         let longest =
             schema.max_length.filter(|length| *length != OBJECT_NAME_LENGTH && schema.format.is_none());
         range(schema.minimum, schema.maximum)
-            .or(range(schema.min_items, schema.max_items.or(most_keys).or(longest)))
+            .or(range(schema.min_items, schema.max_items.or(max_keys).or(longest)))
     }
 
     /// Returns the default that the API server stores, or "required". An object's defaults are
@@ -211,11 +211,11 @@ fn simple_type(schema: &JSONSchemaProps) -> &str {
     }
 }
 
-fn range<T: std::fmt::Display>(least: Option<T>, most: Option<T>) -> Option<String> {
-    match (least, most) {
-        (Some(least), Some(most)) => Some(format!("{least} to {most}")),
-        (Some(least), None) => Some(format!("≥{least}")),
-        (None, Some(most)) => Some(format!("≤{most}")),
+fn range<T: std::fmt::Display>(min: Option<T>, max: Option<T>) -> Option<String> {
+    match (min, max) {
+        (Some(min), Some(max)) => Some(format!("{min} to {max}")),
+        (Some(min), None) => Some(format!("≥{min}")),
+        (None, Some(max)) => Some(format!("≤{max}")),
         (None, None) => None,
     }
 }
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn types_of_kubernetes_are_named_and_not_expanded() {
+    fn kubernetes_types_are_not_expanded() {
         let root = root_field().unwrap();
         for (path, name) in KUBERNETES_TYPES {
             assert!(field(&root, path).type_name().contains(name), "{path}");
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn rejected_fields_are_found_at_any_depth() {
+    fn finds_nested_rejected_fields() {
         let root = root_field().unwrap();
         for path in ["spec.workloadType", "spec.users[].password", "spec.containers[].volumeMounts"] {
             assert!(field(&root, path).is_rejected(), "{path}");

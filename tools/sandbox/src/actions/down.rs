@@ -16,7 +16,7 @@ use crate::instance::Instance;
 use crate::progress::Progress;
 
 /// Timeout for all processes to exit after SIGKILL. Only the kernel can delay this.
-const END: Duration = Duration::from_secs(30);
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Removes the sandbox. Returns whether there was anything to remove.
 ///
@@ -29,7 +29,7 @@ pub(crate) fn remove_sandbox(instance: &Instance, progress: &Progress) -> Result
         return Ok(false);
     }
     let step = progress.step("processes");
-    let killed = procfs::kill_all("the sandbox", END, || processes(instance))?;
+    let killed = procfs::kill_all("the sandbox", KILL_TIMEOUT, || processes(instance))?;
     step.done(format_args!("{killed} ended"));
     let step = progress.step("namespaces, mounts, cgroups");
     for path in network::list_namespaces(instance) {
@@ -39,7 +39,7 @@ pub(crate) fn remove_sandbox(instance: &Instance, progress: &Progress) -> Result
         umount2(&path, MntFlags::MNT_DETACH).with_context(|| format!("cannot unmount {}", path.display()))?;
     }
     // A cgroup stays busy until the kernel has cleaned up its last process.
-    crate::wait::wait_for("the cgroups to be free", END, || cgroup::remove_all(instance))?;
+    crate::wait::wait_for("the cgroups to be free", KILL_TIMEOUT, || cgroup::remove_all(instance))?;
     sysctl::restore_values(instance)?;
     if instance.dir().exists() {
         fs::remove_dir_all(instance.dir())

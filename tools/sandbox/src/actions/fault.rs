@@ -21,9 +21,9 @@ use crate::progress::Step;
 use crate::wait;
 
 /// Timeout for `iptables` and `mount` commands.
-const SIGNAL: Duration = Duration::from_secs(10);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the kernel may take to clean up the killed containers.
-const FREE: Duration = Duration::from_secs(20);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Identifies a container in a Pod.
 #[derive(Debug, Clone, Copy)]
@@ -43,9 +43,9 @@ pub struct Container<'a> {
 /// If there is no such worker, or a process survives SIGKILL.
 pub(crate) fn power_off(instance: &Instance, worker: Worker) -> Result<()> {
     let _lock = instance.lock()?;
-    network::set_cable(instance, worker, false)?;
+    network::set_link_up(instance, worker, false)?;
     machine::kill_machine(instance, Machine::Worker(worker))?;
-    wait::wait_for("the cgroups to be free", FREE, || cgroup::remove_pods(instance, worker))
+    wait::wait_for("the cgroups to be free", CLEANUP_TIMEOUT, || cgroup::remove_pods(instance, worker))
 }
 
 /// Starts the worker again and waits until it is Ready.
@@ -91,7 +91,7 @@ impl Running {
     }
 
     fn init_process(&self) -> Result<i32> {
-        let found = procfs::first_in_container(&self.id);
+        let found = procfs::container_init(&self.id);
         found.with_context(|| format!("container {} does not run any more", self.id))
     }
 }
@@ -133,8 +133,8 @@ pub(crate) fn set_suspended(instance: &Instance, component: &str, suspend: bool)
     let found: Vec<i32> = all.into_iter().filter(|pid| procfs::program_name(*pid) == component).collect();
     ensure!(!found.is_empty(), "the control plane runs no {component}");
     for pid in found {
-        let what = if suspend { Signal::SIGSTOP } else { Signal::SIGCONT };
-        nix::sys::signal::kill(Pid::from_raw(pid), what)
+        let to_send = if suspend { Signal::SIGSTOP } else { Signal::SIGCONT };
+        nix::sys::signal::kill(Pid::from_raw(pid), to_send)
             .with_context(|| format!("{component} does not take the signal"))?;
     }
     Ok(())
@@ -155,7 +155,7 @@ pub(crate) fn set_rejecting(instance: &Instance, worker: Worker, ports: &[u16], 
         rule.args(["-w", "5", action, "FORWARD", direction, "eth0", "-p", "tcp"]);
         rule.args(["-m", "multiport", "--ports", &ports.join(",")]);
         rule.args(["-j", "REJECT", "--reject-with", "tcp-reset"]);
-        run_for_stdout(rule.env("PATH", machine::search_path()), SIGNAL)?;
+        run_for_stdout(rule.env("PATH", machine::search_path()), COMMAND_TIMEOUT)?;
     }
     Ok(())
 }
@@ -165,11 +165,11 @@ pub(crate) fn set_rejecting(instance: &Instance, worker: Worker, ports: &[u16], 
 /// # Errors
 /// If the worker is not running, or the directory does not exist.
 pub(crate) fn mount_small_disk(instance: &Instance, worker: Worker, folder: &Path, bytes: u64) -> Result<()> {
-    let init = procfs::first_of(&instance.mark(&Machine::Worker(worker).to_string()));
+    let init = procfs::machine_init(&instance.mark(&Machine::Worker(worker).to_string()));
     let mut mount = Command::new("nsenter");
     mount.arg(format!("--target={}", init.with_context(|| format!("{worker} does not run"))?));
     mount.args(["--mount", "mount", "-t", "tmpfs", "-o", &format!("size={bytes}"), "tmpfs"]).arg(folder);
-    run_for_stdout(&mut mount, SIGNAL).map(drop)
+    run_for_stdout(&mut mount, COMMAND_TIMEOUT).map(drop)
 }
 
 /// Adds or removes rules that drop all packets to and from a Pod. If a port is given, only packets with
@@ -186,12 +186,14 @@ pub(crate) fn set_isolated(
     let action = if drops { "-I" } else { "-D" };
     let program = if pod.is_ipv6() { "ip6tables" } else { "iptables" };
     let port = port.map(|port| port.to_string());
-    let only = port.iter().flat_map(|port| ["-p", "tcp", "--dport", port.as_str()]);
-    let only: Vec<&str> = only.collect();
+    let port_filter = port.iter().flat_map(|port| ["-p", "tcp", "--dport", port.as_str()]);
+    let port_filter: Vec<&str> = port_filter.collect();
     for side in ["-s", "-d"] {
         let mut rule = network::command_inside(instance, Machine::Worker(worker), program);
-        rule.args(["-w", "5", action, "FORWARD", side, &pod.to_string()]).args(&only).args(["-j", "DROP"]);
-        run_for_stdout(rule.env("PATH", machine::search_path()), SIGNAL)?;
+        rule.args(["-w", "5", action, "FORWARD", side, &pod.to_string()])
+            .args(&port_filter)
+            .args(["-j", "DROP"]);
+        run_for_stdout(rule.env("PATH", machine::search_path()), COMMAND_TIMEOUT)?;
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use crate::programs::packages;
 use crate::progress::Progress;
 use crate::wait::wait_for;
 
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Reverts the previous platform's settings and applies this platform's.
 ///
@@ -37,7 +37,8 @@ pub(crate) fn imitate(
     }
     let before = Platform::of(instance);
     write_atomically(&Platform::file(instance), &serde_json::to_vec(&platform)?)?;
-    let kubectl = |line: &str| run_for_stdout(kubectl::admin_command(instance).args(line.split(' ')), LIMIT);
+    let kubectl =
+        |line: &str| run_for_stdout(kubectl::admin_command(instance).args(line.split(' ')), TIMEOUT);
     if before.proxy_flag() != platform.proxy_flag() {
         restart_proxies(instance, shape, platform.proxy_flag())?;
     }
@@ -68,7 +69,7 @@ fn restart_proxies(instance: &Instance, shape: &Shape, flag: &str) -> Result<()>
         }
     }
     for (machine, starts) in restarted {
-        wait_for(&format!("the kube-proxy of {machine}"), LIMIT, || {
+        wait_for(&format!("the kube-proxy of {machine}"), TIMEOUT, || {
             ensure!(
                 count_starts(instance, machine)? > starts,
                 "see {}",

@@ -10,9 +10,9 @@ use crate::command::last_lines;
 use crate::instance::Instance;
 
 /// Number of log lines included in an error.
-const SHOWN: usize = 12;
+const TAIL_LINES: usize = 12;
 /// Maximum number of bytes read from the end of a log.
-const READ: u64 = 64 * 1024;
+const TAIL_BYTES: u64 = 64 * 1024;
 
 /// Returns the names of all logs: `ctl-etcd`, `w1-kubelet`, `relay`, `audit`, …
 ///
@@ -32,8 +32,8 @@ pub fn log_names(instance: &Instance) -> Result<Vec<String>> {
 /// `scheduler`.
 pub fn find_log(instance: &Instance, name: &str) -> Option<PathBuf> {
     let names = log_names(instance).ok()?;
-    let wanted = [name.to_owned(), format!("ctl-{name}"), format!("ctl-kube-{name}")];
-    let found = wanted.into_iter().find(|wanted| names.contains(wanted))?;
+    let candidate = [name.to_owned(), format!("ctl-{name}"), format!("ctl-kube-{name}")];
+    let found = candidate.into_iter().find(|candidate| names.contains(candidate))?;
     Some(instance.path("log").join(format!("{found}.log")))
 }
 
@@ -44,7 +44,7 @@ pub fn find_log(instance: &Instance, name: &str) -> Option<PathBuf> {
 pub fn log_tail(path: &Path, count: usize) -> Result<Vec<String>> {
     let mut file = File::open(path)?;
     let length = file.metadata()?.len();
-    file.seek(SeekFrom::Start(length.saturating_sub(READ)))?;
+    file.seek(SeekFrom::Start(length.saturating_sub(TAIL_BYTES)))?;
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
     Ok(last_lines(&String::from_utf8_lossy(&bytes), count).into_iter().map(str::to_owned).collect())
@@ -53,7 +53,7 @@ pub fn log_tail(path: &Path, count: usize) -> Result<Vec<String>> {
 /// Appends the tail of a component's log to an error, along with the command that shows the full log.
 pub fn with_tail(instance: &Instance, error: &anyhow::Error, component: &str) -> anyhow::Error {
     let path = instance.path(format!("log/{component}.log"));
-    let lines = log_tail(&path, SHOWN).unwrap_or_default();
+    let lines = log_tail(&path, TAIL_LINES).unwrap_or_default();
     let lines = lines.join("\n  | ");
     anyhow::anyhow!("{error:#}\nthe last lines of `cargo sandbox logs {component}`:\n  | {lines}")
 }

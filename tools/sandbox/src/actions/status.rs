@@ -79,7 +79,7 @@ pub fn check_status(instance: &Instance, shape: &Shape) -> Status {
 
 fn worker_status(instance: &Instance, worker: Worker, states: &BTreeMap<String, NodeState>) -> WorkerStatus {
     let running = machine::is_running(instance, Machine::Worker(worker));
-    let machine = match (running, network::is_plugged(instance, worker)) {
+    let machine = match (running, network::is_link_up(instance, worker)) {
         (true, true) => "up",
         (true, false) => "cut",
         (false, _) => "lost",

@@ -8,7 +8,7 @@ use std::panic::resume_unwind;
 use anyhow::{Context as _, Result, bail};
 use jiff::Timestamp;
 
-use crate::address::{IpFamily, MOST_WORKERS, Worker};
+use crate::address::{IpFamily, MAX_WORKERS, Worker};
 use crate::build_cache::Cache;
 use crate::components::{
     addons, certificates, cluster, control_plane, kubeconfig, load_images, relay, worker,
@@ -44,7 +44,7 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     packages::install_missing(progress)?;
     let _lock = instance.lock()?;
     let cache = Cache::open()?;
-    let shape = decide(instance, options)?;
+    let shape = resolve_shape(instance, options)?;
     let Artifacts { kube, third_party, own } =
         prepare_artifacts(shape.kubernetes, options, &cache, progress)?;
     sysctl::save_values(instance)?;
@@ -60,12 +60,12 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     std::thread::scope(|scope| {
         let api = scope.spawn(|| wait_for_api(instance, progress));
         // The kubelets wait for the API server and for these images.
-        let fixed = supply(instance, &workers, &third_party, progress);
+        let fixed = import_images(instance, &workers, &third_party, progress);
         api.join().unwrap_or_else(|_| bail!("the thread that waits for the API server died"))?;
         fixed
     })?;
     std::thread::scope(|scope| {
-        let own = scope.spawn(|| supply(instance, &workers, &own?, progress));
+        let own = scope.spawn(|| import_images(instance, &workers, &own?, progress));
         finish(instance, &shape, &started, progress)?;
         let own = own.join().unwrap_or_else(|_| bail!("the thread that imports the operator died"));
         own.context(
@@ -107,12 +107,12 @@ fn prepare_artifacts(
 }
 
 /// Merges the options with the existing sandbox's configuration.
-fn decide(instance: &Instance, options: UpOptions) -> Result<Shape> {
+fn resolve_shape(instance: &Instance, options: UpOptions) -> Result<Shape> {
     let before = instance.shape()?;
     let workers = options.workers.or(before.as_ref().map(|shape| shape.workers)).unwrap_or(3);
     let zones = options.zones.or(before.as_ref().map(|shape| shape.zones)).unwrap_or(0);
-    if !(1..=MOST_WORKERS).contains(&workers) {
-        bail!("a sandbox has 1 to {MOST_WORKERS} workers, not {workers}");
+    if !(1..=MAX_WORKERS).contains(&workers) {
+        bail!("a sandbox has 1 to {MAX_WORKERS} workers, not {workers}");
     }
     if let Some(before) = &before
         && workers < before.workers
@@ -137,16 +137,16 @@ fn decide(instance: &Instance, options: UpOptions) -> Result<Shape> {
 fn unchanged<T: Copy + Default + PartialEq + Display>(
     name: &str,
     existing: Option<T>,
-    wanted: Option<T>,
+    requested: Option<T>,
 ) -> Result<T> {
-    if let (Some(existing), Some(wanted)) = (existing, wanted)
-        && existing != wanted
+    if let (Some(existing), Some(requested)) = (existing, requested)
+        && existing != requested
     {
         bail!(
-            "the sandbox has {name} {existing}, not {wanted}: `sandbox down` first, or give another --name"
+            "the sandbox has {name} {existing}, not {requested}: `sandbox down` first, or give another --name"
         );
     }
-    Ok(existing.or(wanted).unwrap_or_default())
+    Ok(existing.or(requested).unwrap_or_default())
 }
 
 /// Each worker, with its start time if it was just started.
@@ -181,7 +181,7 @@ pub(crate) fn start_worker(
     worker: Worker,
     family: IpFamily,
 ) -> Result<Option<Timestamp>> {
-    network::set_cable(instance, worker, true)?;
+    network::set_link_up(instance, worker, true)?;
     if machine::is_running(instance, Machine::Worker(worker)) {
         return Ok(None);
     }
@@ -205,7 +205,12 @@ fn wait_for_api(instance: &Instance, progress: &Progress) -> Result<()> {
     Ok(())
 }
 
-fn supply(instance: &Instance, workers: &[Worker], archives: &[Archive], progress: &Progress) -> Result<()> {
+fn import_images(
+    instance: &Instance,
+    workers: &[Worker],
+    archives: &[Archive],
+    progress: &Progress,
+) -> Result<()> {
     let step = progress.step("images");
     step.note("importing");
     let count = load_images::import_missing(instance, workers, archives)?;
@@ -221,7 +226,7 @@ fn finish(
 ) -> Result<()> {
     let step = progress.step("workers");
     cluster::wait_workers(instance, workers, &step).map_err(|error| {
-        crate::actions::logs::with_tail(instance, &error, &late_worker(instance, workers))
+        crate::actions::logs::with_tail(instance, &error, &unready_kubelet_log(instance, workers))
     })?;
     cluster::set_zones(instance, shape)?;
     step.done(format_args!("{} Ready", workers.len()));
@@ -236,7 +241,7 @@ fn finish(
 }
 
 /// Returns the kubelet log name for the first worker that is not Ready.
-fn late_worker(instance: &Instance, workers: &[(Worker, Option<Timestamp>)]) -> String {
+fn unready_kubelet_log(instance: &Instance, workers: &[(Worker, Option<Timestamp>)]) -> String {
     let states = cluster::block_on(cluster::worker_states(instance)).unwrap_or_default();
     let ready = |worker: &Worker| states.get(&worker.to_string()).is_some_and(|state| state.why.is_none());
     let late = workers.iter().find(|(worker, _)| !ready(worker));

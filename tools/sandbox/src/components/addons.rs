@@ -19,10 +19,10 @@ const METRICS: (&str, &str) =
 const RESTRICTED_SLICES: (&str, &str) =
     ("restricted-slices", include_str!("../../addons/restricted-slices/policy.yaml"));
 /// Timeout for `kubectl apply`, allowing for a host that is still busy starting up.
-const APPLY: Duration = Duration::from_mins(1);
+const APPLY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Timeout for the metrics server to become Ready, which takes two scrapes of every kubelet.
-const ANSWERS: Duration = Duration::from_mins(2);
+const METRICS_READY_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Installs the DNS server with the given Service IP.
 ///
@@ -55,9 +55,9 @@ pub(crate) fn restrict_slices(instance: &Instance) -> Result<()> {
 pub(crate) fn apply_metrics(instance: &Instance) -> Result<()> {
     install(instance, METRICS)?;
     let mut wait = kubectl::admin_command(instance);
-    let limit = format!("--timeout={}s", ANSWERS.as_secs());
+    let limit = format!("--timeout={}s", METRICS_READY_TIMEOUT.as_secs());
     wait.args(["wait", "--for=condition=Available", &limit, "apiservice/v1beta1.metrics.k8s.io"]);
-    run_for_stdout(&mut wait, ANSWERS + APPLY).context(
+    run_for_stdout(&mut wait, METRICS_READY_TIMEOUT + APPLY_TIMEOUT).context(
         "the metrics server is not responding: see \
          `cargo sandbox kubectl -n kube-system logs deploy/metrics-server`",
     )?;
@@ -69,6 +69,6 @@ fn install(instance: &Instance, (name, manifest): (&str, &str)) -> Result<()> {
     write_atomically(&file, manifest.as_bytes())?;
     let mut apply = kubectl::admin_command(instance);
     apply.args(["apply", "--server-side", "--force-conflicts", "-f"]).arg(&file);
-    run_for_stdout(&mut apply, APPLY).with_context(|| format!("cannot install {name}"))?;
+    run_for_stdout(&mut apply, APPLY_TIMEOUT).with_context(|| format!("cannot install {name}"))?;
     Ok(())
 }

@@ -32,7 +32,7 @@ pub(crate) struct Identity {
 
 /// Returns the paths for the named certificate, which may not exist yet.
 pub(crate) fn identity_files(instance: &Instance, name: &str) -> Identity {
-    let file = |ending: &str| instance.path(format!("pki/{name}.{ending}"));
+    let file = |extension: &str| instance.path(format!("pki/{name}.{extension}"));
     Identity { certificate: file("crt"), key: file("key") }
 }
 
@@ -72,8 +72,9 @@ fn subjects(shape: &Shape) -> Vec<Subject<'static>> {
     let names = ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc"];
     let families = shape.ip_family.all();
     api.addresses = vec!["127.0.0.1".to_owned()];
-    api.addresses
-        .extend(families.iter().flat_map(|one| [one.control, one.api_service]).map(|ip| ip.to_string()));
+    api.addresses.extend(
+        families.iter().flat_map(|family| [family.control, family.api_service]).map(|ip| ip.to_string()),
+    );
     api.addresses.extend(names.map(str::to_owned));
     api.addresses.push("kubernetes.default.svc.cluster.local".to_owned());
     let mut all = vec![
@@ -84,7 +85,7 @@ fn subjects(shape: &Shape) -> Vec<Subject<'static>> {
         subject("scheduler", "system:kube-scheduler", "sandbox"),
         subject("proxy", "system:kube-proxy", "system:node-proxier"),
     ];
-    let addresses = |worker| families.iter().map(move |one| one.worker(worker).to_string());
+    let addresses = |worker| families.iter().map(move |family| family.worker(worker).to_string());
     all.extend(Worker::first(shape.workers).map(|worker| Subject {
         file: worker.to_string(),
         name: format!("system:node:{worker}"),

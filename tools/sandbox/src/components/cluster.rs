@@ -17,18 +17,18 @@ use serde_json::json;
 use crate::address::Worker;
 use crate::instance::{Instance, Shape};
 use crate::progress::Step;
-use crate::wait::wait_shown;
+use crate::wait::wait_with_progress;
 
 /// The API server is ready in 3 s on an idle host, but much later if a build is running.
-const API: Duration = Duration::from_mins(4);
+const API_TIMEOUT: Duration = Duration::from_mins(4);
 /// On an idle host, workers are Ready 2 s after the API server, or 10 s after a worker failure.
-const NODES: Duration = Duration::from_mins(2);
+const WORKERS_TIMEOUT: Duration = Duration::from_mins(2);
 /// The default service account normally appears 1 s after the controller manager starts.
-const ACCOUNT: Duration = Duration::from_mins(1);
+const SERVICE_ACCOUNT_TIMEOUT: Duration = Duration::from_mins(1);
 /// DNS is normally ready 3 s after the workers.
-const DNS: Duration = Duration::from_secs(90);
+const DNS_TIMEOUT: Duration = Duration::from_secs(90);
 /// Per-request timeout, so that a hung request cannot stall a polling loop.
-const REQUEST: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// Creates a client that connects through the relay, with no retries or response timeout.
@@ -40,7 +40,7 @@ pub(crate) async fn admin_client(instance: &Instance) -> Result<Client> {
     let kubeconfig =
         Kubeconfig::read_from(&path).context("there is no sandbox with this name: run `cargo sandbox up`")?;
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
-    config.connect_timeout = Some(REQUEST);
+    config.connect_timeout = Some(REQUEST_TIMEOUT);
     config.default_retry = false;
     Ok(Client::try_from(config)?)
 }
@@ -65,7 +65,7 @@ pub(crate) fn block_on<T: Send>(future: impl Future<Output = Result<T>> + Send) 
 /// # Errors
 /// If it is not ready in time.
 pub(crate) fn wait_api(instance: &Instance, step: &Step) -> Result<()> {
-    wait_shown("the API server", API, step, || block_on(bounded(ready(instance))))
+    wait_with_progress("the API server", API_TIMEOUT, step, || block_on(bounded(ready(instance))))
 }
 
 /// Returns whether the API server is ready now.
@@ -92,9 +92,9 @@ pub(crate) fn wait_workers(
     workers: &[(Worker, Option<Timestamp>)],
     step: &Step,
 ) -> Result<()> {
-    wait_shown("the workers to be Ready", NODES, step, || {
+    wait_with_progress("the workers to be Ready", WORKERS_TIMEOUT, step, || {
         let states = block_on(bounded(worker_states(instance)))?;
-        let late: Vec<String> = workers
+        let unready: Vec<String> = workers
             .iter()
             .filter_map(|(worker, since)| match states.get(&worker.to_string()) {
                 // Heartbeat timestamps have one-second resolution.
@@ -108,8 +108,8 @@ pub(crate) fn wait_workers(
                 None => Some(format!("{worker} (has not registered)")),
             })
             .collect();
-        if !late.is_empty() {
-            bail!("{}", late.join(", "));
+        if !unready.is_empty() {
+            bail!("{}", unready.join(", "));
         }
         Ok(())
     })
@@ -168,7 +168,7 @@ pub(crate) fn set_zones(instance: &Instance, shape: &Shape) -> Result<()> {
 /// # Errors
 /// If this takes too long.
 pub(crate) fn wait_default_account(instance: &Instance, step: &Step) -> Result<()> {
-    wait_shown("the default service account", ACCOUNT, step, || {
+    wait_with_progress("the default service account", SERVICE_ACCOUNT_TIMEOUT, step, || {
         block_on(bounded(async {
             let accounts: Api<ServiceAccount> = Api::namespaced(admin_client(instance).await?, "default");
             accounts.get("default").await.map(drop).context("not there yet")
@@ -181,7 +181,7 @@ pub(crate) fn wait_default_account(instance: &Instance, step: &Step) -> Result<(
 /// # Errors
 /// If this takes too long.
 pub(crate) fn wait_dns(instance: &Instance, workers: u8, step: &Step) -> Result<()> {
-    wait_shown("cluster DNS", DNS, step, || {
+    wait_with_progress("cluster DNS", DNS_TIMEOUT, step, || {
         block_on(bounded(async {
             let sets: Api<DaemonSet> = Api::namespaced(admin_client(instance).await?, "kube-system");
             let status = sets.get("coredns").await?.status.unwrap_or_default();
@@ -194,5 +194,5 @@ pub(crate) fn wait_dns(instance: &Instance, workers: u8, step: &Step) -> Result<
 }
 
 async fn bounded<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::time::timeout(REQUEST, future).await.context("timed out")?
+    tokio::time::timeout(REQUEST_TIMEOUT, future).await.context("timed out")?
 }

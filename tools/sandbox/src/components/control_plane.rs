@@ -68,7 +68,7 @@ fn api_server(instance: &Instance, family: IpFamily) -> Vec<String> {
         format!("--etcd-servers={ETCD}"),
         format!("--advertise-address={}", family.primary().control),
         format!("--secure-port={API_PORT}"),
-        format!("--service-cluster-ip-range={}", family.listed(|one| one.services)),
+        format!("--service-cluster-ip-range={}", family.listed(|addresses| addresses.services)),
         format!("--tls-cert-file={}", file(&own.certificate)),
         format!("--tls-private-key-file={}", file(&own.key)),
         format!("--client-ca-file={}", file(&pki("ca").certificate)),
@@ -118,7 +118,7 @@ fn controller_manager(instance: &Instance, family: IpFamily) -> Vec<String> {
         format!("--cluster-signing-key-file={}", authority.key.display()),
         "--use-service-account-credentials".to_owned(),
         "--allocate-node-cidrs=false".to_owned(),
-        format!("--cluster-cidr={}", family.listed(|one| one.pods)),
+        format!("--cluster-cidr={}", family.listed(|addresses| addresses.pods)),
         // The default is 15 s.
         "--horizontal-pod-autoscaler-sync-period=5s".to_owned(),
         // The default of 20 would throttle concurrent tests.

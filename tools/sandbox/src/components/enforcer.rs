@@ -19,7 +19,7 @@ use crate::instance::{Instance, Machine};
 /// The `filter` table chains to which kube-router adds its jump rules.
 const CHAINS: [&str; 3] = ["INPUT", "FORWARD", "OUTPUT"];
 /// Timeout for an iptables command, which may have to wait for kube-proxy's lock.
-const LIMIT: Duration = Duration::from_secs(30);
+const IPTABLES_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The policy controllers on all workers. Dropping this stops them and allows all traffic again.
 pub struct PolicyEnforcer {
@@ -69,7 +69,7 @@ impl Drop for PolicyEnforcer {
 fn remove_jumps(instance: &Instance, machine: Machine) -> Result<()> {
     let iptables = |arguments: &[&str]| {
         let mut command = command_inside(instance, machine, "iptables");
-        run_for_stdout(command.arg("-w").args(arguments).env("PATH", search_path()), LIMIT)
+        run_for_stdout(command.arg("-w").args(arguments).env("PATH", search_path()), IPTABLES_TIMEOUT)
     };
     for chain in CHAINS {
         let listed = iptables(&["-S", chain])?;

@@ -13,7 +13,7 @@ use crate::host::network;
 use crate::instance::{Instance, Machine};
 
 /// Connection timeout. Connecting normally succeeds or fails immediately.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The DNS server address for processes in this network.
 const RESOLVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 53);
 
@@ -35,7 +35,7 @@ impl Outside {
     /// # Errors
     /// If there is no route, or the address does not answer within five seconds.
     pub async fn connect(&self, address: SocketAddr) -> Result<tokio::net::TcpStream> {
-        relay::connect_inside(self.instance.clone(), Machine::Outside, address, CONNECT).await
+        relay::connect_inside(self.instance.clone(), Machine::Outside, address, CONNECT_TIMEOUT).await
     }
 
     /// Binds the socket that receives DNS queries from [`Outside::command`] processes.

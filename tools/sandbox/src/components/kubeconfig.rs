@@ -12,20 +12,31 @@ use crate::components::certificates::{Identity, identity_files};
 use crate::instance::{Instance, Shape, write_atomically};
 
 /// Returns a kubeconfig for `server` that refers to certificate files.
-pub(crate) fn by_files(name: &str, server: &str, authority: &Path, identity: &Identity) -> Value {
+pub(crate) fn with_certificate_paths(
+    name: &str,
+    server: &str,
+    authority: &Path,
+    identity: &Identity,
+) -> Value {
     let cluster = json!({ "server": server, "certificate-authority": authority });
     let user = json!({ "client-certificate": identity.certificate, "client-key": identity.key });
-    whole(name, &cluster, &user)
+    build_kubeconfig(name, &cluster, &user)
 }
 
-/// Like [`by_files`], but embeds the certificates, so that the file can be copied to another machine.
-pub(crate) fn by_value(name: &str, server: &str, authority: &[u8], certificate: &[u8], key: &[u8]) -> Value {
+/// Like [`with_certificate_paths`], but embeds the certificates, so that the file can be copied to another machine.
+pub(crate) fn with_embedded_certificates(
+    name: &str,
+    server: &str,
+    authority: &[u8],
+    certificate: &[u8],
+    key: &[u8],
+) -> Value {
     let cluster = json!({ "server": server, "certificate-authority-data": base64(authority) });
     let user = json!({ "client-certificate-data": base64(certificate), "client-key-data": base64(key) });
-    whole(name, &cluster, &user)
+    build_kubeconfig(name, &cluster, &user)
 }
 
-fn whole(name: &str, cluster: &Value, user: &Value) -> Value {
+fn build_kubeconfig(name: &str, cluster: &Value, user: &Value) -> Value {
     json!({
         "apiVersion": "v1",
         "kind": "Config",
@@ -55,15 +66,20 @@ pub(crate) fn write_all(instance: &Instance, shape: &Shape) -> Result<()> {
     let inside = format!("https://{}", shape.ip_family.primary().api());
     let components = ["admin", "controller-manager", "scheduler", "proxy"].map(str::to_owned);
     for name in components.into_iter().chain(Worker::first(shape.workers).map(|worker| worker.to_string())) {
-        let config = by_files("sandbox", &inside, &authority, &identity_files(instance, &name));
+        let config = with_certificate_paths("sandbox", &inside, &authority, &identity_files(instance, &name));
         write_atomically(&kubeconfig_path(instance, &name), &serde_json::to_vec_pretty(&config)?)?;
     }
     let admin = identity_files(instance, "admin");
     let read = |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
     let name = format!("valkey-sandbox-{}", instance.name());
     let outside = format!("https://127.0.0.1:{}", shape.port);
-    let config =
-        by_value(&name, &outside, &read(&authority)?, &read(&admin.certificate)?, &read(&admin.key)?);
+    let config = with_embedded_certificates(
+        &name,
+        &outside,
+        &read(&authority)?,
+        &read(&admin.certificate)?,
+        &read(&admin.key)?,
+    );
     write_atomically(&instance.kubeconfig(), &serde_json::to_vec_pretty(&config)?)?;
     fs::set_permissions(instance.kubeconfig(), fs::Permissions::from_mode(0o600))?;
     Ok(())
@@ -74,8 +90,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_copy_that_may_be_carried_away_names_no_file() {
-        let config = by_value("s", "https://127.0.0.1:1", b"ca", b"crt", b"key");
+    fn embedded_kubeconfig_has_no_paths() {
+        let config = with_embedded_certificates("s", "https://127.0.0.1:1", b"ca", b"crt", b"key");
         let read: kube::config::Kubeconfig = serde_json::from_value(config.clone()).unwrap();
         assert_eq!(read.current_context.as_deref(), Some("s"));
         assert_eq!(config["clusters"][0]["cluster"]["certificate-authority-data"], "Y2E=");
@@ -85,7 +101,7 @@ mod tests {
     #[test]
     fn components_point_to_their_files() {
         let files = Identity { certificate: "/pki/w1.crt".into(), key: "/pki/w1.key".into() };
-        let config = by_files("s", "https://10.200.0.1:6443", Path::new("/pki/ca.crt"), &files);
+        let config = with_certificate_paths("s", "https://10.200.0.1:6443", Path::new("/pki/ca.crt"), &files);
         assert_eq!(config["users"][0]["user"]["client-key"], "/pki/w1.key");
         assert_eq!(config["clusters"][0]["cluster"]["server"], "https://10.200.0.1:6443");
     }

@@ -16,9 +16,9 @@ use crate::programs::image_archive::Archive;
 use crate::wait::wait_for;
 
 /// Timeout for containerd to start listening, including any crash recovery.
-const LISTEN: Duration = Duration::from_secs(30);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for one import, long enough to unpack 100 MB on a busy host.
-const IMPORT: Duration = Duration::from_mins(3);
+const IMPORT_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Imports the missing images into all of these workers in parallel. Returns the number of imports.
 ///
@@ -26,18 +26,19 @@ const IMPORT: Duration = Duration::from_mins(3);
 /// If a worker's containerd is unresponsive or rejects an image.
 pub(crate) fn import_missing(instance: &Instance, workers: &[Worker], archives: &[Archive]) -> Result<usize> {
     std::thread::scope(|scope| {
-        let works: Vec<_> = workers
+        let handles: Vec<_> = workers
             .iter()
             .map(|worker| scope.spawn(move || load_worker(instance, *worker, archives)))
             .collect();
-        let counts =
-            works.into_iter().map(|work| work.join().unwrap_or_else(|_| bail!("an importing thread died")));
+        let counts = handles
+            .into_iter()
+            .map(|handle| handle.join().unwrap_or_else(|_| bail!("an importing thread died")));
         counts.sum()
     })
 }
 
 fn load_worker(instance: &Instance, worker: Worker, archives: &[Archive]) -> Result<usize> {
-    wait_for(&format!("containerd of {worker}"), LISTEN, || {
+    wait_for(&format!("containerd of {worker}"), STARTUP_TIMEOUT, || {
         let path = containerd_socket(instance, worker);
         std::os::unix::net::UnixStream::connect(&path).map(drop).with_context(|| {
             format!("{} is not responding: see `cargo sandbox logs {worker}-containerd`", path.display())
@@ -53,7 +54,7 @@ fn load_worker(instance: &Instance, worker: Worker, archives: &[Archive]) -> Res
         import
             .args(["images", "import", "--snapshotter", snapshotter_for(&instance.worker(worker))])
             .arg(&archive.path);
-        run_for_stdout(&mut import, IMPORT)
+        run_for_stdout(&mut import, IMPORT_TIMEOUT)
             .with_context(|| format!("{worker} cannot import {}", archive.names.join(", ")))?;
         known.extend(archive.names.iter().map(|name| (name.clone(), archive.digest.clone())));
         count += 1;

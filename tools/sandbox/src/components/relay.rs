@@ -15,7 +15,7 @@ use crate::wait::wait_for;
 /// The relay's name in the marker environment variable.
 pub(crate) const PART: &str = "relay";
 /// Timeout for the relay to start listening.
-const START: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts the relay unless it is already running in the current network namespace.
 ///
@@ -28,9 +28,9 @@ pub(crate) fn ensure_running(instance: &Instance, shape: &Shape) -> Result<()> {
     stop_relay(instance)?;
     let log = instance.dir().join("log/relay.log");
     let mut command = Command::new("setsid");
-    command.arg(machine::own_program()?).args(["--name", instance.name(), "relay"]);
+    command.arg(machine::sandbox_binary()?).args(["--name", instance.name(), "relay"]);
     machine::spawn_detached(&mut command, instance, PART, &log)?;
-    wait_for("the relay to listen", START, || {
+    wait_for("the relay to listen", START_TIMEOUT, || {
         std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, shape.port))
             .map(drop)
             .with_context(|| format!("port {} on 127.0.0.1: see {}", shape.port, log.display()))
@@ -54,7 +54,7 @@ pub(crate) fn is_running(instance: &Instance) -> bool {
 pub(crate) fn stop_relay(instance: &Instance) -> Result<()> {
     let find =
         || procfs::marked_processes(&instance.mark(PART)).into_iter().map(|process| process.pid).collect();
-    procfs::kill_all("the relay", START, find).map(drop)
+    procfs::kill_all("the relay", START_TIMEOUT, find).map(drop)
 }
 
 /// Returns a port on 127.0.0.1 that is free at this moment.

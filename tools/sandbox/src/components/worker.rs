@@ -16,7 +16,7 @@ use crate::programs::images::PAUSE;
 
 /// Directories that the kubelet, containerd and CNI hard-code. Each worker bind-mounts its own copy
 /// over them.
-const OWN: [(&str, &str); 4] = [
+const PRIVATE_DIRS: [(&str, &str); 4] = [
     ("kubelet", "/var/lib/kubelet"),
     ("cni-results", "/var/lib/cni"),
     ("container-logs", "/var/log/containers"),
@@ -38,7 +38,7 @@ pub(crate) fn containerd_socket(instance: &Instance, worker: Worker) -> PathBuf 
 /// If a file cannot be written.
 pub(crate) fn write_files(instance: &Instance, worker: Worker, family: IpFamily) -> Result<()> {
     let dir = instance.worker(worker);
-    for (own, _) in OWN {
+    for (own, _) in PRIVATE_DIRS {
         fs::create_dir_all(dir.join(own))?;
     }
     write_atomically(&dir.join("containerd.toml"), containerd(instance, worker).as_bytes())?;
@@ -56,7 +56,7 @@ pub(crate) fn write_files(instance: &Instance, worker: Worker, family: IpFamily)
 pub(crate) fn machine_description(instance: &Instance, worker: Worker, family: IpFamily) -> Description {
     let dir = instance.worker(worker);
     let mut binds: Vec<(PathBuf, PathBuf)> =
-        OWN.map(|(own, path)| (dir.join(own), PathBuf::from(path))).into();
+        PRIVATE_DIRS.map(|(own, path)| (dir.join(own), PathBuf::from(path))).into();
     binds.push((dir.join("resolv.conf"), "/etc/resolv.conf".into()));
     binds.push((dir.join("hosts"), "/etc/hosts".into()));
     let service = |name: &str, when, command| Service {
@@ -130,8 +130,8 @@ pub(crate) fn snapshotter_for(dir: &Path) -> &'static str {
 /// bridge ensures that Service replies between Pods on the same worker also go through NAT.
 fn pod_network(dir: &Path, worker: Worker, family: IpFamily) -> Value {
     let ranges: Vec<Value> =
-        family.all().iter().map(|one| json!([{ "subnet": one.pods_of(worker) }])).collect();
-    let routes: Vec<Value> = family.all().iter().map(|one| json!({ "dst": one.any })).collect();
+        family.all().iter().map(|addresses| json!([{ "subnet": addresses.pods_of(worker) }])).collect();
+    let routes: Vec<Value> = family.all().iter().map(|addresses| json!({ "dst": addresses.any })).collect();
     json!({
         "cniVersion": "1.0.0",
         "name": "pods",
@@ -201,6 +201,6 @@ fn kubelet(instance: &Instance, worker: Worker, family: IpFamily) -> Vec<String>
         format!("--kubeconfig={}", kubeconfig::kubeconfig_path(instance, &worker.to_string()).display()),
         format!("--config={}", path(&instance.worker(worker), "kubelet.json")),
         format!("--hostname-override={worker}"),
-        format!("--node-ip={}", family.listed(|one| one.worker(worker))),
+        format!("--node-ip={}", family.listed(|addresses| addresses.worker(worker))),
     ]
 }

@@ -10,7 +10,7 @@ use crate::host::cgroup;
 pub(crate) const GROUP: &str = "valkey-sandbox-background";
 /// Settings that give a cgroup the lowest CPU priority, in order of preference: for Linux 5.15 and
 /// later, for cgroup v2, and for cgroup v1. If none exists, the hierarchy has no CPU controller.
-const LAST: [(&str, &str); 3] = [("cpu.idle", "1"), ("cpu.weight", "1"), ("cpu.shares", "2")];
+const LOWEST_PRIORITY: [(&str, &str); 3] = [("cpu.idle", "1"), ("cpu.weight", "1"), ("cpu.shares", "2")];
 /// A shell script that joins the cgroup and then execs the command.
 const JOIN: &str = r#"echo $$ > "$0" && exec "$@""#;
 
@@ -30,19 +30,19 @@ impl Background {
     #[must_use]
     pub fn command(&self, command: Command) -> Command {
         let Some(group) = &self.group else { return command };
-        let mut slow = Command::new("sh");
-        slow.args(["-c", JOIN]).arg(group.join("cgroup.procs"));
-        slow.arg(command.get_program()).args(command.get_args());
+        let mut wrapped = Command::new("sh");
+        wrapped.args(["-c", JOIN]).arg(group.join("cgroup.procs"));
+        wrapped.arg(command.get_program()).args(command.get_args());
         for (name, value) in command.get_envs() {
             match value {
-                Some(value) => slow.env(name, value),
-                None => slow.env_remove(name),
+                Some(value) => wrapped.env(name, value),
+                None => wrapped.env_remove(name),
             };
         }
         if let Some(folder) = command.get_current_dir() {
-            slow.current_dir(folder);
+            wrapped.current_dir(folder);
         }
-        slow
+        wrapped
     }
 }
 
@@ -55,7 +55,7 @@ impl Drop for Background {
 
 fn create(group: &Path) -> Option<PathBuf> {
     fs::create_dir_all(group).ok()?;
-    if LAST
+    if LOWEST_PRIORITY
         .iter()
         .any(|(file, value)| group.join(file).exists() && fs::write(group.join(file), value).is_ok())
     {
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_in_the_background_is_the_same_command() {
+    fn wrapper_preserves_command() {
         let mut command = Command::new("printf");
         command.arg("%s in %s").args(["a b", "c"]).env("A", "1").current_dir("/");
         let group = std::env::temp_dir().join(format!("background-{}", std::process::id()));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_run_wherever_the_cgroup_can_be_created_or_not() {
+    fn runs_with_or_without_cgroup() {
         let mut command = Command::new("cat");
         command.arg("/proc/self/cgroup");
         let background = Background::new("unit-test");

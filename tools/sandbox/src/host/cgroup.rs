@@ -13,7 +13,7 @@ use crate::instance::{CGROUP, Instance};
 
 const ROOT: &str = "/sys/fs/cgroup";
 /// Timeout for processes to exit after SIGKILL.
-pub(crate) const END: Duration = Duration::from_secs(20);
+pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Total cgroup v1 CPU shares for all Pods, equal to the shares of six workers (two sandboxes).
 ///
 /// Each machine is its own session, and the kernel's autogrouping gives every session 1024 shares. With
@@ -30,7 +30,7 @@ pub(crate) fn ensure_worker_cgroup(instance: &Instance, worker: Worker) -> Resul
     let below = instance.cgroup().join(worker.to_string());
     for hierarchy in hierarchy_roots() {
         let mut dir = hierarchy.clone();
-        hand_down(&dir)?;
+        delegate_controllers(&dir)?;
         for part in &below {
             dir.push(part);
             if !dir.is_dir() {
@@ -38,7 +38,7 @@ pub(crate) fn ensure_worker_cgroup(instance: &Instance, worker: Worker) -> Resul
                     .with_context(|| format!("cannot create the cgroup {}", dir.display()))?;
                 inherit_cpuset(&dir)?;
             }
-            hand_down(&dir)?;
+            delegate_controllers(&dir)?;
         }
         let shares = hierarchy.join(CGROUP).join("cpu.shares");
         if shares.exists() {
@@ -107,7 +107,7 @@ pub(crate) fn kill_all(what: &str, dir: &Path) -> Result<()> {
         collect(dir, &mut found);
         found
     };
-    procfs::kill_all(what, END, find).map(drop)
+    procfs::kill_all(what, KILL_TIMEOUT, find).map(drop)
 }
 
 fn collect(dir: &Path, found: &mut Vec<i32>) {
@@ -222,7 +222,7 @@ fn is_v2(dir: &Path) -> bool {
 }
 
 /// Enables all controllers for the children of a cgroup, which cgroup v2 requires.
-fn hand_down(dir: &Path) -> Result<()> {
+fn delegate_controllers(dir: &Path) -> Result<()> {
     if !is_v2(dir) {
         return Ok(());
     }

@@ -16,7 +16,7 @@ use nix::unistd::getpid;
 use crate::host::machine::{Description, Service};
 
 /// The delay before a service is restarted.
-const PAUSE: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// The polling interval while a service is still waiting to be started.
 const POLL: Duration = Duration::from_millis(50);
 /// The polling interval while all services are running.
@@ -53,15 +53,15 @@ pub fn run_machine(file: &Path) -> Result<()> {
                 }
                 Err(error) => {
                     eprintln!("{error:#}");
-                    due.insert(index, Instant::now() + PAUSE);
+                    due.insert(index, Instant::now() + RESTART_DELAY);
                 }
             }
         }
-        while let Some((pid, how)) = ended()? {
+        while let Some((pid, how)) = reap_child()? {
             if let Some(index) = running.remove(&pid) {
                 let name = description.services.get(index).map_or("?", |service| service.name.as_str());
-                eprintln!("{name} ended ({how}), is started again in {} s", PAUSE.as_secs());
-                due.insert(index, Instant::now() + PAUSE);
+                eprintln!("{name} ended ({how}), is started again in {} s", RESTART_DELAY.as_secs());
+                due.insert(index, Instant::now() + RESTART_DELAY);
             }
         }
         std::thread::sleep(if due.is_empty() { SLOW_POLL } else { POLL });
@@ -112,7 +112,7 @@ fn spawn(service: &Service) -> Result<i32> {
 }
 
 /// Reaps one exited service or orphan, if there is any.
-fn ended() -> Result<Option<(i32, String)>> {
+fn reap_child() -> Result<Option<(i32, String)>> {
     match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
         Ok(WaitStatus::Exited(pid, code)) => Ok(Some((pid.as_raw(), format!("exit status {code}")))),
         Ok(WaitStatus::Signaled(pid, signal, _)) => Ok(Some((pid.as_raw(), signal.to_string()))),

@@ -14,9 +14,9 @@ use crate::instance::{Instance, MARK, Machine, write_atomically};
 use crate::wait::wait_for;
 
 /// Timeout for a killed machine's processes to exit.
-const END: Duration = Duration::from_secs(20);
+const KILL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for a machine's init process to appear.
-const START: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The configuration of a machine, which its init process reads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ pub(crate) struct Service {
 
 /// Returns whether the machine is running.
 pub(crate) fn is_running(instance: &Instance, machine: Machine) -> bool {
-    procfs::first_of(&instance.mark(&machine.to_string())).is_some()
+    procfs::machine_init(&instance.mark(&machine.to_string())).is_some()
 }
 
 /// Starts a machine that is not running. Its network namespace must exist.
@@ -61,13 +61,13 @@ pub(crate) fn start_machine(instance: &Instance, machine: Machine, description: 
     command
         .args(["nsenter".into(), format!("--net={}", instance.netns_path(machine).display())])
         .args(["unshare", "--mount", "--pid", "--fork", "--mount-proc"])
-        .arg(own_program()?)
+        .arg(sandbox_binary()?)
         .arg("machine")
         .arg(&file);
     spawn_detached(&mut command, instance, &machine.to_string(), &log)?;
     let mark = instance.mark(&machine.to_string());
-    wait_for(&format!("the first process of {machine}"), START, || {
-        procfs::first_of(&mark).map(drop).with_context(|| format!("not there yet: see {}", log.display()))
+    wait_for(&format!("the first process of {machine}"), START_TIMEOUT, || {
+        procfs::machine_init(&mark).map(drop).with_context(|| format!("not there yet: see {}", log.display()))
     })
 }
 
@@ -78,7 +78,9 @@ pub(crate) fn start_machine(instance: &Instance, machine: Machine, description: 
 pub(crate) fn kill_machine(instance: &Instance, machine: Machine) -> Result<()> {
     let mark = instance.mark(&machine.to_string());
     // Killing init makes the kernel kill the rest of the PID namespace.
-    procfs::kill_all(&format!("machine {machine}"), END, || procfs::first_of(&mark).into_iter().collect())?;
+    procfs::kill_all(&format!("machine {machine}"), KILL_TIMEOUT, || {
+        procfs::machine_init(&mark).into_iter().collect()
+    })?;
     Ok(())
 }
 
@@ -123,7 +125,7 @@ pub(crate) fn search_path() -> String {
 ///
 /// # Errors
 /// If it is not in the current executable's directory or the two directories above.
-pub(crate) fn own_program() -> Result<PathBuf> {
+pub(crate) fn sandbox_binary() -> Result<PathBuf> {
     let running = std::env::current_exe()?;
     running
         .ancestors()

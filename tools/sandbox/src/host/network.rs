@@ -21,7 +21,7 @@ use crate::host::machine::search_path;
 use crate::instance::{Instance, Machine, Shape, netns_dir, write_atomically};
 
 /// Timeout for `ip` commands, each of which makes only a few system calls.
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Creates all missing parts of the network for the control plane and the workers.
 ///
@@ -32,13 +32,13 @@ pub(crate) fn create_missing(instance: &Instance, shape: &Shape) -> Result<()> {
     if ensure_netns(instance, Machine::Control)? {
         configure(instance, Machine::Control, family)?;
         let mut script = "link set lo up\nlink add br0 type bridge\n".to_owned();
-        for one in family.all() {
-            let _ = writeln!(script, "addr add {}/{} dev br0", one.control, one.prefix);
+        for subnet in family.all() {
+            let _ = writeln!(script, "addr add {}/{} dev br0", subnet.control, subnet.prefix);
         }
         script.push_str("link set br0 up\n");
         // A connection needs a route before kube-proxy can redirect it.
-        for one in family.all() {
-            let _ = writeln!(script, "route replace {} dev br0", one.services);
+        for subnet in family.all() {
+            let _ = writeln!(script, "route replace {} dev br0", subnet.services);
         }
         batch(instance, Machine::Control, &script)?;
         on_thread_inside(instance, Machine::Control, unfilter_bridge)??;
@@ -59,20 +59,20 @@ fn ensure_worker(instance: &Instance, worker: Worker, family: IpFamily) -> Resul
     if ensure_netns(instance, machine)? {
         configure(instance, machine, family)?;
     }
-    if !cable_exists(instance, &worker.cable()) {
-        let (cable, netns) = (worker.cable(), instance.netns(machine));
+    if !veth_exists(instance, &worker.veth()) {
+        let (veth, netns) = (worker.veth(), instance.netns(machine));
         let script = format!(
-            "link add {cable} type veth peer name eth0 netns {netns}\nlink set {cable} master br0\nlink set {cable} up\n"
+            "link add {veth} type veth peer name eth0 netns {netns}\nlink set {veth} master br0\nlink set {veth} up\n"
         );
         batch(instance, Machine::Control, &script)?;
         let mut script = "link set lo up\nlink set eth0 up\n".to_owned();
-        for one in family.all() {
-            let _ = writeln!(script, "addr add {}/{} dev eth0", one.worker(worker), one.prefix);
-            let _ = writeln!(script, "route replace {} via {}", one.any, one.control);
+        for subnet in family.all() {
+            let _ = writeln!(script, "addr add {}/{} dev eth0", subnet.worker(worker), subnet.prefix);
+            let _ = writeln!(script, "route replace {} via {}", subnet.any, subnet.control);
         }
         batch(instance, machine, &script)?;
     }
-    set_cable(instance, worker, true)
+    set_link_up(instance, worker, true)
 }
 
 /// Creates the network for clients outside Kubernetes, which has no default route. Load balancer
@@ -82,12 +82,12 @@ fn ensure_worker(instance: &Instance, worker: Worker, family: IpFamily) -> Resul
 /// # Errors
 /// If `ip` fails.
 pub(crate) fn ensure_outside(instance: &Instance) -> Result<()> {
-    const CABLE: &str = "out";
+    const VETH: &str = "out";
     ensure_netns(instance, Machine::Outside)?;
-    if !cable_exists(instance, CABLE) {
+    if !veth_exists(instance, VETH) {
         let netns = instance.netns(Machine::Outside);
         let script = format!(
-            "link add {CABLE} type veth peer name eth0 netns {netns}\nlink set {CABLE} master br0 up\n"
+            "link add {VETH} type veth peer name eth0 netns {netns}\nlink set {VETH} master br0 up\n"
         );
         batch(instance, Machine::Control, &script)?;
     }
@@ -102,11 +102,12 @@ pub(crate) fn ensure_outside(instance: &Instance) -> Result<()> {
 
 /// Returns the `ip` commands that add routes to these workers' Pods.
 fn routes(workers: impl Iterator<Item = Worker>, family: IpFamily) -> String {
-    workers.flat_map(|worker| family.all().iter().map(move |one| (worker, one))).fold(
+    workers.flat_map(|worker| family.all().iter().map(move |subnet| (worker, subnet))).fold(
         String::new(),
-        |mut script, (worker, one)| {
+        |mut script, (worker, subnet)| {
             // Writing to a String cannot fail.
-            let _ = writeln!(script, "route replace {} via {}", one.pods_of(worker), one.worker(worker));
+            let _ =
+                writeln!(script, "route replace {} via {}", subnet.pods_of(worker), subnet.worker(worker));
             script
         },
     )
@@ -116,14 +117,14 @@ fn routes(workers: impl Iterator<Item = Worker>, family: IpFamily) -> String {
 ///
 /// # Errors
 /// If there is no such worker.
-pub(crate) fn set_cable(instance: &Instance, worker: Worker, plugged: bool) -> Result<()> {
-    let state = if plugged { "up" } else { "down" };
-    batch(instance, Machine::Control, &format!("link set {} {state}\n", worker.cable()))
+pub(crate) fn set_link_up(instance: &Instance, worker: Worker, is_up: bool) -> Result<()> {
+    let state = if is_up { "up" } else { "down" };
+    batch(instance, Machine::Control, &format!("link set {} {state}\n", worker.veth()))
         .with_context(|| format!("cannot set the cable of {worker} {state}: is there such a worker?"))
 }
 
 /// Returns whether a worker is connected.
-pub(crate) fn is_plugged(instance: &Instance, worker: Worker) -> bool {
+pub(crate) fn is_link_up(instance: &Instance, worker: Worker) -> bool {
     let mut command = Command::new("ip");
     command.args([
         "-n",
@@ -132,16 +133,16 @@ pub(crate) fn is_plugged(instance: &Instance, worker: Worker) -> bool {
         "link",
         "show",
         "dev",
-        &worker.cable(),
+        &worker.veth(),
         "up",
     ]);
-    run_for_stdout(command.env("PATH", search_path()), LIMIT).is_ok_and(|text| !text.trim().is_empty())
+    run_for_stdout(command.env("PATH", search_path()), TIMEOUT).is_ok_and(|text| !text.trim().is_empty())
 }
 
-fn cable_exists(instance: &Instance, cable: &str) -> bool {
+fn veth_exists(instance: &Instance, veth: &str) -> bool {
     let mut command = Command::new("ip");
-    command.args(["-n", &instance.netns(Machine::Control), "link", "show", "dev", cable]);
-    run_for_stdout(command.env("PATH", search_path()), LIMIT).is_ok()
+    command.args(["-n", &instance.netns(Machine::Control), "link", "show", "dev", veth]);
+    run_for_stdout(command.env("PATH", search_path()), TIMEOUT).is_ok()
 }
 
 /// Returns a command that runs `program` in a machine's network, but shares the host's file system and
@@ -160,7 +161,7 @@ pub(crate) fn command_inside(
 ///
 /// # Errors
 /// If `resolv.conf` cannot be written.
-pub(crate) fn inside_with_names(
+pub(crate) fn inside_with_cluster_dns(
     instance: &Instance,
     worker: Worker,
     program: impl AsRef<std::ffi::OsStr>,
@@ -242,7 +243,7 @@ pub(crate) fn remove_namespace(path: &Path) -> Result<()> {
 /// Creates the namespace if it does not exist. Returns whether it is new.
 fn ensure_netns(instance: &Instance, machine: Machine) -> Result<bool> {
     let name = instance.netns(machine);
-    if run_for_stdout(Command::new("ip").args(["-n", &name, "link"]).env("PATH", search_path()), LIMIT)
+    if run_for_stdout(Command::new("ip").args(["-n", &name, "link"]).env("PATH", search_path()), TIMEOUT)
         .is_ok()
     {
         return Ok(false);
@@ -251,7 +252,7 @@ fn ensure_netns(instance: &Instance, machine: Machine) -> Result<bool> {
     if path.exists() {
         remove_namespace(&path)?;
     }
-    run_for_stdout(Command::new("ip").args(["netns", "add", &name]).env("PATH", search_path()), LIMIT)?;
+    run_for_stdout(Command::new("ip").args(["netns", "add", &name]).env("PATH", search_path()), TIMEOUT)?;
     Ok(true)
 }
 
@@ -262,7 +263,7 @@ fn configure(instance: &Instance, machine: Machine, family: IpFamily) -> Result<
         fs::write(Path::new("/proc/sys/net").join(name), value)
             .with_context(|| format!("cannot set net/{name} to {value}"))
     };
-    let write_all = || family.all().iter().flat_map(|one| one.settings).try_for_each(write);
+    let write_all = || family.all().iter().flat_map(|subnet| subnet.settings).try_for_each(write);
     on_thread_inside(instance, machine, write_all)?
 }
 
@@ -302,7 +303,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everybody_has_a_route_to_everybodys_pods() {
+    fn routes_cover_all_pod_cidrs() {
         assert_eq!(
             routes(Worker::first(2), IpFamily::Ipv4),
             "route replace 10.201.1.0/24 via 10.200.0.11\nroute replace 10.201.2.0/24 via 10.200.0.12\n"

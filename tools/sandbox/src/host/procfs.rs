@@ -36,14 +36,14 @@ pub(crate) fn marked_processes(prefix: &str) -> Vec<Process> {
     for pid in pids() {
         let Ok(environment) = fs::read(format!("/proc/{pid}/environ")) else { continue };
         if let Some(mark) = mark_in(&environment).filter(|mark| mark.starts_with(prefix)) {
-            found.push(Process { pid, mark, first: is_first(pid) });
+            found.push(Process { pid, mark, first: is_init(pid) });
         }
     }
     found
 }
 
 /// Returns the init process of the machine with this mark.
-pub(crate) fn first_of(mark: &str) -> Option<i32> {
+pub(crate) fn machine_init(mark: &str) -> Option<i32> {
     marked_processes(mark)
         .into_iter()
         .find(|process| process.first && process.mark == mark)
@@ -51,21 +51,22 @@ pub(crate) fn first_of(mark: &str) -> Option<i32> {
 }
 
 /// Returns a container's init process, found by the container ID in its cgroup path.
-pub(crate) fn first_in_container(id: &str) -> Option<i32> {
+pub(crate) fn container_init(id: &str) -> Option<i32> {
     let inside = |pid: &i32| {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
-        groups.contains(id) && is_first(*pid)
+        groups.contains(id) && is_init(*pid)
     };
     pids().into_iter().find(inside)
 }
 
 /// Returns all processes in the network namespaces that are mounted at `paths`.
 pub(crate) fn in_netns<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Vec<i32> {
-    let wanted: BTreeSet<(u64, u64)> = paths.into_iter().filter_map(namespace_identity).collect();
+    let namespaces: BTreeSet<(u64, u64)> = paths.into_iter().filter_map(namespace_identity).collect();
     let inside = |pid: &i32| {
-        namespace_identity(Path::new(&format!("/proc/{pid}/ns/net"))).is_some_and(|id| wanted.contains(&id))
+        namespace_identity(Path::new(&format!("/proc/{pid}/ns/net")))
+            .is_some_and(|id| namespaces.contains(&id))
     };
-    if wanted.is_empty() { Vec::new() } else { pids().into_iter().filter(inside).collect() }
+    if namespaces.is_empty() { Vec::new() } else { pids().into_iter().filter(inside).collect() }
 }
 
 /// Returns a process's executable name, or an empty string if it has exited.
@@ -119,7 +120,7 @@ fn mark_in(environment: &[u8]) -> Option<String> {
 }
 
 /// Returns whether the process is PID 1 in a nested PID namespace.
-fn is_first(pid: i32) -> bool {
+fn is_init(pid: i32) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap_or_default();
     let numbers: Vec<&str> = numbers.split_whitespace().collect();
@@ -143,13 +144,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mark_is_read_from_an_environment() {
+    fn reads_mark_from_environment() {
         assert_eq!(mark_in(b"A=1\0VALKEY_SANDBOX_MACHINE=x/w1\0B=2\0").as_deref(), Some("x/w1"));
         assert_eq!(mark_in(b"OTHER_VALKEY_SANDBOX_MACHINE=x/w1\0"), None);
     }
 
     #[test]
-    fn marked_processes_are_found_and_killed_and_no_others() {
+    fn kills_only_marked_processes() {
         let mark = format!("test-{}/w1", std::process::id());
         let mut child = std::process::Command::new("sleep").arg("60").env(MARK, &mark).spawn().unwrap();
         let find = || marked_processes(&mark).into_iter().map(|process| process.pid).collect::<Vec<_>>();
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_is_never_killed() {
+    fn never_kills_own_process() {
         let own = i32::try_from(std::process::id()).unwrap();
         assert!(ancestors().contains(&own));
         assert_eq!(kill_all("test", Duration::from_secs(1), || vec![own]).unwrap(), 0);

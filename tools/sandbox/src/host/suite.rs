@@ -57,11 +57,12 @@ fn join(name: &str, process: u32) -> Result<PathBuf> {
 /// # Errors
 /// If a process survives SIGKILL.
 pub fn end_leftover_run(name: &str) -> Result<()> {
-    let of = |root: PathBuf| [GROUP, background::GROUP].map(|kind| root.join(format!("{kind}-{name}")));
-    for group in cgroup::hierarchy_roots().into_iter().flat_map(of).filter(|group| group.is_dir()) {
+    let groups_in =
+        |root: PathBuf| [GROUP, background::GROUP].map(|kind| root.join(format!("{kind}-{name}")));
+    for group in cgroup::hierarchy_roots().into_iter().flat_map(groups_in).filter(|group| group.is_dir()) {
         cgroup::kill_all("an earlier run of the test suite", &group)?;
         // A cgroup stays busy until the kernel has cleaned up its last process.
-        wait_for("a cgroup to be free", cgroup::END, || cgroup::remove_tree(&group))?;
+        wait_for("a cgroup to be free", cgroup::KILL_TIMEOUT, || cgroup::remove_tree(&group))?;
     }
     Ok(())
 }

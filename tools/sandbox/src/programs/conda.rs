@@ -12,7 +12,7 @@ use crate::command::run_shown;
 use crate::progress::Progress;
 
 /// Long enough to download the index and 150 MB of packages over a slow connection.
-const DOWNLOAD: Duration = Duration::from_mins(10);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(10);
 /// The installation directory within a cache entry.
 const PREFIX: &str = "prefix";
 
@@ -69,7 +69,7 @@ pub(crate) fn install_packages(
         create.arg("--relocate-prefix").arg(dir.with_file_name(&id).join(PREFIX));
         // Leave the user's own package cache untouched.
         create.env("MAMBA_ROOT_PREFIX", &root).env("CONDA_PKGS_DIRS", root.join("pkgs"));
-        run_shown(&mut create, DOWNLOAD, &step)?;
+        run_shown(&mut create, DOWNLOAD_TIMEOUT, &step)?;
         fs::remove_dir_all(&root)?;
         step.done("");
         Ok(())

@@ -16,7 +16,7 @@ use crate::programs::golang::GoProgram;
 use crate::progress::Progress;
 
 /// Timeout for validating one file.
-const VALIDATE: Duration = Duration::from_secs(30);
+const VALIDATE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Defines the Go validator for one version. `crd/1.N.mod` pins the release, and `crd/pin 1.N`
 /// generates that file.
@@ -28,7 +28,7 @@ macro_rules! release {
                 ("go.mod", include_bytes!(concat!("../../crd/", $version, ".mod"))),
                 ("go.sum", include_bytes!("../../crd/go.sum")),
                 ("main.go", include_bytes!("../../crd/main.go")),
-                (ACCOUNT, include_bytes!("../../crd/_serviceaccount.go")),
+                (SERVICE_ACCOUNT_STUB, include_bytes!("../../crd/_serviceaccount.go")),
             ],
             package: ".",
             tags: "",
@@ -53,7 +53,7 @@ const RELEASES: [GoProgram; 9] = [
 ];
 
 /// A stub for an API server package that CRD validation rules never use.
-const ACCOUNT: &str = "_serviceaccount.go";
+const SERVICE_ACCOUNT_STUB: &str = "_serviceaccount.go";
 
 /// Strips unused code from two packages that import clients for every Kubernetes resource. This halves
 /// the build time.
@@ -65,7 +65,7 @@ fn slim(vendor: &Path) -> Result<()> {
             fs::remove_file(file.path())?;
         }
     }
-    let account = vendor.with_file_name(ACCOUNT);
+    let account = vendor.with_file_name(SERVICE_ACCOUNT_STUB);
     fs::copy(account, server.join("authentication/serviceaccount/util.go"))?;
     Ok(())
 }
@@ -99,14 +99,14 @@ pub fn validate(file: &Path, versions: Versions, cache: &Cache, progress: &Progr
         Versions::All => RELEASES.iter().collect(),
         Versions::OldestAndNewest => vec![oldest, newest],
     };
-    releases.into_iter().map(|release| ask(release, file, cache, progress)).collect()
+    releases.into_iter().map(|release| validate_with(release, file, cache, progress)).collect()
 }
 
-fn ask(release: &GoProgram, file: &Path, cache: &Cache, progress: &Progress) -> Result<Answer> {
+fn validate_with(release: &GoProgram, file: &Path, cache: &Cache, progress: &Progress) -> Result<Answer> {
     let program = golang::build_program(release, cache, progress)?;
-    let output = run_for_output(Command::new(program).arg(file), VALIDATE, None)?;
-    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    ensure!(output.status.success() || !said.is_empty(), "{} ended with {}", release.name, output.status);
+    let output = run_for_output(Command::new(program).arg(file), VALIDATE_TIMEOUT, None)?;
+    let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    ensure!(output.status.success() || !stderr.is_empty(), "{} ended with {}", release.name, output.status);
     let version = release.name.trim_start_matches("crd-");
-    Ok(Answer { version, refusal: (!output.status.success()).then_some(said) })
+    Ok(Answer { version, refusal: (!output.status.success()).then_some(stderr) })
 }

@@ -20,9 +20,9 @@ const MIRROR: &str = "SANDBOX_DEBIAN_MIRROR";
 /// The fallback mirror, for hosts with no Debian source configured.
 const PUBLIC_MIRROR: &str = "http://ftp.debian.org/debian";
 /// Long enough to update the package lists and download about 60 MB over a slow connection.
-const DOWNLOAD: Duration = Duration::from_mins(10);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(10);
 /// Long enough to unpack a 100 MB package.
-const UNPACK: Duration = Duration::from_mins(2);
+const UNPACK_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Which dependencies to unpack along with the requested packages.
 #[derive(Clone, Copy)]
@@ -84,7 +84,7 @@ impl FileTree<'_> {
         let mut list = Command::new(self.linker()?);
         list.arg("--library-path").arg(std::env::join_paths(self.library_dirs()?)?);
         list.arg("--list").arg(self.program(program)?);
-        let text = run_for_stdout(&mut list, UNPACK)?;
+        let text = run_for_stdout(&mut list, UNPACK_TIMEOUT)?;
         let mut found = BTreeSet::new();
         for line in text.lines() {
             let Some((name, rest)) = line.trim().split_once(" => ") else { continue };
@@ -121,12 +121,12 @@ pub(super) fn unpack_packages(
         Dependencies::None => download.arg("download").current_dir(&archives),
     };
     download.arg("-qq").args(packages).args(suites.last().into_iter().flat_map(|suite| ["-t", suite]));
-    run_shown(&mut download, DOWNLOAD, step)?;
+    run_shown(&mut download, DOWNLOAD_TIMEOUT, step)?;
     fs::create_dir(&root)?;
     for entry in fs::read_dir(archives)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "deb") {
-            run_shown(Command::new("dpkg-deb").arg("-x").arg(&path).arg(&root), UNPACK, step)?;
+            run_shown(Command::new("dpkg-deb").arg("-x").arg(&path).arg(&root), UNPACK_TIMEOUT, step)?;
         }
     }
     fs::remove_dir_all(&apt)?;
@@ -147,7 +147,7 @@ fn read_package_lists(apt: &Path, suites: &[&str], step: &Step) -> Result<()> {
     let source = |suite: &&str| format!("deb [signed-by={KEYRING}] {site} {suite} main\n");
     fs::write(apt.join("etc/apt/sources.list"), suites.iter().map(source).collect::<String>())?;
     step.note("reading the package lists");
-    run_shown(apt_get(apt).args(["update", "-qq"]), DOWNLOAD, step)
+    run_shown(apt_get(apt).args(["update", "-qq"]), DOWNLOAD_TIMEOUT, step)
         .with_context(|| format!("cannot read {site}: set {MIRROR} to a Debian mirror"))?;
     Ok(())
 }
@@ -177,8 +177,8 @@ fn chosen_mirror() -> Result<String> {
     }
     let mut list = Command::new("apt-get");
     list.args(["indextargets", "--format", "$(LABEL)|$(SITE)"]);
-    let targets =
-        run_for_stdout(&mut list, UNPACK).context("apt-get is needed: run this on Debian or Ubuntu")?;
+    let targets = run_for_stdout(&mut list, UNPACK_TIMEOUT)
+        .context("apt-get is needed: run this on Debian or Ubuntu")?;
     Ok(debian_mirror_in(&targets).unwrap_or(PUBLIC_MIRROR).to_owned())
 }
 
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_main_archive_of_debian_is_taken_for_its_mirror() {
+    fn selects_only_main_debian_archive() {
         let ubuntu = "Ubuntu|http://mirror.example/ubuntu\nDocker CE|https://docker.example/ubuntu\n";
         assert_eq!(debian_mirror_in(ubuntu), None);
         let debian = "Debian-Security|http://mirror.example/security\nDebian|http://mirror.example/debian\n";

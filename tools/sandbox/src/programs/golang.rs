@@ -15,7 +15,7 @@ use crate::command::{run_for_stdout, run_shown};
 use crate::progress::Progress;
 
 /// Build timeout. Kubernetes compiles in under five minutes on two slow CPUs, plus download time.
-const BUILD: Duration = Duration::from_mins(40);
+const BUILD_TIMEOUT: Duration = Duration::from_mins(40);
 
 /// Arguments for every Go build, which must match for builds to share compiled packages. Debug
 /// information is omitted, since the linker strips it anyway.
@@ -177,7 +177,11 @@ fn compile(program: &GoProgram, dir: &Path, step: &crate::progress::Step) -> Res
         fs::write(source.join(name), content)?;
     }
     if let Some(slim) = program.slim {
-        run_shown(Command::new("go").args(["mod", "vendor", "-e"]).current_dir(&source), BUILD, step)?;
+        run_shown(
+            Command::new("go").args(["mod", "vendor", "-e"]).current_dir(&source),
+            BUILD_TIMEOUT,
+            step,
+        )?;
         slim(&source.join("vendor"))?;
     }
     let mut build = Command::new("go");
@@ -188,7 +192,7 @@ fn compile(program: &GoProgram, dir: &Path, step: &crate::progress::Step) -> Res
         .arg(program.package)
         .current_dir(&source)
         .envs(GO_ENVIRONMENT);
-    run_shown(&mut build, BUILD, step)?;
+    run_shown(&mut build, BUILD_TIMEOUT, step)?;
     fs::remove_dir_all(&source)?;
     Ok(())
 }

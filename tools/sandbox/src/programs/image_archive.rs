@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_contents_give_the_same_bytes() {
+    fn archives_are_reproducible() {
         let (one, two) = (scratch("one"), scratch("two"));
         let first = image().write(&one).unwrap();
         let second = image().write(&two).unwrap();
@@ -220,13 +220,13 @@ mod tests {
     }
 
     #[test]
-    fn directories_come_before_what_is_in_them() {
+    fn directories_precede_their_contents() {
         let paths: Vec<String> = image().with_parents().into_keys().collect();
         assert_eq!(paths, ["bin", "bin/x", "bin/y", "data"]);
     }
 
     #[test]
-    fn the_archive_says_what_is_where() {
+    fn archive_has_manifest_config_and_layer() {
         let dir = scratch("manifest");
         let written = image().write(&dir).unwrap();
         let mut archive = tar::Archive::new(File::open(&written.path).unwrap());

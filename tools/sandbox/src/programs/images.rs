@@ -44,11 +44,11 @@ const VALKEY_USER: u64 = 999;
 /// Bump this to invalidate the cache whenever an image build changes.
 const RECIPE: &str = "2";
 /// Long enough to build the whole workspace on two slow CPUs after waiting for cargo's lock.
-const CARGO: Duration = Duration::from_mins(40);
+const BUILD_TIMEOUT: Duration = Duration::from_mins(40);
 /// Timeout for quick helper commands.
-const SHORT: Duration = Duration::from_secs(30);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of compiler output lines included in an error.
-const COMPILER: usize = 60;
+const ERROR_LINES: usize = 60;
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Same as in the public images: arguments without a program are passed to the server.
 const ENTRYPOINT: &str = r#"#!/bin/sh
@@ -193,7 +193,7 @@ fn without_debug_info(path: &Path, dir: &Path) -> PathBuf {
     let copy = dir.join("stripped");
     let mut strip = Command::new("strip");
     strip.args(["--strip-debug", "-o"]).arg(&copy).arg(path);
-    if succeeds_within(&mut strip, SHORT) { copy } else { path.to_owned() }
+    if succeeds_within(&mut strip, SHORT_TIMEOUT) { copy } else { path.to_owned() }
 }
 
 fn valkey(root: &ValkeyRoot, cache: &Cache, progress: &Progress) -> Result<Archive> {
@@ -231,7 +231,7 @@ pub(crate) fn valkey_with_files(
 fn valkey_image(root: &ValkeyRoot) -> Result<Image> {
     let mut tree = BTreeMap::new();
     let busybox = root.program("busybox")?;
-    for applet in run_for_stdout(Command::new(&busybox).arg("--list"), SHORT)?.lines() {
+    for applet in run_for_stdout(Command::new(&busybox).arg("--list"), SHORT_TIMEOUT)?.lines() {
         tree.insert(format!("bin/{applet}"), Item::Link("busybox".to_owned()));
     }
     tree.insert("bin/busybox".to_owned(), Item::File(busybox, 0o755));
@@ -315,11 +315,11 @@ fn build_binary(name: &str, options: &[&str], step: &Step) -> Result<PathBuf> {
 fn run_cargo_build(binary: &str, options: &[&str], step: &Step) -> Result<PathBuf> {
     let mut build = cargo_command(["build", "--bin", binary, "--message-format=json-render-diagnostics"]);
     build.args(options);
-    let result = run_for_output(&mut build, CARGO, Some(step))?;
+    let result = run_for_output(&mut build, BUILD_TIMEOUT, Some(step))?;
     if !result.status.success() {
         // Diagnostics go to stderr, while stdout only has the JSON messages.
-        let said = String::from_utf8_lossy(&result.stderr);
-        bail!("`{}` failed:\n{}", command_line(&build), last_lines(&said, COMPILER).join("\n"));
+        let stderr = String::from_utf8_lossy(&result.stderr);
+        bail!("`{}` failed:\n{}", command_line(&build), last_lines(&stderr, ERROR_LINES).join("\n"));
     }
     executable_path(&String::from_utf8_lossy(&result.stdout), binary)
 }
@@ -343,7 +343,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_program_is_where_cargo_says() {
+    fn finds_binary_in_cargo_messages() {
         let messages = r#"{"reason":"compiler-artifact","target":{"name":"ledger"},"executable":null}
 {"reason":"compiler-artifact","target":{"name":"other"},"executable":"/t/other"}
 {"reason":"compiler-artifact","target":{"name":"ledger"},"executable":"/t/ledger"}

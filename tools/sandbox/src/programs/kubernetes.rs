@@ -34,11 +34,11 @@ impl Programs {
     pub(crate) fn link(&self, bin: &Path) -> Result<()> {
         fs::create_dir_all(bin)?;
         for (name, program) in self.paths() {
-            let half = bin.join(".half");
+            let temp_link = bin.join(".half");
             // A crash between the next two steps can leave this temporary link behind.
-            let _ = fs::remove_file(&half);
-            symlink(program, &half)?;
-            fs::rename(&half, bin.join(name))?;
+            let _ = fs::remove_file(&temp_link);
+            symlink(program, &temp_link)?;
+            fs::rename(&temp_link, bin.join(name))?;
         }
         Ok(())
     }
@@ -157,15 +157,15 @@ const V1_34: GoProgram = GoProgram {
 fn remove_newer_features(vendor: &Path) -> Result<()> {
     let close = "package v1\n\nconst ServiceTrafficDistributionPreferClose = \"PreferClose\"\n";
     fs::write(vendor.join("k8s.io/api/core/v1/later.go"), close)?;
-    let without = |file: &str, what: &str, instead: &str| -> Result<()> {
+    let patch = |file: &str, what: &str, instead: &str| -> Result<()> {
         let path = vendor.join("k8s.io").join(file);
         let text = fs::read_to_string(&path)?;
         ensure!(text.contains(what), "{} has no {what}", path.display());
         Ok(fs::write(&path, text.replace(what, instead))?)
     };
-    without("endpointslice/reconciler.go", "service.Spec.TrafficDistribution", "(*string)(nil)")?;
+    patch("endpointslice/reconciler.go", "service.Spec.TrafficDistribution", "(*string)(nil)")?;
     let admission = "kubernetes/plugin/pkg/admission/security/podsecurity/admission.go";
-    without(admission, "policy.RelaxPolicyForUserNamespacePods", "func(bool) {}")
+    patch(admission, "policy.RelaxPolicyForUserNamespacePods", "func(bool) {}")
 }
 
 const V1_29: GoProgram = GoProgram {

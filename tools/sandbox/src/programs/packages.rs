@@ -27,7 +27,7 @@ const NEEDED: [(&str, &str); 10] = [
     ("nsenter", "util-linux"),
 ];
 /// Long enough to update the package lists and download 60 MB over a slow connection.
-const LIMIT: Duration = Duration::from_mins(10);
+const APT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Installs the missing packages.
 ///
@@ -69,16 +69,15 @@ pub(crate) fn need_root() -> Result<()> {
 /// Returns the required packages that are not installed.
 pub(crate) fn missing_packages() -> Vec<&'static str> {
     let path = search_path();
-    let there = |program: &str| std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
-    let mut packages: Vec<&str> = NEEDED
-        .iter()
-        .filter(
-            |(program, _)| {
-                if program.starts_with('/') { !Path::new(program).exists() } else { !there(program) }
-            },
-        )
-        .map(|(_, package)| *package)
-        .collect();
+    let is_on_path = |program: &str| std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
+    let mut packages: Vec<&str> =
+        NEEDED
+            .iter()
+            .filter(|(program, _)| {
+                if program.starts_with('/') { !Path::new(program).exists() } else { !is_on_path(program) }
+            })
+            .map(|(_, package)| *package)
+            .collect();
     packages.dedup();
     packages
 }
@@ -93,7 +92,7 @@ pub(crate) fn install(missing: &[&str], progress: &Progress) -> Result<()> {
         let mut command = Command::new("apt-get");
         command.args(arguments).args(packages);
         command.env("DEBIAN_FRONTEND", "noninteractive");
-        run_shown(&mut command, LIMIT, &step)
+        run_shown(&mut command, APT_TIMEOUT, &step)
     };
     apt(&["update", "-qq"], &[])?;
     apt(&["install", "-y", "-qq", "--no-install-recommends"], missing)

@@ -29,7 +29,7 @@ const PACKAGES: [&str; 3] = ["valkey-server", "valkey-tools", "busybox-static"];
 /// Bump this to invalidate the cache whenever the unpacking logic changes.
 const RECIPE: &str = "1";
 /// Timeout for `valkey-server --version`.
-const ANSWER: Duration = Duration::from_mins(2);
+const VERSION_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// An unpacked Valkey version with all its dependencies.
 #[derive(Debug, Clone)]
@@ -94,11 +94,11 @@ impl ValkeyRoot {
 /// output.
 pub fn valkey_roots(cache: &Cache, progress: &Progress) -> Result<Vec<ValkeyRoot>> {
     std::thread::scope(|scope| {
-        let works: Vec<_> =
+        let handles: Vec<_> =
             LINES.iter().map(|line| scope.spawn(move || valkey_root(line, cache, progress))).collect();
-        works
+        handles
             .into_iter()
-            .map(|work| work.join().unwrap_or_else(|_| bail!("a thread that unpacks Valkey died")))
+            .map(|handle| handle.join().unwrap_or_else(|_| bail!("a thread that unpacks Valkey died")))
             .collect()
     })
 }
@@ -141,7 +141,7 @@ fn fetch(line: &Line, dir: &Path, step: &Step) -> Result<String> {
 }
 
 fn reported_version(unpacked: &ValkeyRoot) -> Result<String> {
-    let text = run_for_stdout(unpacked.command("valkey-server")?.arg("--version"), ANSWER)?;
+    let text = run_for_stdout(unpacked.command("valkey-server")?.arg("--version"), VERSION_TIMEOUT)?;
     parse_version(&text)
         .with_context(|| format!("valkey-server --version said `{}`, without a version", text.trim()))
 }
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_is_read_as_reported() {
+    fn parses_reported_version() {
         let text =
             "Valkey server v=9.1.2 sha=00000000:0 malloc=jemalloc-5.3.0 bits=64 build=22eb4c9ebc0a1ec9";
         assert_eq!(parse_version(text).as_deref(), Some("9.1.2"));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_series_is_major_and_minor() {
+    fn series_is_major_and_minor() {
         let root = ValkeyRoot { version: "8.1.1".into(), line: "8.1", root: PathBuf::new() };
         assert_eq!(root.series(), "8.1");
     }

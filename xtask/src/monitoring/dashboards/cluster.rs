@@ -8,7 +8,7 @@ pub(super) const DASHBOARD: Dashboard = Dashboard {
     uid: "valkey-cluster",
     title: "Valkey / Cluster",
     about: "The shards and nodes of a Valkey cluster",
-    several: false,
+    multi_select: false,
     rows: &[
         Row { title: "State", panels: STATE },
         Row { title: "Load", panels: LOAD },

@@ -11,7 +11,7 @@ pub(super) const DASHBOARD: Dashboard = Dashboard {
     uid: "valkey-fleet",
     title: "Valkey / Fleet",
     about: "All clusters managed by the Valkey Cluster operator, and the operator itself",
-    several: true,
+    multi_select: true,
     rows: &[
         Row { title: "Clusters", panels: CLUSTERS },
         Row { title: "Load", panels: LOAD },

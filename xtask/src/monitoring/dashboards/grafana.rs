@@ -8,13 +8,14 @@ const SCHEMA: u32 = 38;
 const COLUMNS: u32 = 24;
 /// The label matchers for the dashboard variables, substituted for `@` in queries. The last matcher
 /// excludes other exporters' series while the variables are empty.
-const SELECTED: &str = r#"valkey_namespace=~"$namespace", valkey_cluster=~"$cluster", valkey_cluster!="""#;
+const LABEL_MATCHERS: &str =
+    r#"valkey_namespace=~"$namespace", valkey_cluster=~"$cluster", valkey_cluster!="""#;
 /// Link from a series to its cluster's dashboard, preserving the data source and time range.
 const CLUSTER_LINK: &str = "/d/valkey-cluster?${datasource:queryparam}&${__url_time_range}\
                             &var-namespace=${__field.labels.valkey_namespace}\
                             &var-cluster=${__field.labels.valkey_cluster}";
 /// The `refId` letters that identify a panel's queries.
-const QUERIES: &str = "ABCDEFGH";
+const QUERY_IDS: &str = "ABCDEFGH";
 /// Highlight colours for Pod states that need attention if they persist.
 pub(super) const POD_COLOURS: &[(&str, &str)] = &[("silent", "red"), ("ended", "red"), ("pending", "orange")];
 
@@ -26,7 +27,7 @@ pub(super) struct Dashboard {
     pub(super) title: &'static str,
     pub(super) about: &'static str,
     /// Whether multiple namespaces and clusters can be selected.
-    pub(super) several: bool,
+    pub(super) multi_select: bool,
     pub(super) rows: &'static [Row],
 }
 
@@ -73,7 +74,7 @@ impl View {
 }
 
 /// A panel's visualization settings.
-struct Look {
+struct Visualization {
     /// The Grafana panel type.
     kind: &'static str,
     custom: Value,
@@ -104,7 +105,7 @@ impl Dashboard {
 
     fn template_variables(&self) -> Value {
         let query = |name: &str, text: &str| {
-            let all = if self.several { json!({ "text": "All", "value": "$__all" }) } else { json!({}) };
+            let all = if self.multi_select { json!({ "text": "All", "value": "$__all" }) } else { json!({}) };
             json!({
                 "type": "query",
                 "name": name,
@@ -114,8 +115,8 @@ impl Dashboard {
                 "definition": text,
                 "refresh": 2,
                 "sort": 1,
-                "includeAll": self.several,
-                "multi": self.several,
+                "includeAll": self.multi_select,
+                "multi": self.multi_select,
                 "current": all,
             })
         };
@@ -159,25 +160,25 @@ impl Dashboard {
 
 impl Panel {
     fn to_json(self, id: usize, (x, y): (u32, u32)) -> Value {
-        let look = self.look();
+        let visualization = self.visualization();
         // With a range query, a stat panel would keep showing the last value of a series that has
         // disappeared.
         let is_instant = matches!(self.view, View::Numbers(_));
         let is_by_cluster = self.queries.iter().any(|(_, legend)| legend.contains("{{valkey_cluster}}"));
         let link = is_by_cluster.then(|| json!({ "title": "Open this cluster", "url": CLUSTER_LINK }));
-        let targets = self.queries.iter().zip(QUERIES.chars()).map(|((expression, legend), letter)| {
+        let targets = self.queries.iter().zip(QUERY_IDS.chars()).map(|((expression, legend), letter)| {
             json!({
                 "refId": letter,
                 "datasource": prometheus_datasource(),
                 "editorMode": "code",
-                "expr": expression.replace('@', SELECTED),
+                "expr": expression.replace('@', LABEL_MATCHERS),
                 "legendFormat": legend,
                 "instant": is_instant,
                 "range": !is_instant,
             })
         });
         json!({
-            "type": look.kind,
+            "type": visualization.kind,
             "id": id,
             "title": self.title,
             "description": self.about,
@@ -186,20 +187,20 @@ impl Panel {
             "targets": targets.collect::<Vec<_>>(),
             "fieldConfig": {
                 "defaults": {
-                    "unit": self.unit, "min": 0, "custom": look.custom, "mappings": look.mappings,
+                    "unit": self.unit, "min": 0, "custom": visualization.custom, "mappings": visualization.mappings,
                     "links": link.as_slice(),
                 },
-                "overrides": look.overrides,
+                "overrides": visualization.overrides,
             },
-            "options": look.options,
+            "options": visualization.options,
         })
     }
 
     /// Returns the visualization settings for the panel's type.
-    fn look(&self) -> Look {
+    fn visualization(&self) -> Visualization {
         let legend = json!({ "showLegend": true, "displayMode": "list", "placement": "bottom" });
         match self.view {
-            View::Lines => Look {
+            View::Lines => Visualization {
                 kind: "timeseries",
                 custom: json!({ "fillOpacity": 10, "showPoints": "never" }),
                 mappings: json!([]),
@@ -208,7 +209,7 @@ impl Panel {
             },
             View::Numbers(colours) => {
                 let newest = json!({ "calcs": ["last"], "fields": "", "values": false });
-                Look {
+                Visualization {
                     kind: "stat",
                     custom: json!({}),
                     mappings: json!([]),
@@ -220,7 +221,7 @@ impl Panel {
             }
             View::States([no, yes]) => {
                 let name = |(text, color): (&str, &str)| json!({ "text": text, "color": color });
-                Look {
+                Visualization {
                     kind: "state-timeline",
                     custom: json!({ "fillOpacity": 80 }),
                     mappings: json!([{ "type": "value", "options": { "0": name(no), "1": name(yes) } }]),
