@@ -140,7 +140,7 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
         Action::Status => {
             let status = open()?.status();
             print_line(&status)?;
-            return Ok(if status.is_whole() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+            return Ok(if status.is_healthy() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
         Action::Kubectl { arguments } => replace_process(open()?.kubectl_command().args(arguments))?,
         Action::Logs { follow, what } => show_logs(&open()?, follow, what.as_deref())?,

@@ -40,7 +40,7 @@ enum Part {
 
 impl Status {
     /// Returns whether everything is running, as after `up`.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         self.control == Part::Ready
             && self.relay != Part::Down
             && self.workers.iter().all(|worker| worker.machine == "up" && worker.why.is_none())
