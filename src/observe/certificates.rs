@@ -306,22 +306,19 @@ mod tests {
         assert_eq!(
             without_unusable_tls(desired_with_tls(true), &pods, false).template.tls,
             None,
-            "nothing is known of it yet"
+            "the certificate is unread"
         );
         assert!(
             without_unusable_tls(desired_with_tls(true), &BTreeMap::new(), false).template.tls.is_some(),
-            "a new one waits"
+            "a new cluster waits"
         );
         let tls_state = &mut memory.credentials.certificates;
         tls_state.update_transport(&pods);
-        assert!(matches!(tls_state.transport, NodeTransport::Plain), "its nodes are spoken to all the same");
+        assert!(matches!(tls_state.transport, NodeTransport::Plain), "the nodes stay reachable");
         let encrypted = BTreeMap::from([pod("a", "10.0.0.1", true)]);
         for pods in [BTreeMap::new(), encrypted] {
             tls_state.update_transport(&pods);
-            assert!(
-                matches!(tls_state.transport, NodeTransport::Unknown),
-                "TLS is never taken back: {pods:?}"
-            );
+            assert!(matches!(tls_state.transport, NodeTransport::Unknown), "no plaintext fallback: {pods:?}");
         }
     }
 

@@ -255,8 +255,8 @@ mod tests {
         let memory = |text: &str| json!({ "memory": text });
         assert_eq!(limit(json!({}), json!(null)), None);
         assert_eq!(limit(memory("64Mi"), json!(null)), Some(64 << 20), "before its kubelet has seen it");
-        assert_eq!(limit(memory("128Mi"), memory("64Mi")), Some(64 << 20), "more is on its way");
-        assert_eq!(limit(memory("32Mi"), memory("64Mi")), Some(32 << 20), "less is on its way");
+        assert_eq!(limit(memory("128Mi"), memory("64Mi")), Some(64 << 20), "increase pending");
+        assert_eq!(limit(memory("32Mi"), memory("64Mi")), Some(32 << 20), "decrease pending");
     }
 
     #[test]
@@ -340,7 +340,7 @@ mod tests {
             (p.terminating, p.disrupted)
         };
         assert_eq!(state("True"), (false, true));
-        assert_eq!(state("False"), (false, false), "an eviction that did not come to pass");
+        assert_eq!(state("False"), (false, false), "a cancelled eviction");
         assert_eq!(state("Unknown"), (false, false));
     }
 
@@ -370,8 +370,8 @@ mod tests {
         // With a soft taint such as the cluster autoscaler's, the worker is only used if there is no
         // better choice.
         assert_eq!(with("DeletionCandidateOfClusterAutoscaler", "PreferNoSchedule"), (false, true, true));
-        assert_eq!(with("anything", "PreferNoSchedule"), (false, true, true), "it asks to be left alone");
-        assert_eq!(with("anything", "NoSchedule"), (false, false, false), "closed, and no Pod has to leave");
+        assert_eq!(with("anything", "PreferNoSchedule"), (false, true, true), "soft taint");
+        assert_eq!(with("anything", "NoSchedule"), (false, false, false), "unschedulable but not draining");
         assert_eq!(with("node.kubernetes.io/not-ready", "NoExecute"), (false, false, false));
         let plain = build_worker(json!({}), "True");
         assert!(!plain.draining && !plain.avoid && !plain.out_of_service);

@@ -313,7 +313,7 @@ mod tests {
         for _ in 0..100 {
             assert_eq!(backoff.failed(&key("1")), Backoff::LONGEST);
         }
-        assert_eq!(backoff.failed(&key("2")), Backoff::FIRST, "another object is another count");
+        assert_eq!(backoff.failed(&key("2")), Backoff::FIRST, "backoff is per cluster");
         backoff.clear(&key("1"));
         assert_eq!(backoff.failed(&key("1")), Backoff::FIRST);
     }

@@ -320,7 +320,7 @@ mod tests {
 
         let mut restarted = CertificateState { source: unreadable(), ..CertificateState::default() };
         restarted.store_node_secret(&secret, &desired.key);
-        assert_eq!(trusted(&mut restarted), [], "which published CAs are those of nodes is not known");
+        assert_eq!(trusted(&mut restarted), [], "the node CAs are unknown after a restart");
     }
 
     #[test]

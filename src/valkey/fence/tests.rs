@@ -84,7 +84,7 @@ fn always() -> Permit {
 async fn wait_until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let began = Instant::now();
     while !holds().await {
-        assert!(began.elapsed() < Duration::from_mins(1), "waited in vain until {what}");
+        assert!(began.elapsed() < Duration::from_mins(1), "timed out waiting until {what}");
         sleep(Duration::from_millis(20)).await;
     }
 }
@@ -137,7 +137,7 @@ async fn tripped_fence_requires_responsive_replica() {
         let permit = Arc::clone(&holds_lease);
         let _fences = primary.arm(fence(), Arc::new(move || permit.load(Ordering::Relaxed))).await;
         holds_lease.store(false, Ordering::Relaxed);
-        wait_until("the fence is closed", async || primary.has_tripped().await).await;
+        wait_until("the fence has tripped", async || primary.has_tripped().await).await;
         assert_eq!(primary.write(), Ok(()));
 
         replica.server.signal("STOP");
@@ -145,10 +145,10 @@ async fn tripped_fence_requires_responsive_replica() {
             .await;
         primary.client.call(&["GET", "key"]).unwrap();
         replica.server.signal("CONT");
-        wait_until("writes go on", async || primary.write().is_ok()).await;
+        wait_until("writes resume", async || primary.write().is_ok()).await;
 
         holds_lease.store(true, Ordering::Relaxed);
-        wait_until("a late renewal opens the fence", async || !primary.has_tripped().await).await;
+        wait_until("a late renewal resets the fence", async || !primary.has_tripped().await).await;
     })
     .await;
 }
@@ -162,7 +162,7 @@ async fn expiring_fence_resets_itself() {
         let has_run_both = async || {
             primary.info().await.get("cmdstat_config|set").is_some_and(|s| s.starts_with("calls=2,"))
         };
-        wait_until("the fence has closed and opened", has_run_both).await;
+        wait_until("the fence has tripped and reset", has_run_both).await;
         assert!(!primary.has_tripped().await);
     })
     .await;
@@ -180,7 +180,7 @@ async fn fenced_replica_rejects_writes_after_promotion() {
         assert!(!replica.has_tripped().await);
 
         fences.keep([(pod(), None)].into());
-        wait_until("the fence is closed", async || replica.has_tripped().await).await;
+        wait_until("the fence has tripped", async || replica.has_tripped().await).await;
         primary.server.signal("STOP");
         replica.client.call(&["CLUSTER", "FAILOVER", "TAKEOVER"]).unwrap();
         wait_until("writes fail", async || replica.write().is_err_and(|why| why.contains("NOREPLICAS")))

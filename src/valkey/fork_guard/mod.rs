@@ -22,7 +22,7 @@ use task::{Request, Shared};
 pub use crate::model::fork_guard::Order;
 pub use task::Primary;
 
-/// How long a guard's failure is remembered. This exceeds or equals the maximum backoff for creating a
+/// How long a guard's failure is remembered. This exceeds the maximum backoff for creating a
 /// Pod.
 const FAILURE_RETENTION: Duration = Duration::from_mins(10);
 

@@ -44,7 +44,7 @@ mod tests {
         };
         assert!(!is_armed(0, 5, 1), "a blocked client alone proves nothing");
         assert!(is_armed(1, 6, 1) && is_armed(2, 6, 1));
-        assert!(!is_armed(3, 6, 0), "the operator has ended");
+        assert!(!is_armed(3, 6, 0), "the operator has exited");
         assert!(!is_armed(4, 6, 1), "the renewals have stopped");
     }
 }

@@ -88,7 +88,7 @@ async fn observes_dumping_and_loading_nodes_on_real_servers() {
         replica_client.call(&["CLUSTER", "MEET", &ip, &port, &bus]).await.unwrap().ok().unwrap();
         wait_until(&replica, "they know each other", |n| n.peers.contains_key(&id)).await;
         replica_client.call(&["CLUSTER", "REPLICATE", id.as_str()]).await.unwrap().ok().unwrap();
-        wait_until(&replica, "it says that it loads", |n| n.loading).await;
+        wait_until(&replica, "the replica reports loading", |n| n.loading).await;
     }
 }
 

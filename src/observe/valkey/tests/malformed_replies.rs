@@ -80,7 +80,7 @@ fn read_nested_lists() {
         .build()
         .unwrap();
     let bad_replies: Vec<BadReply> =
-        NESTED.iter().map(|nested| ("lists within lists", nested.as_slice(), false)).collect();
+        NESTED.iter().map(|nested| ("nested lists", nested.as_slice(), false)).collect();
     runtime
         .block_on(runtime.spawn(async move {
             assert_other_reports_unaffected(&bad_replies, Duration::from_secs(2)).await
@@ -91,14 +91,14 @@ fn read_nested_lists() {
 #[tokio::test]
 async fn isolates_malformed_replies() {
     let bad_replies: &[BadReply] = &[
-        ("a text without end", b"$9223372036854775807\r\n", true),
-        ("a line without end", b"+", true),
-        ("a list of everything", b"*9223372036854775807\r\n", true),
-        ("a length that is no number", b"$-99\r\nx\r\n", false),
-        ("a number that does not fit", b":99999999999999999999999\r\n", false),
+        ("endless bulk string", b"$9223372036854775807\r\n", true),
+        ("endless line", b"+", true),
+        ("huge array", b"*9223372036854775807\r\n", true),
+        ("invalid length", b"$-99\r\nx\r\n", false),
+        ("integer overflow", b":99999999999999999999999\r\n", false),
         ("no protocol at all", b"\0\xff\xfeHTTP/1.1 200 OK\r\n\r\n", false),
         ("silence", b"", false),
-        ("no node of its own", b"$3\r\nabc\r\n", false),
+        ("no myself line", b"$3\r\nabc\r\n", false),
     ];
     assert_other_reports_unaffected(bad_replies, Duration::from_millis(300)).await;
 }
@@ -123,7 +123,7 @@ async fn assert_other_reports_unaffected(bad_replies: &[BadReply], limit: Durati
         )
         .await;
         let took = began.elapsed();
-        assert!(took < limit * 10, "{what}: the look took {took:?}");
+        assert!(took < limit * 10, "{what}: the observation took {took:?}");
         assert!(
             matches!(seen[&PodUid::new("bad")], Observed::Unreachable(_)),
             "{what}: {:?}",
@@ -141,9 +141,9 @@ type WellFormed = (&'static str, &'static [(&'static str, &'static str)], (bool,
 #[tokio::test]
 async fn isolates_incorrect_replies() {
     const CASES: &[WellFormed] = &[
-        ("the truth", &[], (true, "0-5460", 1, 0)),
+        ("unchanged", &[], (true, "0-5460", 1, 0)),
         (
-            "another's id",
+            "another node's ID",
             &[
                 ("myself,master", "master"),
                 ("127.91.0.2:7000@17000 master", "127.91.0.2:7000@17000 myself,master"),
@@ -151,11 +151,11 @@ async fn isolates_incorrect_replies() {
             (false, "5461-10922", 1, 0),
         ),
         (
-            "the slots of all others at a high epoch",
+            "claims all slots at a high epoch",
             &[("0 0 1 connected 0-5460", "0 0 99 connected 0-16383"), ("my_epoch:1", "my_epoch:99")],
             (true, "0-16383", 99, 0),
         ),
-        ("failed primaries that are well", &[(" master -", " master,fail -")], (true, "0-5460", 1, 2)),
+        ("healthy primaries marked failed", &[(" master -", " master,fail -")], (true, "0-5460", 1, 2)),
     ];
     let reply = |what: &str| crate::valkey::testing::recorded("9.1", what);
     let honest = || recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary");

@@ -88,7 +88,7 @@ fn operator(guards: ForkGuards, addr: SocketAddr, order: Order) -> Process {
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = std::time::Instant::now();
     while !holds() {
-        assert!(began.elapsed() < Duration::from_mins(1), "waited in vain until {what}");
+        assert!(began.elapsed() < Duration::from_mins(1), "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -154,18 +154,18 @@ fn assert_survives(program: &str, fault: Fault) {
     wait_until("the fork ends", || {
         let (writes, is_forked) = state();
         // Allow for one release that was already in flight.
-        assert!(!is_forked || writes <= at_fault + 1, "{program}, {fault:?}: writers are free in the fork");
+        assert!(!is_forked || writes <= at_fault + 1, "{program}, {fault:?}: unpaused during the fork");
         !is_forked
     });
     let (fork_ended, at_end) = (stopped.elapsed(), state().0);
     let order = Order { limits, sync: SyncPermission::GuardOnly };
     let _next = (fault == Fault::Killed).then(|| operator(ForkGuards::default(), server.addr(), order));
-    wait_until("the writers go on", || state().0 > at_end + 10);
+    wait_until("writes resume", || state().0 > at_end + 10);
     println!(
         "{program}, {fault:?}: fork ended after {fork_ended:.1?}, writes after {:.1?}",
         stopped.elapsed()
     );
-    wait_until("the writers are free", || state().0 > at_end + 1000);
+    wait_until("writes are unthrottled", || state().0 > at_end + 1000);
     // The full sync only completes if the operator was killed. The other faults abort it.
     let replicas = client.info(&["replication"]).unwrap().count("connected_slaves");
     assert_eq!(replicas, u64::from(fault == Fault::Killed), "{program}, {fault:?}");

@@ -1,6 +1,6 @@
-# Before the first workload. To check an owner reference, the API server reads all kinds and keeps
-# them for 30 s; objects of a CRD that comes later cannot be owners until then. This right spares
-# the controllers of Kubernetes that check. It still applies to the operator.
+# Must be applied before the first workload. To check an owner reference, the API server caches the
+# list of kinds for 30 s, and a CRD installed meanwhile cannot be used as an owner. This permission
+# lets the built-in controllers skip that check. The operator is still subject to it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: sandbox-finalizers}
@@ -14,7 +14,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: sandbox-
 subjects:
 - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts:kube-system"}
 ---
-# The DNS server of the sandbox. It resolves the names of Services and Pods, but no external names.
+# The sandbox's DNS server. It resolves the names of Services and Pods, but no external names.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: coredns, namespace: kube-system}
@@ -49,8 +49,8 @@ data:
       cache 1
     }
 ---
-# One on every worker, used only by the Pods of that worker, so that the loss of another worker does
-# not affect name resolution.
+# Each worker runs a DNS server for its own Pods, so that losing another worker does not affect name
+# resolution.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: coredns, namespace: kube-system}
