@@ -1,8 +1,7 @@
 //! The subcommand `exporter`: metrics of the Valkey node in the same Pod, as a replacement for
 //! `redis_exporter`. It takes the same variables.
 //!
-//! It does not use the client of the operator, which greets with a command that the user of the
-//! exporter may not run.
+//! It uses a plain socket, because fred's handshake includes a command that the exporter's user may not run.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,26 +9,25 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use futures::future::BoxFuture;
 use hyper::StatusCode;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::io::{
-    AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader,
-};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::{ExporterFlags, NodeAddress};
 use crate::telemetry::http::{self, Page, Pages};
 use crate::valkey::protocol::node_metrics::{Detail, NodeMetrics};
+use crate::valkey::protocol::resp::{Value, encode};
+use crate::valkey::socket::{Socket, UNEXPECTED_REPLY};
 use valkey_cluster_core::resources::tls::any_certificate::config_accepting_any_certificate;
 
 /// Time that the node has for all replies.
 const REPLY: Duration = Duration::from_secs(2);
-/// Most bytes that are read from the node. `INFO everything` of Valkey 9.1.2 has 10 KB, and some
+/// The largest reply that is read, in bytes. `INFO everything` of Valkey 9.1.2 has 10 KB, and some
 /// 100 bytes more for each command that was called.
-const LONGEST: u64 = 4 << 20;
+const LARGEST_REPLY: usize = 4 << 20;
 
 /// Serves the metrics of the node until `stop`.
 ///
@@ -41,8 +39,7 @@ pub async fn run(flags: &ExporterFlags, stop: CancellationToken) -> anyhow::Resu
         format!("cannot listen on {address}; choose another address with --web.listen-address")
     })?;
     // No certificate names the loopback address, and no other Pod can be there.
-    let tls = flags.node.tls.then(config_accepting_any_certificate).transpose()?;
-    let tls = tls.map(|config| TlsConnector::from(Arc::new(config)));
+    let tls = flags.node.tls.then(config_accepting_any_certificate).transpose()?.map(Arc::new);
     tracing::info!(%address, node = %flags.node, "serving node metrics");
     http::serve_pages(listener, Arc::new(NodePage { flags: flags.clone(), tls, turn: Mutex::new(()) }), stop)
         .await;
@@ -51,7 +48,7 @@ pub async fn run(flags: &ExporterFlags, stop: CancellationToken) -> anyhow::Resu
 
 struct NodePage {
     flags: ExporterFlags,
-    tls: Option<TlsConnector>,
+    tls: Option<Arc<ClientConfig>>,
     /// One scrape at a time, whoever asks.
     turn: Mutex<()>,
 }
@@ -71,7 +68,7 @@ impl Pages for NodePage {
 impl NodePage {
     async fn metrics(&self) -> String {
         let _turn = self.turn.lock().await;
-        let replies = match timeout(REPLY, self.ask()).await {
+        let replies = match timeout(REPLY, self.scrape()).await {
             Ok(replies) => replies,
             Err(_) => Err(anyhow::anyhow!("no reply within {} s", REPLY.as_secs())),
         };
@@ -91,63 +88,42 @@ impl NodePage {
         page.text()
     }
 
-    async fn ask(&self) -> anyhow::Result<[String; 2]> {
+    async fn connect(&self) -> anyhow::Result<Socket> {
         let NodeAddress { host, port, .. } = &self.flags.node;
         let stream = TcpStream::connect((host.as_str(), *port)).await.context("cannot connect")?;
         // The certificate is not verified, and the password is for this Pod only.
         ensure!(stream.peer_addr()?.ip().is_loopback(), "the node is not in this Pod");
         match &self.tls {
-            None => self.replies(stream).await,
+            None => Ok(Socket::new(stream, LARGEST_REPLY)),
             Some(tls) => {
                 let name = ServerName::try_from("localhost")?;
-                self.replies(tls.connect(name, stream).await.context("TLS failed")?).await
+                Socket::with_tls(stream, tls, name, LARGEST_REPLY).await.context("TLS failed")
             }
         }
     }
 
-    async fn replies(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> anyhow::Result<[String; 2]> {
-        let (read, mut write) = tokio::io::split(stream);
-        let mut read = BufReader::new(read.take(LONGEST));
+    async fn scrape(&self) -> anyhow::Result<[String; 2]> {
+        let mut socket = self.connect().await?;
         let password = self.flags.password.as_ref().map(|password| password.0.as_str());
         if let Some(password) = password.filter(|password| !password.is_empty()) {
             let user = self.flags.user.as_deref().filter(|user| !user.is_empty()).unwrap_or("default");
-            write.write_all(encode_command(&["AUTH", user, password]).as_bytes()).await?;
-            write.flush().await?;
-            read_text_reply(&mut read).await.context("the node refuses the login")?;
+            socket.send(&encode([["AUTH", user, password]])).await?;
+            read_text_reply(&mut socket).await.context("the node refuses the login")?;
         }
-        let asked = [encode_command(&["INFO", "everything"]), encode_command(&["CLUSTER", "INFO"])].concat();
-        write.write_all(asked.as_bytes()).await?;
-        write.flush().await?;
+        socket.send(&encode([["INFO", "everything"], ["CLUSTER", "INFO"]])).await?;
         Ok([
-            read_text_reply(&mut read).await.context("INFO")?,
-            read_text_reply(&mut read).await.context("CLUSTER INFO")?,
+            read_text_reply(&mut socket).await.context("INFO")?,
+            read_text_reply(&mut socket).await.context("CLUSTER INFO")?,
         ])
     }
 }
 
-/// Returns a command as it is sent.
-fn encode_command(words: &[&str]) -> String {
-    let word = |word: &&str| format!("${}\r\n{word}\r\n", word.len());
-    format!("*{}\r\n{}", words.len(), words.iter().map(word).collect::<String>())
-}
-
-/// Reads a reply that is a text.
-async fn read_text_reply(read: &mut (impl AsyncBufRead + Unpin)) -> anyhow::Result<String> {
-    let mut line = String::new();
-    read.read_line(&mut line).await?;
-    let line = line.trim_end();
-    match line.split_at_checked(1) {
-        Some(("+", text)) => Ok(text.to_owned()),
-        Some(("-", error)) => bail!("{error}"),
-        Some(("$", length)) => {
-            let length: u64 = length.parse().ok().filter(|n| *n < LONGEST).context("an unexpected length")?;
-            let mut text = Vec::new();
-            // The text ends with a line break.
-            read.take(length + 2).read_to_end(&mut text).await?;
-            ensure!(text.len() as u64 == length + 2, "the reply is incomplete");
-            Ok(String::from_utf8_lossy(&text).trim_end().to_owned())
-        }
-        _ => bail!("an unexpected reply"),
+/// Reads a string reply. Error replies keep the node's wording, which appears in a metric label.
+async fn read_text_reply(socket: &mut Socket) -> anyhow::Result<String> {
+    match socket.next_value().await? {
+        Some(Value::Text(text)) => Ok(String::from_utf8_lossy(&text).trim_end().to_owned()),
+        Some(Value::Error(error)) => bail!("{}", error.trim_end()),
+        _ => bail!(UNEXPECTED_REPLY),
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::connection::Connection;
+use super::connection::{ConnectOptions, Connection, Connector};
 use super::protocol::client_list::client_field;
 use super::protocol::client_list::{Application, applications_in};
 use super::protocol::error::ValkeyError;
@@ -58,9 +58,20 @@ pub async fn cluster_nodes(node: &dyn Connection) -> Result<Vec<NodeLine>, Valke
     parse_nodes(node.call(&["CLUSTER", "NODES"]).await?.text()?)
 }
 
+const MY_ID: &[&str] = &["CLUSTER", "MYID"];
+
 /// `CLUSTER MYID`.
 pub async fn my_id(node: &dyn Connection) -> Result<NodeId, ValkeyError> {
-    Ok(NodeId::new(node.call(&["CLUSTER", "MYID"]).await?.text()?))
+    node.call(MY_ID).await?.text().map(NodeId::new)
+}
+
+/// `CLUSTER MYID`, on a connection that is opened for this command only.
+pub async fn my_id_at(
+    connector: &dyn Connector,
+    addr: SocketAddr,
+    access: &ConnectOptions,
+) -> Result<NodeId, ValkeyError> {
+    connector.call_once(addr, access, MY_ID).await?.text().map(NodeId::new)
 }
 
 /// `INFO` with these sections (`server`, `persistence`, `replication`, `memory`, `keyspace`).

@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use tokio::time::timeout;
 
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
@@ -199,6 +200,14 @@ impl CommandTimeouts {
         });
         limits.max().unwrap_or(self.reply)
     }
+}
+
+/// Fails with [`ValkeyError::Timeout`] if `work` takes longer than `limit`.
+pub(super) async fn with_timeout<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, ValkeyError>>,
+) -> Result<T, ValkeyError> {
+    timeout(limit, work).await.unwrap_or(Err(ValkeyError::Timeout))
 }
 
 #[cfg(test)]

@@ -17,7 +17,6 @@
 //! contain spaces or quotes. Those that the operator generates are letters and digits.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,14 +33,13 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use rustls::ClientConfig;
 use tokio::task::AbortHandle;
-use tokio::time::timeout;
 
-use super::connection::{CommandTimeouts, ConnectOptions, Connection, Connector, words};
+use super::connection::{CommandTimeouts, ConnectOptions, Connection, Connector, with_timeout, words};
 use super::login::{self, Login};
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
+use super::protocol::resp::encode;
 use super::session::Session;
-use super::socket::encode;
 
 /// Added to fred's own time limit for connecting, which does not always take effect.
 const SLACK: Duration = Duration::from_millis(250);
@@ -263,13 +261,6 @@ fn as_argument(bytes: &[u8]) -> Value {
         Ok(text) => Value::from(text),
         Err(_) => Value::Bytes(bytes.to_vec().into()),
     }
-}
-
-async fn with_timeout<T>(
-    limit: Duration,
-    work: impl Future<Output = Result<T, ValkeyError>>,
-) -> Result<T, ValkeyError> {
-    timeout(limit, work).await.unwrap_or(Err(ValkeyError::Timeout))
 }
 
 fn from_value(value: Value) -> Reply {

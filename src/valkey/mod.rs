@@ -20,7 +20,7 @@ pub mod pool;
 pub mod release;
 pub mod reserve;
 pub mod session;
-mod socket;
+pub(crate) mod socket;
 pub mod tls;
 
 pub use self::fred::FredConnector;

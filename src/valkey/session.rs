@@ -1,21 +1,21 @@
 //! An authenticated socket with timeouts. Between health checks, a monitor's session also runs the commands of passes
 //! that cannot open their own connection.
 
-use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use rustls::ClientConfig;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
-use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, words};
+use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, with_timeout, words};
 use crate::valkey::login::Login;
 use crate::valkey::protocol::error::ValkeyError;
-use crate::valkey::socket::{Response, Socket, encode};
+use crate::valkey::protocol::resp::encode;
+use crate::valkey::socket::{Response, Socket};
 
 /// The largest reply that is read, in bytes. A pass may need `CLIENT LIST` from a node at `maxclients`.
 const LARGEST_REPLY: usize = 64 << 20;
@@ -49,9 +49,8 @@ impl Login for Session {
         access: &ConnectOptions,
         tls: Option<&Arc<ClientConfig>>,
     ) -> Result<Self, ValkeyError> {
-        let socket =
-            within(access.limits.connect, Socket::connect(addr, tls, access.ack_timeout, LARGEST_REPLY))
-                .await?;
+        let connect = Socket::connect(addr, tls, access.ack_timeout, LARGEST_REPLY);
+        let socket = with_timeout(access.limits.connect, connect.err_into()).await?;
         let (sender, requests) = mpsc::unbounded_channel();
         let mut session =
             Self { socket, requests, shared: SharedConnection { requests: sender, limits: access.limits } };
@@ -70,9 +69,9 @@ impl Session {
     /// # Errors
     /// If the connection fails or times out.
     pub(super) async fn call(&mut self, command: &[u8]) -> Result<Response, ValkeyError> {
-        within(self.shared.limits.reply, async {
+        with_timeout(self.shared.limits.reply, async {
             self.socket.send(command).await?;
-            self.socket.receive().await
+            Ok(self.socket.receive().await?)
         })
         .await
     }
@@ -87,7 +86,7 @@ impl Session {
                 () = sleep_until(deadline) => return Ok(()),
                 Some(request) = self.requests.recv() => self.serve(request).await?,
                 received = self.socket.receive() => {
-                    return Err(received.err().as_ref().map_or(ValkeyError::Reset, from_io));
+                    return Err(received.err().map_or(ValkeyError::Reset, ValkeyError::from));
                 }
             }
         }
@@ -98,7 +97,7 @@ impl Session {
         if request.responses.is_closed() {
             return Ok(());
         }
-        let responses = within(request.limit, async {
+        let responses = with_timeout(request.limit, async {
             self.socket.send(&request.encoded).await?;
             let mut responses = Vec::new();
             for _ in 0..request.count {
@@ -119,7 +118,7 @@ impl SharedConnection {
         let limit = self.limits.of_burst(commands);
         let request = Request { encoded: encode(commands), count: commands.len(), limit, responses };
         self.requests.send(request).map_err(|_| ValkeyError::Reset)?;
-        within(limit, receiver.map(|received| received.map_err(io::Error::other))).await?
+        with_timeout(limit, receiver.map_err(|_| ValkeyError::Reset)).await?
     }
 }
 
@@ -136,20 +135,5 @@ impl Connection for SharedConnection {
 
     fn closed(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.requests.closed())
-    }
-}
-
-async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> Result<T, ValkeyError> {
-    timeout(limit, work).await.map_err(|_| ValkeyError::Timeout)?.map_err(|error| from_io(&error))
-}
-
-fn from_io(error: &io::Error) -> ValkeyError {
-    match error.kind() {
-        ErrorKind::ConnectionRefused => ValkeyError::Refused,
-        // `TimedOut` comes from the kernel: the other host has acknowledged nothing.
-        ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => {
-            ValkeyError::Unreachable
-        }
-        _ => ValkeyError::Reset,
     }
 }

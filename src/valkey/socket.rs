@@ -1,4 +1,4 @@
-//! A plain RESP2 connection, for the fences, monitors and address probes that run continuously for every node.
+//! A plain RESP2 connection, for fences, monitors, address probes and the exporter.
 //!
 //! fred sends one packet per command, whereas a fence needs its commands in a single packet. It also passes each command
 //! through a task and two channels, which costs too much CPU at thousands of health checks per second.
@@ -8,8 +8,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redis_protocol::resp2::decode::decode;
-use redis_protocol::resp2::types::OwnedFrame;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -18,18 +16,23 @@ use tokio_rustls::TlsConnector;
 
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
+use super::protocol::resp::{Value, decode};
 
 /// The buffer capacity that is kept after a reply, in bytes. It holds a monitor's `INFO`.
 const KEPT_CAPACITY: usize = 16 << 10;
 
+/// The error message for a malformed reply.
+pub(crate) const UNEXPECTED_REPLY: &str = "an unexpected reply";
+
 /// A node's reply to one command, or the error that it returned.
 pub(super) type Response = Result<Reply, ValkeyError>;
 
-trait Transport: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+/// A byte stream, with or without TLS.
+pub(crate) trait Transport: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Transport for T {}
 
-/// An open connection without timeouts. Dropping it resets the connection.
-pub(super) struct Socket {
+/// An open connection without timeouts.
+pub(crate) struct Socket {
     stream: Box<dyn Transport>,
     /// Bytes that have been received but not yet parsed.
     buffer: Vec<u8>,
@@ -38,7 +41,23 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    /// Connects and completes the TLS handshake. After `ack_timeout`, the kernel stops retransmitting
+    /// Wraps a connected stream.
+    pub(crate) fn new(stream: impl Transport + 'static, largest_reply: usize) -> Self {
+        Self { stream: Box::new(stream), buffer: Vec::new(), largest_reply }
+    }
+
+    /// Completes the TLS handshake on a connected stream.
+    pub(crate) async fn with_tls(
+        tcp: TcpStream,
+        config: &Arc<ClientConfig>,
+        name: ServerName<'static>,
+        largest_reply: usize,
+    ) -> io::Result<Self> {
+        let stream = Box::pin(TlsConnector::from(Arc::clone(config)).connect(name, tcp)).await?;
+        Ok(Self::new(stream, largest_reply))
+    }
+
+    /// Opens a connection that is reset when dropped. After `ack_timeout`, the kernel stops retransmitting
     /// unacknowledged data and closes the connection (`TCP_USER_TIMEOUT`). Its default is about 15 minutes.
     pub(super) async fn connect(
         addr: SocketAddr,
@@ -54,18 +73,14 @@ impl Socket {
             #[cfg(target_os = "linux")]
             socket2::SockRef::from(&tcp).set_tcp_user_timeout(ack_timeout)?;
         }
-        let stream: Box<dyn Transport> = match tls {
-            None => Box::new(tcp),
-            Some(config) => {
-                let connector = TlsConnector::from(Arc::clone(config));
-                Box::new(Box::pin(connector.connect(ServerName::from(addr.ip()), tcp)).await?)
-            }
-        };
-        Ok(Self { stream, buffer: Vec::new(), largest_reply })
+        match tls {
+            None => Ok(Self::new(tcp, largest_reply)),
+            Some(config) => Self::with_tls(tcp, config, addr.ip().into(), largest_reply).await,
+        }
     }
 
-    /// Sends [encoded](encode) commands in one write.
-    pub(super) async fn send(&mut self, commands: &[u8]) -> io::Result<()> {
+    /// Sends encoded commands in one write.
+    pub(crate) async fn send(&mut self, commands: &[u8]) -> io::Result<()> {
         self.stream.write_all(commands).await?;
         self.stream.flush().await
     }
@@ -75,46 +90,39 @@ impl Socket {
     /// # Errors
     /// If the connection closes, or the reply is malformed or too large.
     pub(super) async fn receive(&mut self) -> io::Result<Response> {
+        let value = self.next_value().await?.ok_or(ErrorKind::UnexpectedEof)?;
+        Ok(to_response(value))
+    }
+
+    /// Like [`Self::receive`], but leaves error replies unclassified, and returns `None` at the end of the stream.
+    pub(crate) async fn next_value(&mut self) -> io::Result<Option<Value>> {
         loop {
-            if let Some((frame, length)) = decode(&self.buffer).map_err(io::Error::other)? {
+            let decoded = decode(&self.buffer).map_err(|_| io::Error::other(UNEXPECTED_REPLY))?;
+            if let Some((value, length)) = decoded {
                 self.buffer.drain(..length);
                 self.buffer.shrink_to(KEPT_CAPACITY);
-                return Ok(from_frame(frame));
+                return Ok(Some(value));
             }
             if self.buffer.len() >= self.largest_reply {
                 return Err(io::Error::other("the reply is too large"));
             }
             if self.stream.read_buf(&mut self.buffer).await? == 0 {
-                return Err(ErrorKind::UnexpectedEof.into());
+                if self.buffer.is_empty() {
+                    return Ok(None);
+                }
+                return Err(io::Error::other("the reply is incomplete"));
             }
         }
     }
 }
 
-/// Encodes commands in RESP.
-pub(super) fn encode<W: AsRef<[u8]>>(commands: impl IntoIterator<Item = impl AsRef<[W]>>) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    for command in commands {
-        let words = command.as_ref();
-        bytes.extend(format!("*{}\r\n", words.len()).as_bytes());
-        for word in words.iter().map(AsRef::as_ref) {
-            bytes.extend(format!("${}\r\n", word.len()).as_bytes());
-            bytes.extend(word);
-            bytes.extend(b"\r\n");
-        }
-    }
-    bytes
-}
-
-fn from_frame(frame: OwnedFrame) -> Response {
-    match frame {
-        OwnedFrame::Null => Ok(Reply::Nil),
-        OwnedFrame::Integer(number) => Ok(Reply::Int(number)),
-        OwnedFrame::SimpleString(bytes) | OwnedFrame::BulkString(bytes) => Ok(Reply::from(bytes)),
-        OwnedFrame::Array(items) => {
-            items.into_iter().map(from_frame).collect::<Result<_, _>>().map(Reply::List)
-        }
-        OwnedFrame::Error(text) => Err(ValkeyError::from_answer(&text)),
+fn to_response(value: Value) -> Response {
+    match value {
+        Value::Nil => Ok(Reply::Nil),
+        Value::Number(number) => Ok(Reply::Int(number)),
+        Value::Text(bytes) => Ok(Reply::from(bytes)),
+        Value::List(items) => items.into_iter().map(to_response).collect::<Result<_, _>>().map(Reply::List),
+        Value::Error(text) => Err(ValkeyError::from_answer(&text)),
     }
 }
 
@@ -127,7 +135,7 @@ mod tests {
 
     fn pair() -> (Socket, DuplexStream) {
         let (client, server) = duplex(1024);
-        (Socket { stream: Box::new(client), buffer: Vec::new(), largest_reply: 100 }, server)
+        (Socket::new(client, 100), server)
     }
 
     #[tokio::test]
@@ -153,15 +161,11 @@ mod tests {
         }
     }
 
-    #[test]
-    fn deep_nesting_fits_the_stack() {
-        let parse = || {
-            let (mut socket, _server) = pair();
-            socket.buffer = ("*1\r\n".repeat(100_000) + ":1\r\n").into_bytes();
-            socket.receive().now_or_never().unwrap().is_ok()
-        };
-        let thread = std::thread::Builder::new().stack_size(crate::valkey::STACK).spawn(parse).unwrap();
-        assert!(thread.join().unwrap());
+    #[tokio::test]
+    async fn deep_nesting_fails() {
+        let (mut socket, _server) = pair();
+        socket.buffer = ("*1\r\n".repeat(100_000) + ":1\r\n").into_bytes();
+        assert_eq!(socket.receive().await.unwrap_err().to_string(), UNEXPECTED_REPLY);
     }
 
     #[tokio::test]

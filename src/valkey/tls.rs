@@ -100,6 +100,20 @@ impl Tls {
         self.identities().nth(self.accepted.load(Ordering::Relaxed)).unwrap_or(&self.config)
     }
 
+    /// Returns a copy for a single node, which uses only `config` and resumes that node's sessions.
+    pub(super) fn with_resumption(&self, config: &ClientConfig) -> Self {
+        /// The size of the session cache. A node sends two tickets for each connection.
+        const SESSIONS: usize = 32;
+        let mut config = config.clone();
+        config.resumption = Resumption::in_memory_sessions(SESSIONS);
+        Self {
+            id: self.id.clone(),
+            config: Arc::new(config),
+            alternatives: Vec::new(),
+            accepted: Arc::default(),
+        }
+    }
+
     /// Returns the configurations to try for a connection, starting with [`Self::config`].
     pub(super) fn attempts(&self) -> Vec<&Arc<ClientConfig>> {
         let mut all: Vec<_> = self.identities().collect();

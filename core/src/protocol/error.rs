@@ -1,5 +1,7 @@
 //! Errors of the communication with a node, in categories that do not depend on the client library.
 
+use std::io::{self, ErrorKind};
+
 use crate::model::ProbeFailure;
 
 /// Why a command has no reply, or a negative one.
@@ -48,6 +50,19 @@ const SHOWN: usize = 300;
 /// Returns the beginning of a node's message as one line.
 fn shortened_message(text: &str) -> String {
     text.chars().take(SHOWN).map(|c| if c.is_control() { ' ' } else { c }).collect()
+}
+
+impl From<io::Error> for ValkeyError {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            ErrorKind::ConnectionRefused => Self::Refused,
+            // `TimedOut` comes from the kernel: the other host has acknowledged nothing.
+            ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => {
+                Self::Unreachable
+            }
+            _ => Self::Reset,
+        }
+    }
 }
 
 impl ValkeyError {

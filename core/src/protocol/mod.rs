@@ -15,6 +15,7 @@ pub mod node_metrics;
 pub mod rdb;
 pub mod replication_stream;
 pub mod reply;
+pub mod resp;
 pub mod segment;
 mod slot_migrations;
 mod slot_stats;

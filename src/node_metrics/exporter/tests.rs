@@ -55,11 +55,12 @@ async fn a_refused_login_and_an_absent_node_are_named() {
 
 #[tokio::test]
 async fn replies_are_read_whole_or_not_at_all() {
-    let read =
-        async |text: &str| read_text_reply(&mut text.as_bytes()).await.map_err(|error| error.to_string());
+    let read = async |text: &str| {
+        let stream = std::io::Cursor::new(text.as_bytes().to_vec());
+        read_text_reply(&mut Socket::new(stream, LARGEST_REPLY)).await
+    };
     assert_eq!(read("$3\r\na\nb\r\n").await.unwrap(), "a\nb");
     for odd in ["", "$9\r\nshort\r\n", "$99999999999\r\n", "$-1\r\n", "*1\r\n", "é\r\n", "-ERR x\r\n"] {
         assert!(read(odd).await.is_err(), "{odd:?}");
     }
-    assert_eq!(encode_command(&["AUTH", "u", "pä"]), "*3\r\n$4\r\nAUTH\r\n$1\r\nu\r\n$3\r\npä\r\n");
 }

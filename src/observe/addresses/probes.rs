@@ -101,8 +101,8 @@ impl Prober<'_> {
         let (access, ports) = self.access.towards(pod);
         for port in ports.iter().map(SocketAddr::port) {
             let addr = SocketAddr::new(ip, port);
-            if let Ok(id) = self.ctx.connector.call_once(addr, &access, &["CLUSTER", "MYID"]).await {
-                return id.text().ok().map(NodeId::new);
+            if let Ok(id) = commands::my_id_at(self.ctx.connector.as_ref(), addr, &access).await {
+                return Some(id);
             }
         }
         None

@@ -22,8 +22,8 @@ use crate::valkey::connection::{CommandTimeouts, ConnectOptions};
 use crate::valkey::login;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::reply::Reply;
+use crate::valkey::protocol::resp::encode;
 use crate::valkey::session::{Session, SharedConnection};
-use crate::valkey::socket::encode;
 
 static PING: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["PING"]]));
 static INFO: LazyLock<Vec<u8>> = LazyLock::new(|| encode([health_info::COMMAND]));

@@ -1,4 +1,7 @@
-//! One blocking connection to a server, in plain text or with TLS.
+//! Blocking I/O for [`resp`], in plain text or over TLS.
+//!
+//! Transfers cannot use the operator's asynchronous socket, which buffers each reply in full before parsing it. They
+//! stream snapshots and large values through blocking readers, and other threads peek at or shut down their sockets.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,9 +13,9 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use valkey_cluster_core::protocol::Info;
+use valkey_cluster_core::protocol::resp::{self, Value};
 
 use super::error_replies;
-use super::resp::{self, Value};
 use crate::error::{Error, Result};
 
 /// Time limit to open a connection.

@@ -4,19 +4,18 @@
 mod connection;
 pub(crate) mod error_replies;
 mod kept;
-mod resp;
 mod snapshot;
 mod topology;
 
 pub use connection::{Access, Connection, Login, Tls};
-pub use resp::Value;
+pub use valkey_cluster_core::protocol::resp::Value;
 
 pub(crate) use connection::SILENCE;
 pub(crate) use kept::KeptConnection;
-pub(crate) use resp::{read_command, write_command};
 pub(crate) use snapshot::{
     PSYNC, continue_stream, introduce_replica, read_full_resync, read_snapshot, request_snapshot,
 };
 pub(crate) use topology::{
     ShardNodes, address_of, find_shard_without_slots, find_shards, own_id, own_line, shards_listed_by,
 };
+pub(crate) use valkey_cluster_core::protocol::resp::{read_command, write_command};

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::protocol::rdb::{KNOWN_RELEASE, Reader};
+use valkey_cluster_core::protocol::resp::{not_resp, parse_number, read_line};
 
 use super::connection::{Connection, Socket};
-use super::resp::{not_resp, parse_number, read_line};
 use crate::error::{Error, Result};
 
 /// The command with which a replica asks for data, unless a server has renamed it.

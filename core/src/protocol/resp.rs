@@ -1,13 +1,13 @@
-//! Version 2 of the protocol of Valkey: commands, replies, and the replication stream.
+//! Encodes commands and parses replies in RESP2, for both the operator's sockets and the blocking streams of transfers.
 
 use std::io::{self, BufRead, ErrorKind, Read as _, Write};
 
-/// The longest line, in bytes. Lines have a status, an error or a number.
+/// The maximum line length, in bytes. A line holds a status, an error or a number.
 const LONGEST_LINE: u64 = 64 << 10;
-/// The deepest nesting of a reply; that of `COMMAND INFO` has nine levels.
+/// The maximum nesting depth of a reply. `COMMAND INFO` needs nine levels.
 const DEEPEST: u32 = 16;
 
-/// A reply.
+/// A reply as it was sent, which may be an error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Value {
     /// A status or a string.
@@ -23,17 +23,17 @@ pub enum Value {
 }
 
 impl Value {
-    /// Returns the text; empty for other replies.
+    /// Returns the text, which is empty for other replies.
     pub fn text(&self) -> String {
         if let Self::Text(bytes) = self { String::from_utf8_lossy(bytes).into_owned() } else { String::new() }
     }
 
-    /// Returns the items; none for other replies.
+    /// Returns the items of an array, or an empty slice for other replies.
     pub fn items(&self) -> &[Self] {
         if let Self::List(items) = self { items } else { &[] }
     }
 
-    /// Returns a value of a reply that has names and values in turns; `Nil` if it has no such name.
+    /// Looks up a name in an array of alternating names and values. Returns `Nil` if it is missing.
     pub fn field(&self, name: &str) -> &Self {
         let found = self.items().as_chunks().0.iter().find(|[field, _]| field.text() == name);
         found.map_or(&Self::Nil, |[_, value]| value)
@@ -47,7 +47,18 @@ impl Value {
     }
 }
 
-pub(crate) fn write_command(to: &mut impl Write, words: &[impl AsRef<[u8]>]) -> io::Result<()> {
+/// Encodes commands into one buffer.
+pub fn encode<W: AsRef<[u8]>>(commands: impl IntoIterator<Item = impl AsRef<[W]>>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for command in commands {
+        // Writing to a `Vec` cannot fail.
+        let _ = write_command(&mut bytes, command.as_ref());
+    }
+    bytes
+}
+
+/// Writes one command without copying its arguments.
+pub fn write_command(to: &mut impl Write, words: &[impl AsRef<[u8]>]) -> io::Result<()> {
     write_length(to, b"*", words.len())?;
     for word in words {
         write_length(to, b"$", word.as_ref().len())?;
@@ -63,8 +74,8 @@ fn write_length(to: &mut impl Write, kind: &[u8], length: usize) -> io::Result<(
     to.write_all(b"\r\n")
 }
 
-/// Reads a line, and returns it without its end.
-pub(super) fn read_line(from: &mut impl BufRead) -> io::Result<Vec<u8>> {
+/// Reads a line and strips its terminator.
+pub fn read_line(from: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     let length = from.take(LONGEST_LINE).read_until(b'\n', &mut line)?;
     if line.pop() != Some(b'\n') {
@@ -74,20 +85,46 @@ pub(super) fn read_line(from: &mut impl BufRead) -> io::Result<Vec<u8>> {
     Ok(line)
 }
 
-pub(super) fn read_value(from: &mut impl BufRead) -> io::Result<Value> {
-    read_nested(from, DEEPEST)
+/// Parses the first reply in a buffer, and returns it with its size in bytes. Returns `None` if it is incomplete.
+#[inline]
+pub fn decode(buffer: &[u8]) -> io::Result<Option<(Value, usize)>> {
+    match buffer.first() {
+        None => return Ok(None),
+        Some(b'+' | b'-' | b':' | b'$' | b'*') => {}
+        // Another protocol may never send a line terminator.
+        Some(_) => return Err(not_resp()),
+    }
+    let mut rest = buffer;
+    match read_nested(&mut rest, DEEPEST, buffer.len() as u64) {
+        Ok(value) => Ok(Some((value, buffer.len() - rest.len()))),
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
-fn read_nested(from: &mut impl BufRead, levels: u32) -> io::Result<Value> {
+/// Reads one reply from a stream.
+pub fn read_value(from: &mut impl BufRead) -> io::Result<Value> {
+    read_nested(from, DEEPEST, u64::MAX)
+}
+
+/// Reads a reply from at most `available` bytes. A longer string fails early, so that [`decode`] does not copy a large
+/// reply again for every packet.
+fn read_nested(from: &mut impl BufRead, levels: u32, available: u64) -> io::Result<Value> {
     let line = read_line(from)?;
     Ok(match line.split_first() {
         Some((b'+', text)) => Value::Text(text.to_vec()),
         Some((b'-', text)) => Value::Error(String::from_utf8_lossy(text).into_owned()),
         Some((b':', digits)) => Value::Number(parse_number(digits)?),
         Some((b'$' | b'*', b"-1")) => Value::Nil,
-        Some((b'$', digits)) => Value::Text(read_string(from, parse_number(digits)?)?),
+        Some((b'$', digits)) => {
+            let length: u64 = parse_number(digits)?;
+            if length > available {
+                return Err(ErrorKind::UnexpectedEof.into());
+            }
+            Value::Text(read_string(from, length)?)
+        }
         Some((b'*', digits)) if levels > 0 => {
-            let items = (0..parse_number::<u64>(digits)?).map(|_| read_nested(from, levels - 1));
+            let items = (0..parse_number::<u64>(digits)?).map(|_| read_nested(from, levels - 1, available));
             Value::List(items.collect::<io::Result<_>>()?)
         }
         _ => return Err(not_resp()),
@@ -95,7 +132,7 @@ fn read_nested(from: &mut impl BufRead, levels: u32) -> io::Result<Value> {
 }
 
 /// Reads one command, and returns its words and its size in bytes.
-pub(crate) fn read_command(from: &mut impl BufRead) -> io::Result<(Vec<Vec<u8>>, u64)> {
+pub fn read_command(from: &mut impl BufRead) -> io::Result<(Vec<Vec<u8>>, u64)> {
     let (count, mut size) = read_length(from, b"*")?;
     let mut words = Vec::new();
     for _ in 0..count {
@@ -112,7 +149,7 @@ fn read_length(from: &mut impl BufRead, kind: &[u8]) -> io::Result<(u64, u64)> {
     Ok((parse_number(line.strip_prefix(kind).ok_or_else(not_resp)?)?, line.len() as u64 + 2))
 }
 
-/// Reads a string and the end of its line. Memory grows only with the bytes that arrive.
+/// Reads a string and its terminator. Memory grows only with the bytes that arrive.
 fn read_string(from: &mut impl BufRead, length: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(usize::try_from(length.min(LONGEST_LINE)).unwrap_or_default());
     from.take(length).read_to_end(&mut bytes)?;
@@ -120,11 +157,13 @@ fn read_string(from: &mut impl BufRead, length: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-pub(super) fn parse_number<N: std::str::FromStr>(digits: &[u8]) -> io::Result<N> {
+/// Parses a decimal number.
+pub fn parse_number<N: std::str::FromStr>(digits: &[u8]) -> io::Result<N> {
     str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok()).ok_or_else(not_resp)
 }
 
-pub(super) fn not_resp() -> io::Error {
+/// Returns the error for data that is not valid RESP2.
+pub fn not_resp() -> io::Error {
     io::Error::new(
         ErrorKind::InvalidData,
         "the reply is not from Valkey or Redis; check the port and whether it expects TLS",
@@ -136,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_is_read_back_with_its_size_and_never_in_part() {
+    fn command_round_trip() {
         let (words, mut bytes) = ([b"SET".to_vec(), b"a\r\nb".to_vec(), Vec::new()], Vec::new());
         write_command(&mut bytes, &words).unwrap();
         assert_eq!(read_command(&mut &bytes[..]).unwrap(), (words.to_vec(), bytes.len() as u64));
@@ -146,7 +185,27 @@ mod tests {
     }
 
     #[test]
-    fn other_protocols_and_endless_replies_are_errors() {
+    fn lengths_count_bytes() {
+        assert_eq!(encode([["AUTH", "u", "pä"]]), "*3\r\n$4\r\nAUTH\r\n$1\r\nu\r\n$3\r\npä\r\n".as_bytes());
+    }
+
+    #[test]
+    fn decode_waits_for_a_complete_reply() {
+        let bytes = b"*2\r\n$4\r\na\r\nb\r\n:7\r\n+OK\r\n";
+        for cut in 0..18 {
+            assert_eq!(decode(&bytes[..cut]).unwrap(), None);
+        }
+        let reply = Value::List(vec![Value::Text(b"a\r\nb".to_vec()), Value::Number(7)]);
+        assert_eq!(decode(bytes).unwrap(), Some((reply, 18)));
+    }
+
+    #[test]
+    fn decode_rejects_tls_immediately() {
+        assert!(decode(b"\x15\x03").is_err());
+    }
+
+    #[test]
+    fn malformed_replies_fail() {
         for reply in ["HTTP/1.1 400\r\n", "$99999999999999\r\nx", "*99999999999999\r\n", &"*1\r\n".repeat(99)]
         {
             assert!(read_value(&mut reply.as_bytes()).is_err(), "{reply}");
