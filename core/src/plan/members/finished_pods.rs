@@ -125,6 +125,7 @@ fn report_failure(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
 /// Returns the Pod's problem, formatted to be appended to a message.
 fn problem_suffix(m: &Member<'_>) -> String {
     match &m.pod.problem {
+        Some(problem) if problem.message.is_empty() => format!(": {}", problem.reason),
         Some(problem) => format!(": {} {}", problem.reason, problem.message),
         None => String::new(),
     }
