@@ -5,7 +5,7 @@ use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::balance::PlannedFor;
 use valkey_cluster_core::model::balance::{LOOKS, Layout, LoadFacts, Measure, part_of};
 use valkey_cluster_core::model::{Moment, Shard, Slots};
-use valkey_cluster_core::plan::algorithms::balance::{Imbalance, Remedy, imbalance, round_layout};
+use valkey_cluster_core::plan::algorithms::balance::{BalanceRemedy, Imbalance, imbalance, round_layout};
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, moves_between};
 
 use super::table::{Cell, render_table};
@@ -93,13 +93,13 @@ fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
     let excess = describe_excess(facts, shard);
     let bad = |label, sentence: String| Entry::new(Tone::Bad, label, sentence);
     match remedy {
-        Remedy::Round(layout) => {
+        BalanceRemedy::Round(layout) => {
             let mut entries = vec![Entry::new(Tone::Busy, VERDICT, format!("unbalanced: {excess}"))];
             entries.extend(round_entries(facts, &layout));
             entries.push(round_action(cluster, facts, style));
             entries
         }
-        Remedy::NoRoom => vec![
+        BalanceRemedy::NoRoom => vec![
             bad(
                 VERDICT,
                 format!(
@@ -108,7 +108,7 @@ fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
             ),
             bad("Action", "raise the memory limits, or add shards".to_owned()),
         ],
-        Remedy::HotSlot => {
+        BalanceRemedy::HotSlot => {
             let ranked = facts.owners.get(&shard).map(|slots| facts.load.weights.ranked(slots));
             let slot = ranked.and_then(|ranked| ranked.first().map(|(slot, _)| *slot)).unwrap_or_default();
             vec![

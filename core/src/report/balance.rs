@@ -13,7 +13,7 @@ use crate::model::balance::{
 };
 use crate::model::event::EventNote;
 use crate::plan::algorithms::balance::{
-    Imbalance, Remedy, clear_remedy, imbalance, imbalance_lingers, round_layout,
+    BalanceRemedy, Imbalance, clear_remedy, imbalance, imbalance_lingers, round_layout,
 };
 use crate::plan::algorithms::slot_moves::{SlotMove, moves_between};
 use crate::plan::analysis::shards::balance_record;
@@ -85,20 +85,22 @@ pub(super) fn unbalanced(
     let remedy = lasting_remedy(facts, remedy, before);
     let excess = format!("{}has more {} than spec.balance allows", message_start(shard), facts.settings.by);
     let (reason, rest) = match remedy {
-        Remedy::HotSlot => {
+        BalanceRemedy::HotSlot => {
             let text = |slot| hot_slot_text(facts.settings.by, slot);
             // Of slots with a similar load, the one that was named stays so.
             let named = |slot: &u16| before.is_some_and(|c| c.message.ends_with(&text(*slot)));
             let slots = hottest_slots(facts, shard);
             (HOT_SLOT, text(slots.iter().copied().find(named).or(slots.first().copied())?))
         }
-        Remedy::NoRoom => (
+        BalanceRemedy::NoRoom => (
             NO_ROOM,
             ", and the other shards have no capacity for its slots; raise the memory limits, or add shards"
                 .to_owned(),
         ),
-        Remedy::Round(_) if facts.settings.is_automatic => ("Waiting", next_round_text(health, facts)),
-        Remedy::Round(_) => (REPORT_ONLY, "; set spec.balance.mode to Automatic to move slots".to_owned()),
+        BalanceRemedy::Round(_) if facts.settings.is_automatic => ("Waiting", next_round_text(health, facts)),
+        BalanceRemedy::Round(_) => {
+            (REPORT_ONLY, "; set spec.balance.mode to Automatic to move slots".to_owned())
+        }
     };
     Some((reason.to_owned(), excess + &rest))
 }
@@ -109,10 +111,10 @@ fn message_start(shard: Shard) -> String {
 }
 
 /// Returns the remedy to report. One that needs a user stays until a round would clearly help.
-fn lasting_remedy(facts: &LoadFacts, found: Remedy, before: Option<&Condition>) -> Remedy {
+fn lasting_remedy(facts: &LoadFacts, found: BalanceRemedy, before: Option<&Condition>) -> BalanceRemedy {
     let reported = match before.map(|c| c.reason.as_str()) {
-        Some(HOT_SLOT) => Remedy::HotSlot,
-        Some(NO_ROOM) => Remedy::NoRoom,
+        Some(HOT_SLOT) => BalanceRemedy::HotSlot,
+        Some(NO_ROOM) => BalanceRemedy::NoRoom,
         _ => return found,
     };
     if found != reported && clear_remedy(facts) == reported { reported } else { found }

@@ -9,7 +9,7 @@ use valkey_cluster_core::model::balance::{
     BalanceSettings, LOOKS, Layout, Load, LoadFacts, Measure, PerSlot, covers_all_slots_once,
 };
 use valkey_cluster_core::model::{SLOTS, Shard, Slots};
-use valkey_cluster_core::plan::algorithms::balance::{Remedy, imbalance, round_layout, scaled_layout};
+use valkey_cluster_core::plan::algorithms::balance::{BalanceRemedy, imbalance, round_layout, scaled_layout};
 use valkey_cluster_core::plan::algorithms::slot_moves::{balancing_moves, layout_after};
 
 const SHARDS: [u16; 8] = [1, 2, 3, 5, 12, 100, 500, 1000];
@@ -157,9 +157,9 @@ fn the_remedy_tells_missing_room_from_a_hot_slot() {
         let room = facts.room.keys().map(|shard| (*shard, u64::MAX)).collect();
         let helps = (round_layout(&facts), round_layout(&LoadFacts { room, ..facts }));
         match (found.remedy, helps) {
-            (Remedy::Round(layout), (Some(same), _)) if layout == same => seen[0] += 1,
-            (Remedy::NoRoom, (None, Some(_))) => seen[1] += 1,
-            (Remedy::HotSlot, (None, None)) => seen[2] += 1,
+            (BalanceRemedy::Round(layout), (Some(same), _)) if layout == same => seen[0] += 1,
+            (BalanceRemedy::NoRoom, (None, Some(_))) => seen[1] += 1,
+            (BalanceRemedy::HotSlot, (None, None)) => seen[2] += 1,
             (other, _) => panic!("{name}: {other:?}"),
         }
     }

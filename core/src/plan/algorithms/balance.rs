@@ -21,12 +21,12 @@ pub struct Imbalance {
     /// The busiest shard.
     pub shard: Shard,
     /// What can be done about it.
-    pub remedy: Remedy,
+    pub remedy: BalanceRemedy,
 }
 
 /// What can be done about a busy shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Remedy {
+pub enum BalanceRemedy {
     /// Run a balancing round to reach this layout.
     Round(Layout),
     /// A round would help if other shards had room for its slots.
@@ -47,17 +47,17 @@ pub fn imbalance(facts: &LoadFacts) -> Option<Imbalance> {
 
 /// Returns the remedy, counting only a clear gain. The status keeps reporting that no round would help
 /// until the gain is clear, so a borderline gain causes no status writes.
-pub fn clear_remedy(facts: &LoadFacts) -> Remedy {
+pub fn clear_remedy(facts: &LoadFacts) -> BalanceRemedy {
     remedy(facts, CLEARLY_WORTHWHILE_PERCENT)
 }
 
-fn remedy(facts: &LoadFacts, most_percent: u64) -> Remedy {
+fn remedy(facts: &LoadFacts, most_percent: u64) -> BalanceRemedy {
     let with = |room| improved(facts, &Draft { layout: facts.owners.clone(), room }, most_percent);
     let any_room: BTreeMap<Shard, u64> = facts.owners.keys().map(|shard| (*shard, u64::MAX)).collect();
     match with(facts.room.clone()) {
-        Some(layout) => Remedy::Round(layout),
-        None if any_room != facts.room && with(any_room).is_some() => Remedy::NoRoom,
-        None => Remedy::HotSlot,
+        Some(layout) => BalanceRemedy::Round(layout),
+        None if any_room != facts.room && with(any_room).is_some() => BalanceRemedy::NoRoom,
+        None => BalanceRemedy::HotSlot,
     }
 }
 

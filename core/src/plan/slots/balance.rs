@@ -3,7 +3,7 @@
 
 use crate::model::balance::{BalanceRecord, Layout, LayoutPurpose, covers_all_slots_once};
 use crate::model::{Plan, Shard, Stage};
-use crate::plan::algorithms::balance::{Remedy, imbalance, scaled_layout};
+use crate::plan::algorithms::balance::{BalanceRemedy, imbalance, scaled_layout};
 use crate::plan::algorithms::slot_moves::moves_between;
 use crate::plan::analysis::layout_check::{layout_by_sizes, room_for, shortage, wanted_shards};
 use crate::plan::analysis::load::load_facts;
@@ -82,7 +82,7 @@ fn layout_of_due_round(v: &ClusterView<'_>) -> Option<Layout> {
         return None;
     }
     match imbalance(&load_facts(v)?)?.remedy {
-        Remedy::Round(layout) => settled_owners(v).map(|_| layout),
-        Remedy::NoRoom | Remedy::HotSlot => None,
+        BalanceRemedy::Round(layout) => settled_owners(v).map(|_| layout),
+        BalanceRemedy::NoRoom | BalanceRemedy::HotSlot => None,
     }
 }
