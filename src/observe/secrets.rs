@@ -13,6 +13,7 @@ use super::generated_secrets::add_generated_secrets;
 use crate::api::annotations;
 use crate::error::Result;
 use crate::model::acl::{Digest, Passwords, SystemUserHashes};
+use crate::model::advice::Warning;
 use crate::model::{Desired, EffectiveSpec, Moment, SecretState};
 use crate::resources::system_users::{password_digest, transfer_password};
 use crate::resources::{self, Credentials, labels};
@@ -233,19 +234,20 @@ fn password_hash(bytes: &[u8]) -> Result<Kept, &'static str> {
 
 /// Returns messages about passwords of the spec that end with a newline, with what to write
 /// instead.
-fn password_warnings(desired: &Desired, known: &BTreeMap<String, UserSecret>) -> BTreeSet<String> {
+fn password_warnings(desired: &Desired, known: &BTreeMap<String, UserSecret>) -> BTreeSet<Warning> {
     let mut odd = BTreeSet::new();
     for (user, wish) in &desired.users {
         let Passwords::In { secret, keys } = &wish.passwords else { continue };
         let Some(known) = known.get(secret) else { continue };
         let ends =
             |key: &&String| matches!(known.passwords.get(*key), Some(Ok(Kept { trimmed: Some(_), .. })));
-        odd.extend(keys.iter().filter(ends).map(|key| {
-            format!(
+        odd.extend(keys.iter().filter(ends).map(|key| Warning {
+            id: format!("{user}/{secret}/{key}"),
+            message: format!(
                 "spec.users: the password for {user} in key {key} of Secret {secret} ends with a newline \
                  and is accepted with or without it; to omit the newline, use printf %s PASSWORD > {key}, \
                  or kubectl create secret generic {secret} --from-literal"
-            )
+            ),
         }));
     }
     odd
@@ -315,7 +317,9 @@ mod tests {
         let desired = Desired { users: [("app".to_owned(), user)].into(), ..Desired::default() };
         let odd = password_warnings(&desired, &[("logins".to_owned(), known)].into());
         assert_eq!(odd.len(), 1, "{odd:?}");
-        assert!(odd.first().unwrap().contains("for app in key a of Secret logins ends with a newline"));
+        assert!(
+            odd.first().unwrap().message.contains("for app in key a of Secret logins ends with a newline")
+        );
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Which fields of the status the CRDs of earlier releases declare. Pure.
 
 use crate::api::ValkeyClusterStatus;
+use crate::api::reported_status::Reported;
 
 /// The CRD that the API server has, as far as the status is concerned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,7 +12,7 @@ pub enum InstalledCrd {
     WithoutLineages,
     /// It lacks the continuous backup.
     WithoutJournal,
-    /// It lacks the source of a refill, the last segment, the image, the last working spec and rewinds.
+    /// It lacks the source of a refill, the last segment, the image, the last working spec, rewinds and `reported`.
     WithoutRefillSource,
     /// The CRD of this release.
     Current,
@@ -34,6 +35,7 @@ impl InstalledCrd {
         let mut status = status.clone();
         if self <= Self::WithoutRefillSource {
             (status.last_working_spec, status.image, status.rewind) = (None, None, None);
+            status.reported = Reported::default();
             if let Some(backup) = &mut status.backup {
                 (backup.refill_from, backup.failed_verification) = (None, None);
                 if let Some(continuous) = &mut backup.continuous {

@@ -10,7 +10,7 @@ use valkey_cluster_core::model::Desired;
 use super::facts::ClusterFacts;
 use super::needs::check_reference;
 use super::{Finding, Level};
-use crate::problems::{problems_of, remedy_for};
+use crate::problems::{problem_conditions, remedy_for};
 use crate::render::backups::{describe_last_backup, describe_next_backup, describe_restore};
 use crate::render::journal::Journal;
 use crate::render::status::cluster_arguments;
@@ -30,7 +30,7 @@ pub(super) fn check_backups(
     let mut all = Vec::new();
     all.extend(status.last_restore.as_ref().map(|restore| check_restore(&found.cluster, restore, now)));
     // The failure has its own finding, and anything else here would repeat or contradict it.
-    if problems_of(&found.cluster).iter().any(|problem| problem.reason.is_backup_failure()) {
+    if problem_conditions(status).any(|c| StatusReason::from(c.reason.as_str()).is_backup_failure()) {
         return all;
     }
     if let Some(backups) = &status.backup {

@@ -206,6 +206,7 @@ fn search_note(desired: &Desired) -> Option<String> {
 fn running_fault(desired: &Desired) -> Option<String> {
     let version = known_faults::version_of_image(&desired.template.image)?;
     known_faults::running_version_warning(version, |key| desired.config.get(key).map(String::as_str))
+        .map(|warning| warning.message)
 }
 
 /// Returns the changed fields: those that are applied live, and those that replace Pods. A field

@@ -20,6 +20,7 @@ pub mod modules;
 pub mod networking;
 pub mod pod_template;
 pub mod reasons;
+pub mod reported_status;
 pub mod restore;
 pub mod rewind_status;
 mod salvage;

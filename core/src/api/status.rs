@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::balance::BalanceStatus;
 use super::in_sync_status::InSyncShard;
 use super::networking::AddressesSpec;
+use super::reported_status::Reported;
 use super::rewind_status::RewindStatus;
 use super::transfer_status::{BackupStatus, LastRestore, LastVerification, RestoreStatus};
 
@@ -156,6 +157,10 @@ pub struct ValkeyClusterStatus {
     /// The last spec that worked, as JSON. Repairs use it while the spec is invalid or its Pods cannot start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_working_spec: Option<String>,
+
+    /// Subjects of the current warnings, which the operator uses to avoid repeating them.
+    #[serde(default, skip_serializing_if = "Reported::is_empty")]
+    pub reported: Reported,
 
     /// Each shard's slots, Pods and workers. Workers are omitted if their names exceed 384 KiB
     /// (over 1,500 Pods).

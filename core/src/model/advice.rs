@@ -29,3 +29,12 @@ impl fmt::Display for Advice {
         write!(f, "{}; {}", self.problem, self.next)
     }
 }
+
+/// A warning that is announced only once.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Warning {
+    /// The text for users.
+    pub message: String,
+    /// Identifies the warning in `status.reported`, regardless of its wording.
+    pub id: String,
+}

@@ -4,12 +4,15 @@
 //! Whether a cluster is affected depends on its data and clients, which the operator cannot know. These
 //! bugs therefore only produce warnings and never block a change.
 
+use super::advice::Warning;
 use super::ids::Version;
 use super::modules::BUNDLE;
 
 /// A bug that can occur when a cluster changes from one version to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fault {
+    /// A stable name for `status.reported`.
+    pub id: &'static str,
     /// The affected source versions.
     from: Range,
     /// The affected target versions.
@@ -30,6 +33,8 @@ const LENGTHS_MENDED: Version = Version::new(9, 1, 3);
 
 /// A bug in a running version.
 struct RunningFault {
+    /// A stable name for `status.reported`.
+    id: &'static str,
     /// The first fixed release in each affected release line.
     mended: &'static [Version],
     /// The setting that enables the bug, and the value that turns it off.
@@ -41,6 +46,7 @@ struct RunningFault {
 /// Bugs in running versions, taken from the release notes of their fixes.
 const RUNNING_FAULTS: [RunningFault; 3] = [
     RunningFault {
+        id: "publish",
         mended: &[
             Version::new(8, 0, 12),
             Version::new(8, 1, 11),
@@ -51,6 +57,7 @@ const RUNNING_FAULTS: [RunningFault; 3] = [
         effect: "has a heap overflow that any client with PUBLISH can trigger (GHSA-f4q9-j22m-xqq9)",
     },
     RunningFault {
+        id: "maxmemory-clients",
         mended: &[
             Version::new(8, 0, 13),
             Version::new(8, 1, 12),
@@ -66,6 +73,7 @@ const RUNNING_FAULTS: [RunningFault; 3] = [
 
 /// Measured with Valkey 8.0.1.
 const STATISTICS_CRASH: RunningFault = RunningFault {
+    id: "slot-stats",
     mended: &[Version::new(8, 0, 3), Version::new(8, 1, 1)],
     needs: Some(("cluster-slot-stats-enabled", "no")),
     effect: "crashes on the first write after a failover while cluster-slot-stats-enabled is yes",
@@ -88,15 +96,17 @@ pub fn statistics_crash_until(version: Version) -> Option<Version> {
 pub fn running_version_warning<'a>(
     version: Version,
     setting: impl Fn(&str) -> Option<&'a str>,
-) -> Option<String> {
+) -> Option<Warning> {
     let mended = |fault: &RunningFault| fault.mended_in(version);
     let is_on =
         |fault: &&RunningFault| fault.needs.is_none_or(|(key, off)| setting(key).is_some_and(|v| v != off));
     let found = RUNNING_FAULTS.iter().filter(is_on).filter(|fault| mended(fault).is_some());
-    let effects: Vec<&str> = found.map(|fault| fault.effect).collect();
+    let (ids, effects): (Vec<&str>, Vec<&str>) = found.map(|fault| (fault.id, fault.effect)).unzip();
     let newest = RUNNING_FAULTS.iter().filter_map(mended).max().filter(|_| !effects.is_empty())?;
     let effects = effects.join(", and ");
-    Some(format!("Valkey {version} {effects}: set spec.image to an image with Valkey {newest} or newer"))
+    let message =
+        format!("Valkey {version} {effects}: set spec.image to an image with Valkey {newest} or newer");
+    Some(Warning { message, id: format!("{version}/{}", ids.join("+")) })
 }
 
 /// valkey-search 1.2.1 as `INFO modules` encodes it, with one byte per component (`ValkeyVersion` in
@@ -104,23 +114,25 @@ pub fn running_version_warning<'a>(
 const SEARCH_WITH_DEADLOCK: u32 = 0x01_02_01;
 
 /// Returns a warning if this valkey-search version has a known deadlock (upstream issue 1260).
-pub fn search_warning(version: u32) -> Option<&'static str> {
-    (version == SEARCH_WITH_DEADLOCK).then_some(
-        "valkey-search 1.2.1 can hang forever if FT.SEARCH arrives during a full sync or backup, after \
-         indexed writes in MULTI or Lua: set spec.image to an image with valkey-search 1.3.0 or newer",
-    )
+pub fn search_warning(version: u32) -> Option<Warning> {
+    let message = "valkey-search 1.2.1 can hang forever if FT.SEARCH arrives during a full sync or backup, after \
+         indexed writes in MULTI or Lua: set spec.image to an image with valkey-search 1.3.0 or newer";
+    (version == SEARCH_WITH_DEADLOCK)
+        .then(|| Warning { message: message.to_owned(), id: "search-deadlock".to_owned() })
 }
 
 /// Bugs triggered by an upgrade or downgrade.
 const FAULTS: [Fault; 3] = [
     // https://github.com/valkey-io/valkey/pull/3601, measured with Valkey 8.1.1 and 9.1.2.
     Fault {
+        id: "stream-upgrade",
         from: (FIRST, SHORTER_LENGTHS),
         to: (SHORTER_LENGTHS, LENGTHS_MENDED),
         warning: "Valkey 9.1.0 to 9.1.2 crashes when it copies a stream with a field or value of exactly 16378, 2097146 or 268435450 bytes from \
                an earlier version: the upgrade then stops at the first new Pod and nothing is lost; use 9.1.3 or newer",
     },
     Fault {
+        id: "stream-downgrade",
         from: (SHORTER_LENGTHS, LENGTHS_MENDED),
         to: (FIRST, SHORTER_LENGTHS),
         warning: "Valkey older than 9.1 crashes when it reads a stream with a field or value of exactly \
@@ -129,6 +141,7 @@ const FAULTS: [Fault; 3] = [
     },
     // https://github.com/valkey-io/valkey/issues/4103, fixed in 9.1.1.
     Fault {
+        id: "hexpire",
         from: (FIRST, LAST),
         to: (SHORTER_LENGTHS, Version::new(9, 1, 1)),
         warning: "replicas running Valkey 9.1.0 cannot sync a hash that uses HEXPIRE: use 9.1.1 or newer",
@@ -202,6 +215,7 @@ mod tests {
     fn a_running_version_has_each_fault_until_its_fix() {
         let warning = |version: &str, on: &str| {
             running_version_warning(version.parse().unwrap(), |key| (key == on).then_some("1"))
+                .map(|warning| warning.message)
                 .unwrap_or_default()
         };
         for (faulty, mended) in

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::acl::{AppliedValues, Digest, SystemUserHashes};
 use super::addresses::external::{PresentService, ServiceState, ServiceTarget};
 use super::addresses::{Addresses, PodAddresses, Route};
+use super::advice::Warning;
 use super::balance::{BalanceRecord, Layout, LoadObservation, SizeObservation};
 use super::certificates::Certificates;
 use super::data_layout::DataLayout;
@@ -159,8 +160,8 @@ pub struct SecretState {
     pub user_passwords: BTreeMap<String, Result<Vec<Digest>, String>>,
     /// The generated Secrets by user name. One that cannot be judged in this pass is left out.
     pub generated: BTreeMap<String, GeneratedSecret>,
-    /// Problems with passwords of the spec that can still be used, as sentences.
-    pub password_warnings: BTreeSet<String>,
+    /// Warnings about passwords in the spec that are still usable.
+    pub password_warnings: BTreeSet<Warning>,
     /// The Secrets of `spec.backup.storage` that do not exist.
     pub missing_for_backup: BTreeSet<String>,
     /// The resource version of the Secret with its encryption keys, if there is one.
@@ -204,8 +205,8 @@ pub struct RecordedState {
     pub shape: Option<DataLayout>,
     /// The last image that reached every shard (`status.image`).
     pub image: Option<String>,
-    /// The message of the condition `KnownFault`; empty if the status has none.
-    pub known_faults: String,
+    /// The IDs of the warnings in the `KnownFault` condition.
+    pub known_faults: Vec<String>,
     /// The Secrets that were generated, each with its last rotation request (`status.generatedSecrets`).
     pub generated_secrets: BTreeMap<String, String>,
     /// `status.addresses`.

@@ -63,34 +63,50 @@ pub(super) fn recorded_balance(status: &BalanceStatus) -> Option<BalanceRecord> 
     })
 }
 
-/// Returns reason and message of the condition `Unbalanced`, while it is true.
+/// The `Unbalanced` condition, with the shard and slot that its message names.
+pub(super) struct Unbalanced {
+    pub(super) reason: String,
+    pub(super) message: String,
+    pub(super) shard: Option<i32>,
+    pub(super) slot: Option<i32>,
+}
+
+/// Returns the `Unbalanced` condition while it is true.
 pub(super) fn unbalanced(
     health: &Health<'_, '_>,
     previous: Option<&ValkeyClusterStatus>,
-) -> Option<(String, String)> {
+) -> Option<Unbalanced> {
     if let Some(message) = why_not_measurable(health.view) {
-        return Some((NO_STATISTICS.to_owned(), message));
+        return Some(Unbalanced { reason: NO_STATISTICS.to_owned(), message, shard: None, slot: None });
     }
     let is_moving = newest_record(health).is_some_and(|record| record.reached_at.is_none());
     let facts = health.load.as_ref().filter(|_| !is_moving)?;
     let generation = Some(health.view.snapshot.desired.generation);
     let before = previous.and_then(condition_of).filter(|c| c.observed_generation == generation);
+    let reported = before.and(previous).map(|status| &status.reported);
+    let (last_shard, last_slot) = reported.map_or((None, None), |last| (last.busiest_shard, last.hot_slot));
     let Some(Imbalance { shard, remedy }) = imbalance(facts) else {
         let kept = before.filter(|c| c.reason != NO_STATISTICS && imbalance_lingers(facts));
-        return kept.map(|c| (c.reason.clone(), c.message.clone()));
+        return kept.map(|c| Unbalanced {
+            reason: c.reason.clone(),
+            message: c.message.clone(),
+            shard: last_shard,
+            slot: last_slot,
+        });
     };
-    // Of shards with a similar load, the one that was named stays so.
-    let named = |shard: &Shard| before.is_some_and(|c| c.message.starts_with(&message_start(*shard)));
+    // Among shards or slots with a similar load, keep naming the same one.
+    let named = |shard: &Shard| last_shard == Some(shard.0.into());
     let shard = busiest_shards(facts).into_iter().find(named).unwrap_or(shard);
     let remedy = lasting_remedy(facts, remedy, before);
-    let excess = format!("{}has more {} than spec.balance allows", message_start(shard), facts.settings.by);
+    let excess = format!("Shard {shard} has more {} than spec.balance allows", facts.settings.by);
+    let mut slot = None;
     let (reason, rest) = match remedy {
         BalanceRemedy::HotSlot => {
-            let text = |slot| hot_slot_text(facts.settings.by, slot);
-            // Of slots with a similar load, the one that was named stays so.
-            let named = |slot: &u16| before.is_some_and(|c| c.message.ends_with(&text(*slot)));
             let slots = hottest_slots(facts, shard);
-            (HOT_SLOT, text(slots.iter().copied().find(named).or(slots.first().copied())?))
+            let named = slots.iter().find(|slot| last_slot == Some(i32::from(**slot)));
+            let hottest = *named.or(slots.first())?;
+            slot = Some(hottest.into());
+            (HOT_SLOT, hot_slot_text(facts.settings.by, hottest))
         }
         BalanceRemedy::NoRoom => (
             NO_ROOM,
@@ -102,12 +118,7 @@ pub(super) fn unbalanced(
             (REPORT_ONLY, "; set spec.balance.mode to Automatic to move slots".to_owned())
         }
     };
-    Some((reason.to_owned(), excess + &rest))
-}
-
-/// Returns the start of the message about a shard. Only the message records which shard was reported.
-fn message_start(shard: Shard) -> String {
-    format!("Shard {shard} ")
+    Some(Unbalanced { reason: reason.to_owned(), message: excess + &rest, shard: Some(shard.0.into()), slot })
 }
 
 /// Returns the remedy to report. One that needs a user stays until a round would clearly help.

@@ -4,13 +4,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::backup::backup_readiness;
 use super::backup_notices::backup_notices;
-use super::balance::unbalanced;
+use super::balance::Unbalanced;
 use super::busy_primary;
 use super::health::Health;
 use super::journal::journal_readiness;
 use super::notices::current_notices;
 use super::rollout::held_update;
-use super::types::api_time;
+use super::types::{Problem, api_time};
 use crate::api::journal_status::CONTINUOUS_BACKUP_READY;
 use crate::api::transfer_status::{BackupStatus, LastVerification};
 use crate::api::{State, StatusReason, ValkeyClusterStatus};
@@ -49,6 +49,7 @@ pub(super) fn all_conditions(
     health: &Health<'_, '_>,
     backup: Option<&BackupStatus>,
     verification: Option<&LastVerification>,
+    unbalanced: Option<Unbalanced>,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<Condition> {
     let s = health.view.snapshot;
@@ -75,8 +76,9 @@ pub(super) fn all_conditions(
     let notices = current_notices(health)
         .chain(of_backups)
         .map(|n| draft_condition(n.reason.as_str(), true, n.reason.as_str(), n.message));
-    let unbalanced = unbalanced(health, previous)
-        .map(|(reason, message)| draft_condition(StatusReason::Unbalanced.as_str(), true, reason, message));
+    let unbalanced = unbalanced.map(|Unbalanced { reason, message, .. }| {
+        draft_condition(StatusReason::Unbalanced.as_str(), true, reason, message)
+    });
     let mut all: Vec<ConditionDraft> = all.chain(notices).chain(unbalanced).collect();
     if let Some(sentence) = s.desired.source.error() {
         all.retain(|draft| !is_about_spec(&draft.type_));
@@ -142,7 +144,7 @@ pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition])
     let shown = degraded.or(failing_backup).or(ready).or_else(|| find("Progressing"));
     let (reason, message) = shown.map(|c| (c.reason.as_str(), c.message.as_str())).unwrap_or_default();
     let paused = health.view.snapshot.desired.pause_message();
-    if !health.view.snapshot.desired.paused || message.contains(paused) {
+    if !health.view.snapshot.desired.paused || reason == StatusReason::Paused.as_str() {
         return (state, reason.to_owned(), message.to_owned());
     }
     let reason = if degraded.is_some() { reason } else { "Paused" };
@@ -239,14 +241,21 @@ fn capitalize_first(text: &str) -> String {
 /// How many problems the condition `Degraded` names.
 const NAMED_PROBLEMS: usize = 3;
 
-fn degraded_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
-    let worst = health.problems.first()?;
-    let mut messages: Vec<&str> = Vec::new();
+/// Returns the problems that the `Degraded` condition lists, worst first.
+pub(super) fn listed_problems<'h>(health: &'h Health<'_, '_>) -> Vec<&'h Problem> {
+    let mut listed: Vec<&Problem> = Vec::new();
     for problem in &health.problems {
-        if messages.len() < NAMED_PROBLEMS && !messages.contains(&problem.message.as_str()) {
-            messages.push(&problem.message);
+        if listed.len() < NAMED_PROBLEMS && listed.iter().all(|other| other.message != problem.message) {
+            listed.push(problem);
         }
     }
+    listed
+}
+
+fn degraded_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
+    let worst = health.problems.first()?;
+    let messages: Vec<&str> =
+        listed_problems(health).into_iter().map(|problem| problem.message.as_str()).collect();
     Some(draft_condition("Degraded", true, worst.reason.as_str(), messages.join(PROBLEM_SEPARATOR)))
 }
 
@@ -287,7 +296,8 @@ fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let wanted = health.view.snapshot.desired.users.len();
     let state = (wanted > 0).then(|| users::users_state(health.view))?;
     let draft = |status, reason: &str, message: String| {
-        let all = [message].into_iter().chain(health.view.snapshot.secrets.password_warnings.iter().cloned());
+        let warnings = &health.view.snapshot.secrets.password_warnings;
+        let all = [message].into_iter().chain(warnings.iter().map(|warning| warning.message.clone()));
         Some(draft_condition("UsersReady", status, reason, all.collect::<Vec<_>>().join("; ")))
     };
     if !state.refused.is_empty() {

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
+use super::conditions::listed_problems;
 use super::event_notes::{Note, event_note, normal_event, warning_event};
 use super::health::Health;
 use super::losses::Loss;
-use super::notices::known_faults;
 use super::step_events::{failure_event, formation_events, step_events};
 use super::{backup, by_hand, restore};
 use crate::api::status::{GoneState, HandOverState};
@@ -39,7 +39,7 @@ pub(super) fn pass_events(
     all.extend(transition_events(health, status, previous));
     all.extend(hand_over_request_event(status, previous));
     all.extend(declared_dead_events(status, previous));
-    all.extend(odd_password_events(s, previous));
+    all.extend(password_events(s, status, previous));
     let transfers =
         backup::backup_events(s, done, status).into_iter().chain(restore::opening_event(status, previous));
     all.extend(transfers.map(|event| (event, None)));
@@ -115,17 +115,17 @@ fn transition_events(
 
     let mut all = Vec::new();
     if let Some(degraded) = find_condition(&status.conditions, "Degraded")
-        .filter(|c| has_changed(c, before) || has_other_lost_primaries(health, before))
+        .filter(|c| has_changed(c, before) || has_other_lost_primaries(c, status, previous))
     {
         all.push(warning_event(&degraded.reason.as_str().into(), degraded.message.clone()));
     }
     if let Some(note) = refused_users(status, before) {
         // Do not repeat what the event of the worst problem already contains.
-        let is_repeated =
-            all.iter().any(|(e, _)| e.reason == StatusReason::UserRefused.as_str() && e.note.contains(&note));
+        let is_repeated = all.iter().any(|(e, _)| e.reason == StatusReason::UserRefused.as_str())
+            && listed_problems(health).iter().any(|problem| problem.message == note);
         all.extend((!is_repeated).then(|| warning_event(&StatusReason::UserRefused, note)));
     }
-    all.extend(notice_events(health, status, before));
+    all.extend(notice_events(status, previous));
     if let Some(ready) = find_condition(&status.conditions, "Ready").filter(|c| has_changed(c, before)) {
         match (ready.status.as_str(), ready.reason.as_str()) {
             ("True", _) => all.push(normal_event("ClusterReady", ready.message.clone())),
@@ -144,34 +144,43 @@ fn has_changed(now: &Condition, before: &[Condition]) -> bool {
         .is_none_or(|last| last.status != now.status || last.reason != now.reason)
 }
 
-/// Whether other shards lack a primary than before, which changes only the message.
-fn has_other_lost_primaries(health: &Health<'_, '_>, before: &[Condition]) -> bool {
-    let Some(worst) = health.problems.first() else { return false };
-    if worst.reason != StatusReason::PrimaryLost {
-        return false;
-    }
-    let Some(last) = find_condition(before, "Degraded") else { return true };
-    // The stored message starts with the worst problem, and others may follow.
-    last.message != worst.message && !last.message.starts_with(&format!("{};", worst.message))
+/// Whether the condition is identical in both statuses. It then needs no event even if `status.reported` is missing,
+/// as it is after an operator upgrade or with an outdated CRD.
+fn is_identical(type_: &str, status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -> bool {
+    find_condition(&status.conditions, type_) == find_condition(&previous.conditions, type_)
+}
+
+/// Whether `Degraded` reports lost primaries for a different set of shards than before.
+fn has_other_lost_primaries(
+    degraded: &Condition,
+    status: &ValkeyClusterStatus,
+    previous: Option<&ValkeyClusterStatus>,
+) -> bool {
+    let Some(previous) = previous else { return false };
+    degraded.reason == StatusReason::PrimaryLost.as_str()
+        && status.reported.lost_primaries != previous.reported.lost_primaries
+        && !is_identical("Degraded", status, previous)
 }
 
 /// Returns a warning for each new notice, and for each additional known bug.
-fn notice_events(health: &Health<'_, '_>, status: &ValkeyClusterStatus, before: &[Condition]) -> Vec<Note> {
+fn notice_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
     let mut events = Vec::new();
     for reason in StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice) {
         let Some(now) = find_condition(&status.conditions, reason.as_str()) else { continue };
-        let is_new = match find_condition(before, reason.as_str()) {
-            None => true,
-            Some(last) if *reason == StatusReason::KnownFault && last.message != now.message => {
-                known_faults(health).iter().any(|fault| !last.message.contains(fault))
-            }
-            Some(_) => false,
-        };
+        let is_new = previous.is_none_or(|previous| {
+            find_condition(&previous.conditions, reason.as_str()).is_none()
+                || (*reason == StatusReason::KnownFault && has_new_fault(status, previous))
+        });
         if is_new {
             events.push(warning_event(reason, now.message.clone()));
         }
     }
     events
+}
+
+fn has_new_fault(status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -> bool {
+    status.reported.known_faults.iter().any(|id| !previous.reported.known_faults.contains(id))
+        && !is_identical(StatusReason::KnownFault.as_str(), status, previous)
 }
 
 /// Returns the message about users of the spec that cannot be set, if it is new. It does not depend
@@ -184,16 +193,19 @@ fn refused_users(status: &ValkeyClusterStatus, before: &[Condition]) -> Option<S
     (!known).then(|| now.message.clone())
 }
 
-/// Returns a warning for each unusual password that the condition of the users did not contain
-/// before.
-fn odd_password_events(s: &Snapshot, previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
-    let before = previous.and_then(|p| find_condition(&p.conditions, "UsersReady"));
-    let new = s
-        .secrets
-        .password_warnings
-        .iter()
-        .filter(|odd| before.is_none_or(|c| !c.message.contains(odd.as_str())));
-    new.map(|odd| warning_event(&StatusReason::PasswordEndsWithNewline, odd.clone())).collect()
+/// Returns an event for each password warning that has not been reported yet.
+fn password_events(
+    s: &Snapshot,
+    status: &ValkeyClusterStatus,
+    previous: Option<&ValkeyClusterStatus>,
+) -> Vec<Note> {
+    if previous.is_some_and(|previous| is_identical("UsersReady", status, previous)) {
+        return Vec::new();
+    }
+    let reported = previous.map(|p| p.reported.user_warnings.as_slice()).unwrap_or_default();
+    let new = s.secrets.password_warnings.iter().filter(|warning| !reported.contains(&warning.id));
+    new.map(|warning| warning_event(&StatusReason::PasswordEndsWithNewline, warning.message.clone()))
+        .collect()
 }
 
 fn find_condition<'c>(conditions: &'c [Condition], type_: &str) -> Option<&'c Condition> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::busy_primary::is_busy_for_a_moment;
 use super::types::{Gauges, Problem};
+use crate::model::advice::Warning;
 use crate::model::balance::{BalanceRecord, LoadFacts};
 use crate::model::{Observed, Phase, Plan, SLOTS, Shard, Slots, Stage, StepResult, Waiting};
 use crate::plan::analysis::load::load_facts;
@@ -40,6 +41,8 @@ pub(super) struct Health<'v, 'a> {
     pub(super) load: Option<LoadFacts>,
     /// Problems that users should know about, the worst first.
     pub(super) problems: Vec<Problem>,
+    /// Warnings about known Valkey bugs.
+    pub(super) known_faults: Vec<Warning>,
 }
 
 impl<'v, 'a> Health<'v, 'a> {
@@ -68,6 +71,7 @@ impl<'v, 'a> Health<'v, 'a> {
                 .count(),
             load: load_facts(view),
             problems: Vec::new(),
+            known_faults: Vec::new(),
             view,
             plan,
             done,

@@ -40,6 +40,7 @@ mod transfer_runs;
 pub mod types;
 mod verification;
 
+use crate::api::reported_status::Reported;
 use crate::api::status::{GoneNode, GoneState, HandOver, HandOverState};
 use crate::api::transfer_status::BackupStatus;
 use crate::api::{State, StatusReason, ValkeyCluster, ValkeyClusterStatus};
@@ -70,6 +71,7 @@ pub fn report(
     let view = crate::plan::cluster_view(snapshot);
     let mut health = Health::new(&view, plan, done);
     health.problems = problems::all_problems(&health);
+    health.known_faults = notices::known_faults(&health);
     let continuous = journal::continuous_status(snapshot, done, previous);
     let backup =
         backup::backup_status(snapshot, done, previous).map(|status| BackupStatus { continuous, ..status });
@@ -78,8 +80,15 @@ pub fn report(
     let rewind = rewind::rewind_status(&health, restore.is_none(), last_rewind);
     let restore = restore::closed_for_rewind(&view, rewind.as_ref()).or(restore);
     let last_verification = verification::last_verification(snapshot, done, previous);
-    let conditions =
-        conditions::all_conditions(&health, backup.as_ref(), last_verification.as_ref(), previous);
+    let unbalanced = balance::unbalanced(&health, previous);
+    let reported = reported_subjects(&health, unbalanced.as_ref());
+    let conditions = conditions::all_conditions(
+        &health,
+        backup.as_ref(),
+        last_verification.as_ref(),
+        unbalanced,
+        previous,
+    );
     let (state, reason, message) = conditions::summarize_state(&health, &conditions);
     let last_loss = previous.and_then(|p| p.last_loss.as_ref());
     let losses = losses::new_losses(&view, done, last_loss);
@@ -118,6 +127,7 @@ pub fn report(
         functions: snapshot.valkey.functions.agreement(),
         generated_secrets: generated_secrets::to_record(snapshot),
         last_working_spec: previous.and_then(|previous| previous.last_working_spec.clone()),
+        reported,
         topology: topology::cluster_topology(&health, previous),
         conditions,
     };
@@ -219,4 +229,19 @@ fn purged_layout(done: &[StepResult]) -> Option<DataLayout> {
 
 fn marked_formed(done: &[StepResult]) -> bool {
     done.iter().any(|d| d.proposal.step == Step::Api(ApiStep::MarkFormed) && d.outcome == Outcome::Done)
+}
+
+/// Returns `status.reported`, which tells the next pass what the conditions have warned about.
+fn reported_subjects(health: &Health<'_, '_>, unbalanced: Option<&balance::Unbalanced>) -> Reported {
+    let password_warnings = &health.view.snapshot.secrets.password_warnings;
+    Reported {
+        lost_primaries: problems::shards_with_lost_primary(health)
+            .iter()
+            .map(|shard| shard.0.into())
+            .collect(),
+        known_faults: health.known_faults.iter().map(|fault| fault.id.clone()).collect(),
+        user_warnings: password_warnings.iter().map(|warning| warning.id.clone()).collect(),
+        busiest_shard: unbalanced.and_then(|condition| condition.shard),
+        hot_slot: unbalanced.and_then(|condition| condition.slot),
+    }
 }

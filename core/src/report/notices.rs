@@ -12,6 +12,7 @@ use super::rewind::ignored_rewind;
 use super::rollout::failed_resize;
 use super::types::Problem;
 use crate::api::StatusReason;
+use crate::model::advice::Warning;
 use crate::model::functions::Newest;
 use crate::model::valkey_config::MAXMEMORY;
 use crate::plan::analysis::faults::{running_faults, upgrade_faults};
@@ -22,7 +23,7 @@ use crate::view::ClusterView;
 /// Returns all current notices. The reason of each is also the type of its condition.
 pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = Problem> {
     let v = health.view;
-    let faults = known_faults(health);
+    let faults: Vec<&str> = health.known_faults.iter().map(|fault| fault.message.as_str()).collect();
     let all = [
         (StatusReason::KnownFault, (!faults.is_empty()).then(|| faults.join("; "))),
         (StatusReason::FunctionsDiffer, functions_differ(v)),
@@ -40,7 +41,7 @@ pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = P
 }
 
 /// Returns the warnings about known bugs in a pending upgrade and in the running versions.
-pub(super) fn known_faults(health: &Health<'_, '_>) -> Vec<String> {
+pub(super) fn known_faults(health: &Health<'_, '_>) -> Vec<Warning> {
     let mut faults = Vec::from_iter(upgrade_faults(health.view));
     if health.was_formed() {
         faults.extend(running_faults(health.view));

@@ -14,8 +14,8 @@ use super::standstill::{failing_step, no_progress, undone_step};
 use crate::api::{Severity, StatusReason};
 use crate::model::plan::EXCEEDED_QUOTA;
 use crate::model::{
-    BlockReason, Blocked, Moment, Observed, Outcome, Phase, Pod, ProbeFailure, Proposal, Scheduling, Stage,
-    StepFailure, StepKind, StepResult,
+    BlockReason, Blocked, Moment, Observed, Outcome, Phase, Pod, ProbeFailure, Proposal, Scheduling, Shard,
+    Stage, StepFailure, StepKind, StepResult,
 };
 use crate::report::types::{Problem, short_list};
 use crate::resources::needs;
@@ -229,17 +229,21 @@ fn silent_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
     problems.collect()
 }
 
+/// Returns the shards whose primary is lost, as opposed to busy, not yet created or deleted on purpose.
+pub(super) fn shards_with_lost_primary(health: &Health<'_, '_>) -> Vec<Shard> {
+    let s = health.view.snapshot;
+    if !s.recorded.formation_complete || s.desired.deleting {
+        return Vec::new();
+    }
+    health.without_primary.iter().copied().filter(|shard| !is_busy(health.view, *shard)).collect()
+}
+
 fn primary_lost(health: &Health<'_, '_>) -> Option<Problem> {
-    let deleting = health.view.snapshot.desired.deleting;
-    let lost = health.without_primary.iter().filter(|shard| !is_busy(health.view, **shard));
-    let lost: Vec<String> = lost.map(ToString::to_string).collect();
+    let lost: Vec<String> = shards_with_lost_primary(health).iter().map(ToString::to_string).collect();
     let shards = if lost.len() == 1 { "shard" } else { "shards" };
-    let names = (health.view.snapshot.recorded.formation_complete && !deleting && !lost.is_empty())
-        .then(|| short_list(lost))?;
-    Some(Problem {
-        reason: StatusReason::PrimaryLost,
-        message: format!("No primary available for {shards} {names}: reads and writes fail there"),
-    })
+    let names = (!lost.is_empty()).then(|| short_list(lost))?;
+    let message = format!("No primary available for {shards} {names}: reads and writes fail there");
+    Some(Problem::new(StatusReason::PrimaryLost, message))
 }
 
 /// Whether a user requested the refusal, or it ends soon by itself. Then it is not a problem.

@@ -9,13 +9,12 @@ use super::restore::recorded_restore;
 use super::rewind::recorded_rewind;
 use super::verification::recorded_verification;
 use crate::api::status::HandOverState;
-use crate::api::{ShardTopology, StatusReason, ValkeyClusterStatus};
+use crate::api::{ShardTopology, ValkeyClusterStatus};
 use crate::model::{HandOverRequest, PodName, RecordedState, Shard};
 
 /// Returns the facts that this status records.
 pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
     let with_slots = status.topology.iter().filter(|shard| !shard.slots.is_empty());
-    let known_fault = status.conditions.iter().find(|c| c.type_ == StatusReason::KnownFault.as_str());
     let slots_of = |t: &ShardTopology| Some((Shard(t.shard.try_into().ok()?), t.slots.parse().ok()?));
     RecordedState {
         slots: with_slots.clone().filter_map(slots_of).collect(),
@@ -30,7 +29,7 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
             .endpoints
             .first()
             .and_then(|endpoint| endpoint.rsplit(':').next()?.parse().ok()),
-        known_faults: known_fault.map(|condition| condition.message.clone()).unwrap_or_default(),
+        known_faults: status.reported.known_faults.clone(),
         balance: status.balance.as_ref().and_then(recorded_balance),
         backup: status.backup.as_ref().and_then(recorded_backup),
         refill_from: status.backup.as_ref().and_then(recorded_refill_source),

@@ -2,6 +2,9 @@
 //! mentioned, and do not raise false alarms.
 
 use testkit::defaults::START;
+use testkit::plan_world::parse_world;
+use valkey_cluster_core::api::reported_status::Reported;
+use valkey_cluster_core::model::advice::Warning;
 use valkey_cluster_core::model::functions::NodeLibraries;
 use valkey_cluster_core::model::{
     Moment, Observed, ProbeFailure, ReplicationLink, Revision, Role, Snapshot, Version,
@@ -116,12 +119,12 @@ fn known_faults_are_reported_before_an_upgrade_and_while_it_lasts() {
         change(&mut s, shard, index, |n| (n.version, n.keys) = (Version::new(8, 1, 1), 10));
     }
     let fault = |r: &Report| r.status.conditions.iter().find(|c| c.type_ == "KnownFault").cloned();
-    assert_eq!(recorded_state(&healthy()).known_faults, "");
+    assert!(recorded_state(&healthy()).known_faults.is_empty());
     let first = said(&s, Some(&healthy()));
     let found = fault(&first).unwrap();
     assert!(found.message.contains("valkey:9.1.2: Valkey 9.1.0 to 9.1.2 crashes"), "{}", found.message);
     assert!(first.events.iter().any(|e| e.warning && e.reason == "KnownFault"));
-    assert_eq!(recorded_state(&first.status).known_faults, found.message);
+    assert_eq!(recorded_state(&first.status).known_faults, ["valkey:9.1.2/stream-upgrade", "8.1.1/publish"]);
     assert!(
         !said(&s, Some(&first.status)).events.iter().any(|e| e.reason == "KnownFault"),
         "it is said once"
@@ -205,4 +208,38 @@ fn a_slow_node() {
     assert_eq!(ready.status, "True");
     s.history.slow = [pod_uid(7, 0)].into();
     assert_eq!(said(&s, Some(&healthy())).status, healthy(), "it is gone");
+}
+
+/// Returns a cluster with a lost primary, a known fault and a password warning.
+fn cluster_with_warnings() -> Snapshot {
+    let lines = ["cluster 3x1 healthy", "all nodes has=app", "all nodes version=9.1.2", "user app"];
+    let mut s = parse_world(&lines).unwrap();
+    let primary = s.kubernetes.pods.values().next().unwrap().uid.clone();
+    s.valkey.nodes.insert(primary, Observed::Unreachable(ProbeFailure::Refused));
+    s.secrets.password_warnings = [Warning { message: "newline".into(), id: "app/logins/a".into() }].into();
+    s
+}
+
+fn count_warnings(report: &Report) -> [usize; 3] {
+    ["PrimaryLost", "KnownFault", "PasswordEndsWithNewline"]
+        .map(|reason| report.events.iter().filter(|event| event.reason == reason).count())
+}
+
+#[test]
+fn rewording_repeats_no_events() {
+    let s = cluster_with_warnings();
+    let mut first = said(&s, None);
+    assert_eq!(count_warnings(&first), [1; 3]);
+    for condition in &mut first.status.conditions {
+        condition.message = "an earlier wording".into();
+    }
+    assert_eq!(count_warnings(&said(&s, Some(&first.status))), [0; 3]);
+}
+
+#[test]
+fn older_status_repeats_no_events() {
+    let s = cluster_with_warnings();
+    let mut status = said(&s, None).status;
+    status.reported = Reported::default();
+    assert_eq!(count_warnings(&said(&s, Some(&status))), [0; 3]);
 }

@@ -3,6 +3,7 @@
 use testkit::defaults::START;
 use testkit::plan_world;
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec, ValkeyClusterStatus};
+use valkey_cluster_core::model::advice::Warning;
 use valkey_cluster_core::model::plan::FailureBackoff;
 use valkey_cluster_core::model::{
     ApiStep, Memory, Moment, Object, Observed, Outcome, Plan, PodProblem, ProbeFailure, Proposal, Reason,
@@ -186,7 +187,8 @@ fn a_wrong_user_leaves_the_cluster_ready() {
 #[test]
 fn an_odd_password_is_reported_once_and_the_users_are_ready() {
     let mut s = plan_world::parse_world(&["cluster 3x1 healthy", "all nodes has=app", "user app"]).unwrap();
-    s.secrets.password_warnings = ["spec.users: it ends with a newline".to_owned()].into();
+    s.secrets.password_warnings =
+        [Warning { message: "spec.users: it ends with a newline".into(), id: "app/logins/a".into() }].into();
     let first = said(&s, None);
     let users = first.status.conditions.iter().find(|c| c.type_ == "UsersReady").unwrap();
     assert!(

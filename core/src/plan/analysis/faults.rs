@@ -1,13 +1,14 @@
 //! Known bugs in the running Valkey versions and in the upgrade to the desired version.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crate::model::advice::Warning;
 use crate::model::{Version, known_faults};
 use crate::view::{ClusterView, Member};
 
 /// Returns the known bugs in each running version. A setting applies if any node has it, so that the
 /// message stays stable while new nodes are being configured.
-pub(crate) fn running_faults(v: &ClusterView<'_>) -> Vec<String> {
+pub(crate) fn running_faults(v: &ClusterView<'_>) -> Vec<Warning> {
     let versions: BTreeSet<Version> = v.responding().map(|(_, node)| node.version).collect();
     let setting =
         |key: &str| v.responding().filter_map(|(_, node)| node.config.get(key)).max().map(String::as_str);
@@ -15,21 +16,26 @@ pub(crate) fn running_faults(v: &ClusterView<'_>) -> Vec<String> {
         versions.into_iter().filter_map(|version| known_faults::running_version_warning(version, setting));
     let of_search =
         v.responding().find_map(|(_, node)| known_faults::search_warning(node.modules.search_version));
-    of_valkey.chain(of_search.map(str::to_owned)).collect()
+    of_valkey.chain(of_search).collect()
 }
 
 /// Returns the known bugs in upgrading from the versions that hold data to the desired version.
-pub(crate) fn upgrade_faults(v: &ClusterView<'_>) -> Option<String> {
+pub(crate) fn upgrade_faults(v: &ClusterView<'_>) -> Option<Warning> {
     let now: BTreeSet<Version> = v.responding().filter(|(_, n)| n.keys > 0).map(|(_, n)| n.version).collect();
     // If the image tag has no version, use the version reported by the first Pod of this revision.
     let made = |(m, _): &(&Member<'_>, _)| m.pod.revision == v.snapshot.revision;
     let next = known_faults::version_of_image(&v.snapshot.desired.template.image)
         .or_else(|| Some(v.responding().find(made)?.1.version))?;
-    let texts: BTreeSet<&str> = now
+    let faults: BTreeMap<&str, &str> = now
         .into_iter()
         .flat_map(|from| known_faults::upgrade_faults_between(from, next))
-        .map(|f| f.warning)
+        .map(|fault| (fault.warning, fault.id))
         .collect();
-    let texts: Vec<&str> = texts.into_iter().collect();
-    (!texts.is_empty()).then(|| format!("{}: {}", v.snapshot.desired.template.image, texts.join("; ")))
+    let (texts, mut ids): (Vec<&str>, Vec<&str>) = faults.into_iter().unzip();
+    ids.sort_unstable();
+    let image = &v.snapshot.desired.template.image;
+    (!ids.is_empty()).then(|| Warning {
+        message: format!("{image}: {}", texts.join("; ")),
+        id: format!("{image}/{}", ids.join("+")),
+    })
 }

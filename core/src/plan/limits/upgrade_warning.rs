@@ -11,7 +11,7 @@ pub(super) fn wait_for_warning(v: &ClusterView<'_>, review: &mut Review<'_>) {
         return;
     }
     let Some(warning) = upgrade_faults(v) else { return };
-    if v.snapshot.recorded.known_faults.starts_with(&warning) {
+    if v.snapshot.recorded.known_faults.contains(&warning.id) {
         return;
     }
     review.postpone_if(|proposal| proposal.why == Reason::Upgrade);

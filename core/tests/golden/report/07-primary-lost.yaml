@@ -44,6 +44,9 @@ operation:
 readyShards: 2
 reason: PrimaryLost
 replicas: 5
+reported:
+  lostPrimaries:
+  - 1
 selector: valkey.io/cluster=c,valkey.io/cluster-uid=u,valkey.io/role=primary
 shape: 3/r1
 shards: 2

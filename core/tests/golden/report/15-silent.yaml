@@ -44,6 +44,11 @@ operation:
 readyShards: 0
 reason: PrimaryLost
 replicas: 6
+reported:
+  lostPrimaries:
+  - 0
+  - 1
+  - 2
 selector: valkey.io/cluster=c,valkey.io/cluster-uid=u,valkey.io/role=primary
 shape: 3/r1
 shards: 0

@@ -48,6 +48,9 @@ operation:
 readyShards: 4
 reason: RebalancingSlots
 replicas: 8
+reported:
+  knownFaults:
+  - 9.1.2/publish
 selector: valkey.io/cluster=c,valkey.io/cluster-uid=uid-c,valkey.io/role=primary
 shape: 4/now
 shards: 4

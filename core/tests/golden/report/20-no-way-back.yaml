@@ -50,6 +50,9 @@ operation:
 readyShards: 2
 reason: NoWayBack
 replicas: 6
+reported:
+  knownFaults:
+  - 8.1.1/publish
 selector: valkey.io/cluster=c,valkey.io/cluster-uid=u,valkey.io/role=primary
 shape: 3/r1
 shards: 3

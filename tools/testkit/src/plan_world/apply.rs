@@ -60,8 +60,8 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
             s.requests.declared_dead.insert(NodeId::new(*id));
             Ok(())
         }
-        ["warned", message @ ..] => {
-            s.recorded.known_faults = message.join(" ");
+        ["warned", id] => {
+            s.recorded.known_faults.push((*id).to_owned());
             Ok(())
         }
         ["spec", rest @ ..] => rest.iter().try_for_each(|w| spec(s, w)),

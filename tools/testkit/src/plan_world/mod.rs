@@ -4,7 +4,7 @@
 //! cluster 3x1 healthy            # new | pending | fresh | latched | healthy
 //! spec replicas=2 paused=true    # shards, replicas, paused, purge, deleting, image, config.<key>
 //! status whole=false             # formed, whole, served, shape, budget, slots=0:0-9,20/1:10-19
-//! warned valkey:9.1.0: replicas  # the message of the condition KnownFault
+//! warned valkey:9.1.0/hexpire    # an ID in status.reported.knownFaults
 //! member 0-2                     # an additional replica, in sync
 //! pod 1-0 terminating            # by shard and index; absent, ip, worker, gate, revision,
 //!                                # failures, trouble, age, asked, pinned, counted, mislabelled,
