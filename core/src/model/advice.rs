@@ -1,6 +1,8 @@
-//! A problem together with its fix.
+//! Problems, warnings and their remedies.
 
 use std::fmt;
+
+use super::ids::NodeId;
 
 /// Separates multiple problems in a condition message.
 pub const PROBLEM_SEPARATOR: &str = "; also: ";
@@ -37,4 +39,33 @@ pub struct Warning {
     pub message: String,
     /// Identifies the warning in `status.reported`, regardless of its wording.
     pub id: String,
+}
+
+/// A fix that a message suggests, in a form that a program can apply. The simulation applies these to verify that
+/// they work. Advice that needs human judgement, such as which keys to delete, has no variant.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Remedy {
+    /// Raise the memory limit by an unspecified amount.
+    RaiseMemoryLimit,
+    /// Raise the memory limit to this many bytes.
+    RaiseMemoryLimitTo(u64),
+    /// Raise `spec.shards` by an unspecified amount.
+    RaiseShards,
+    /// Raise `spec.shards` by this number.
+    RaiseShardsBy(u16),
+    /// Set `spec.shards` back to this number.
+    RevertShardsTo(u16),
+    /// Add a worker node.
+    AddWorker,
+    /// Uncordon a worker node.
+    UncordonWorker,
+    /// Correct `spec.image`.
+    CorrectImage,
+    /// Keep a stale copy's data with `valkey.io/accept-loss`, or replace it with `valkey.io/refill`.
+    ResolveStaleCopy {
+        /// The value for either annotation.
+        node: NodeId,
+        /// Whether a refill is on offer.
+        can_refill: bool,
+    },
 }

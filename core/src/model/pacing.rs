@@ -7,6 +7,8 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+
+use super::advice::Remedy;
 use std::num::NonZeroU64;
 
 /// Memory that one changed key may copy, in bytes: pages of the hash table, the key and the
@@ -154,6 +156,13 @@ pub enum GuardFailure {
     SourceLost,
     /// A backup has used up the time for which it may delay writers.
     SlowStorage,
+}
+
+impl GuardFailure {
+    /// Returns the fix that the message suggests.
+    pub fn remedy(self) -> Option<Remedy> {
+        matches!(self, Self::NoRoom | Self::SlowStorage).then_some(Remedy::RaiseMemoryLimit)
+    }
 }
 
 impl fmt::Display for GuardFailure {

@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use super::advice::Remedy;
 use super::backoff::doubled_delay;
 use super::balance::BalanceRecord;
 use super::fence::FenceOrder;
-use super::ids::{Moment, PodUid, Shard};
+use super::ids::{Moment, PodName, PodUid, Shard};
 use super::step::{Step, StepKind};
 
 /// Why a step is wanted. The set is fixed, because it is a label of metrics and events.
@@ -188,12 +189,23 @@ pub struct Blocked {
     pub message: String,
     /// The failure of the step that is repeated later, if the code is [`BlockReason::BackingOff`].
     pub failure: Option<StepFailure>,
+    /// The Pod that has to stay, if the code is [`BlockReason::WouldLoseCopy`].
+    pub kept_pod: Option<PodName>,
+    /// The fixes that the message suggests.
+    pub remedies: Vec<Remedy>,
 }
 
 impl Blocked {
     /// Creates one whose cause is not a failed step.
     pub fn new(code: BlockReason, shard: Option<Shard>, message: String) -> Self {
-        Self { code, shard, message, failure: None }
+        Self { code, shard, message, failure: None, kept_pod: None, remedies: Vec::new() }
+    }
+
+    /// Adds fixes that the message suggests.
+    #[must_use]
+    pub fn with_remedies(mut self, remedies: impl IntoIterator<Item = Remedy>) -> Self {
+        self.remedies.extend(remedies);
+        self
     }
 }
 

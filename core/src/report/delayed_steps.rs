@@ -8,6 +8,7 @@ use super::health::Health;
 use super::problems::persistent_problem;
 use crate::api::StatusReason;
 use crate::api::status::DelayedStep;
+use crate::model::advice::Remedy;
 use crate::model::{BlockReason, Blocked, Plan, Shard, Stage, StepFailure, Waiting};
 
 /// Maximum number of entries in each of the two lists.
@@ -34,24 +35,32 @@ pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
 
 /// Returns the refused steps, those first that need a user. A step that has just failed is one of
 /// them: the next pass delays it, and the list stays the same.
-pub(super) fn refused_steps(health: &Health<'_, '_>) -> Vec<DelayedStep> {
+///
+/// Also returns the fixes that these entries suggest.
+pub(super) fn refused_steps(health: &Health<'_, '_>) -> (Vec<DelayedStep>, Vec<Remedy>) {
     let scheduling = &health.view.snapshot.desired.template.scheduling;
     let failed = just_failed(health.done).map(backing_off);
     let all = health.plan.blocked.iter().cloned().chain(failed).map(|b| {
         if let Some(problem) = persistent_problem(scheduling, &b) {
-            return (false, status_entry(b.shard, problem.reason.to_string(), problem.message));
+            return (
+                false,
+                status_entry(b.shard, problem.reason.to_string(), problem.message),
+                problem.remedies,
+            );
         }
         let message = b.failure.as_ref().map_or_else(|| b.message.clone(), ToString::to_string);
-        (true, status_entry(b.shard, StatusReason::from(b.code).to_string(), message))
+        (true, status_entry(b.shard, StatusReason::from(b.code).to_string(), message), b.remedies)
     });
-    let mut all: Vec<(bool, DelayedStep)> = all.collect();
+    let mut all: Vec<(bool, DelayedStep, Vec<Remedy>)> = all.collect();
     all.sort();
     all.dedup();
-    all.into_iter().take(SHOWN).map(|(_, entry)| entry).collect()
+    let (entries, remedies): (Vec<_>, Vec<_>) =
+        all.into_iter().take(SHOWN).map(|(_, entry, remedies)| (entry, remedies)).unzip();
+    (entries, remedies.concat())
 }
 
 fn backing_off(failure: StepFailure) -> Blocked {
-    Blocked { code: BlockReason::BackingOff, shard: None, message: String::new(), failure: Some(failure) }
+    Blocked { failure: Some(failure), ..Blocked::new(BlockReason::BackingOff, None, String::new()) }
 }
 
 fn status_entry(shard: Option<Shard>, reason: String, message: String) -> DelayedStep {

@@ -93,6 +93,7 @@ pub fn report(
     let last_loss = previous.and_then(|p| p.last_loss.as_ref());
     let losses = losses::new_losses(&view, done, last_loss);
     let newest_backup = backup.as_ref().and_then(|status| backup::newest_backup(snapshot, status));
+    let (refused, refusal_remedies) = delayed_steps::refused_steps(&health);
     let count = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
     let status = ValkeyClusterStatus {
         observed_generation: Some(snapshot.desired.generation),
@@ -112,7 +113,7 @@ pub fn report(
         image: stable_image(snapshot).map(str::to_owned),
         operation: operation::current_operation(&health, previous),
         waiting: delayed_steps::waiting_steps(plan),
-        refused: delayed_steps::refused_steps(&health),
+        refused,
         last_loss: losses::last_loss(last_loss, &losses, newest_backup, snapshot.now),
         // Only its own step writes this field.
         in_sync: previous.map(|previous| previous.in_sync.clone()).unwrap_or_default(),
@@ -142,7 +143,8 @@ pub fn report(
         ..health.gauges()
     };
     let unwanted_losses = losses.iter().filter(|loss| loss.reason != StatusReason::KeysPurged).count();
-    Report { status, events, gauges, unwanted_losses, load: health.load }
+    let problems = conditions::listed_problems(&health).into_iter().cloned().collect();
+    Report { status, events, gauges, unwanted_losses, load: health.load, problems, refusal_remedies }
 }
 
 /// Whether the status of a pass with these results may be written. After a failed purge it is not

@@ -136,13 +136,13 @@ fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
     let down =
         health.view.responding().filter(|(m, _)| long(&m.pod.uid)).map(|(m, _)| m.pod.name.to_string());
     let names: Vec<String> = down.collect();
-    (s.recorded.formation_complete && health.without_primary.is_empty() && !names.is_empty()).then(|| Problem {
-        reason: StatusReason::NodeClusterDown,
-        message: format!(
+    (s.recorded.formation_complete && health.without_primary.is_empty() && !names.is_empty()).then(|| {
+        let message = format!(
             "{}: returns CLUSTERDOWN because it cannot reach a majority of the primaries. Check the cluster \
              bus port",
             short_list(names)
-        ),
+        );
+        Problem::new(StatusReason::NodeClusterDown, message)
     })
 }
 
@@ -150,13 +150,13 @@ fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
 fn slow_nodes(view: &ClusterView<'_>) -> Option<Problem> {
     let slow = view.responding().filter(|(m, _)| view.snapshot.history.slow.contains(&m.pod.uid));
     let names: Vec<String> = slow.map(|(m, _)| m.pod.name.to_string()).collect();
-    (!names.is_empty()).then(|| Problem {
-        reason: StatusReason::NodeSlow,
-        message: format!(
+    (!names.is_empty()).then(|| {
+        let message = format!(
             "{}: slow responses (250 ms or more), unlike the other nodes. Check the load on its worker, and \
              look for long-running commands and scripts",
             short_list(names)
-        ),
+        );
+        Problem::new(StatusReason::NodeSlow, message)
     })
 }
 
@@ -178,13 +178,13 @@ fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
         .filter(|(_, n)| late(&n.id))
         .map(|(m, n)| format!("{} ({})", m.pod.name, n.version));
     let names: Vec<String> = replicas.collect();
-    (!names.is_empty()).then(|| Problem {
-        reason: StatusReason::NoWayBack,
-        message: format!(
+    (!names.is_empty()).then(|| {
+        let message = format!(
             "{}: cannot replicate from a primary with a newer version because of data that only the newer \
              version supports (such as HEXPIRE). Set spec.image to the newer version, or delete those keys",
             short_list(names)
-        ),
+        );
+        Problem::new(StatusReason::NoWayBack, message)
     })
 }
 
@@ -224,7 +224,7 @@ fn silent_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
             ),
             ProbeFailure::Garbled => (StatusReason::NodeUnclear, "unexpected response"),
         };
-        Problem { reason, message: format!("{}: {what}", short_list(names)) }
+        Problem::new(reason, format!("{}: {what}", short_list(names)))
     });
     problems.collect()
 }
@@ -257,7 +257,11 @@ pub(crate) fn persistent_problem(scheduling: &Scheduling, blocked: &Blocked) -> 
         return persistent_failure(scheduling, failure);
     }
     let reason = StatusReason::from(blocked.code);
-    (reason.severity() != Severity::Delay).then(|| Problem::new(reason, blocked.message.clone()))
+    (reason.severity() != Severity::Delay).then(|| Problem {
+        reason,
+        message: blocked.message.clone(),
+        remedies: blocked.remedies.clone(),
+    })
 }
 
 /// Adds how many Services the cluster needs if a quota has rejected one.
@@ -339,7 +343,7 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
     };
     found
         .into_iter()
-        .map(|(Problem { reason, message }, more)| Problem { reason, message: message + &others(more) })
+        .map(|(problem, more)| Problem { message: problem.message + &others(more), ..problem })
         .collect()
 }
 
@@ -353,14 +357,14 @@ fn is_for_optional_move(view: &ClusterView<'_>, pod: &Pod) -> bool {
 
 fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
     let Some(problem) = &pod.problem else {
-        return (view.snapshot.now.since(pod.created) > PATIENCE_MS).then(|| Problem {
-            reason: StatusReason::PodNotStarted,
-            message: format!(
+        return (view.snapshot.now.since(pod.created) > PATIENCE_MS).then(|| {
+            let message = format!(
                 "Pod {name} did not start within {} s; to see why, run: kubectl describe pod {name} -n {}",
                 PATIENCE_MS / 1000,
                 view.snapshot.desired.key.namespace,
                 name = pod.name
-            ),
+            );
+            Problem::new(StatusReason::PodNotStarted, message)
         });
     };
     let reason = match problem.reason.as_str() {
@@ -377,7 +381,7 @@ fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
     };
     let words = if problem.message.is_empty() { problem.reason.as_str() } else { problem.message.as_str() };
     let words = with_related_fields(words, &view.snapshot.desired.template.scheduling);
-    Some(Problem { reason, message: format!("Pod {} {what}: {words}", pod.name) })
+    Some(Problem::new(reason, format!("Pod {} {what}: {words}", pod.name)))
 }
 
 #[cfg(test)]
@@ -399,7 +403,7 @@ mod tests {
             )
         };
         let message = "Migrating failed: c-0-0: the key \"a\" is too large".to_owned();
-        let expected = Problem { reason: StatusReason::SlotsStuck, message };
+        let expected = Problem::new(StatusReason::SlotsStuck, message);
         assert_eq!(problem(StepKind::MigrateSlotsByKey, "c-0-0: the key \"a\" is too large"), Some(expected));
         assert_eq!(problem(StepKind::Meet, "no answer in time"), None);
     }

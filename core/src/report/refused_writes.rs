@@ -2,6 +2,7 @@
 
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
+use crate::model::advice::Remedy;
 use crate::model::fence::LONGEST_HOLD_MS;
 use crate::model::pacing::LONGEST_PAUSE_MS;
 use crate::model::valkey_config::{MAXMEMORY, is_marked_by_guard};
@@ -152,6 +153,8 @@ fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
              keys, or set maxmemory-policy in spec.config to one that evicts keys",
             short_list(shards)
         );
-        Problem::new(StatusReason::MemoryFull, message)
+        let mut remedies = Vec::from_iter(is_derived.then_some(Remedy::RaiseMemoryLimit));
+        remedies.push(Remedy::RaiseShards);
+        Problem { reason: StatusReason::MemoryFull, message, remedies }
     })
 }

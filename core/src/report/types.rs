@@ -7,6 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::Moment;
+use crate::model::advice::Remedy;
 use crate::model::balance::LoadFacts;
 use crate::model::event::EventNote;
 
@@ -23,6 +24,10 @@ pub struct Report {
     pub unwanted_losses: usize,
     /// The load, for the metrics and for `kubectl valkey`; `None` while it is not known.
     pub load: Option<LoadFacts>,
+    /// The problems that the `Degraded` condition lists, worst first.
+    pub problems: Vec<Problem>,
+    /// The fixes that `status.refused` suggests.
+    pub refusal_remedies: Vec<Remedy>,
 }
 
 /// Gauges of one cluster. The keys are fixed, and each of them always exists.
@@ -70,14 +75,18 @@ pub(crate) fn api_time(moment: Moment) -> Time {
 
 /// Problem with its reason and message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Problem {
-    pub(crate) reason: StatusReason,
-    pub(crate) message: String,
+pub struct Problem {
+    /// The reason in the status.
+    pub reason: StatusReason,
+    /// What is wrong, and what to do about it.
+    pub message: String,
+    /// The fixes that the message suggests.
+    pub remedies: Vec<Remedy>,
 }
 
 impl Problem {
     pub(crate) fn new(reason: StatusReason, message: String) -> Self {
-        Self { reason, message }
+        Self { reason, message, remedies: Vec::new() }
     }
 }
 

@@ -425,7 +425,7 @@ fn a_spec_that_cannot_be_planned_for() {
     cr.status = Some(status.clone());
     assert_eq!(invalid_spec_status(&cr, sentence, Moment(START + 9000)), status, "said once");
     let gauges = valkey_cluster_core::report::types::Gauges::default();
-    golden("16-refused", &Report { load: None, status, events: vec![], gauges, unwanted_losses: 0 });
+    golden("16-refused", &Report { status, events: vec![], gauges, ..said(&formed(1), None) });
 }
 
 /// Checks the Kubernetes API conventions: conditions have a time and the observed generation, and

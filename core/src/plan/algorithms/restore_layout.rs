@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::room::first_shortage;
 use super::size_spread::{spread_by_count, spread_by_size};
+use crate::model::advice::Remedy;
 use crate::model::balance::{Layout, PerSlot};
 use crate::model::memory_budget::{MemoryBudget, percent_of};
 use crate::model::transfer::{Division, NodeMemory, Task};
@@ -171,6 +172,14 @@ impl Fit<'_> {
         let counts = std::iter::successors(Some(least), |count| Some(count + count.div_ceil(8)));
         let most = MOST_SHARDS.min(self.slots.len().into());
         counts.take_while(|count| *count <= most).find(|count| self.holds(&self.best_layout(*count), 100))
+    }
+}
+
+impl TooLarge {
+    /// Returns the fixes that the message suggests.
+    pub fn remedies(&self) -> Vec<Remedy> {
+        let shards = self.more_shards.and_then(|more| more.try_into().ok()).map(Remedy::RaiseShardsBy);
+        self.limit.map(Remedy::RaiseMemoryLimitTo).into_iter().chain(shards).collect()
     }
 }
 

@@ -1,5 +1,6 @@
 //! Runs the [`Room`] capacity check with the cluster's measured sizes, and builds its rejection messages.
 
+use crate::model::advice::Remedy;
 use crate::model::balance::Layout;
 use crate::model::{BlockReason, Blocked, Memory, Shard, Slots};
 use crate::plan::algorithms::fitted_layout::fitted_layout;
@@ -95,6 +96,7 @@ pub(crate) fn scale_in_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Block
     }
     let remedy = format!("raise the memory limits, delete keys, or set spec.shards back to {served}");
     refusal(v, &format!("spec.shards {wanted}"), shortage, &remedy)
+        .with_remedies([Remedy::RevertShardsTo(served)])
 }
 
 /// Returns the problem to report when any other layout change does not fit in memory.
@@ -131,5 +133,5 @@ fn refusal(
         "{what}: shard {shard} needs {needed} bytes of free memory for the keys that would move to \
          it{unmeasured}, but has {free} bytes under maxmemory; {remedy}"
     );
-    Blocked::new(BlockReason::WouldNotFit, None, message)
+    Blocked::new(BlockReason::WouldNotFit, None, message).with_remedies([Remedy::RaiseMemoryLimit])
 }

@@ -5,9 +5,10 @@ use super::in_sync::{is_unaccounted_for, missing_branch};
 use super::journal::{admits_journal, journal_report};
 use super::missing_primaries::{evidence_about, possibly_alive_replicas};
 use super::users::UserRules;
+use crate::model::advice::Remedy;
 use crate::model::in_sync::{InSyncSet, MissingWrites, Recovery};
 use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
-use crate::model::{Moment, NodeId, NodeReport, Shard, Slots, Snapshot};
+use crate::model::{BlockReason, Blocked, Moment, NodeId, NodeReport, Shard, Slots, Snapshot};
 use crate::view::{ClusterView, Member};
 
 /// How long a stale primary may serve before discarding its writes requires the user's consent, in
@@ -199,7 +200,7 @@ fn is_journal_current(s: &Snapshot, primary: &NodeReport) -> bool {
 }
 
 /// Tells a user how to choose between a stale copy's data and the backup's.
-pub(crate) fn describe_choice(s: &Snapshot, copy: &NodeId) -> String {
+fn describe_choice(s: &Snapshot, copy: &NodeId) -> String {
     let key = &s.desired.key;
     let annotate = |name: &str| {
         format!("kubectl annotate vkc {} -n {} valkey.io/{name}={copy} --overwrite", key.name, key.namespace)
@@ -209,4 +210,11 @@ pub(crate) fn describe_choice(s: &Snapshot, copy: &NodeId) -> String {
         return keep;
     }
     format!("{keep}; to replace its data from the backup instead, run: {}", annotate("refill"))
+}
+
+/// Reports a stale copy that needs the user's decision.
+pub(crate) fn stale_copy_problem(s: &Snapshot, shard: Shard, copy: &NodeId, problem: &str) -> Blocked {
+    let message = format!("{problem}; {}", describe_choice(s, copy));
+    let remedy = Remedy::ResolveStaleCopy { node: copy.clone(), can_refill: s.desired.refills_lost_shards() };
+    Blocked::new(BlockReason::StaleCopy, Some(shard), message).with_remedies([remedy])
 }

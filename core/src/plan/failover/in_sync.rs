@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::model::in_sync::{InSyncMember, InSyncSet, Recovery};
 use crate::model::step::SetChanges;
-use crate::model::{ApiStep, BlockReason, NodeId, NodeReport, Peer, Plan, Proposal, Reason, Shard, Stage};
+use crate::model::{ApiStep, NodeId, NodeReport, Peer, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::analysis::failover_candidates::has_stalled_link;
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::fences::is_linked;
@@ -15,7 +15,7 @@ use crate::plan::analysis::in_sync::{has_only_excluded_replicas, unseen_successo
 use crate::plan::analysis::journal::confirming_storage;
 use crate::plan::analysis::missing_primaries::{may_hold_copy, missing_primaries};
 use crate::plan::analysis::missing_writes::{
-    describe_choice, judge_last_replica, judge_primary, whole_seconds,
+    judge_last_replica, judge_primary, stale_copy_problem, whole_seconds,
 };
 use crate::plan::analysis::safe_fences::wanted_fence;
 use crate::plan::analysis::shards::has_slots;
@@ -152,10 +152,9 @@ fn report_recovery(v: &ClusterView<'_>, shard: Shard, set: &InSyncSet, plan: &mu
         Some(Recovery::Undecided) => {
             let message = format!(
                 "The primary of shard {shard} is missing confirmed writes and may have newer ones, so WAITAOF and \
-                 backups are on hold; {}",
-                describe_choice(v.snapshot, &set.primary)
+                 backups are on hold"
             );
-            plan.block(BlockReason::StaleCopy, Some(shard), message);
+            plan.blocked.push(stale_copy_problem(v.snapshot, shard, &set.primary, &message));
         }
         Some(Recovery::Closing) => {
             plan.wait(Some(shard), Stage::Restoring, format!("Shard {shard} is missing confirmed writes"));
@@ -179,12 +178,10 @@ fn set_with_last_replica(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) -> 
     let node = best.node()?;
     let Some(loss) = judge_last_replica(v, shard, recorded, node) else {
         let message = format!(
-            "Slots {} are unavailable: no in-sync replica is responding, and {} may be missing writes; {}",
-            primary.slots,
-            best.pod.name,
-            describe_choice(v.snapshot, &node.id)
+            "Slots {} are unavailable: no in-sync replica is responding, and {} may be missing writes",
+            primary.slots, best.pod.name,
         );
-        plan.block(BlockReason::StaleCopy, Some(shard), message);
+        plan.blocked.push(stale_copy_problem(v.snapshot, shard, &node.id, &message));
         return None;
     };
     let mut set = InSyncSet { loss: Some(loss), ..recorded.clone() };

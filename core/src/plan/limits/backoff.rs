@@ -15,10 +15,8 @@ pub(super) fn delay_failed_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
         let seconds = (until.since(now) + 999) / 1000;
         let message = format!("{failure} (retrying in {seconds} s)");
         Verdict::Block(Blocked {
-            code: BlockReason::BackingOff,
-            shard: None,
-            message,
             failure: Some(failure),
+            ..Blocked::new(BlockReason::BackingOff, None, message)
         })
     });
 }

@@ -6,7 +6,9 @@
 
 use super::removal_order::{Removal, is_replacing, never_started, next_removal};
 use crate::model::step::DeletionPrecondition;
-use crate::model::{ApiStep, BlockReason, NodeReport, NodeStep, Plan, Proposal, Reason, Shard, Stage};
+use crate::model::{
+    ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Shard, Stage,
+};
 use crate::plan::analysis::members::{self, has_migrating_slots};
 use crate::plan::analysis::shards::has_slots;
 use crate::view::{ClusterView, Member};
@@ -135,14 +137,14 @@ fn remove_surplus(v: &ClusterView<'_>, shard: Shard, removal: &Removal<'_, '_>, 
                 format!("Keeping {} until its replacement is in sync", replica.pod.name),
             );
         }
-        Removal::WouldLoseCopy { replica, others_in_sync: left } => plan.block(
-            BlockReason::WouldLoseCopy,
-            Some(shard),
-            format!(
+        Removal::WouldLoseCopy { replica, others_in_sync: left } => {
+            let message = format!(
                 "Keeping {}: without it, shard {shard} would have only {left} of {replicas} replicas in sync",
                 replica.pod.name
-            ),
-        ),
+            );
+            let blocked = Blocked::new(BlockReason::WouldLoseCopy, Some(shard), message);
+            plan.blocked.push(Blocked { kept_pod: Some(replica.pod.name.clone()), ..blocked });
+        }
         Removal::WaitForSpread { replica, pending } => plan.wait(
             Some(shard),
             Stage::Syncing,

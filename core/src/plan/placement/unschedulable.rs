@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::choice::{best_worker_to_move_to, placement_constraints};
 use super::occupancy::Occupancy;
+use crate::model::advice::Remedy;
 use crate::model::{
     BlockReason, Blocked, Phase, PlacementConstraints, Scheduling, Shard, SpreadMode, WorkerName, Zone,
 };
@@ -48,7 +49,12 @@ pub(crate) fn no_worker_problem(
             )
         }
     };
-    Blocked::new(BlockReason::NoWorker, Some(shard), message)
+    let blocked = Blocked::new(BlockReason::NoWorker, Some(shard), message);
+    if !v.snapshot.has_schedulable_worker() && !barriers.is_empty() {
+        // The spec may exclude an additional worker, too.
+        return blocked;
+    }
+    blocked.with_remedies([Remedy::AddWorker, Remedy::UncordonWorker])
 }
 
 /// Returns the message for a shard that no worker may take although there are open workers.
@@ -194,5 +200,5 @@ fn explain_violation(v: &ClusterView<'_>, rule: &Violation, shards: &BTreeSet<Sh
              serving where they are)"
         ),
     };
-    Blocked::new(BlockReason::NoWorker, None, message)
+    Blocked::new(BlockReason::NoWorker, None, message).with_remedies([Remedy::AddWorker])
 }

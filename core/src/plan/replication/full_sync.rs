@@ -3,6 +3,7 @@
 //!
 //! With a memory limit, a full sync never starts without the operator (see docs/contribute/design/memory.md).
 
+use crate::model::advice::Remedy;
 use crate::model::full_sync::SyncAttempts;
 use crate::model::valkey_config::is_marked_by_guard;
 use crate::model::{BlockReason, Blocked, NodeReport, NodeStep, Plan, Reason, Shard, Stage, Step};
@@ -86,15 +87,18 @@ fn repeated_failure(
     if !lacks_copy || has_older_version {
         return None;
     }
-    let cause = match past.guards.get(&source.pod.uid).and_then(|guard| guard.failure) {
-        Some(failure) => failure.to_string(),
-        None if node.syncs.overflows > attempts.overflows => {
+    let (cause, remedy) = match past.guards.get(&source.pod.uid).and_then(|guard| guard.failure) {
+        Some(failure) => (failure.to_string(), failure.remedy()),
+        None if node.syncs.overflows > attempts.overflows => (
             "clients write faster than replicas read, and the replica buffer overflows; reduce the write \
              rate, or raise spec.resources.limits.memory or the replica limit in client-output-buffer-limit"
-                .to_owned()
+                .to_owned(),
+            Some(Remedy::RaiseMemoryLimit),
+        ),
+        None => {
+            ("the connection drops before the replica is in sync; see the logs of both Pods".to_owned(), None)
         }
-        None => "the connection drops before the replica is in sync; see the logs of both Pods".to_owned(),
     };
     let message = format!("Full syncs from {} keep failing: {cause}", source.pod.name);
-    Some(Blocked::new(BlockReason::SyncFails, Some(shard), message))
+    Some(Blocked::new(BlockReason::SyncFails, Some(shard), message).with_remedies(remedy))
 }

@@ -1,6 +1,7 @@
 //! Plans the next migrations between two nodes: their kind, their size and the backoff after a failure.
 
 use super::modules;
+use crate::model::advice::Remedy;
 use crate::model::backoff::doubled_delay;
 use crate::model::memory_budget::MIGRATIONS_IN_BUFFER;
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
@@ -157,7 +158,7 @@ fn no_room_problem(to: &Target) -> Blocked {
         "Shard {} has no capacity for more slots under maxmemory; raise the memory limits, or delete keys",
         to.shard
     );
-    Blocked::new(BlockReason::WouldNotFit, Some(to.shard), message)
+    Blocked::new(BlockReason::WouldNotFit, Some(to.shard), message).with_remedies([Remedy::RaiseMemoryLimit])
 }
 
 pub(super) fn waiting_for_newer_target(v: &ClusterView<'_>, on: &Target, to: &Target) -> Waiting {
@@ -221,6 +222,7 @@ fn failed_migration_problem(
         )
     };
     Blocked::new(BlockReason::SlotsStuck, Some(on.shard), format!("{message}; {remedy}"))
+        .with_remedies([Remedy::RaiseMemoryLimit])
 }
 
 #[cfg(test)]

@@ -4,8 +4,7 @@
 //! not lead to Ready, the run fails like any other that does not end well.
 
 use valkey_cluster_operator::api::StatusReason;
-use valkey_cluster_operator::api::annotations::{ACCEPT_LOSS, REFILL};
-use valkey_cluster_operator::model::NodeId;
+use valkey_cluster_operator::model::advice::Remedy;
 use valkey_cluster_operator::resources::valkey_conf::memory_limit;
 
 use crate::sim::run::script::Action;
@@ -39,9 +38,9 @@ impl World {
         }
         let choice = advised.choice;
         // `kubectl valkey status` prints the general remedy of the reason below the message.
-        let general = StatusReason::from(reason.as_str()).remedy().unwrap_or_default();
-        let specific = self.remedies_in(&problem.message);
-        let offered = if specific.is_empty() { self.remedies_in(general) } else { specific };
+        let general = general_remedy(&reason.as_str().into());
+        let specific = self.actions_for(&self.resource.suggestions.for_problems());
+        let offered = if specific.is_empty() { self.actions_for(general.as_slice()) } else { specific };
         let Some(remedy) = offered.iter().cycle().nth(choice) else { return false };
         self.happen(remedy, false);
         self.tally.one(tally::REMEDIES);
@@ -58,14 +57,12 @@ impl World {
             return;
         }
         let resource = &mut self.resource;
-        for refused in resource.status.iter().flat_map(|status| &status.refused) {
-            let node_for = |annotation: &str| {
-                let (_, rest) = refused.message.split_once(&format!("{annotation}="))?;
-                rest.split(' ').next().map(NodeId::new)
-            };
-            match node_for(REFILL).filter(|_| resource.desired.has_journal()) {
-                Some(node) => resource.refill.extend([node]),
-                None => resource.accept_loss.extend(node_for(ACCEPT_LOSS)),
+        for remedy in &resource.suggestions.for_refusals {
+            let Remedy::ResolveStaleCopy { node, can_refill } = remedy else { continue };
+            if *can_refill && resource.desired.has_journal() {
+                resource.refill.insert(node.clone());
+            } else {
+                resource.accept_loss.insert(node.clone());
             }
         }
     }
@@ -77,29 +74,44 @@ impl World {
         words.collect::<Vec<_>>().concat()
     }
 
-    /// Returns the remedies that a text names and that exist in this world.
-    fn remedies_in(&self, text: &str) -> Vec<Action> {
-        let (desired, text) = (&self.resource.desired, &text.replace('`', ""));
-        let says = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
-        let more_memory = says(&["raise the memory limit", "raise spec.resources.limits.memory"]);
-        let limit_mib = memory_limit(desired).filter(|_| more_memory).map(|limit| limit / MIB);
-        let named_mib = number_after(text, "limits.memory to ")
-            .map(|n| u64::from(n) * if text.contains(&format!("memory to {n}Gi")) { 1024 } else { 1 });
-        let more_shards = says(&["add shards"]).then_some(desired.shards * 2);
-        let named_shards = number_after(text, "raise spec.shards by ").map(|more| desired.shards + more);
-        let cordoned = (1..).zip(self.kube.workers.values()).find(|(_, w)| !w.worker.schedulable);
-        let all = [
-            named_mib.or(limit_mib.map(|mib| mib * u64::from(GENEROUS))).map(Action::Memory),
-            named_shards.or(more_shards).map(Action::Shards),
-            number_after(text, "set spec.shards back to ").map(Action::Shards),
-            says(&["add a worker", "add or uncordon a worker"]).then_some(Action::AddWorker),
-            cordoned.filter(|_| says(&["uncordon"])).map(|(w, _)| Action::Uncordon(w)),
-            says(&["correct the image"]).then(|| Action::Image("valkey:9".to_owned())),
-        ];
+    /// Returns the actions for the remedies that are possible in this world. Scripts select an action by its position,
+    /// so the order is fixed. An exact amount takes precedence over a guess.
+    fn actions_for(&self, remedies: &[Remedy]) -> Vec<Action> {
+        let desired = &self.resource.desired;
+        let (mut limit, mut shards, mut revert, mut add, mut uncordon, mut image) =
+            (None, None, None, None, None, None);
+        // Go backwards, so that the worst problem's amounts win.
+        for remedy in remedies.iter().rev() {
+            match *remedy {
+                Remedy::RaiseMemoryLimit => {
+                    limit = limit.or(memory_limit(desired).map(|bytes| bytes / MIB * u64::from(GENEROUS)));
+                }
+                Remedy::RaiseMemoryLimitTo(bytes) => limit = Some(bytes / MIB),
+                Remedy::RaiseShards => shards = shards.or(Some(desired.shards * 2)),
+                Remedy::RaiseShardsBy(more) => shards = Some(desired.shards + more),
+                Remedy::RevertShardsTo(count) => revert = Some(Action::Shards(count)),
+                Remedy::AddWorker => add = Some(Action::AddWorker),
+                Remedy::UncordonWorker => {
+                    let cordoned = (1..).zip(self.kube.workers.values()).find(|(_, w)| !w.worker.schedulable);
+                    uncordon = cordoned.map(|(number, _)| Action::Uncordon(number));
+                }
+                Remedy::CorrectImage => image = Some(Action::Image("valkey:9".to_owned())),
+                // `choose_between_copies` handles this in every run.
+                Remedy::ResolveStaleCopy { .. } => {}
+            }
+        }
+        let all = [limit.map(Action::Memory), shards.map(Action::Shards), revert, add, uncordon, image];
         all.into_iter().flatten().collect()
     }
 }
 
-fn number_after(text: &str, phrase: &str) -> Option<u16> {
-    text.split_once(phrase)?.1.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
+/// Returns the fix that the user picks from [`StatusReason::remedy`].
+fn general_remedy(reason: &StatusReason) -> Option<Remedy> {
+    match reason {
+        StatusReason::WouldNotFit | StatusReason::SyncFails => Some(Remedy::RaiseMemoryLimit),
+        StatusReason::NoWorker => Some(Remedy::UncordonWorker),
+        StatusReason::PodUnschedulable => Some(Remedy::AddWorker),
+        StatusReason::ImagePullBackOff => Some(Remedy::CorrectImage),
+        _ => None,
+    }
 }

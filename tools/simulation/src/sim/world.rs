@@ -22,7 +22,7 @@ use crate::sim::clients::Clients;
 use crate::sim::kubernetes::{Kubelet, Kubernetes, PodObject};
 use crate::sim::operator::mutant::Mutant;
 use crate::sim::run::tally::Tally;
-use crate::sim::state::advice::Advised;
+use crate::sim::state::advice::{Advised, Suggestions};
 use crate::sim::state::checks::Watch;
 use crate::sim::state::fork_guard::GuardTask;
 use crate::sim::state::operator::Away;
@@ -53,6 +53,7 @@ pub struct Resource {
     pub(crate) balance: Option<BalanceRecord>,
     /// The status that the operator wrote last.
     pub status: Option<ValkeyClusterStatus>,
+    pub(crate) suggestions: Suggestions,
     /// The nodes that a user has declared dead by annotation.
     pub(crate) declared_dead: BTreeSet<NodeId>,
     /// The stale copies whose data a user keeps.
@@ -175,6 +176,7 @@ impl World {
                 working_image: None,
                 balance: None,
                 status: None,
+                suggestions: Suggestions::default(),
                 declared_dead: BTreeSet::new(),
                 accept_loss: BTreeSet::new(),
                 refill: BTreeSet::new(),

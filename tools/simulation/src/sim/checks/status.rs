@@ -39,8 +39,10 @@ impl World {
     /// Writes the report of a pass like `publish`, and checks it.
     pub(crate) fn publish(&mut self, snapshot: &Snapshot, pass: &Pass, sees_now: bool) {
         let done = &pass.results;
-        let Report { status, events, .. } = report(snapshot, &pass.plan, done, self.resource.status.as_ref());
+        let Report { status, events, problems, refusal_remedies, .. } =
+            report(snapshot, &pass.plan, done, self.resource.status.as_ref());
         self.summarise_events(&events);
+        let is_full = problems.len() >= SHOWN;
         let was = self.resource.status.as_ref().is_some_and(says_ready);
         let is_idle = pass.fresh && pass.plan.quiet() && pass.plan.blocked.is_empty();
         let needless = self.needless_write(&status, is_idle);
@@ -50,11 +52,14 @@ impl World {
         // The result for an old spec must not replace the result for a newer one.
         if snapshot.desired.generation == self.resource.desired.generation && can_write_status(done) {
             self.write(status.clone());
+            self.resource.suggestions.problems = problems;
+            self.resource.suggestions.for_refusals = refusal_remedies;
             if snapshot.desired.source != SpecSource::UntriedTemplate || snapshot.is_revision_in_service() {
                 self.resource.working_image = Some(snapshot.desired.template.image.clone());
             }
         }
-        let missing = self.unreported(&status, pass).or_else(|| self.waits_unnamed(&status, snapshot));
+        let missing =
+            self.unreported(&status, pass, is_full).or_else(|| self.waits_unnamed(&status, snapshot));
         // Checking the whole world is expensive: only for a change to Ready, and from time to time.
         let asked = !was || self.tally.of(tally::PASSES).is_multiple_of(ASKED_AGAIN);
         let honest = if asked && sees_now && says_ready(&status) { self.not_ready(pass) } else { None };
@@ -98,9 +103,11 @@ impl World {
 
     /// Returns an error if a step is blocked, does not become possible by itself, and is not in the
     /// status.
-    fn unreported(&mut self, status: &ValkeyClusterStatus, pass: &Pass) -> Option<String> {
+    /// `is_full` means that the `Degraded` condition has no room for another problem.
+    fn unreported(&mut self, status: &ValkeyClusterStatus, pass: &Pass, is_full: bool) -> Option<String> {
         let (ready, degraded) = (says_ready(status), degraded(status));
-        let silent: Vec<&Blocked> = pass.plan.blocked.iter().filter(|b| !names(status, b)).collect();
+        let silent: Vec<&Blocked> =
+            pass.plan.blocked.iter().filter(|b| !is_full && !is_quoted(status, b)).collect();
         if let Some(b) =
             silent.iter().find(|b| (ready && !self.is_retry_in_round(b)) || !cures_itself(b.code))
         {
@@ -111,7 +118,7 @@ impl World {
         let newest = self.kube.pods.values().map(|o| o.pod.created).max().unwrap_or_default();
         let about = |b: &&Blocked| match b.code {
             BlockReason::DisruptionBudget => (b.code, b.shard, format!("since the Pod of {newest:?}")),
-            _ => (b.code, b.shard, subject(b).to_owned()),
+            _ => (b.code, b.shard, subject(b)),
         };
         // Another problem explains why these steps wait.
         let silent = if degraded { Vec::new() } else { silent };
@@ -183,17 +190,18 @@ fn degraded(status: &ValkeyClusterStatus) -> bool {
     status.conditions.iter().any(|c| c.type_ == "Degraded" && c.status == "True")
 }
 
-/// Returns the first word of the message, or the name of the Pod that is being kept.
-fn subject(blocked: &Blocked) -> &str {
-    blocked.message.trim_start_matches("Keeping ").split(' ').next().unwrap_or_default()
+/// Returns the kind of step that has failed, or the name of the Pod that is being kept.
+fn subject(blocked: &Blocked) -> String {
+    match &blocked.failure {
+        Some(failure) => format!("{:?}", failure.kind),
+        None => blocked.kept_pod.as_ref().map(ToString::to_string).unwrap_or_default(),
+    }
 }
 
-/// Whether the status contains the message, or has no room for it because of more severe ones.
-fn names(status: &ValkeyClusterStatus, blocked: &Blocked) -> bool {
-    let steady = blocked.message.split(" (retrying in").next().unwrap_or_default();
-    let full = |c: &&str| c.split("; also: ").count() >= SHOWN;
-    let mut messages = status.conditions.iter().map(|c| (c.type_.as_str(), c.message.as_str()));
-    messages.any(|(type_, m)| m.contains(steady) || (type_ == "Degraded" && full(&m)))
+/// Whether a condition shows the user why the step is blocked.
+fn is_quoted(status: &ValkeyClusterStatus, blocked: &Blocked) -> bool {
+    let cause = blocked.failure.as_ref().map_or_else(|| blocked.message.clone(), ToString::to_string);
+    status.conditions.iter().any(|condition| condition.message.contains(&cause))
 }
 
 /// Whether the step becomes possible as soon as another one is done, or on the next attempt.

@@ -1,5 +1,10 @@
 //! A user who reads the status and does what it says.
 
+use std::collections::BTreeMap;
+
+use valkey_cluster_operator::model::advice::Remedy;
+use valkey_cluster_operator::report::types::Problem;
+
 /// What that user remembers.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Advised {
@@ -9,4 +14,41 @@ pub(crate) struct Advised {
     pub shown: Option<(String, i64)>,
     /// The problems that have had their remedy, each with that remedy.
     pub remedied: Vec<(String, String)>,
+}
+
+/// The typed form of the advice in the stored status.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Suggestions {
+    /// The problems that the `Degraded` condition lists.
+    pub problems: Vec<Problem>,
+    /// The remedies in `status.refused`.
+    pub for_refusals: Vec<Remedy>,
+    /// The remedies for the errors that the simulation has returned to the operator, which only quotes them.
+    pub for_errors: BTreeMap<String, Vec<Remedy>>,
+}
+
+impl Suggestions {
+    /// Records the remedies for an error, and returns its message.
+    pub(crate) fn record_error(
+        &mut self,
+        error: &impl ToString,
+        remedies: impl IntoIterator<Item = Remedy>,
+    ) -> String {
+        self.for_errors.insert(error.to_string(), remedies.into_iter().collect());
+        error.to_string()
+    }
+
+    /// Returns the remedies of the listed problems, and of the errors that they quote.
+    pub(crate) fn for_problems(&self) -> Vec<Remedy> {
+        let mut all = Vec::new();
+        for problem in &self.problems {
+            all.extend_from_slice(&problem.remedies);
+            for (error, remedies) in &self.for_errors {
+                if problem.message.contains(error) {
+                    all.extend_from_slice(remedies);
+                }
+            }
+        }
+        all
+    }
 }

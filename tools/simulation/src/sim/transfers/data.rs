@@ -125,7 +125,9 @@ impl World {
                 self.empty(&ids);
                 return Ok(TransferResult::NeedsLayout(division));
             }
-            LayoutChoice::TooLarge(why) => return Err(why.to_string()),
+            LayoutChoice::TooLarge(why) => {
+                return Err(self.resource.suggestions.record_error(&why, why.remedies()));
+            }
         }
         let until = if let BackupChoice::At(time, _) = choice { Some(*time) } else { None };
         self.replay_journal(&source, task, until, &mut backup);

@@ -170,7 +170,8 @@ impl World {
             }
             NodeStep::GuardFork { on, limits, sync } => {
                 self.identity(on).map_err(stale)?;
-                self.guard_fork(on, *limits, sync.clone()).map_err(|why| No::Failed(why.to_string()))?;
+                self.guard_fork(on, *limits, sync.clone())
+                    .map_err(|why| No::Failed(self.resource.suggestions.record_error(&why, why.remedy())))?;
             }
             NodeStep::MarkStale { on, primary, deposed } => {
                 self.mark_stale(on, primary, *deposed).map_err(stale)?;
