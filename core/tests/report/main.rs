@@ -30,6 +30,7 @@ mod own_troubles;
 mod passes;
 mod prestarts;
 mod refusals;
+mod remedies;
 mod restores;
 mod rewinds;
 mod slot_moves;
