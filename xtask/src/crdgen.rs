@@ -70,8 +70,8 @@ pub fn run(Arguments { image, namespaces, repository, output }: &Arguments) -> R
             print!("{}", manifests::install_yaml(&namespaces.map_err(anyhow::Error::msg)?, image)?);
         }
         Output::Namespaced => print!("{}", manifests::namespaced_yaml(image)?),
-        Output::DeletionProtection => print!("{}", manifests::deletion_protection_yaml()?),
-        Output::Uninstall => print!("{}", manifests::uninstall_yaml()?),
+        Output::DeletionProtection => print!("{}", manifests::DELETION_PROTECTION),
+        Output::Uninstall => print!("{}", manifests::UNINSTALL),
         Output::Sbom => print!("{:#}", sbom::bill_of_materials()?),
         Output::Monitoring { folder } => write_files(folder, &monitoring_files(repository)?)?,
         Output::Chart { folder } => write_files(folder, &chart::chart_files(image, repository)?)?,

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use clap::Parser;
-use xtask::{crdgen, files, generate, manifests, root};
+use xtask::{crdgen, generate};
 
 /// Repository tasks. Use `cargo sandbox` to run scenarios and `cargo ci` to run all checks.
 #[derive(Parser)]
@@ -21,7 +21,7 @@ fn main() -> Result<()> {
         parsed => parsed.unwrap_or_else(|help| help.exit()),
     };
     match task {
-        Task::Generate => files::write_files(&root(), &generate::generated_files(manifests::IMAGE)?),
+        Task::Generate => generate::update_repository(),
         Task::Crdgen(arguments) => crdgen::run(&arguments),
     }
 }

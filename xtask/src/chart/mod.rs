@@ -3,9 +3,10 @@
 //! Templates, `values.yaml` and `README.md` are written by hand in [`FOLDER`]. What has its source
 //! in the code is generated: each `values.schema.json`, and the data in `generated/` that the
 //! templates read.
-//! The scenario `helm_chart` compares the rendered objects with `install.yaml`.
+//! [`render`] turns the operator's chart into the plain manifests.
 
 mod alerts;
+pub mod render;
 mod spec_schema;
 pub mod values_file;
 mod values_schema;
@@ -15,12 +16,10 @@ use std::path::Path;
 use anyhow::Result;
 use serde_json::{Value, json};
 use valkey_cluster_core::api;
-use valkey_cluster_core::installation::rbac::{EVERYWHERE, GLOBAL, NAMESPACED, OWN};
+use valkey_cluster_core::installation::rbac::{EVERYWHERE, GLOBAL, NAMESPACED, OWN, Permission};
 use valkey_cluster_core::resources::labels::OPERATOR;
 
 use crate::files::{File, read_files, read_text};
-use crate::manifests::deletion_protection::policy_spec;
-use crate::manifests::rbac::{EDIT, VIEW, policy_rules};
 use crate::monitoring::dashboards;
 use crate::monitoring::scrape::service_monitor;
 use crate::repository::Repository;
@@ -92,7 +91,6 @@ fn template_data(image: &str) -> Result<Vec<File>> {
         File::with_data("default-exporter.yaml", &json!({ "image": api::DEFAULT_EXPORTER_IMAGE }))?,
         File::with_data("crd-spec.yaml", &json!(api::crd().spec))?,
         File::with_data("rbac-rules.yaml", &rbac_rules())?,
-        File::with_data("deletion-policy-spec.yaml", &policy_spec())?,
         File::with_data("service-monitor-spec.yaml", &service_monitor().get("spec"))?,
         File::with_data("alerts.yaml", &alerts::groups_with_placeholders()?)?,
         File::with_data("thresholds.yaml", &alerts::default_thresholds())?,
@@ -110,7 +108,12 @@ fn rbac_rules() -> Value {
         "allNamespaces": policy_rules(EVERYWHERE),
         "clusterScoped": policy_rules(GLOBAL),
         "ownNamespace": policy_rules(OWN),
-        "view": policy_rules(VIEW),
-        "edit": policy_rules(EDIT),
     })
+}
+
+fn policy_rules(permissions: &[Permission]) -> Vec<Value> {
+    let rules = permissions.iter().map(|Permission { group, resources, verbs, .. }| {
+        json!({ "apiGroups": [group], "resources": resources, "verbs": verbs })
+    });
+    rules.collect()
 }

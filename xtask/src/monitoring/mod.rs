@@ -11,10 +11,8 @@ pub(crate) mod scrape;
 use anyhow::Result;
 use serde_json::{Value, json};
 use valkey_cluster_core::installation::NAMESPACE;
-use valkey_cluster_core::resources::labels::OPERATOR;
 
 use crate::files::File;
-use crate::manifests::metadata::namespaced_metadata;
 
 /// Folder of the generated files, from the root of the repository.
 pub const FOLDER: &str = "manifests/monitoring";
@@ -45,7 +43,7 @@ fn prometheus_rule() -> Value {
     json!({
         "apiVersion": "monitoring.coreos.com/v1",
         "kind": "PrometheusRule",
-        "metadata": namespaced_metadata(OPERATOR),
+        "metadata": scrape::monitoring_metadata(),
         "spec": rule_groups(),
     })
 }

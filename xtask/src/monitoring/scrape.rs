@@ -9,9 +9,7 @@
 
 use serde_json::{Value, json};
 use valkey_cluster_core::installation::NAMESPACE;
-use valkey_cluster_core::resources::labels::{OPERATOR, operator_selector};
-
-use crate::manifests::metadata::namespaced_metadata;
+use valkey_cluster_core::resources::labels::{OPERATOR, operator_selector, own_labels};
 
 /// Time between two scrapes.
 const INTERVAL: &str = "30s";
@@ -20,6 +18,11 @@ const OPERATOR_PATH: &str = "/metrics";
 /// Path of the metrics of all nodes.
 const NODES_PATH: &str = "/metrics/nodes";
 
+/// Returns the metadata of the objects for the Prometheus Operator.
+pub(super) fn monitoring_metadata() -> Value {
+    json!({ "labels": own_labels(), "name": OPERATOR, "namespace": NAMESPACE })
+}
+
 /// Returns the `ServiceMonitor`, for the Prometheus Operator.
 pub(crate) fn service_monitor() -> Value {
     let instance = json!({ "sourceLabels": ["valkey_pod"], "targetLabel": "instance" });
@@ -27,7 +30,7 @@ pub(crate) fn service_monitor() -> Value {
     json!({
         "apiVersion": "monitoring.coreos.com/v1",
         "kind": "ServiceMonitor",
-        "metadata": namespaced_metadata(OPERATOR),
+        "metadata": monitoring_metadata(),
         "spec": {
             "selector": { "matchLabels": operator_selector() },
             "endpoints": [

@@ -3,17 +3,27 @@
 use std::fs;
 use std::path::Path;
 
-use xtask::files::read_files;
+use xtask::files::{File, read_files};
 use xtask::generate::generated_files;
 use xtask::manifests::IMAGE;
 use xtask::{chart, monitoring, root};
 
-#[test]
-fn generated_files_are_current() {
-    for file in generated_files(IMAGE).unwrap() {
+fn assert_current(files: &[File]) {
+    for file in files {
         let kept = fs::read_to_string(root().join(&file.path)).unwrap_or_default();
         assert!(kept == file.text, "{} is out of date: run `cargo xtask generate`", file.path.display());
     }
+}
+
+#[test]
+fn generated_files_are_current() {
+    assert_current(&generated_files(IMAGE).unwrap());
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn manifests_match_chart() {
+    assert_current(&chart::render::plain_manifests().unwrap());
 }
 
 #[test]

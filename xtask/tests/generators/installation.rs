@@ -1,9 +1,30 @@
-//! Tests the permissions that the manifests grant, and the image that they name.
+//! Tests the plain manifests: permissions, variants, and the names that the code relies on.
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-use xtask::manifests::{IMAGE, deletion_protection_yaml, installed_objects};
+use kubectl_valkey::checks::facts::DELETION_POLICY;
+use serde_json::{Value, json};
+use valkey_cluster_core::installation::{CONTAINER, HTTP_PORT, NAMESPACE};
+use valkey_cluster_core::resources::labels::{deployment_selector, operator_selector, own_labels};
+use xtask::chart::render::render_chart;
+use xtask::manifests::{DELETION_PROTECTION, IMAGE, PLACEHOLDER, UNINSTALL, install_yaml, namespaced_yaml};
+
+fn parse(yaml: &str) -> Vec<Value> {
+    serde_saphyr::from_multiple(yaml).unwrap()
+}
+
+fn installed_objects(namespaces: &[String]) -> Vec<Value> {
+    parse(&install_yaml(namespaces, IMAGE).unwrap())
+}
+
+/// Returns the kind, namespace and name of each object.
+fn identities(objects: &[Value]) -> BTreeSet<[String; 3]> {
+    let identity = |object: &Value| {
+        let fields = [&object["kind"], &object["metadata"]["namespace"], &object["metadata"]["name"]];
+        fields.map(|field| field.as_str().unwrap_or_default().to_owned())
+    };
+    objects.iter().map(identity).collect()
+}
 
 /// Returns the permissions of a role in the form `verb group/resource`.
 fn permissions_of(role: &Value) -> BTreeSet<String> {
@@ -76,8 +97,9 @@ fn kustomize_replaces_the_image_by_its_name() {
 /// Kubernetes 1.29 would refuse an installation that contains the policy.
 #[test]
 fn the_protection_against_deletion_is_a_manifest_of_its_own() {
-    let objects: Vec<Value> = serde_saphyr::from_multiple(&deletion_protection_yaml().unwrap()).unwrap();
+    let objects = parse(DELETION_PROTECTION);
     let (policy, binding) = (&objects[0], &objects[1]);
+    assert_eq!(binding["metadata"]["name"], DELETION_POLICY);
     assert_eq!(binding["spec"]["policyName"], policy["metadata"]["name"]);
     assert!(installed_objects(&[]).iter().all(|object| object["apiVersion"] != policy["apiVersion"]));
     let kustomization = include_str!("../../../manifests/kustomization.yaml");
@@ -92,4 +114,67 @@ fn the_operator_runs_on_linux_workers_only() {
     let objects = installed_objects(&[]);
     let pod = &of_kind(&objects, "Deployment")[0]["spec"]["template"]["spec"];
     assert_eq!(pod["nodeSelector"]["kubernetes.io/os"], "linux");
+}
+
+#[test]
+fn deployment_matches_constants() {
+    let objects = installed_objects(&[]);
+    let spec = &of_kind(&objects, "Deployment")[0]["spec"];
+    let mut labels = own_labels();
+    labels.extend(operator_selector());
+    assert_eq!(spec["template"]["metadata"]["labels"], json!(labels));
+    assert_eq!(spec["selector"]["matchLabels"], json!(deployment_selector()));
+    let container = &spec["template"]["spec"]["containers"][0];
+    assert_eq!(container["name"], CONTAINER);
+    assert_eq!(container["ports"][0]["containerPort"], HTTP_PORT);
+}
+
+#[test]
+fn installed_crd_is_current() {
+    let objects = installed_objects(&[]);
+    let installed = &of_kind(&objects, "CustomResourceDefinition")[0]["spec"];
+    assert!(*installed == json!(valkey_cluster_core::api::crd().spec), "run `cargo xtask generate`");
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn namespaces_option_matches_chart() {
+    let rendered = render_chart(NAMESPACE, &["--set=namespaces={a,b}"]).unwrap();
+    let mut printed = installed_objects(&["a".into(), "b".into()]);
+    printed.retain(|object| object["kind"] != "Namespace");
+    assert_eq!(identities(&printed), identities(&rendered));
+    for object in printed {
+        assert!(rendered.contains(&object), "{} {} differs", object["kind"], object["metadata"]);
+    }
+}
+
+#[test]
+fn uninstall_keeps_crd_and_namespace() {
+    let (all, deleted) = (identities(&installed_objects(&[])), identities(&parse(UNINSTALL)));
+    let kept: Vec<&String> = all.difference(&deleted).map(|[kind, ..]| kind).collect();
+    assert_eq!(kept, ["CustomResourceDefinition", "Namespace"]);
+    assert!(deleted.is_subset(&all));
+}
+
+#[test]
+fn namespaced_operators_share_no_object() {
+    let yaml = namespaced_yaml(IMAGE).unwrap();
+    assert!(!yaml.contains(NAMESPACE));
+    let objects = parse(&yaml);
+    for [kind, namespace, name] in identities(&objects) {
+        assert!(namespace == PLACEHOLDER || name.ends_with(PLACEHOLDER), "{kind} {name}");
+    }
+    // Required by the OwnerReferencesPermissionEnforcement admission plugin.
+    assert!(
+        permissions_of(of_kind(&objects, "Role")[0]).contains("update valkey.io/valkeyclusters/finalizers")
+    );
+}
+
+#[test]
+fn image_is_replaced_everywhere() {
+    let image = "registry/operator:1";
+    for yaml in [install_yaml(&[], image), namespaced_yaml(image)] {
+        let text = json!(parse(&yaml.unwrap())).to_string();
+        assert!(text.contains(image) && !text.contains(IMAGE));
+    }
 }

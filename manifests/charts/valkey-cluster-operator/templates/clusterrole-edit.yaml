@@ -1,5 +1,4 @@
 {{- if .Values.teamRoles }}
-{{- $rules := .Files.Get "generated/rbac-rules.yaml" | fromYaml }}
 {{- $labels := include "valkey-cluster-operator.labels" . | fromYaml }}
 {{- range list "edit" "admin" }}
 {{- $_ := set $labels (print "rbac.authorization.k8s.io/aggregate-to-" .) "true" }}
@@ -11,5 +10,10 @@ metadata:
   labels:
     {{- toYaml $labels | nindent 4 }}
 rules:
-  {{- toYaml $rules.edit | nindent 2 }}
+  - apiGroups: [valkey.io]
+    resources: [valkeyclusters]
+    verbs: [create, patch, update, delete]
+  - apiGroups: [valkey.io]
+    resources: [valkeyclusters/scale]
+    verbs: [patch, update]
 {{- end }}

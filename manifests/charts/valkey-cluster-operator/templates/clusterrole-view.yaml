@@ -1,5 +1,4 @@
 {{- if .Values.teamRoles }}
-{{- $rules := .Files.Get "generated/rbac-rules.yaml" | fromYaml }}
 {{- $labels := include "valkey-cluster-operator.labels" . | fromYaml }}
 {{- range list "view" "edit" "admin" }}
 {{- $_ := set $labels (print "rbac.authorization.k8s.io/aggregate-to-" .) "true" }}
@@ -11,5 +10,10 @@ metadata:
   labels:
     {{- toYaml $labels | nindent 4 }}
 rules:
-  {{- toYaml $rules.view | nindent 2 }}
+  - apiGroups: [valkey.io]
+    resources: [valkeyclusters]
+    verbs: [get, list, watch]
+  - apiGroups: [valkey.io]
+    resources: [valkeyclusters/status, valkeyclusters/scale]
+    verbs: [get]
 {{- end }}

@@ -12,7 +12,27 @@ metadata:
     helm.sh/resource-policy: keep
   {{- end }}
 spec:
-  {{- .Files.Get "generated/deletion-policy-spec.yaml" | trim | nindent 2 }}
+  failurePolicy: Fail
+  # This field is atomic. Its defaults are spelled out so that a second field manager does not conflict.
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
+    resourceRules:
+      - apiGroups: [valkey.io]
+        apiVersions: ["*"]
+        operations: [DELETE]
+        resources: [valkeyclusters]
+        scope: Namespaced
+  validations:
+    # A terminating namespace deletes its Pods anyway, so a refusal would only leave it stuck.
+    - expression: >-
+        !has(oldObject.spec) || !has(oldObject.spec.deletionProtection)
+        || !oldObject.spec.deletionProtection || has(namespaceObject.metadata.deletionTimestamp)
+      message: >-
+        spec.deletionProtection is true. To delete this ValkeyCluster and all its data,
+        set spec.deletionProtection to false first
+      reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -1,7 +1,7 @@
-//! Checks the charts without a cluster: Helm accepts them, they install the same objects as the
-//! manifests, each value has its effect, and a wrong value is refused.
+//! Checks the charts without a cluster: Helm accepts them, their monitoring objects match
+//! `manifests/monitoring/`, each value has its effect, and invalid values are rejected.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -43,13 +43,10 @@ pub(super) fn check_charts(helm: &Helm) -> Result<()> {
     for [chart, option, why] in REFUSED {
         helm.is_refused(&["template", "a", chart, option], why)?;
     }
-    let install = "manifests/install.yaml";
-    let monitoring = "--set=monitoring.serviceMonitor=true,monitoring.rules=true";
-    let (monitor, rule) =
-        ("manifests/monitoring/service-monitor.yaml", "manifests/monitoring/prometheus-rule.yaml");
-    has_objects_of(helm, &[monitoring], &[install, monitor, rule])?;
-    has_objects_of(helm, &[WITH_POLICIES], &[install, PROTECTION])?;
-    has_objects_of(helm, &[WITH_POLICIES, "--set=deletionProtection=false"], &[install])
+    let unprotected =
+        helm.run(&["template", "a", OPERATOR, WITH_POLICIES, "--set=deletionProtection=false"])?;
+    ensure!(!unprotected.contains("kind: ValidatingAdmissionPolicy"), "deletionProtection=false is ignored");
+    check_monitoring(helm)
 }
 
 /// Checks the image of a chart whose default has a digest, as that of a release does. `folder` has
@@ -69,22 +66,17 @@ pub(super) fn check_default_digest(helm: &Helm, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the operator's chart with these options has exactly the objects of these files.
-fn has_objects_of(helm: &Helm, options: &[&str], files: &[&str]) -> Result<()> {
-    let usual = ["template", "a", OPERATOR, "--namespace", NAMESPACE, "--set", "crds.keep=false"];
-    let printed = helm.run(&[&usual, options].concat())?;
-    let of_chart = by_name(serde_saphyr::from_multiple(&printed).context("the chart is no YAML")?);
-    let mut of_manifest = BTreeMap::new();
-    for file in files {
-        let manifest = fs::read_to_string(crate::root().join(file))?;
-        of_manifest.extend(by_name(serde_saphyr::from_multiple(&manifest)?));
+/// Checks that the chart contains the objects of `manifests/monitoring/`.
+fn check_monitoring(helm: &Helm) -> Result<()> {
+    let values = "--set=monitoring.serviceMonitor=true,monitoring.rules=true";
+    let labels = format!(r#"--set-json=labels={{"{MANAGED_BY}":"kubectl"}}"#);
+    let printed = helm.run(&["template", "a", OPERATOR, "--namespace", NAMESPACE, values, &labels])?;
+    let rendered: Vec<Value> =
+        serde_saphyr::from_multiple(&printed).context("the chart renders invalid YAML")?;
+    for file in ["service-monitor.yaml", "prometheus-rule.yaml"] {
+        let manifest = fs::read_to_string(crate::root().join("manifests/monitoring").join(file))?;
+        ensure!(rendered.contains(&serde_saphyr::from_str(&manifest)?), "the chart differs from {file}");
     }
-    // Helm creates the namespace itself.
-    of_manifest.retain(|name, _| !name.starts_with("Namespace "));
-    for (name, object) in &of_manifest {
-        ensure!(of_chart.get(name) == Some(object), "{name} is different in the chart and in {files:?}");
-    }
-    ensure!(of_chart.len() == of_manifest.len(), "the chart has more objects than {files:?}");
     Ok(())
 }
 
@@ -137,26 +129,4 @@ pub(super) fn check_values(helm: &Helm) -> Result<BTreeSet<String>> {
         manifests.extend(printed.split("\n---\n").map(str::to_owned));
     }
     Ok(manifests)
-}
-
-/// Returns the objects by kind and name, without the label that says which program installs them.
-fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
-    let named = objects.into_iter().filter(|object| !object.is_null()).map(|mut object| {
-        forget_manager(&mut object);
-        let field = |path: &str| object.pointer(path).and_then(Value::as_str).unwrap_or_default();
-        let (kind, namespace, name) = (field("/kind"), field("/metadata/namespace"), field("/metadata/name"));
-        (format!("{kind} {namespace}/{name}"), object)
-    });
-    named.collect()
-}
-
-fn forget_manager(value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            fields.remove(MANAGED_BY);
-            fields.values_mut().for_each(forget_manager);
-        }
-        Value::Array(items) => items.iter_mut().for_each(forget_manager),
-        _ => {}
-    }
 }
