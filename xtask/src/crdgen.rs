@@ -1,14 +1,16 @@
 //! The command `cargo crdgen`, which prints or writes generated files for an image of your choice.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
+use serde_json::{Value, json};
 use valkey_cluster_core::installation::parse_namespaces;
 
-use crate::files::{File, write_files};
+use crate::files::{File, read_text, write_files};
 use crate::repository::Repository;
-use crate::{chart, generate, manifests, monitoring, sbom};
+use crate::{chart, generate, manifests, monitoring};
 
 /// The command line.
 #[derive(Args)]
@@ -38,7 +40,7 @@ enum Output {
     DeletionProtection,
     /// Print references to the objects that an uninstall deletes.
     Uninstall,
-    /// Print the bill of materials of the operator and the plugin.
+    /// Print the SBOM of the operator and the plugin. Requires cargo-cyclonedx.
     Sbom,
     /// Write the files for Prometheus and Grafana into a directory.
     Monitoring {
@@ -72,7 +74,7 @@ pub fn run(Arguments { image, namespaces, repository, output }: &Arguments) -> R
         Output::Namespaced => print!("{}", manifests::namespaced_yaml(image)?),
         Output::DeletionProtection => print!("{}", manifests::DELETION_PROTECTION),
         Output::Uninstall => print!("{}", manifests::UNINSTALL),
-        Output::Sbom => print!("{:#}", sbom::bill_of_materials()?),
+        Output::Sbom => print!("{:#}", combined_sbom()?),
         Output::Monitoring { folder } => write_files(folder, &monitoring_files(repository)?)?,
         Output::Chart { folder } => write_files(folder, &chart::chart_files(image, repository)?)?,
         Output::Write { folder } => write_files(folder, &generate::generated_files(image)?)?,
@@ -89,4 +91,46 @@ fn monitoring_files(repository: Option<&Repository>) -> Result<Vec<File>> {
         }
     }
     Ok(files)
+}
+
+/// Runs cargo-cyclonedx as a release does. It writes an SBOM next to each `Cargo.toml`.
+fn combined_sbom() -> Result<Value> {
+    let arguments = ["cyclonedx", "--format=json", "--spec-version=1.5", "--target=all"];
+    let status = start::cargo_for(false).args(arguments).stdout(std::io::stderr()).status()?;
+    ensure!(
+        status.success(),
+        "`cargo cyclonedx` failed; if it is missing, run `cargo install --locked cargo-cyclonedx`"
+    );
+    let read =
+        |path: &str| -> Result<Value> { Ok(serde_json::from_str(&read_text(&crate::root().join(path))?)?) };
+    Ok(merge_sboms(&read("valkey-cluster-operator.cdx.json")?, &read("cli/kubectl-valkey.cdx.json")?))
+}
+
+/// Lists each third-party crate of either SBOM once. Workspace crates have no checksum.
+fn merge_sboms(operator: &Value, plugin: &Value) -> Value {
+    let lists = [operator, plugin].into_iter().filter_map(|sbom| sbom.get("components")?.as_array());
+    let third_party = lists.flatten().filter(|component| component.get("hashes").is_some());
+    let unique: BTreeMap<_, _> =
+        third_party.map(|component| (component.get("purl").and_then(Value::as_str), component)).collect();
+    json!({
+        "bomFormat": "CycloneDX",
+        "specVersion": operator.get("specVersion"),
+        "version": 1,
+        "metadata": operator.get("metadata"),
+        "components": unique.into_values().collect::<Vec<_>>(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn merged_sbom_lists_third_party_crates_once() {
+        let [console, fred, kube] =
+            ["console", "fred", "kube"].map(|name| json!({ "purl": name, "hashes": [] }));
+        let operator = json!({ "components": [fred, kube, { "purl": "valkey-cluster-core" }] });
+        let plugin = json!({ "components": [console, kube] });
+        assert_eq!(merge_sboms(&operator, &plugin)["components"], json!([console, fred, kube]));
+    }
 }

@@ -17,6 +17,5 @@ pub mod monitoring;
 mod pictures;
 pub mod reference;
 pub mod repository;
-mod sbom;
 
 pub use start::root;

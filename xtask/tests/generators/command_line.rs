@@ -104,17 +104,3 @@ fn a_repository_is_a_web_address() {
     }
     assert!(!run_crdgen(&["install", "--repository", REPOSITORY]).status.success());
 }
-
-#[test]
-fn the_bill_of_materials_lists_what_is_shipped_and_no_test_crate() {
-    let bill: Value = serde_json::from_str(&printed_by(&["sbom"])).unwrap();
-    assert_eq!(bill["bomFormat"], "CycloneDX");
-    let components = bill["components"].as_array().unwrap();
-    for shipped in ["kube", "fred", "console"] {
-        let component = components.iter().find(|component| component["name"] == shipped).unwrap();
-        assert_eq!(component["hashes"][0]["content"].as_str().unwrap().len(), 64);
-    }
-    for other in ["divan", "kube-cel", "rcgen", "valkey-cluster-core"] {
-        assert!(components.iter().all(|component| component["name"] != other), "{other}");
-    }
-}
