@@ -1,5 +1,5 @@
-//! Tests decisions in simulated clusters: scripted and random faults, and operations on hundreds of
-//! shards. `cargo ci` compiles the libraries that they run with optimisation.
+//! Tests decisions in simulated clusters: scripted and random faults, and operations on large
+//! clusters. `cargo ci` compiles the libraries that they run with optimisation.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -123,7 +123,7 @@ fn mark_failed(s: &mut Snapshot, ids: &BTreeSet<NodeId>) {
 }
 
 /// Returns the peer entry of a node without slots.
-pub fn line(id: &NodeId) -> Peer {
+fn line(id: &NodeId) -> Peer {
     let (shard, index) = place(id);
     Peer {
         ip: Some(ip(shard, index)),
@@ -168,7 +168,7 @@ fn worker(n: u16) -> (WorkerName, Worker) {
 }
 
 /// Returns an id as long as a real one. The order of the ids has no meaning.
-pub fn id(shard: Shard, index: u16) -> NodeId {
+fn id(shard: Shard, index: u16) -> NodeId {
     let n = u32::from(shard.0) << 4 | u32::from(index);
     NodeId::new(format!("{:08x}{n:032x}", n.wrapping_mul(2_654_435_761)))
 }
@@ -188,7 +188,7 @@ fn ip(shard: Shard, index: u16) -> IpAddr {
 
 /// Returns a Pod. The copies of a shard are on three consecutive workers in three zones; the
 /// primaries alternate between the three.
-pub fn pod(shard: Shard, index: u16, revision: &str) -> Pod {
+fn pod(shard: Shard, index: u16, revision: &str) -> Pod {
     Pod {
         worker: Some(WorkerName::new(format!("w{:03}", (3 * shard.0 + (shard.0 + index) % 3) % WORKERS))),
         ip: Some(ip(shard, index)),
@@ -219,7 +219,7 @@ fn member(s: &mut Snapshot, shard: Shard, index: u16, revision: &str) {
 }
 
 /// Returns the report of a member in sync, with an empty peer list.
-pub fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
+fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
     let version = Version::new(9, 1, 2);
     let mut config = valkey_config::managed_settings(&s.desired, version, s.desired.node_timeout_ms());
     config.insert("cluster-replica-no-failover".into(), "no".into());
@@ -257,7 +257,7 @@ pub fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
 }
 
 /// Returns the peer list that follows from the nodes' own reports.
-pub fn whole_list(s: &Snapshot) -> BTreeMap<NodeId, Peer> {
+fn whole_list(s: &Snapshot) -> BTreeMap<NodeId, Peer> {
     let reports = s.valkey.nodes.values().filter_map(Observed::reported);
     let listed = |n: &NodeReport| {
         let replica_of = match &n.role {
