@@ -60,11 +60,14 @@ fn the_printed_definition_is_current() {
     golden::check("crds/valkeyclusters.valkey.io.yaml", &serde_saphyr::to_string(&api::crd()).unwrap());
 }
 
-/// The size limit of the annotation in which client-side apply stores its copy.
+/// Client-side apply stores a copy in an annotation of at most 256 KiB. 15% stays in reserve.
 #[test]
-fn the_definition_fits_client_side_apply() {
-    let size = serde_json::to_string(&api::crd()).unwrap().len();
-    assert!(size < 256 * 1024, "{size} bytes: kubectl apply without --server-side could not store its copy");
+fn crd_fits_client_side_apply() {
+    let json = serde_json::to_string(&api::crd()).unwrap();
+    // kubectl writes each of these characters as a six-byte escape.
+    let size = json.len() + 5 * json.matches(['<', '>', '&']).count();
+    let budget = 256 * 1024 * 85 / 100;
+    assert!(size < budget, "the CRD takes {size} bytes, and its budget is {budget}");
 }
 
 #[test]
