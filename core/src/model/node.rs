@@ -149,6 +149,36 @@ pub const PRIMARY_USER: &str = "primaryuser";
 pub const STALE_USER: &str = "_stale";
 
 impl NodeReport {
+    /// Returns the report of a healthy primary without slots, keys or peers. Test fixtures override
+    /// the fields that they need.
+    pub fn empty(id: NodeId, version: Version) -> Self {
+        Self {
+            id,
+            version,
+            role: Role::Primary { slots: Slots::none() },
+            uptime_ms: 0,
+            open_slots: OpenSlots::default(),
+            slot_migrations: Vec::new(),
+            memory: None,
+            state_ok: true,
+            epoch: 1,
+            peers: Peers::default(),
+            online_replicas: BTreeSet::new(),
+            syncs: FullSyncs::default(),
+            writes: WriteState::default(),
+            write_history: WriteHistory::default(),
+            modules: LoadedModules::default(),
+            keys: 0,
+            redirects: 0,
+            hand_overs: 0,
+            loading: false,
+            replication_enabled: true,
+            users: None,
+            primary_password: None,
+            config: BTreeMap::new(),
+        }
+    }
+
     /// Returns the slots that the node owns.
     pub fn slots(&self) -> &Slots {
         const NONE: &Slots = &Slots::none();

@@ -7,14 +7,12 @@ use std::sync::Arc;
 
 use testkit::defaults::{self, START};
 use valkey_cluster_core::api::ValkeyClusterStatus;
-use valkey_cluster_core::model::lost_writes::WriteHistory;
-use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::plan::FailureBackoff;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
-    ClusterKey, Desired, EffectiveSpec, FullSyncs, KubernetesState, Moment, NodeId, NodeReport, Observed,
-    OpenSlots, Outcome, Peer, Phase, Plan, Pod, PodName, PodUid, RecordedState, ReplicationLink, Revision,
-    Role, SecretState, Shard, Slots, Snapshot, StepResult, Version, WorkerName, WriteState,
+    ClusterKey, Desired, EffectiveSpec, KubernetesState, Moment, NodeId, NodeReport, Observed, Outcome, Peer,
+    Phase, Plan, Pod, PodName, PodUid, RecordedState, ReplicationLink, Revision, Role, SecretState, Shard,
+    Slots, Snapshot, StepResult, Version, WorkerName,
 };
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::report;
@@ -117,36 +115,20 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
     });
     let link = ReplicationLink { up: true, syncing: false, offset: 100, idle_seconds: 0 };
     NodeReport {
-        redirects: 0,
-        hand_overs: 0,
-        id: id(shard, index),
-        version: Version::new(9, 1, 4),
         uptime_ms: 60_000,
         role: if index == 0 {
             Role::Primary { slots: slots_of(shard) }
         } else {
             Role::Replica { of: id(shard, 0), link }
         },
-        open_slots: OpenSlots::default(),
-        slot_migrations: Vec::new(),
-        memory: None,
-        state_ok: true,
         epoch: u64::from(shard * 10 + index + 1),
         peers: peers.collect(),
-        syncs: FullSyncs::default(),
-        modules: LoadedModules::default(),
-        writes: WriteState::default(),
-        write_history: WriteHistory::default(),
         online_replicas: if index == 0 {
             (1..=replicas).map(|i| ip(shard, i)).collect()
         } else {
             BTreeSet::new()
         },
-        keys: 0,
-        loading: false,
-        replication_enabled: true,
         users: Some([("default".to_owned(), "on nopass ~* &* +@all".to_owned())].into()),
-        primary_password: None,
         config: [
             ("cluster-node-timeout", "6000"),
             ("cluster-ping-interval", "250"),
@@ -156,6 +138,7 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
         ]
         .map(|(k, v)| (k.to_owned(), v.to_owned()))
         .into(),
+        ..NodeReport::empty(id(shard, index), Version::new(9, 1, 4))
     }
 }
 

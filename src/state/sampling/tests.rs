@@ -3,11 +3,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::*;
 use crate::model::Peer;
-use crate::model::lost_writes::WriteHistory;
-use crate::model::modules::LoadedModules;
 use crate::model::node_summary::NodeSummary;
 use crate::model::step::Target;
-use crate::model::{FullSyncs, OpenSlots, PodName, ReplicationLink, Role, Slots, Stage, Version, WriteState};
+use crate::model::{PodName, ReplicationLink, Role, Slots, Stage, Version};
 
 const SHARDS: u16 = 30;
 const COPIES: u16 = 2;
@@ -80,29 +78,10 @@ impl Cluster {
             Some(of) => Role::Replica { of: id(of), link: UP },
         };
         NodeReport {
-            redirects: 0,
-            hand_overs: 0,
-            id: id(n),
-            version: Version::new(9, 1, 2),
-            uptime_ms: 0,
             role,
-            open_slots: OpenSlots::default(),
-            slot_migrations: Vec::new(),
-            memory: None,
-            state_ok: true,
-            epoch: 1,
             peers: Peers::shared(Arc::new(self.lines.clone()), id(n)),
-            online_replicas: BTreeSet::new(),
-            syncs: FullSyncs::default(),
-            modules: LoadedModules::default(),
-            writes: WriteState::default(),
-            write_history: WriteHistory::default(),
-            keys: 0,
-            loading: false,
-            replication_enabled: true,
             users: Some(BTreeMap::new()),
-            primary_password: None,
-            config: BTreeMap::new(),
+            ..NodeReport::empty(id(n), Version::new(9, 1, 2))
         }
     }
 

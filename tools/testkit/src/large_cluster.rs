@@ -6,13 +6,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use valkey_cluster_core::model::acl::SystemUserHashes;
-use valkey_cluster_core::model::lost_writes::WriteHistory;
-use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
-    EffectiveSpec, FullSyncs, KubernetesState, Moment, NodeId, NodeReport, Observed, OpenSlots, Peer, Peers,
-    Phase, Pod, PodName, PodUid, ProbeFailure, RecordedState, ReplicationLink, Revision, Role, SecretState,
-    Shard, Slots, Snapshot, SyncRecord, Version, Worker, WorkerName, WriteState, Zone, valkey_config,
+    EffectiveSpec, KubernetesState, Moment, NodeId, NodeReport, Observed, Peer, Peers, Phase, Pod, PodName,
+    PodUid, ProbeFailure, RecordedState, ReplicationLink, Revision, Role, SecretState, Shard, Slots,
+    Snapshot, SyncRecord, Version, Worker, WorkerName, Zone, valkey_config,
 };
 use valkey_cluster_core::plan::configuration::users::users_of_acl_file;
 
@@ -224,8 +222,6 @@ fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
     let mut config = valkey_config::managed_settings(&s.desired, version, s.desired.node_timeout_ms());
     config.insert("cluster-replica-no-failover".into(), "no".into());
     NodeReport {
-        id: id(shard, index),
-        version,
         uptime_ms: 500_000,
         role: match index {
             0 => Role::Primary { slots: Slots::share(shard.0, s.desired.shards) },
@@ -234,25 +230,11 @@ fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
                 link: ReplicationLink { up: true, syncing: false, offset: 100, idle_seconds: 0 },
             },
         },
-        open_slots: OpenSlots::default(),
-        slot_migrations: Vec::new(),
-        memory: None,
-        state_ok: true,
         epoch: u64::from(shard.0) + 1,
-        peers: Peers::default(),
-        online_replicas: BTreeSet::new(),
-        syncs: FullSyncs::default(),
-        modules: LoadedModules::default(),
-        writes: WriteState::default(),
-        write_history: WriteHistory::default(),
         keys: 10,
-        redirects: 0,
-        hand_overs: 0,
-        loading: false,
-        replication_enabled: true,
         users: Some(users_of_acl_file(&SystemUserHashes::default())),
-        primary_password: None,
         config,
+        ..NodeReport::empty(id(shard, index), version)
     }
 }
 

@@ -1,9 +1,7 @@
 use std::net::Ipv4Addr;
 
 use super::*;
-use crate::model::lost_writes::WriteHistory;
-use crate::model::modules::LoadedModules;
-use crate::model::{FullSyncs, OpenSlots, Version, WriteState};
+use crate::model::{OpenSlots, Version};
 
 fn ip(n: u8) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(10, 0, 0, n))
@@ -39,33 +37,15 @@ const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 
 
 fn last(n: u8) -> NodeReport {
     NodeReport {
-        redirects: 0,
-        hand_overs: 0,
-        id: id(n),
-        version: Version::new(9, 1, 2),
         uptime_ms: 1000,
         role: if n == 2 {
             Role::Replica { of: id(1), link: UP }
         } else {
             Role::Primary { slots: Slots::none() }
         },
-        open_slots: OpenSlots::default(),
-        slot_migrations: Vec::new(),
-        memory: None,
-        state_ok: true,
         epoch: 7,
-        peers: Peers::default(),
-        online_replicas: BTreeSet::new(),
-        syncs: FullSyncs::default(),
-        modules: LoadedModules::default(),
-        writes: WriteState::default(),
-        write_history: WriteHistory::default(),
-        keys: 0,
-        loading: false,
-        replication_enabled: true,
         users: Some(BTreeMap::new()),
-        primary_password: None,
-        config: BTreeMap::new(),
+        ..NodeReport::empty(id(n), Version::new(9, 1, 2))
     }
 }
 

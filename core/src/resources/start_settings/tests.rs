@@ -1,11 +1,5 @@
-use std::collections::BTreeSet;
-
 use super::*;
-use crate::model::lost_writes::WriteHistory;
-use crate::model::modules::LoadedModules;
-use crate::model::{
-    EffectiveSpec, FullSyncs, Memory, NodeId, OpenSlots, Peers, Revision, Role, Shard, Slots, WriteState, acl,
-};
+use crate::model::{EffectiveSpec, Memory, NodeId, Revision, Shard, acl};
 use crate::resources::pod_revision;
 use crate::resources::valkey_conf::valkey_conf;
 
@@ -33,33 +27,13 @@ impl Cluster {
             ..Pod::new(PodName::new(name), PodUid::new(name), (Shard(0), 0), Revision::new("r"))
         };
         let node = |name: &str| NodeReport {
-            redirects: 0,
-            hand_overs: 0,
-            id: NodeId::new(name),
-            version: version.parse().unwrap(),
-            uptime_ms: 0,
-            role: Role::Primary { slots: Slots::none() },
-            open_slots: OpenSlots::default(),
-            slot_migrations: Vec::new(),
             memory: Some(Memory { databases: 1, ..Memory::default() }),
-            state_ok: true,
-            epoch: 1,
-            peers: Peers::default(),
-            online_replicas: BTreeSet::new(),
-            syncs: FullSyncs::default(),
-            modules: LoadedModules::default(),
-            writes: WriteState::default(),
-            write_history: WriteHistory::default(),
-            keys: 0,
-            loading: false,
-            replication_enabled: true,
-            users: None,
-            primary_password: None,
             config: config
                 .iter()
                 .chain(&[("maxmemory", "0")])
                 .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
                 .collect(),
+            ..NodeReport::empty(NodeId::new(name), version.parse().unwrap())
         };
         Self {
             pods: ["a", "b"].map(|n| (PodName::new(n), pod(n))).into(),

@@ -7,13 +7,11 @@ use std::sync::Arc;
 use valkey_cluster_core::model::acl::{AclList, SystemUserHashes, expected_line};
 use valkey_cluster_core::model::addresses::external::ServiceTarget;
 use valkey_cluster_core::model::balance::{SizeObservation, SlotSizes};
-use valkey_cluster_core::model::lost_writes::WriteHistory;
-use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
-    EffectiveSpec, FullSyncs, KubernetesState, Moment, NodeId, NodeReport, ObservationHistory, Observed,
-    OpenSlots, Peer, Peers, Phase, Pod, PodName, PodUid, ReplicationLink, Revision, Role, SecretState, Shard,
-    Slots, Snapshot, ValkeyState, Version, Worker, WorkerName, WriteState, valkey_config,
+    EffectiveSpec, KubernetesState, Moment, NodeId, NodeReport, ObservationHistory, Observed, Peer, Phase,
+    Pod, PodName, PodUid, ReplicationLink, Revision, Role, SecretState, Shard, Slots, Snapshot, ValkeyState,
+    Version, Worker, WorkerName, valkey_config,
 };
 use valkey_cluster_core::plan::configuration::users;
 use valkey_cluster_core::view::history::record_snapshot;
@@ -198,33 +196,21 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
     config.insert("maxmemory-policy".into(), "noeviction".into());
     config.insert("maxmemory".into(), "0".into());
     NodeReport {
-        id: node_id(shard, index),
-        version,
         uptime_ms: 5000,
         role,
-        open_slots: OpenSlots::default(),
-        slot_migrations: Vec::new(),
-        memory: None,
         state_ok: healthy,
         epoch: if healthy { u64::from(shard.0) + 1 } else { 0 },
-        peers: Peers::default(),
-        syncs: FullSyncs::default(),
-        modules: LoadedModules::default(),
-        writes: WriteState::default(),
-        write_history: WriteHistory::default(),
         online_replicas: if healthy && index == 0 {
             (1..=s.desired.replicas).map(|i| ip(shard, i)).collect()
         } else {
             BTreeSet::new()
         },
         keys: if healthy { 10 } else { 0 },
-        redirects: 0,
-        hand_overs: 0,
-        loading: false,
         replication_enabled: state >= State::Latched,
         users: Some(shown(&["old"], version, state >= State::Latched)),
         primary_password: Some("replication-old".into()),
         config,
+        ..NodeReport::empty(node_id(shard, index), version)
     }
 }
 
