@@ -1,5 +1,6 @@
 //! Builds the backup status, condition, events and gauges.
 
+use super::names::{condition_reason, event_reason};
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
 use super::types::{BackupGauges, api_count, api_time, moment_of};
 use super::verification::record_failed_verification;
@@ -157,10 +158,12 @@ pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, &'
     let error = missing_secret(s).or(stuck).or(last_error).or_else(|| schedule_error(s));
     match (error, status.recent.first().filter(|_| is_current_storage)) {
         (Some(error), _) => (false, "BackupFailed", error),
-        (None, Some(newest)) => (true, "BackupCompleted", describe_backup(newest)),
-        (None, None) => {
-            (false, "NoBackupYet", "The first backup to this storage has not completed yet".to_owned())
-        }
+        (None, Some(newest)) => (true, condition_reason::BACKUP_COMPLETED, describe_backup(newest)),
+        (None, None) => (
+            false,
+            condition_reason::NO_BACKUP_YET,
+            "The first backup to this storage has not completed yet".to_owned(),
+        ),
     }
 }
 
@@ -191,8 +194,10 @@ pub(super) fn backup_events(
     let (Some(ended), Some(status)) = (ended_backup(s, done), &status.backup) else { return Vec::new() };
     match ended.result {
         TransferResult::BackedUp(BackedUp { warning, .. }) => {
-            let completed =
-                status.recent.first().map(|newest| event(false, "BackupCompleted", describe_backup(newest)));
+            let completed = status
+                .recent
+                .first()
+                .map(|newest| event(false, event_reason::BACKUP_COMPLETED, describe_backup(newest)));
             let kept = warning.map(|why| event(true, StatusReason::RetentionFailed.as_str(), why));
             completed.into_iter().chain(kept).collect()
         }

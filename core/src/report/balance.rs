@@ -4,6 +4,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::health::Health;
+use super::names::{condition_reason, event_reason};
 use super::types::{api_time, moment_of, short_list};
 use crate::api::balance::{BalanceStatus, PlannedFor};
 use crate::api::{StatusReason, ValkeyClusterStatus};
@@ -19,11 +20,6 @@ use crate::plan::algorithms::slot_moves::{SlotMove, moves_between};
 use crate::plan::analysis::shards::balance_record;
 use crate::plan::analysis::slot_ownership::has_even_numbers;
 use crate::plan::analysis::statistics::why_not_measurable;
-
-const HOT_SLOT: &str = "HotSlot";
-const NO_ROOM: &str = "NoRoom";
-const REPORT_ONLY: &str = "ReportOnly";
-const NO_STATISTICS: &str = "NoStatistics";
 
 /// The least load of a shard that is still named, in percent of that of the busiest one.
 const SIMILAR_PERCENT: u64 = 80;
@@ -77,7 +73,12 @@ pub(super) fn unbalanced(
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<Unbalanced> {
     if let Some(message) = why_not_measurable(health.view) {
-        return Some(Unbalanced { reason: NO_STATISTICS.to_owned(), message, shard: None, slot: None });
+        return Some(Unbalanced {
+            reason: condition_reason::NO_STATISTICS.to_owned(),
+            message,
+            shard: None,
+            slot: None,
+        });
     }
     let is_moving = newest_record(health).is_some_and(|record| record.reached_at.is_none());
     let facts = health.load.as_ref().filter(|_| !is_moving)?;
@@ -86,7 +87,7 @@ pub(super) fn unbalanced(
     let reported = before.and(previous).map(|status| &status.reported);
     let (last_shard, last_slot) = reported.map_or((None, None), |last| (last.busiest_shard, last.hot_slot));
     let Some(Imbalance { shard, remedy }) = imbalance(facts) else {
-        let kept = before.filter(|c| c.reason != NO_STATISTICS && imbalance_lingers(facts));
+        let kept = before.filter(|c| c.reason != condition_reason::NO_STATISTICS && imbalance_lingers(facts));
         return kept.map(|c| Unbalanced {
             reason: c.reason.clone(),
             message: c.message.clone(),
@@ -106,16 +107,18 @@ pub(super) fn unbalanced(
             let named = slots.iter().find(|slot| last_slot == Some(i32::from(**slot)));
             let hottest = *named.or(slots.first())?;
             slot = Some(hottest.into());
-            (HOT_SLOT, hot_slot_text(facts.settings.by, hottest))
+            (condition_reason::HOT_SLOT, hot_slot_text(facts.settings.by, hottest))
         }
         BalanceRemedy::NoRoom => (
-            NO_ROOM,
+            condition_reason::NO_ROOM,
             ", and the other shards have no capacity for its slots; raise the memory limits, or add shards"
                 .to_owned(),
         ),
-        BalanceRemedy::Round(_) if facts.settings.is_automatic => ("Waiting", next_round_text(health, facts)),
+        BalanceRemedy::Round(_) if facts.settings.is_automatic => {
+            (condition_reason::WAITING, next_round_text(health, facts))
+        }
         BalanceRemedy::Round(_) => {
-            (REPORT_ONLY, "; set spec.balance.mode to Automatic to move slots".to_owned())
+            (condition_reason::REPORT_ONLY, "; set spec.balance.mode to Automatic to move slots".to_owned())
         }
     };
     Some(Unbalanced { reason: reason.to_owned(), message: excess + &rest, shard: Some(shard.0.into()), slot })
@@ -124,8 +127,8 @@ pub(super) fn unbalanced(
 /// Returns the remedy to report. One that needs a user stays until a round would clearly help.
 fn lasting_remedy(facts: &LoadFacts, found: BalanceRemedy, before: Option<&Condition>) -> BalanceRemedy {
     let reported = match before.map(|c| c.reason.as_str()) {
-        Some(HOT_SLOT) => BalanceRemedy::HotSlot,
-        Some(NO_ROOM) => BalanceRemedy::NoRoom,
+        Some(condition_reason::HOT_SLOT) => BalanceRemedy::HotSlot,
+        Some(condition_reason::NO_ROOM) => BalanceRemedy::NoRoom,
         _ => return found,
     };
     if found != reported && clear_remedy(facts) == reported { reported } else { found }
@@ -173,22 +176,30 @@ pub(super) fn round_event(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<EventNote> {
-    let is_proposed = |status| condition_of(status).is_some_and(|c| c.reason == REPORT_ONLY);
+    let is_proposed =
+        |status| condition_of(status).is_some_and(|c| c.reason == condition_reason::REPORT_ONLY);
     let round = health.plan.balance_record.as_ref().filter(|record| record.purpose == LayoutPurpose::Load);
     let (reason, note) = match round {
-        Some(record) if record.reached_at.is_none() => {
-            ("BalancingStarted", format!("Moving {}", describe_round(health.load.as_ref()?, &record.layout)))
-        }
+        Some(record) if record.reached_at.is_none() => (
+            event_reason::BALANCING_STARTED,
+            format!("Moving {}", describe_round(health.load.as_ref()?, &record.layout)),
+        ),
         Some(record)
             if balance_record(health.view).is_some_and(|planned| planned.layout != record.layout) =>
         {
-            ("BalancingCompleted", "Rebalancing finished, but skipped slots that did not fit".to_owned())
+            (
+                event_reason::BALANCING_COMPLETED,
+                "Rebalancing finished, but skipped slots that did not fit".to_owned(),
+            )
         }
-        Some(_) => ("BalancingCompleted", "Rebalancing finished; all planned slots have moved".to_owned()),
+        Some(_) => (
+            event_reason::BALANCING_COMPLETED,
+            "Rebalancing finished; all planned slots have moved".to_owned(),
+        ),
         None if is_proposed(status) && !previous.is_some_and(is_proposed) => {
             let facts = health.load.as_ref()?;
             (
-                "BalancingProposed",
+                event_reason::BALANCING_PROPOSED,
                 format!("Automatic mode would move {}", describe_round(facts, &round_layout(facts)?)),
             )
         }

@@ -8,6 +8,7 @@ use super::balance::Unbalanced;
 use super::busy_primary;
 use super::health::Health;
 use super::journal::journal_readiness;
+use super::names::{condition_reason, condition_type};
 use super::notices::current_notices;
 use super::rollout::held_update;
 use super::types::{Problem, api_time};
@@ -38,11 +39,6 @@ fn draft_condition(
     ConditionDraft { type_: type_.to_owned(), status, reason: reason.into(), message: message.into() }
 }
 
-/// Condition of kstatus, which Flux, Argo CD and other tools read: the spec is being carried out.
-const RECONCILING: &str = "Reconciling";
-/// Condition of kstatus: the spec cannot be carried out until a user changes it.
-const STALLED: &str = "Stalled";
-
 /// Returns all conditions of the pass. Those besides Ready, Progressing, `ClusterFormed`,
 /// `SlotsAssigned`, `UsersReady`, `BackupReady` and `ContinuousBackupReady` exist only while they are true.
 pub(super) fn all_conditions(
@@ -70,8 +66,9 @@ pub(super) fn all_conditions(
         ((true, ..), Some(message)) => (false, "VerificationFailed", message.clone()),
         (readiness, _) => readiness,
     });
-    let all = all
-        .chain(backup.map(|(holds, reason, message)| draft_condition("BackupReady", holds, reason, message)));
+    let all = all.chain(backup.map(|(holds, reason, message)| {
+        draft_condition(condition_type::BACKUP_READY, holds, reason, message)
+    }));
     let all = all.chain(journal).chain(paused_conditions(health)).chain(upgrade_condition(health));
     let notices = current_notices(health)
         .chain(of_backups)
@@ -102,13 +99,14 @@ pub(super) fn invalid_spec_conditions(
 }
 
 fn stalled_conditions(sentence: &str) -> [ConditionDraft; 3] {
-    [("Ready", false), ("Progressing", false), (STALLED, true)]
+    [(condition_type::READY, false), (condition_type::PROGRESSING, false), (condition_type::STALLED, true)]
         .map(|(type_, status)| draft_condition(type_, status, StatusReason::InvalidSpec.as_str(), sentence))
 }
 
 /// Whether the condition says how far the spec has been carried out.
 fn is_about_spec(type_: &str) -> bool {
-    ["Ready", "Progressing", RECONCILING, STALLED].contains(&type_)
+    [condition_type::READY, condition_type::PROGRESSING, condition_type::RECONCILING, condition_type::STALLED]
+        .contains(&type_)
 }
 
 /// Returns state, reason and message. The state is Ready while the condition Ready is true; a
@@ -126,9 +124,9 @@ pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition])
     } else {
         State::Initializing
     };
-    let (degraded, ready) = (holds("Degraded"), holds("Ready"));
-    if let Some(stalled) = holds(STALLED) {
-        let others = degraded.into_iter().chain(holds("Paused"));
+    let (degraded, ready) = (holds(condition_type::DEGRADED), holds(condition_type::READY));
+    if let Some(stalled) = holds(condition_type::STALLED) {
+        let others = degraded.into_iter().chain(holds(condition_type::PAUSED));
         let messages: Vec<&str> = [stalled].into_iter().chain(others).map(|c| c.message.as_str()).collect();
         return (State::Failed, stalled.reason.clone(), messages.join(PROBLEM_SEPARATOR));
     }
@@ -137,17 +135,17 @@ pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition])
         (Some(_), None) => State::Degraded,
         (None, None) => busy,
     };
-    let failing_backup = ["BackupReady", CONTINUOUS_BACKUP_READY]
+    let failing_backup = [condition_type::BACKUP_READY, CONTINUOUS_BACKUP_READY]
         .into_iter()
         .filter_map(find)
         .find(|c| ready.is_some() && StatusReason::from(c.reason.as_str()).is_backup_failure());
-    let shown = degraded.or(failing_backup).or(ready).or_else(|| find("Progressing"));
+    let shown = degraded.or(failing_backup).or(ready).or_else(|| find(condition_type::PROGRESSING));
     let (reason, message) = shown.map(|c| (c.reason.as_str(), c.message.as_str())).unwrap_or_default();
     let paused = health.view.snapshot.desired.pause_message();
     if !health.view.snapshot.desired.paused || reason == StatusReason::Paused.as_str() {
         return (state, reason.to_owned(), message.to_owned());
     }
-    let reason = if degraded.is_some() { reason } else { "Paused" };
+    let reason = if degraded.is_some() { reason } else { condition_reason::PAUSED };
     (state, reason.to_owned(), format!("{message}; {paused}"))
 }
 
@@ -155,15 +153,21 @@ pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition])
 const DELETING: &str = "Cluster is being deleted; no further changes";
 
 fn ready_condition(health: &Health<'_, '_>) -> ConditionDraft {
-    let not_ready = |reason: &str, message: String| draft_condition("Ready", false, reason, message);
+    let not_ready =
+        |reason: &str, message: String| draft_condition(condition_type::READY, false, reason, message);
     if is_healthy(health) {
-        return draft_condition("Ready", true, "ClusterHealthy", healthy_message(health));
+        return draft_condition(
+            condition_type::READY,
+            true,
+            condition_reason::CLUSTER_HEALTHY,
+            healthy_message(health),
+        );
     }
     if let Some(problem) = health.problems.first() {
         return not_ready(problem.reason.as_str(), problem.message.clone());
     }
     if health.view.snapshot.desired.deleting {
-        return not_ready("Deleting", DELETING.to_owned());
+        return not_ready(condition_reason::DELETING, DELETING.to_owned());
     }
     if let Some(message) = busy_primary::busy_primaries_message(health.view, &health.without_primary) {
         return not_ready(StatusReason::PrimaryBusy.as_str(), message);
@@ -172,7 +176,7 @@ fn ready_condition(health: &Health<'_, '_>) -> ConditionDraft {
     if !health.without_primary.is_empty() || !health.without_slots.is_empty() {
         let there = usize::from(wanted) - health.without_primary.len() - health.without_slots.len();
         return not_ready(
-            "MissingShards",
+            condition_reason::MISSING_SHARDS,
             format!("Waiting for all shards to be created: {there} of {wanted} are available"),
         );
     }
@@ -180,9 +184,15 @@ fn ready_condition(health: &Health<'_, '_>) -> ConditionDraft {
         let list =
             super::types::short_list(health.short_of_replicas.iter().map(ToString::to_string).collect());
         let shards = if health.short_of_replicas.len() == 1 { "shard" } else { "shards" };
-        return not_ready("MissingReplicas", format!("Waiting for replicas of {shards} {list}"));
+        return not_ready(
+            condition_reason::MISSING_REPLICAS,
+            format!("Waiting for replicas of {shards} {list}"),
+        );
     }
-    not_ready("Reconciling", current_activity(health).unwrap_or_else(|| "Cluster is Reconciling".to_owned()))
+    not_ready(
+        condition_reason::RECONCILING,
+        current_activity(health).unwrap_or_else(|| "Cluster is Reconciling".to_owned()),
+    )
 }
 
 fn healthy_message(health: &Health<'_, '_>) -> String {
@@ -197,18 +207,19 @@ fn healthy_message(health: &Health<'_, '_>) -> String {
 }
 
 fn progressing_condition(health: &Health<'_, '_>) -> ConditionDraft {
-    let draft =
-        |status, reason: &str, message: String| draft_condition("Progressing", status, reason, message);
+    let draft = |status, reason: &str, message: String| {
+        draft_condition(condition_type::PROGRESSING, status, reason, message)
+    };
 
     let desired = &health.view.snapshot.desired;
     if desired.deleting {
-        return draft(false, "Deleting", DELETING.to_owned());
+        return draft(false, condition_reason::DELETING, DELETING.to_owned());
     }
     if desired.paused {
-        return draft(false, "Paused", desired.pause_message().to_owned());
+        return draft(false, condition_reason::PAUSED, desired.pause_message().to_owned());
     }
     if is_healthy(health) && health.plan.blocked.is_empty() && !health.is_in_round() {
-        return draft(false, "ReconcileComplete", "No changes needed".to_owned());
+        return draft(false, condition_reason::RECONCILE_COMPLETE, "No changes needed".to_owned());
     }
     if health.plan.quiet()
         && let Some(problem) = health.problems.first()
@@ -216,12 +227,12 @@ fn progressing_condition(health: &Health<'_, '_>) -> ConditionDraft {
         return draft(false, problem.reason.as_str(), problem.message.clone());
     }
     let reason = match health.first_wait().map(|w| w.stage) {
-        _ if !health.was_formed() => "Initializing",
-        Some(Stage::AddingPods | Stage::JoiningNodes | Stage::Syncing) => "AddingNodes",
-        Some(Stage::MovingSlots) => "RebalancingSlots",
-        Some(Stage::Restoring) => "Restoring",
-        Some(_) | None if health.is_in_round() => "RebalancingSlots",
-        Some(_) | None => "Reconciling",
+        _ if !health.was_formed() => condition_reason::INITIALIZING,
+        Some(Stage::AddingPods | Stage::JoiningNodes | Stage::Syncing) => condition_reason::ADDING_NODES,
+        Some(Stage::MovingSlots) => condition_reason::REBALANCING_SLOTS,
+        Some(Stage::Restoring) => condition_reason::RESTORING,
+        Some(_) | None if health.is_in_round() => condition_reason::REBALANCING_SLOTS,
+        Some(_) | None => condition_reason::RECONCILING,
     };
     let held_back = health.plan.blocked.iter().find(|b| b.code == BlockReason::WouldLoseCopy);
     let message = current_activity(health).or_else(|| held_back.map(|b| b.message.clone()));
@@ -256,37 +267,45 @@ fn degraded_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let worst = health.problems.first()?;
     let messages: Vec<&str> =
         listed_problems(health).into_iter().map(|problem| problem.message.as_str()).collect();
-    Some(draft_condition("Degraded", true, worst.reason.as_str(), messages.join(PROBLEM_SEPARATOR)))
+    Some(draft_condition(
+        condition_type::DEGRADED,
+        true,
+        worst.reason.as_str(),
+        messages.join(PROBLEM_SEPARATOR),
+    ))
 }
 
 fn formed_condition(health: &Health<'_, '_>) -> ConditionDraft {
-    let draft =
-        |status, reason: &str, message: &str| draft_condition("ClusterFormed", status, reason, message);
+    let draft = |status, reason: &str, message: &str| {
+        draft_condition(condition_type::CLUSTER_FORMED, status, reason, message)
+    };
     let short = health.short_of_replicas.iter().any(|shard| {
         health.view.staying(*shard).filter(|m| m.node().is_some()).count()
             < health.view.snapshot.desired.copies()
     });
     match (health.without_primary.is_empty(), health.complete, short) {
-        (false, _, _) => draft(false, "MissingShards", "Waiting for shards"),
-        (true, _, true) => draft(false, "MissingReplicas", "Waiting for replicas"),
-        (true, false, false) => draft(false, "Joining", "Waiting for all nodes to join the cluster"),
-        (true, true, false) => draft(true, "TopologyComplete", "All nodes joined cluster"),
+        (false, _, _) => draft(false, condition_reason::MISSING_SHARDS, "Waiting for shards"),
+        (true, _, true) => draft(false, condition_reason::MISSING_REPLICAS, "Waiting for replicas"),
+        (true, false, false) => {
+            draft(false, condition_reason::JOINING, "Waiting for all nodes to join the cluster")
+        }
+        (true, true, false) => draft(true, condition_reason::TOPOLOGY_COMPLETE, "All nodes joined cluster"),
     }
 }
 
 fn slots_condition(health: &Health<'_, '_>) -> ConditionDraft {
-    let type_ = "SlotsAssigned";
+    let type_ = condition_type::SLOTS_ASSIGNED;
     if health.known_slots == SLOTS {
-        return draft_condition(type_, true, "AllSlotsAssigned", "All slots assigned");
+        return draft_condition(type_, true, condition_reason::ALL_SLOTS_ASSIGNED, "All slots assigned");
     }
     if health.view.snapshot.recorded.formation_complete && health.view.responding().next().is_none() {
-        let (reason, message) = ("NoAnswer".to_owned(), "No node is responding".to_owned());
+        let (reason, message) = (condition_reason::NO_ANSWER.to_owned(), "No node is responding".to_owned());
         return ConditionDraft { type_: type_.to_owned(), status: "Unknown", reason, message };
     }
     draft_condition(
         type_,
         false,
-        "SlotsUnassigned",
+        condition_reason::SLOTS_UNASSIGNED,
         format!("{} of {SLOTS} slots are assigned", health.known_slots),
     )
 }
@@ -298,17 +317,23 @@ fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let draft = |status, reason: &str, message: String| {
         let warnings = &health.view.snapshot.secrets.password_warnings;
         let all = [message].into_iter().chain(warnings.iter().map(|warning| warning.message.clone()));
-        Some(draft_condition("UsersReady", status, reason, all.collect::<Vec<_>>().join("; ")))
+        Some(draft_condition(condition_type::USERS_READY, status, reason, all.collect::<Vec<_>>().join("; ")))
     };
     if !state.refused.is_empty() {
         let message = state.refused.into_iter().collect::<Vec<_>>().join("; ");
         return draft(false, StatusReason::UsersACLError.as_str(), message);
     }
     match (state.lacking, wanted) {
-        (0, 1) => draft(true, "UsersApplied", "1 user is configured on every node".to_owned()),
-        (0, _) => draft(true, "UsersApplied", format!("All {wanted} users are configured on every node")),
-        (1, _) => draft(false, "ApplyingUsers", "Configuring users on 1 node".to_owned()),
-        (n, _) => draft(false, "ApplyingUsers", format!("Configuring users on {n} nodes")),
+        (0, 1) => {
+            draft(true, condition_reason::USERS_APPLIED, "1 user is configured on every node".to_owned())
+        }
+        (0, _) => draft(
+            true,
+            condition_reason::USERS_APPLIED,
+            format!("All {wanted} users are configured on every node"),
+        ),
+        (1, _) => draft(false, condition_reason::APPLYING_USERS, "Configuring users on 1 node".to_owned()),
+        (n, _) => draft(false, condition_reason::APPLYING_USERS, format!("Configuring users on {n} nodes")),
     }
 }
 
@@ -318,8 +343,10 @@ fn paused_conditions(health: &Health<'_, '_>) -> impl Iterator<Item = ConditionD
     let desired = &health.view.snapshot.desired;
     let message = format!("{}: the operator is only observing the cluster", desired.pause_message());
     let by_annotation = desired.paused && desired.paused_by_annotation;
-    let all =
-        [("Paused", "Paused", desired.paused), ("ReconciliationPaused", "PauseAnnotationSet", by_annotation)];
+    let all = [
+        (condition_type::PAUSED, condition_reason::PAUSED, desired.paused),
+        (condition_type::RECONCILIATION_PAUSED, condition_reason::PAUSE_ANNOTATION_SET, by_annotation),
+    ];
     let draft = move |(type_, reason, _)| draft_condition(type_, true, reason, message.clone());
     all.into_iter().filter(|(.., holds)| *holds).map(draft)
 }
@@ -332,8 +359,9 @@ fn upgrade_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let is_in_place = health.plan.waiting.iter().any(|wait| wait.stage == Stage::ResizingPods);
     let how = if is_in_place { "resized" } else { "replaced" };
     let message = format!("{outdated} of {all} Pods run an outdated spec and are being {how}");
-    (outdated > 0 && !desired.paused && !desired.deleting)
-        .then(|| draft_condition(RECONCILING, true, "UpdatingNodes", message))
+    (outdated > 0 && !desired.paused && !desired.deleting).then(|| {
+        draft_condition(condition_type::RECONCILING, true, condition_reason::UPDATING_NODES, message)
+    })
 }
 
 /// Adds the times. The time of the last transition stays while the status stays.

@@ -8,6 +8,7 @@ use super::conditions::listed_problems;
 use super::event_notes::{Note, event_note, normal_event, warning_event};
 use super::health::Health;
 use super::losses::Loss;
+use super::names::{condition_reason, condition_type, event_reason};
 use super::step_events::{failure_event, formation_events, step_events};
 use super::{backup, by_hand, restore};
 use crate::api::status::{GoneState, HandOverState};
@@ -58,7 +59,7 @@ fn failover_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyCluster
         let (new, old) = (now.primary.as_ref()?, last.primary.as_ref());
         (old.is_some_and(|old| old.pod != new.pod) || led_by_a_former_replica(last, &new.pod)).then(|| {
             let note = format!("{} is the new primary of shard {}", new.pod, now.shard);
-            (event_note(false, "FailoverCompleted", note), Some(PodName::new(&new.pod)))
+            (event_note(false, event_reason::FAILOVER_COMPLETED, note), Some(PodName::new(&new.pod)))
         })
     });
     changed.collect()
@@ -76,7 +77,7 @@ fn hand_over_request_event(
     }
     match now.state {
         HandOverState::Pending => None,
-        HandOverState::Done => Some(normal_event("HandOverCompleted", now.message.clone())),
+        HandOverState::Done => Some(normal_event(event_reason::HAND_OVER_COMPLETED, now.message.clone())),
         HandOverState::Refused => Some(warning_event(&StatusReason::HandOverRefused, now.message.clone())),
     }
 }
@@ -90,7 +91,7 @@ fn declared_dead_events(
     let before = previous.map(|p| p.gone.as_slice()).unwrap_or_default();
     status.gone.iter().filter(move |now| !before.contains(now)).filter_map(|now| match now.state {
         GoneState::Believed => Some(normal_event(
-            "NodeVouchedFor",
+            event_reason::NODE_VOUCHED_FOR,
             format!("Node {} was confirmed dead by annotation", now.node),
         )),
         GoneState::Refused => {
@@ -114,7 +115,7 @@ fn transition_events(
     let before = previous.map(|p| p.conditions.as_slice()).unwrap_or_default();
 
     let mut all = Vec::new();
-    if let Some(degraded) = find_condition(&status.conditions, "Degraded")
+    if let Some(degraded) = find_condition(&status.conditions, condition_type::DEGRADED)
         .filter(|c| has_changed(c, before) || has_other_lost_primaries(c, status, previous))
     {
         all.push(warning_event(&degraded.reason.as_str().into(), degraded.message.clone()));
@@ -126,12 +127,18 @@ fn transition_events(
         all.extend((!is_repeated).then(|| warning_event(&StatusReason::UserRefused, note)));
     }
     all.extend(notice_events(status, previous));
-    if let Some(ready) = find_condition(&status.conditions, "Ready").filter(|c| has_changed(c, before)) {
+    if let Some(ready) =
+        find_condition(&status.conditions, condition_type::READY).filter(|c| has_changed(c, before))
+    {
         match (ready.status.as_str(), ready.reason.as_str()) {
-            ("True", _) => all.push(normal_event("ClusterReady", ready.message.clone())),
+            ("True", _) => all.push(normal_event(event_reason::CLUSTER_READY, ready.message.clone())),
             (_, "InvalidSpec") => all.push(warning_event(&StatusReason::InvalidSpec, ready.message.clone())),
-            (_, "MissingShards") => all.push(normal_event("WaitingForShards", ready.message.clone())),
-            (_, "MissingReplicas") => all.push(normal_event("WaitingForReplicas", ready.message.clone())),
+            (_, condition_reason::MISSING_SHARDS) => {
+                all.push(normal_event(event_reason::WAITING_FOR_SHARDS, ready.message.clone()));
+            }
+            (_, condition_reason::MISSING_REPLICAS) => {
+                all.push(normal_event(event_reason::WAITING_FOR_REPLICAS, ready.message.clone()));
+            }
             _ => {}
         }
     }
@@ -159,7 +166,7 @@ fn has_other_lost_primaries(
     let Some(previous) = previous else { return false };
     degraded.reason == StatusReason::PrimaryLost.as_str()
         && status.reported.lost_primaries != previous.reported.lost_primaries
-        && !is_identical("Degraded", status, previous)
+        && !is_identical(condition_type::DEGRADED, status, previous)
 }
 
 /// Returns a warning for each new notice, and for each additional known bug.
@@ -186,8 +193,10 @@ fn has_new_fault(status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -
 /// Returns the message about users of the spec that cannot be set, if it is new. It does not depend
 /// on worse problems of the cluster.
 fn refused_users(status: &ValkeyClusterStatus, before: &[Condition]) -> Option<String> {
-    let refused =
-        |all| find_condition(all, "UsersReady").filter(|c| c.reason == StatusReason::UsersACLError.as_str());
+    let refused = |all| {
+        find_condition(all, condition_type::USERS_READY)
+            .filter(|c| c.reason == StatusReason::UsersACLError.as_str())
+    };
     let now = refused(&status.conditions)?;
     let known = refused(before).is_some_and(|last| last.message == now.message);
     (!known).then(|| now.message.clone())
@@ -199,7 +208,7 @@ fn password_events(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<Note> {
-    if previous.is_some_and(|previous| is_identical("UsersReady", status, previous)) {
+    if previous.is_some_and(|previous| is_identical(condition_type::USERS_READY, status, previous)) {
         return Vec::new();
     }
     let reported = previous.map(|p| p.reported.user_warnings.as_slice()).unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
+use super::names::{condition_reason, event_reason};
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
 use super::types::{api_time, moment_of};
 use crate::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus, Flush, Period};
@@ -23,9 +24,6 @@ use crate::view::ClusterView;
 const MIN_STATUS_ADVANCE_MS: i64 = 30_000;
 /// Tolerated lag beyond the journal interval, for example during a failover, in milliseconds.
 const TOLERATED_LAG_MS: u64 = 15_000;
-
-const RECORDING: &str = "Recording";
-const STARTING: &str = "JournalStarting";
 
 /// Returns `status.backup.continuous` after this pass.
 pub(super) fn continuous_status(
@@ -140,7 +138,7 @@ pub(super) fn journal_readiness(
     let s = v.snapshot;
     if s.rewind_without_backup().is_some() {
         let message = "Writes will be confirmed again once the rewound data has a backup";
-        return (false, STARTING.to_owned(), message.to_owned());
+        return (false, condition_reason::JOURNAL_STARTING.to_owned(), message.to_owned());
     }
     if let Some(why) = interruption(v, status) {
         return (
@@ -151,21 +149,21 @@ pub(super) fn journal_readiness(
     }
     if is_changing_storage(s) {
         let message = "Writes will be confirmed again once the new storage has a backup";
-        return (false, STARTING.to_owned(), message.to_owned());
+        return (false, condition_reason::JOURNAL_STARTING.to_owned(), message.to_owned());
     }
     if journal_report(s).is_some_and(|report| report.is_whole) {
-        return (true, RECORDING.to_owned(), "All writes are being stored".to_owned());
+        return (true, condition_reason::RECORDING.to_owned(), "All writes are being stored".to_owned());
     }
     let is_running = |state: &TransferState| matches!(state, TransferState::Running(_));
     let has_pod = s.kubernetes.transfers.journals.iter().flatten().any(|pod| is_running(&pod.state));
     match previous.and_then(condition_in) {
         // Stay ready during a failover, or while one journal Pod takes over from another.
-        Some(before) if has_pod && before.reason == RECORDING => {
+        Some(before) if has_pod && before.reason == condition_reason::RECORDING => {
             (true, before.reason.clone(), before.message.clone())
         }
         _ => (
             false,
-            STARTING.to_owned(),
+            condition_reason::JOURNAL_STARTING.to_owned(),
             "Writes will be stored once the journal and a backup have started".to_owned(),
         ),
     }
@@ -217,11 +215,13 @@ pub(super) fn journal_event(
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<EventNote> {
     let (now, before) = (condition_in(status)?, previous.and_then(condition_in));
-    if now.reason == STARTING || before.is_some_and(|before| before.reason == now.reason) {
+    if now.reason == condition_reason::JOURNAL_STARTING
+        || before.is_some_and(|before| before.reason == now.reason)
+    {
         return None;
     }
-    let warning = now.reason != RECORDING;
-    let reason = if warning { now.reason.clone() } else { "JournalRecording".to_owned() };
+    let warning = now.reason != condition_reason::RECORDING;
+    let reason = if warning { now.reason.clone() } else { event_reason::JOURNAL_RECORDING.to_owned() };
     Some(EventNote { warning, reason, note: now.message.clone(), pod: None })
 }
 

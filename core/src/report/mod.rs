@@ -23,6 +23,7 @@ mod journal;
 mod lockout;
 mod losses;
 mod modules;
+pub mod names;
 mod notices;
 mod operation;
 mod origin;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::health::Health;
 use super::import::{import_status, recorded_findings};
+use super::names::event_reason;
 use super::transfer_runs::{EndedRun, ended_run, progress_of, progress_text, recorded_run};
 use super::types::{Problem, api_count, api_time, short_list};
 use crate::api::rewind_status::{RewindState, RewindStatus};
@@ -213,7 +214,7 @@ pub(super) fn opening_event(
     let before = previous.and_then(|previous| previous.last_restore.as_ref());
     let last = status.last_restore.as_ref().filter(|now| before != Some(now))?;
     let (reason, note) = match &last.warning {
-        None => ("RestoreCompleted".to_owned(), format!("Loaded {}", last.summary())),
+        None => (event_reason::RESTORE_COMPLETED.to_owned(), format!("Loaded {}", last.summary())),
         Some(why) if last.complete => {
             (StatusReason::OlderBackupRestored.to_string(), format!("Loaded {}; {why}", last.summary()))
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::event_notes::{Note, event_note, normal_event, warning_event};
 use super::failed_steps::reason_of;
+use super::names::event_reason;
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::step::DeletionPrecondition;
 use crate::model::transfer::Work;
@@ -53,10 +54,14 @@ pub(super) fn formation_events(
     let is_new = previous.is_none_or(|p| !p.formed);
     let secrets = usize::from(is_new && steps().any(|s| *s == Step::Api(ApiStep::Apply(Object::Secret))));
     let all = [
-        (secrets, "InternalSecretsCreated", "Created the system user passwords".to_owned()),
-        (met, "ClusterMeetBatch", format!("Introduced nodes to the cluster: {met}")),
-        (primaries, "PrimariesCreated", format!("Assigned slots to new primaries: {primaries}")),
-        (replicas, "ReplicasAttached", format!("Attached replicas to their primaries: {replicas}")),
+        (secrets, event_reason::INTERNAL_SECRETS_CREATED, "Created the system user passwords".to_owned()),
+        (met, event_reason::CLUSTER_MEET_BATCH, format!("Introduced nodes to the cluster: {met}")),
+        (primaries, event_reason::PRIMARIES_CREATED, format!("Assigned slots to new primaries: {primaries}")),
+        (
+            replicas,
+            event_reason::REPLICAS_ATTACHED,
+            format!("Attached replicas to their primaries: {replicas}"),
+        ),
     ];
     all.into_iter().filter(|(count, ..)| *count > 0).map(|(_, reason, note)| normal_event(reason, note))
 }
@@ -88,38 +93,46 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
     let written = if new { "Created the" } else { "Updated the" };
     Some(match step {
         ApiStep::Apply(object) => (0, apply_reason(*object, new)?, written, format!("{object:?}")),
-        ApiStep::ApplyService { name, .. } => (0, "ServiceWritten", "Applied Services", name.clone()),
-        ApiStep::DeleteService { name } => (8, "ServiceDeleted", "Deleted Services", name.clone()),
-        ApiStep::PublishCertificates(_) => {
-            (0, "CertificatesGiven", "Published node certificates:", p.note.clone())
+        ApiStep::ApplyService { name, .. } => {
+            (0, event_reason::SERVICE_WRITTEN, "Applied Services", name.clone())
         }
-        ApiStep::CreatePod { name, .. } => (1, "PodCreated", "Created", name.to_string()),
-        ApiStep::CompleteResize { pod } => (1, "PodResized", "Resized in place:", pod.name.to_string()),
+        ApiStep::DeleteService { name } => {
+            (8, event_reason::SERVICE_DELETED, "Deleted Services", name.clone())
+        }
+        ApiStep::PublishCertificates(_) => {
+            (0, event_reason::CERTIFICATES_GIVEN, "Published node certificates:", p.note.clone())
+        }
+        ApiStep::CreatePod { name, .. } => (1, event_reason::POD_CREATED, "Created", name.to_string()),
+        ApiStep::CompleteResize { pod } => {
+            (1, event_reason::POD_RESIZED, "Resized in place:", pod.name.to_string())
+        }
         ApiStep::RotatePasswords => {
-            (0, "PasswordsRenewed", "Updated the system users Secret:", p.note.clone())
+            (0, event_reason::PASSWORDS_RENEWED, "Updated the system users Secret:", p.note.clone())
         }
         ApiStep::WriteUserSecret { user, .. } => {
-            (0, "UserSecretWritten", "Wrote the Secret for", format!("{user} ({})", p.note))
+            (0, event_reason::USER_SECRET_WRITTEN, "Wrote the Secret for", format!("{user} ({})", p.note))
         }
         ApiStep::DropPreviousPassword => {
-            (6, "PasswordsSettled", "Completed password rotation:", p.note.clone())
+            (6, event_reason::PASSWORDS_SETTLED, "Completed password rotation:", p.note.clone())
         }
         ApiStep::DeletePod { pod: PodRef { name, .. }, only_if: DeletionPrecondition::Retired { .. } } => {
-            (7, "PodRetired", "Deleted retired replicas:", name.to_string())
+            (7, event_reason::POD_RETIRED, "Deleted retired replicas:", name.to_string())
         }
         ApiStep::DeletePod { pod: PodRef { name, .. }, .. } => {
-            (8, "PodDeleted", "Deleted", format!("{name} ({})", p.note))
+            (8, event_reason::POD_DELETED, "Deleted", format!("{name} ({})", p.note))
         }
         ApiStep::StartTransfer(task) => match &task.work {
-            Work::Backup { .. } => (9, "BackupStarted", "Started a backup:", p.note.clone()),
-            Work::Verify { name, .. } => (9, "VerificationStarted", "Started verifying backup", name.clone()),
+            Work::Backup { .. } => (9, event_reason::BACKUP_STARTED, "Started a backup:", p.note.clone()),
+            Work::Verify { name, .. } => {
+                (9, event_reason::VERIFICATION_STARTED, "Started verifying backup", name.clone())
+            }
             Work::CheckRewind { to, .. } => {
-                (9, "VerificationStarted", "Started checking a rewind to", to.rfc_3339())
+                (9, event_reason::VERIFICATION_STARTED, "Started checking a rewind to", to.rfc_3339())
             }
             // The `ContinuousBackupReady` condition reports when the journal is recording.
             Work::Journal { .. } => return None,
             Work::Restore { .. } | Work::LoadFiles(_) | Work::Import(_) => {
-                (9, "RestoreStarted", "Started loading slots", task.slots.to_string())
+                (9, event_reason::RESTORE_STARTED, "Started loading slots", task.slots.to_string())
             }
         },
         ApiStep::MarkFormed
@@ -142,52 +155,60 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
 fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
     Some(match step {
         NodeStep::Meet { on, with } => {
-            (2, "ClusterMeet", "Introduced", format!("{} to {} nodes", on.pod, with.len()))
+            (2, event_reason::CLUSTER_MEET, "Introduced", format!("{} to {} nodes", on.pod, with.len()))
         }
         NodeStep::AssignSlots { on, slots } => {
-            (3, "PrimaryCreated", "Assigned slots:", format!("{slots} to {}", on.pod))
+            (3, event_reason::PRIMARY_CREATED, "Assigned slots:", format!("{slots} to {}", on.pod))
         }
-        NodeStep::Replicate { on, .. } => {
-            (4, "ReplicaCreated", "Started replication:", format!("{} in shard {}", on.pod, on.shard))
-        }
+        NodeStep::Replicate { on, .. } => (
+            4,
+            event_reason::REPLICA_CREATED,
+            "Started replication:",
+            format!("{} in shard {}", on.pod, on.shard),
+        ),
         NodeStep::SwitchTlsMode { on, to } if p.why == Reason::Settings => tls_switch_event(on.len(), *to),
         NodeStep::Configure { on, settings, .. } if p.why == Reason::Settings => (
             5,
-            "SettingsApplied",
+            event_reason::SETTINGS_APPLIED,
             "Applied without restart:",
             format!("{} ({})", setting_names(settings), on.pod),
         ),
         NodeStep::SetUser { on, user, .. } => {
-            (5, "UsersApplied", "Configured users:", format!("{user} ({})", on.pod))
+            (5, event_reason::USERS_APPLIED, "Configured users:", format!("{user} ({})", on.pod))
         }
         NodeStep::RemoveUser { on, user } => {
-            (5, "UsersRemoved", "Removed users:", format!("{user} ({})", on.pod))
+            (5, event_reason::USERS_REMOVED, "Removed users:", format!("{user} ({})", on.pod))
         }
-        NodeStep::HandOver { on, from } => {
-            (5, "HandOverStarted", "Planned failover:", format!("{} to {} ({})", from.pod, on.pod, p.note))
-        }
+        NodeStep::HandOver { on, from } => (
+            5,
+            event_reason::HAND_OVER_STARTED,
+            "Planned failover:",
+            format!("{} to {} ({})", from.pod, on.pod, p.note),
+        ),
         NodeStep::MarkStale { on, .. } => {
-            (1, "ReplicaStale", "Replacing stale replicas:", format!("{} ({})", on.pod, p.note))
+            (1, event_reason::REPLICA_STALE, "Replacing stale replicas:", format!("{} ({})", on.pod, p.note))
         }
-        NodeStep::Shutdown { id, .. } => (6, "PodlessNodeStopped", "Shut down", format!("node {id}")),
+        NodeStep::Shutdown { id, .. } => {
+            (6, event_reason::PODLESS_NODE_STOPPED, "Shut down", format!("node {id}"))
+        }
         NodeStep::AllowTermination { on, .. } => {
-            (7, "PodReleased", "Allowed termination of", on.pod.to_string())
+            (7, event_reason::POD_RELEASED, "Allowed termination of", on.pod.to_string())
         }
         // Omit the slot count. It is in the status, and every new value would create a separate event.
         NodeStep::MigrateSlots { on, to, .. } | NodeStep::MigrateSlotsByKey { on, to, .. } => {
             let what = format!("from shard {} to shard {}", on.shard, to.shard);
-            (5, "SlotsMigrating", "Migrating slots", what)
+            (5, event_reason::SLOTS_MIGRATING, "Migrating slots", what)
         }
         NodeStep::RollBackSlots { on, to, .. } => {
             let what = format!("from shard {} to shard {}", on.shard, to.shard);
-            (5, "SlotsRolledBack", "Rolled back the stalled migration", what)
+            (5, event_reason::SLOTS_ROLLED_BACK, "Rolled back the stalled migration", what)
         }
         NodeStep::Forget { id, .. } | NodeStep::ForgetLostPrimary { id, .. } => {
-            (6, "StaleNodeForgotten", "Forgot", format!("node {id}"))
+            (6, event_reason::STALE_NODE_FORGOTTEN, "Forgot", format!("node {id}"))
         }
         NodeStep::ForceFailover { on, .. } => {
             let what = format!("{} in shard {} ({})", on.pod, on.shard, p.note);
-            (0, "FailoverForced", "Forced failover:", what)
+            (0, event_reason::FAILOVER_FORCED, "Forced failover:", what)
         }
         NodeStep::ReassignLostSlots { .. }
         | NodeStep::CloseClients { .. }
@@ -214,8 +235,8 @@ fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
 
 fn tls_switch_event(nodes: usize, to: TlsMode) -> StepEvent {
     let (reason, prefix) = match to {
-        TlsMode::Tls => ("TlsSwitchedOn", "Enabled TLS on"),
-        TlsMode::Plain => ("TlsSwitchedOff", "Disabled TLS on"),
+        TlsMode::Tls => (event_reason::TLS_SWITCHED_ON, "Enabled TLS on"),
+        TlsMode::Plain => (event_reason::TLS_SWITCHED_OFF, "Disabled TLS on"),
     };
     (5, reason, prefix, format!("{nodes} nodes"))
 }
@@ -224,14 +245,14 @@ fn apply_reason(object: Object, new: bool) -> Option<&'static str> {
     Some(match (object, new) {
         // Disruption budgets only change along with the shards, which have their own events.
         (Object::Budget | Object::Endpoints, _) => return None,
-        (Object::Secret, true) => "SecretCreated",
-        (Object::Secret, false) => "SecretUpdated",
-        (Object::ConfigMap, true) => "ConfigMapCreated",
-        (Object::ConfigMap, false) => "ConfigMapUpdated",
-        (Object::Service, true) => "ServiceCreated",
-        (Object::Service, false) => "ServiceUpdated",
-        (Object::Policy, true) => "NetworkPolicyCreated",
-        (Object::Policy, false) => "NetworkPolicyUpdated",
+        (Object::Secret, true) => event_reason::SECRET_CREATED,
+        (Object::Secret, false) => event_reason::SECRET_UPDATED,
+        (Object::ConfigMap, true) => event_reason::CONFIG_MAP_CREATED,
+        (Object::ConfigMap, false) => event_reason::CONFIG_MAP_UPDATED,
+        (Object::Service, true) => event_reason::SERVICE_CREATED,
+        (Object::Service, false) => event_reason::SERVICE_UPDATED,
+        (Object::Policy, true) => event_reason::NETWORK_POLICY_CREATED,
+        (Object::Policy, false) => event_reason::NETWORK_POLICY_UPDATED,
     })
 }
 

@@ -1,5 +1,6 @@
 //! Reports backup verification results.
 
+use super::names::event_reason;
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
 use crate::api::transfer_status::{BackupStatus, LastVerification, VerificationResult};
 use crate::api::{StatusReason, ValkeyClusterStatus};
@@ -80,7 +81,7 @@ pub(super) fn verification_event(
     let before = previous.and_then(|previous| previous.last_verification.as_ref());
     let last = status.last_verification.as_ref().filter(|now| before != Some(now))?;
     let (warning, reason) = match last.result {
-        VerificationResult::Intact => (false, "BackupVerified".to_owned()),
+        VerificationResult::Intact => (false, event_reason::BACKUP_VERIFIED.to_owned()),
         VerificationResult::Damaged => (true, StatusReason::BackupDamaged.to_string()),
         VerificationResult::Failed => (true, StatusReason::VerificationFailed.to_string()),
     };
