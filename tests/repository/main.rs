@@ -1,5 +1,4 @@
-//! Tests the repository itself: layers of the code, names that users rely on, links in the
-//! documents, and what a release needs.
+//! Tests the repository itself: code layers, links in the manual, and release files.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -11,5 +10,4 @@
 mod architecture;
 mod documents;
 mod imports;
-mod interface;
 mod release;

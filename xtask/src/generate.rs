@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use crate::files::{File, write_files};
-use crate::{chart, manifests, monitoring, reference};
+use crate::{chart, interface, manifests, monitoring, reference};
 
 /// Updates every generated file in the repository. The plain manifests are rendered last, because
 /// the chart reads generated data.
@@ -21,6 +21,7 @@ pub fn generated_files(image: &str) -> Result<Vec<File>> {
         File::new("manifests/namespaced.yaml", manifests::namespaced_yaml(image)?),
         File::new("manifests/deletion-protection.yaml", manifests::DELETION_PROTECTION.to_owned()),
         File::new("manifests/uninstall.yaml", manifests::UNINSTALL.to_owned()),
+        interface::updated_file()?,
     ];
     files.extend(monitoring::monitoring_files()?.into_iter().map(|file| file.in_folder(monitoring::FOLDER)));
     files.extend(chart::chart_files(image, None)?.into_iter().map(|file| file.in_folder(chart::FOLDER)));

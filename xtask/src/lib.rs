@@ -12,6 +12,7 @@ pub mod ci;
 pub mod crdgen;
 pub mod files;
 pub mod generate;
+pub mod interface;
 pub mod manifests;
 pub mod monitoring;
 mod pictures;

@@ -53,33 +53,6 @@ fn commands_and_options_are_proposed_and_names_are_left_to_the_cluster() {
     assert!(first_words(&["-n", "shop", "status", ""]).is_empty());
 }
 
-/// Scripts of users call these commands and options.
-#[test]
-fn no_command_and_no_option_is_gone() {
-    let file = super::folder("../tests/golden/interface.txt");
-    let text = std::fs::read_to_string(file).unwrap();
-    let lines = text.lines().skip_while(|line| *line != "[kubectl valkey]").skip(1);
-    let kept: Vec<&str> = lines.take_while(|line| !line.starts_with('[')).collect();
-    let mut all = Arguments::command();
-    all.build();
-    let of = |command: &clap::Command| {
-        let options = command.get_arguments().filter_map(|o| Some(format!(" --{}", o.get_long()?)));
-        let options = options.filter(|o| o != " --help" && o != " --version").collect::<String>();
-        format!("{}{options}", command.get_name())
-    };
-    let mut found = Vec::new();
-    for command in all.get_subcommands().filter(|c| c.get_name() != "help") {
-        found.push(of(command));
-        found.extend(command.get_subcommands().map(|inner| format!("{} {}", command.get_name(), of(inner))));
-    }
-    let gone = kept.iter().filter(|line| {
-        let words: Vec<&str> = line.split(' ').collect();
-        !found.iter().any(|other| words.iter().all(|word| other.split(' ').any(|o| o == *word)))
-    });
-    let gone: Vec<&&str> = gone.collect();
-    assert!(!kept.is_empty() && gone.is_empty(), "{gone:?} is not in\n{}", found.join("\n"));
-}
-
 #[test]
 fn the_habits_of_kubectl_and_helm_are_accepted_and_typos_are_not() {
     let is_accepted =

@@ -27,7 +27,7 @@ use crate::repository::Repository;
 /// Folder of the charts, from the root of the repository.
 pub const FOLDER: &str = "manifests/charts";
 /// Name of the chart for one cluster.
-const CLUSTER_CHART: &str = "valkey-cluster";
+pub(crate) const CLUSTER_CHART: &str = "valkey-cluster";
 /// How a link in the README of a chart begins that leads to the root of the repository.
 const LINK_TO_ROOT: &str = "](../../../";
 

@@ -119,20 +119,3 @@ fn add_info_fields(page: &mut Page, families: &[(String, Family)]) {
     page.text(INFO_FIELDS);
     page.list(by_kind.iter().map(|(kind, entries)| format!("**{kind}:** {}.", entries.join(", "))));
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A family of the nodes is missing from the page if no reply in `families` has its line.
-    #[test]
-    fn every_released_metric_is_on_the_page() {
-        let interface = include_str!("../../../tests/golden/interface.txt");
-        let (_, metrics) = interface.split_once("[metrics]\n").unwrap();
-        let mut families = operator_families().unwrap();
-        families.extend(node_families(Detail::All).into_iter().chain(exporter_families()));
-        for name in metrics.lines().take_while(|line| !line.starts_with('[')) {
-            assert!(families.contains_key(name), "{name}");
-        }
-    }
-}

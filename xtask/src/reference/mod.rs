@@ -13,7 +13,10 @@ mod reasons;
 mod resource;
 mod schema;
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
+use valkey_cluster_core::protocol::node_metrics::Detail;
 
 use page::Links;
 
@@ -31,4 +34,17 @@ pub fn pages() -> Result<Vec<(String, String)>> {
     ];
     let links = Links::to_names_of(&pages);
     Ok(pages.iter().map(|page| (format!("docs/reference/{}", page.file), page.render(&links))).collect())
+}
+
+/// Returns the path of every field in the CRD schema, such as `spec.users[].name`.
+pub(crate) fn field_paths() -> Result<BTreeSet<String>> {
+    Ok(schema::root_field()?.descendants().into_iter().map(|field| field.path.clone()).collect())
+}
+
+/// Returns the name of every metric of the operator, the nodes and the exporter.
+pub(crate) fn metric_names() -> Result<BTreeSet<String>> {
+    let mut all = families::operator_families()?;
+    all.extend(families::node_families(Detail::All));
+    all.extend(families::exporter_families());
+    Ok(all.into_keys().collect())
 }

@@ -4,4 +4,5 @@
 mod command_line;
 mod generated_files;
 mod installation;
+mod interface;
 mod monitoring;

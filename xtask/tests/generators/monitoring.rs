@@ -37,9 +37,7 @@ fn all_alerts() -> impl Iterator<Item = &'static Alert> {
 
 /// Returns the names of a section of the interface.
 fn interface_section(name: &str) -> BTreeSet<String> {
-    let text = fs::read_to_string(root().join("tests/golden/interface.txt")).unwrap();
-    let lines = text.lines().skip_while(|line| *line != format!("[{name}]")).skip(1);
-    lines.take_while(|line| !line.starts_with('[')).map(str::to_owned).collect()
+    xtask::interface::current_names().unwrap().remove(name).unwrap()
 }
 
 /// Returns the words of an expression that are names of metrics.
@@ -214,7 +212,7 @@ fn commands_of_runbooks_log_in() {
 
 #[test]
 fn codes_in_expressions_are_reasons_of_the_operator() {
-    let reasons = interface_section("condition reasons");
+    let reasons = interface_section("status reasons");
     let mut seen = 0;
     for alert in all_alerts() {
         for codes in alert.expression.split("code=").skip(1) {

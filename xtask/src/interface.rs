@@ -1,0 +1,143 @@
+//! The names that users rely on, collected from their definitions and recorded in [`FILE`].
+//!
+//! `cargo xtask generate` adds new names to the file but never removes any, so a test notices when
+//! a released name disappears from the code.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use clap::{Arg, Command, CommandFactory as _};
+use valkey_cluster_core::api::crd::OPERATOR_LABEL;
+use valkey_cluster_core::api::journal_status::CONTINUOUS_BACKUP_READY;
+use valkey_cluster_core::api::{Severity, StatusReason, annotations};
+use valkey_cluster_core::report::names::{condition_reason, condition_type, event_reason};
+use valkey_cluster_core::resources::labels;
+
+use crate::chart::values_file::documented_values;
+use crate::files::{File, read_text};
+use crate::monitoring::alerts::GROUPS;
+use crate::{chart, reference};
+
+/// The record of released names, relative to the repository root.
+pub const FILE: &str = "tests/golden/interface.txt";
+
+/// The keys of our labels and annotations, and the readiness gate.
+const METADATA_KEYS: &[&str] = &[
+    OPERATOR_LABEL.0,
+    annotations::HAND_OVER,
+    annotations::GONE,
+    annotations::ROTATE,
+    annotations::PAUSE,
+    annotations::BACKUP,
+    annotations::VERIFY_BACKUP,
+    annotations::ACCEPT_LOSS,
+    annotations::REFILL,
+    annotations::REWIND,
+    annotations::ROTATE_GENERATED,
+    labels::CLUSTER,
+    labels::CLUSTER_UID,
+    labels::SHARD_INDEX,
+    labels::NODE_INDEX,
+    labels::ROLE,
+    labels::APART,
+    labels::TRANSFER_OF,
+    labels::TASK,
+    labels::FOLLOW,
+    labels::ADDED_METADATA,
+    labels::LEADS_TO,
+    labels::HOLDER,
+    labels::WORKER,
+    labels::IMAGE,
+    labels::MODULES,
+    labels::INSTEAD_OF,
+    labels::PRESTARTED,
+    labels::REVISION,
+    labels::RESOURCES,
+    labels::RESIZE,
+    labels::FAILURES,
+    labels::FORMED,
+    labels::CERTIFICATES,
+    labels::ROTATED,
+    labels::GENERATED_FOR,
+    labels::EXPORTER_SINCE,
+    labels::BEFORE,
+    labels::READINESS_GATE,
+];
+
+/// Names by section of the file.
+pub type Names = BTreeMap<String, BTreeSet<String>>;
+
+/// Returns the names in [`FILE`].
+pub fn recorded_names() -> Result<Names> {
+    let text = read_text(&crate::root().join(FILE))?;
+    let (mut names, mut section) = (Names::new(), "");
+    for line in text.lines().filter(|line| !line.is_empty()) {
+        if line.starts_with('[') {
+            section = line.trim_matches(['[', ']']);
+        } else {
+            names.entry(section.to_owned()).or_default().insert(line.to_owned());
+        }
+    }
+    Ok(names)
+}
+
+/// Returns the names that the code and the charts define.
+pub fn current_names() -> Result<Names> {
+    let notices = StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice);
+    let mut conditions = set_of(notices.map(StatusReason::as_str));
+    conditions.extend(set_of(condition_type::ALL));
+    conditions.insert(CONTINUOUS_BACKUP_READY.to_owned());
+    let operator = valkey_cluster_operator::cli::Flags::command();
+    let arguments = operator.get_subcommands().chain([&operator]).flat_map(Command::get_arguments);
+    let sections = [
+        ("alerts", set_of(GROUPS.into_iter().flat_map(|(_, alerts)| alerts).map(|alert| alert.name))),
+        ("cluster chart values", chart_values(chart::CLUSTER_CHART)?),
+        ("condition reasons", set_of(condition_reason::ALL)),
+        ("conditions", conditions),
+        ("environment", set_of(arguments.filter_map(|argument| argument.get_env()?.to_str()))),
+        ("event reasons", set_of(event_reason::ALL)),
+        ("fields", reference::field_paths()?),
+        ("kubectl valkey", commands_and_flags(&kubectl_valkey::args::Arguments::command())),
+        ("labels and annotations", set_of(METADATA_KEYS)),
+        ("metrics", reference::metric_names()?),
+        ("operator chart values", chart_values(labels::OPERATOR)?),
+        ("operator command line", commands_and_flags(&operator)),
+        ("status reasons", set_of(StatusReason::ALL.iter().map(StatusReason::as_str))),
+    ];
+    Ok(sections.into_iter().map(|(section, names)| (section.to_owned(), names)).collect())
+}
+
+/// Returns [`FILE`] with the current names added.
+pub(crate) fn updated_file() -> Result<File> {
+    let mut all = recorded_names()?;
+    for (section, names) in current_names()? {
+        all.entry(section).or_default().extend(names);
+    }
+    let mut lines = Vec::new();
+    for (section, names) in all {
+        lines.push(format!("[{section}]"));
+        lines.extend(names);
+    }
+    Ok(File::new(FILE, lines.join("\n") + "\n"))
+}
+
+/// Returns entries such as `--context`, `backup now` and `backup now --timeout`.
+fn commands_and_flags(command: &Command) -> BTreeSet<String> {
+    let mut entries =
+        set_of(command.get_arguments().filter_map(Arg::get_long).map(|flag| format!("--{flag}")));
+    for subcommand in command.get_subcommands() {
+        let name = subcommand.get_name();
+        entries.insert(name.to_owned());
+        entries.extend(commands_and_flags(subcommand).iter().map(|entry| format!("{name} {entry}")));
+    }
+    entries
+}
+
+fn chart_values(name: &str) -> Result<BTreeSet<String>> {
+    let yaml = read_text(&crate::root().join(chart::FOLDER).join(name).join("values.yaml"))?;
+    Ok(documented_values(&yaml)?.into_iter().map(|value| value.name).collect())
+}
+
+fn set_of(names: impl IntoIterator<Item = impl AsRef<str>>) -> BTreeSet<String> {
+    names.into_iter().map(|name| name.as_ref().to_owned()).collect()
+}
