@@ -1,6 +1,6 @@
 //! Converts the custom resource into [`Desired`] and reports what admission cannot check.
 //!
-//! Pure. Also rejects objects that were stored under an older, less strict schema.
+//! Also rejects invalid objects that were stored under an older, less strict schema.
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
@@ -23,11 +23,11 @@ use crate::model::node_timeout::min_node_timeout_ms;
 use crate::model::setting_names::with_main_names;
 use crate::model::{ClusterKey, Desired, SpecSource, Template, TlsSettings};
 
-/// Returns what the custom resource asks for.
+/// Converts the custom resource into the desired state.
 ///
 /// # Errors
-/// A sentence for the user when a part of the spec cannot be carried out. Admission does not check the
-/// Pod fragments, such as sidecars, nor objects that were stored before a rule existed.
+/// Returns a user-facing message if the spec is invalid. Admission does not validate Pod fragments such
+/// as sidecars, or objects that were stored before a rule was added.
 pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
     let spec = &cr.spec;
     if let Some(why) = &spec.unreadable {
@@ -115,7 +115,7 @@ fn tls_settings(given: &TlsSpec) -> TlsSettings {
     }
 }
 
-/// Returns the DNS domain of the host names, if clients are to connect to them.
+/// Returns the Kubernetes DNS domain if clients connect by hostname.
 fn host_names(given: &NetworkingSpec) -> Option<String> {
     let by_name = given.discovery.unwrap_or_default().preferred_endpoint_type == EndpointTypeSpec::Hostname;
     by_name.then(|| cluster_domain(given))

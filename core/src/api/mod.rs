@@ -1,7 +1,7 @@
 //! The `ValkeyCluster` custom resource: the spec that users write and the status that the operator
 //! reports.
 //!
-//! Defines the shape of the API and what admission refuses. Pure: plain data and one schema.
+//! Defines the API types, their schema and the validation rules. Performs no I/O.
 
 pub mod annotations;
 pub mod backup;
@@ -38,7 +38,7 @@ pub mod validation;
 pub mod valkey_io;
 pub mod working_spec;
 
-/// Module names of earlier releases, kept for compatibility.
+/// Module names from earlier releases, kept for compatibility.
 #[doc(hidden)]
 pub use self::{config_keys as keys, pod_template as extras, validation as rules};
 pub use crd::crd;
@@ -51,33 +51,33 @@ pub use status::{
     ValkeyClusterStatus,
 };
 
-/// API group of the custom resource, and prefix of every label and annotation of the operator.
+/// The custom resource's API group, which also prefixes the operator's labels and annotations.
 pub const GROUP: &str = "valkey.io";
 
-/// Default Valkey image: the newest patch release of the newest line that the tests run on.
+/// Default Valkey image: the latest patch release of the newest tested minor version.
 ///
-/// The API server writes it into the stored object at creation (a schema default), so a later
-/// operator with another default replaces no Pod of an existing cluster.
+/// As a schema default, it is stored in the object at creation. Upgrading to an operator with a
+/// different default therefore does not replace existing Pods.
 pub const DEFAULT_IMAGE: &str = "docker.io/valkey/valkey:9.1.4";
 
-/// Default image of the metrics exporter where the operator's own cannot be used.
+/// Default exporter image when the operator's built-in exporter cannot be used.
 pub const DEFAULT_EXPORTER_IMAGE: &str = "docker.io/oliver006/redis_exporter:v1.80.0";
 
 /// Default DNS domain of a Kubernetes cluster.
 pub const DEFAULT_CLUSTER_DOMAIN: &str = "cluster.local";
 
-/// Default grace period of a Pod, in seconds, from the request to stop until SIGKILL.
+/// Default Pod termination grace period, in seconds.
 ///
-/// A terminating Pod serves until a synced copy has taken its place, at most until 15 s before the
-/// end of this period. 300 s is enough to start a Pod and to copy tens of GB. A Pod ends as soon as
-/// the operator releases it, so a long period costs time only while the operator does not run.
+/// A terminating Pod keeps serving until its replacement is in sync or 15 s of this period remain. 300
+/// s is enough to start a Pod and sync tens of GB. A Pod exits as soon as the operator releases it, so
+/// a long period only causes delays while the operator is down.
 pub const DEFAULT_GRACE_SECONDS: i64 = 300;
 
-/// Longest name of a `ValkeyCluster`, in characters.
+/// Maximum length of a `ValkeyCluster` name, in characters.
 ///
-/// A Pod is named `valkey-<name>-<shard>-<n>`, with at most 3 digits for the shard. The name of a
-/// Pod becomes a host name and the name of the cluster a label value, each with at most 63
-/// characters. A name of 40 characters leaves 10 digits for `<n>`.
+/// Pods are named `valkey-<name>-<shard>-<n>`, with up to 3 digits for the shard. The Pod name is used
+/// as a hostname and the cluster name as a label value, both limited to 63 characters. A 40-character
+/// name leaves 10 digits for `<n>`.
 pub const MAX_NAME: usize = 40;
 
 #[cfg(test)]

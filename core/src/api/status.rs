@@ -1,8 +1,8 @@
-//! The status of a `ValkeyCluster`: what the operator reports. Plain data, no decisions.
+//! The `ValkeyCluster` status.
 //!
-//! No field changes while the cluster does not (lag and memory are metrics), so a settled cluster
-//! causes no writes. Lists that grow with the cluster are atomic, because `managedFields` would
-//! repeat the key of each entry.
+//! Fluctuating values such as lag and memory usage are metrics instead, so a stable cluster causes no
+//! status writes. Lists that grow with the cluster are atomic, because `managedFields` would otherwise
+//! repeat every entry's key.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -170,7 +170,7 @@ pub struct ValkeyClusterStatus {
 }
 
 impl ValkeyClusterStatus {
-    /// Returns the shards in `inSync` of which no replica may be promoted.
+    /// Returns the shards in `inSync` that have no replica eligible for promotion.
     pub fn shards_without_promotable_replica(&self) -> impl Iterator<Item = i32> {
         self.in_sync.iter().filter(|set| set.members.len() < 2).map(|set| set.shard)
     }
@@ -378,7 +378,7 @@ impl Operation {
         Self { kind, stage, done, total, unit, progress, since, stage_since: None, bytes: None }
     }
 
-    /// Adds the amount of data that moves. `progress` shows it from 1 MiB on.
+    /// Adds the migration size, which also appears in `progress` if it is at least 1 MiB.
     #[must_use]
     pub fn with_bytes(mut self, bytes: OperationBytes) -> Self {
         const MIB: i64 = 1 << 20;
@@ -480,8 +480,8 @@ pub struct ReplicaRef {
     pub in_sync: bool,
 }
 
-/// Returns the schema of the conditions. The list is keyed by type, so that several writers do not
-/// overwrite the conditions of each other.
+/// Returns the schema of `conditions`. The list is keyed by type, so that field managers do not
+/// overwrite each other's conditions.
 fn conditions_schema(generator: &mut SchemaGenerator) -> Schema {
     let items = Condition::json_schema(generator);
     json_schema!({

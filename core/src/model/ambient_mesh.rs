@@ -1,7 +1,7 @@
-//! Istio's ambient mode: members stay outside of the mesh, unless their cluster already runs in it.
+//! Keeps members out of Istio's ambient mesh, unless the cluster is already running in it.
 //!
-//! A Pod that leaves the mesh loses its connections (istio/istio, issue 48876), and a new one
-//! outside of it cannot reach members that demand mutual TLS.
+//! A Pod that leaves the mesh loses its connections (istio/istio, issue 48876), and a new Pod outside
+//! the mesh cannot reach members that require mutual TLS.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use super::desired::Desired;
 use super::ids::PodName;
 use super::pod::Pod;
 
-/// Label of a Pod that overrides the mode of its namespace.
+/// The Pod label that overrides the namespace's data plane mode.
 pub const DATAPLANE_MODE: &str = "istio.io/dataplane-mode";
 /// Value of [`DATAPLANE_MODE`] that keeps a Pod out of the mesh.
 pub const OUTSIDE: &str = "none";
-/// Annotation that Istio sets to `enabled` on the Pods of the mesh (istio/api, `annotations.yaml`).
+/// The annotation that Istio sets to `enabled` on Pods in the mesh (istio/api, `annotations.yaml`).
 const REDIRECTION: &str = "ambient.istio.io/redirection";
 
 /// Whether a Pod with these labels and annotations is in the mesh, and not about to leave it.
@@ -22,7 +22,8 @@ pub fn is_in_mesh(labels: &BTreeMap<String, String>, annotations: &BTreeMap<Stri
         && labels.get(DATAPLANE_MODE).is_none_or(|mode| mode != OUTSIDE)
 }
 
-/// Returns the desired state without the default of [`DATAPLANE_MODE`] if members are in the mesh.
+/// Removes the default [`DATAPLANE_MODE`] label from the desired state if any member is already in the
+/// mesh.
 #[must_use]
 pub fn with_current_mesh(mut desired: Desired, pods: &BTreeMap<PodName, Pod>) -> Desired {
     if !desired.template.has_dataplane_mode && pods.values().any(|pod| pod.in_ambient_mesh) {

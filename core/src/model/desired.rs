@@ -19,7 +19,7 @@ use super::modules::Module;
 use super::spec_source::SpecSource;
 use super::transfer::{BackupSettings, RestoreSettings};
 
-/// The wanted cluster. Built from the custom resource by `api::desired`; created directly only in
+/// The desired cluster. Built from the custom resource by `api::desired`; constructed directly only in
 /// tests.
 #[derive(Clone, PartialEq, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a field of the spec")]
@@ -32,34 +32,34 @@ pub struct Desired {
     pub source: SpecSource,
     /// Number of shards, at least 1.
     pub shards: u16,
-    /// Replicas of each primary. With 0, the data of a lost primary is lost.
+    /// Replicas per shard. With 0, losing a primary loses its data.
     pub replicas: u16,
-    /// Limit for planned disruption: how many shards may lack a copy or have one replaced at the
-    /// same time; at least 1.
+    /// How many shards may be missing or replacing a copy at once during planned changes; at least 1.
     pub max_disrupted_shards: u16,
     /// How many shards may get a new image; `None` means all.
     pub canary_shards: Option<u16>,
     /// Whether a `PodDisruptionBudget` is created.
     pub budget: bool,
-    /// Everything that a Pod is made from.
+    /// The Pod template.
     pub template: Template,
     /// `spec.config`, with [aliases](super::setting_names) renamed. Names and values were validated at admission.
     pub config: BTreeMap<String, String>,
-    /// `spec.purgeKeysOnRebalance`: delete all keys, once, before a change of the number of shards
-    /// or of the Pod revision.
+    /// `spec.purgeKeysOnRebalance`: whether to delete all keys once before the shard count or Pod
+    /// revision changes.
     pub purge: bool,
     /// `spec.users`, by name.
     pub users: BTreeMap<String, User>,
-    /// Peers that may connect as clients. If it is empty, `network_defaults` decides.
+    /// Peers that may connect as clients. If empty, `network_defaults` applies.
     pub allowed_clients: Vec<NetworkPolicyPeer>,
-    /// What the operator was started with; `None` leaves a cluster without `allowed_clients` open.
+    /// The operator-wide defaults. With `None`, a cluster without `allowed_clients` accepts all
+    /// clients.
     pub network_defaults: Option<NetworkDefaults>,
-    /// `spec.networking.egress`; `None` if the policies are to say nothing about egress.
+    /// `spec.networking.egress`; `None` if the network policies do not cover egress.
     pub egress: Option<Egress>,
-    /// DNS domain of the Kubernetes cluster if clients are to connect to host names; `None`: to
+    /// The Kubernetes cluster's DNS domain if clients connect by hostname; `None` if they use IP
     /// addresses.
     pub host_names: Option<String>,
-    /// External access, and Services of single nodes.
+    /// External access and per-node Services.
     pub access: Access,
     /// Value of the annotation that requests new passwords for the system users. A different value
     /// is a new request.
@@ -70,48 +70,49 @@ pub struct Desired {
     pub balance: Option<BalanceSettings>,
     /// `spec.backup`.
     pub backup: Option<BackupSettings>,
-    /// `spec.restore`. It counts only for a new cluster.
+    /// `spec.restore`. It only applies to a new cluster.
     pub restore: Option<RestoreSettings>,
-    /// Change nothing, because of `spec.paused` or of the annotation.
+    /// Whether reconciliation is paused, by `spec.paused` or by annotation.
     pub paused: bool,
     /// Whether the annotation `valkey.io/pause-reconciliation` is `true`.
     pub paused_by_annotation: bool,
-    /// Whether the custom resource is being deleted. Nothing is created then.
+    /// Whether the custom resource is being deleted, in which case nothing new is created.
     pub deleting: bool,
 }
 
-/// What a platform team has set for the network policies of all clusters.
+/// Operator-wide defaults for every cluster's network policies.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NetworkDefaults {
-    /// The clients of a cluster whose spec names none. If it is empty, only other policies admit any.
+    /// The allowed clients for clusters whose spec lists none. If empty, only other network policies
+    /// can admit clients.
     pub clients: Vec<NetworkPolicyPeer>,
-    /// The only namespace in which the label of the operator admits a Pod.
+    /// The operator's namespace. Pods with the operator's label are only admitted from here.
     pub operator_namespace: String,
 }
 
-/// Connections that the Pods may open, besides those to members and to the DNS.
+/// Allowed egress, in addition to other members and DNS.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Egress {
     /// Rules for the members.
     pub members: Vec<NetworkPolicyEgressRule>,
-    /// Rules for the Pods of backups and restores.
+    /// Rules for backup and restore Pods.
     pub transfers: Vec<NetworkPolicyEgressRule>,
 }
 
 /// The parts of the spec that define a Pod.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Template {
-    /// Image of the container `server`.
+    /// The `server` container's image.
     pub image: String,
     /// Modules that a node loads, in this order.
     pub modules: Vec<Module>,
     /// Secrets for pulling the images.
     pub image_pull_secrets: Vec<LocalObjectReference>,
-    /// Requests and limits of the container `server`.
+    /// The `server` container's requests and limits.
     pub resources: ResourceRequirements,
     /// Fields of the spec that override the Pod's default security context.
     pub pod_security_context: PodSecurityContext,
-    /// Grace period of a Pod's termination, in seconds.
+    /// The termination grace period, in seconds.
     pub termination_grace_period_seconds: i64,
     /// Workers that the Pods may run on, and the priority of the Pods.
     pub scheduling: Scheduling,
@@ -121,16 +122,17 @@ pub struct Template {
     pub exporter: Option<Exporter>,
     /// Overrides of the operator's containers, and additional containers.
     pub containers: Vec<Container>,
-    /// Labels and annotations of the Pods: those of the spec, and defaults for other tools.
-    /// Changing them replaces no Pod.
+    /// Pod labels and annotations from the spec, plus defaults for third-party tools. Changing them
+    /// does not replace Pods.
     pub metadata: Metadata,
-    /// Whether the spec has Istio's label for the ambient mode, which is a default otherwise.
+    /// Whether the spec sets Istio's data plane mode label explicitly instead of relying on the
+    /// default.
     pub has_dataplane_mode: bool,
     /// Labels and annotations of the Service.
     pub service: Metadata,
     /// TLS settings; `None` means plain text.
     pub tls: Option<TlsSettings>,
-    /// Login by client certificate, and further CAs for clients. Changed live.
+    /// Client certificate authentication and additional client CAs. Applied without replacing Pods.
     pub client_certificates: ClientCertificates,
     /// `ServiceAccount` of the Pods; `None` means `default`, without a token.
     pub service_account: Option<String>,
@@ -162,13 +164,13 @@ pub enum ClientAuth {
     Disabled,
 }
 
-/// The metrics exporter, a container next to `server`.
+/// The metrics exporter sidecar.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Exporter {
     /// Image of the container.
     pub image: String,
-    /// Whether the spec names no image, so that the operator's own may stand in. That one is no
-    /// part of the revision: an upgrade of the operator replaces no Pod.
+    /// Whether the spec omits the image, so the operator's own image may be used. That image is not
+    /// part of the revision, so operator upgrades do not replace Pods.
     pub is_default_image: bool,
     /// Arguments of the container.
     pub args: Vec<String>,
@@ -194,9 +196,9 @@ pub struct Scheduling {
     pub node_selector: BTreeMap<String, String>,
     /// Taints that the Pods tolerate.
     pub tolerations: Vec<Toleration>,
-    /// Affinity of the spec. The operator adds its own preferences.
+    /// The affinity from the spec. The operator adds its own preferences.
     pub affinity: Option<Affinity>,
-    /// Topology spread constraints of the spec.
+    /// The topology spread constraints from the spec.
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
     /// Priority class of the Pods.
     pub priority_class_name: Option<String>,
@@ -204,8 +206,8 @@ pub struct Scheduling {
     pub node: Spread,
     /// How members are spread over zones.
     pub zone: Spread,
-    /// Zones for the copies of shard 0, in this order and repeated as needed. Each further shard
-    /// starts one zone later. Empty: any zone.
+    /// The zones for shard 0's copies, in order and repeated as needed. Each subsequent shard starts
+    /// one zone later. An empty list allows any zone.
     pub pinned: Vec<Zone>,
 }
 
@@ -242,17 +244,18 @@ pub enum SpreadMode {
     /// Members are spread as evenly as possible.
     #[default]
     Preferred,
-    /// A member is not created rather than placed against the rule.
+    /// A member is only created if it can be placed without violating the spread.
     Required,
 }
 
 impl Desired {
-    /// Whether `spec.config` gives nodes threads for input and output.
+    /// Whether `spec.config` enables I/O threads.
     pub fn has_io_threads(&self) -> bool {
         self.config.get("io-threads").is_some_and(|threads| threads.trim_matches('"') != "1")
     }
 
-    /// Whether a user needs no password. The user `default` needs none unless the spec lists it.
+    /// Whether any user can log in without a password. The `default` user can, unless the spec lists
+    /// it.
     pub fn has_open_user(&self) -> bool {
         !self.users.contains_key("default") || self.users.values().any(User::is_open)
     }
@@ -282,7 +285,7 @@ impl Desired {
         usize::from(self.shards) * self.copies()
     }
 
-    /// Returns the wanted shards in ascending order.
+    /// Returns the desired shards in ascending order.
     pub fn shards(&self) -> impl Iterator<Item = Shard> + use<> {
         (0..self.shards).map(Shard)
     }
@@ -302,7 +305,7 @@ impl Desired {
         self.backup.as_ref().is_some_and(|backup| backup.refills)
     }
 
-    /// Whether the spec wants this shard.
+    /// Whether the spec includes this shard.
     pub fn wants(&self, shard: Shard) -> bool {
         shard.0 < self.shards
     }

@@ -1,4 +1,4 @@
-//! The report of one Valkey node, or the reason why there is none.
+//! The state that a Valkey node reports, or the reason it could not be read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,14 +14,14 @@ use crate::model::slot_migration::{Memory, MigrationState, OpenSlots, SlotMigrat
 use crate::model::slots::Slots;
 use crate::model::writes::{WriteRefusal, WriteState};
 
-/// A value that may be missing in this pass.
+/// The result of querying a node in this reconciliation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Observed<T> {
     /// The node replied.
     Reported(T),
     /// The node did not reply, for this reason.
     Unreachable(ProbeFailure),
-    /// The node was not asked, because the Pod has no address yet.
+    /// The node was not queried, because the Pod has no address yet.
     NotProbed,
 }
 
@@ -36,8 +36,8 @@ impl<T> Observed<T> {
 }
 
 impl Observed<NodeReport> {
-    /// Discards a report that comes from the node of another Pod. The address was reused, so the
-    /// node of this Pod no longer runs.
+    /// Discards a report that came from another Pod's node. The address was reused, so this Pod's node
+    /// is no longer running.
     pub fn discard_if_other_pod(&mut self, pod: &PodName) {
         if self.reported().is_some_and(|n| n.is_elsewhere(pod)) {
             *self = Observed::Unreachable(ProbeFailure::Refused);
@@ -45,12 +45,12 @@ impl Observed<NodeReport> {
     }
 }
 
-/// Why there is no report of a node.
+/// Why a node could not be queried.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ProbeFailure {
-    /// The connection was refused: no process listens at the address, not yet or no more.
+    /// The connection was refused, because the process has not started listening or has exited.
     Refused,
-    /// No reply in time: the worker, the network or the process hangs, or the address no longer
+    /// The request timed out: the worker, network or process is unresponsive, or the address no longer
     /// exists.
     Timeout,
     /// The connection was closed before the reply was complete.
@@ -59,7 +59,7 @@ pub enum ProbeFailure {
     Auth,
     /// The node replies, but cannot serve yet (LOADING, BUSY).
     Busy,
-    /// The node runs, and has no room for another connection (`maxclients`).
+    /// The node is running but has reached its connection limit (`maxclients`).
     TooManyClients,
     /// The reply could not be parsed.
     Garbled,
@@ -82,7 +82,7 @@ impl fmt::Display for ProbeFailure {
 /// What one node reports about itself and about the other nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeReport {
-    /// Id of the node.
+    /// The node ID.
     pub id: NodeId,
     /// Valkey version of the node.
     pub version: Version,
@@ -92,9 +92,9 @@ pub struct NodeReport {
     pub role: Role,
     /// Slots in a key-by-key migration.
     pub open_slots: OpenSlots,
-    /// Slot migrations, newest first: the running ones and the last ones that ended.
+    /// Running and recently finished slot migrations, newest first.
     pub slot_migrations: Vec<SlotMigration>,
-    /// Memory and content of the node, if it reports them.
+    /// Memory usage and data size, if the node reports them.
     pub memory: Option<Memory>,
     /// Whether `cluster_state` is `ok`.
     pub state_ok: bool,
@@ -104,26 +104,26 @@ pub struct NodeReport {
     pub peers: Peers,
     /// Addresses of the replicas that this node, as their primary, reports as `state=online`.
     pub online_replicas: BTreeSet<IpAddr>,
-    /// The full syncs that it serves.
+    /// The full syncs that the node is serving.
     pub syncs: FullSyncs,
-    /// What decides whether it accepts writes.
+    /// The state that determines whether the node accepts writes.
     pub writes: WriteState,
-    /// The writes that it has applied.
+    /// The writes that the node has applied.
     pub write_history: WriteHistory,
-    /// Its modules.
+    /// The loaded modules.
     pub modules: LoadedModules,
     /// Number of keys.
     pub keys: u64,
-    /// Number of `MOVED` replies since its start.
+    /// Number of `MOVED` replies since startup.
     pub redirects: u64,
-    /// How often a replica has asked it to hand over (`CLUSTER FAILOVER` without options).
+    /// Number of planned failover requests received from replicas (`CLUSTER FAILOVER` without options).
     pub hand_overs: u64,
-    /// Whether the node loads its data and cannot serve.
+    /// Whether the node is loading its data and cannot serve requests.
     pub loading: bool,
     /// Whether the replication user is enabled, which the operator does when it adopts the process.
     pub replication_enabled: bool,
-    /// Users of the node. `None` if the operator lacks the permission, on a node that an earlier
-    /// version of the operator set up.
+    /// The node's users. `None` if the operator lacks permission to list them, which happens on nodes
+    /// set up by an earlier operator version.
     pub users: Option<AclList>,
     /// Hash of the password that the node sends to its primary.
     pub primary_password: Option<Digest>,
@@ -131,21 +131,22 @@ pub struct NodeReport {
     pub config: BTreeMap<String, String>,
 }
 
-/// Setting with the readable name of a node: the name of its Pod, until the node may terminate.
+/// Setting for the node's human-readable name. It holds the Pod name until the node is released for
+/// termination.
 pub const NODENAME: &str = "cluster-announce-human-nodename";
 
-/// Prefix of [`NODENAME`] once the node may terminate; the UID of the Pod follows. The preStop hook
-/// reads it in `nodes.conf`, which Valkey 8.0 to 9.1 update immediately (measured).
+/// The [`NODENAME`] prefix that releases a node for termination, followed by the Pod UID. The preStop
+/// hook reads it from `nodes.conf`, which Valkey 8.0 to 9.1 update immediately (measured).
 pub const RELEASED: &str = "released:";
 
-/// Setting with the directory for files. It cannot be changed on a running node.
+/// Setting for the working directory. It cannot be changed at runtime.
 pub const DIRECTORY: &str = "dir";
 
-/// Setting with the user as which a replica logs in to its primary.
+/// Setting for the username that a replica uses to authenticate to its primary.
 pub const PRIMARY_USER: &str = "primaryuser";
 
-/// The [`PRIMARY_USER`] of a stale replica. No such user exists, so the replica keeps an open link
-/// but gets no new one.
+/// The [`PRIMARY_USER`] of a stale replica. No such user exists, so the replica keeps an established
+/// link but cannot reconnect.
 pub const STALE_USER: &str = "_stale";
 
 impl NodeReport {
@@ -188,18 +189,18 @@ impl NodeReport {
         }
     }
 
-    /// Whether the node lists no other node: it has not joined a cluster.
+    /// Whether the node has no peers, meaning that it has not joined a cluster.
     pub fn is_isolated(&self) -> bool {
         self.peers.is_empty()
     }
 
-    /// Whether the node may terminate as soon as this Pod is terminating. A mark for another Pod,
-    /// which had the address before, has no effect: the preStop hook compares the UID.
+    /// Whether the node has been released to exit as soon as this Pod is terminating. A release meant
+    /// for an earlier Pod with the same address has no effect, because the preStop hook compares UIDs.
     pub fn is_released(&self, pod: &PodUid) -> bool {
         self.config.get(NODENAME).and_then(|v| v.strip_prefix(RELEASED)) == Some(pod.as_str())
     }
 
-    /// Returns the name of the Pod that the node runs in. `None` once the node may terminate.
+    /// Returns the name of the node's Pod, or `None` once the node is released for termination.
     pub fn pod(&self) -> Option<PodName> {
         let name = self.config.get(NODENAME).filter(|name| !name.is_empty() && !name.starts_with(RELEASED));
         name.map(PodName::new)
@@ -217,9 +218,8 @@ impl NodeReport {
 
     /// Whether slots are migrating away from this node.
     ///
-    /// Outgoing slots that a primary does not own are ignored: the replica that took over while the
-    /// node was cut off has completed their migration. The outgoing slots of a replica are those of
-    /// its primary.
+    /// Outgoing slots that a primary does not own are ignored, because the replica that took over
+    /// during a partition has finished migrating them. A replica reports its primary's outgoing slots.
     pub fn is_exporting_slots(&self) -> bool {
         let mut outgoing_slots = self.open_slots.outgoing.values();
         let is_source = match &self.role {
@@ -239,23 +239,23 @@ impl NodeReport {
         self.config.get(PRIMARY_USER).is_some_and(|user| user == STALE_USER)
     }
 
-    /// Whether the node, as a replica, ends instead of skipping a write that it cannot apply.
+    /// Whether the node, as a replica, exits instead of skipping a write that it cannot apply.
     pub fn ends_on_write_error(&self) -> bool {
         self.config.get(ON_WRITE_ERROR).is_some_and(|behavior| behavior.starts_with("panic"))
     }
 
-    /// Whether commands such as `SAVE` can write into the memory of its container. That is so for
-    /// nodes that an earlier release has started; later ones have a read-only directory.
+    /// Whether commands such as `SAVE` can write files that count against the container's memory. This
+    /// is true for nodes started by an earlier release; newer nodes have a read-only working directory.
     pub fn can_write_files(&self) -> bool {
         self.config.get(DIRECTORY).is_some_and(|dir| dir == "/dev/shm")
     }
 
-    /// Returns why the node, as a primary, does not accept writes, unless its memory is the cause.
+    /// Returns why the node would reject writes as a primary, other than for lack of memory.
     pub fn write_refusal(&self) -> Option<WriteRefusal> {
         self.writes.refusal(&self.config)
     }
 
-    /// Whether the node is retired: it is never a candidate in an election.
+    /// Whether the node is retiring, so that it never stands for election.
     pub fn is_retiring(&self) -> bool {
         self.config.get("cluster-replica-no-failover").is_some_and(|v| v == "yes")
     }
@@ -271,7 +271,7 @@ pub enum Role {
     },
     /// The node replicates from a primary.
     Replica {
-        /// Id of the primary.
+        /// The primary's node ID.
         of: NodeId,
         /// State of the replication link.
         link: ReplicationLink,
@@ -311,7 +311,7 @@ impl ReplicationLink {
     }
 }
 
-/// Makes nodes with equal lists of peers share one list.
+/// Deduplicates equal peer lists, so that the reports share one allocation.
 pub fn share_equal_peer_lists<'a>(seen: impl Iterator<Item = &'a mut Observed<NodeReport>>) {
     let mut lists: Vec<Peers> = Vec::new();
     for seen in seen {
@@ -323,8 +323,8 @@ pub fn share_equal_peer_lists<'a>(seen: impl Iterator<Item = &'a mut Observed<No
     }
 }
 
-/// Returns one node for each distinct list of peers. Nodes that share a list report the same about
-/// the others.
+/// Returns one report per distinct peer list. Nodes that share a list have the same view of the
+/// cluster.
 pub fn one_per_peer_list<'a>(
     reports: impl Iterator<Item = &'a NodeReport>,
 ) -> impl Iterator<Item = &'a NodeReport> {
@@ -332,10 +332,10 @@ pub fn one_per_peer_list<'a>(
     reports.filter(move |n| seen.insert(n.peers.list_identity()))
 }
 
-/// Counters of a node's view of the cluster (`CLUSTER INFO`).
+/// Counters that summarize a node's view of the cluster (`CLUSTER INFO`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ClusterCounters {
-    /// Number of nodes that it lists, including itself and handshakes.
+    /// Number of known nodes, including the node itself and pending handshakes.
     pub known_nodes: u32,
     /// Number of primaries with slots.
     pub size: u32,

@@ -11,30 +11,30 @@ use std::fmt;
 use super::advice::Remedy;
 use std::num::NonZeroU64;
 
-/// Memory that one changed key may copy, in bytes: pages of the hash table, the key and the
-/// allocator. Small values copied one to three pages of 4 kB (measured on Valkey 9.1.2).
+/// The copy-on-write cost of changing one key, in bytes. It covers pages in the hash table, the key and
+/// the allocator. Small values copied one to three 4 kB pages (measured on Valkey 9.1.2).
 const BYTES_A_CHANGE: u64 = 16 << 10;
 /// A write can be in memory three times: in the client's buffer, the value and the replica buffer.
 const COPIES_OF_A_WRITE: u64 = 3;
-/// The fastest growth of memory, in bytes per millisecond: one page fault each microsecond.
+/// The maximum memory growth rate, in bytes per millisecond: one page fault per microsecond.
 const FASTEST_GROWTH: u64 = 4 << 20;
-/// How much more CPU time the same writes take when they have to copy their pages.
+/// The factor by which copy-on-write increases the CPU time of writes.
 const SLOWDOWN_IN_A_FORK: u64 = 5;
 /// Size of a short write, in bytes.
 const SHORT_WRITE: u64 = 64;
 /// Part of `used_memory_rss` that is code, which the kernel can reclaim, in bytes.
 const CODE: u64 = 8 << 20;
-/// Memory of the child besides copied pages and page tables, in bytes.
+/// The child's memory overhead in bytes, excluding copied pages and page tables.
 const CHILD: u64 = 2 << 20;
-/// Speed of a fork until it reports its progress, in bytes per millisecond (measured on two cores:
-/// 40 MB/s for values of 100 bytes, 240 MB/s for large ones).
+/// The child's assumed throughput until it reports progress, in bytes per millisecond (measured on two
+/// cores: 40 MB/s for 100-byte values, 240 MB/s for large values).
 pub const ASSUMED_SPEED: u64 = 50_000;
-/// Wanted time from one admission of the writers to the next, in milliseconds.
+/// The target interval between admissions, in milliseconds.
 const CYCLE_MS: u64 = 100;
 /// Longest admission, in milliseconds.
 const LONGEST_ADMISSION_MS: u64 = 50;
-/// Writes are held if the headroom lasts for less writing than this, in milliseconds. Even the
-/// shortest admission, of 1 ms, would use more than half of it.
+/// Writes stay paused if the headroom allows fewer than this many milliseconds of writing. Even the
+/// shortest admission (1 ms) would then use more than half of it.
 const LEAST_AFFORDABLE_MS: u64 = 2;
 /// An admission is sized to use at most the headroom divided by this, which leaves most of it for the
 /// rest of the fork.
@@ -44,13 +44,14 @@ const ADMISSION_SHARE: u64 = 4;
 const FAR_BEHIND_SHARE: u64 = 3;
 /// Longest pause between two admissions while memory is left, in milliseconds.
 const LONGEST_WAIT_MS: u64 = LONGEST_HOLD_MS / 2;
-/// The same until the child reports its progress: the fork may be much faster than assumed.
+/// The longest pause until the child first reports progress, in milliseconds. It is short because the
+/// fork may finish much sooner than assumed.
 const EARLY_WAIT_MS: u64 = 900;
 /// Wait between admissions while replicas are far behind, in milliseconds. Writes are never stopped
 /// completely for a replica, because it may be dead.
 const CATCH_UP_MS: u64 = 25;
-/// The longest pause that a guard sets without marking the node, in milliseconds. A longer one is
-/// taken to be an administrator's.
+/// The longest pause that a guard sets without marking the node, in milliseconds. Longer pauses are
+/// assumed to come from an administrator.
 pub const LONGEST_PAUSE_MS: u64 = 20_000;
 /// Time without any admission after which the fork is aborted, in milliseconds.
 const LONGEST_HOLD_MS: u64 = 30_000;
@@ -61,46 +62,47 @@ pub const DELAY_BUDGET_MS: u64 = 30_000;
 /// quarter of a node's slowest sending speed.
 pub const SLOWEST_STORAGE: u64 = 10_000;
 
-/// What a fork has to fit into. Sizes are in bytes.
+/// The limits that a fork must stay within. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ForkLimits {
     /// The memory limit of the container.
     pub memory: u64,
-    /// The writes that can wait for a replica.
+    /// The capacity of the replica output buffer.
     pub replica_buffer: u64,
     /// The amount of data that the child sends.
     pub copy: u64,
-    /// Whether an earlier source in this shard died during a fork. Writes then count four times.
+    /// Whether an earlier source in this shard died during a fork. If so, the estimated memory cost of
+    /// writes is quadrupled.
     pub cautious: bool,
 }
 
 /// The state of a primary at one moment. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ForkSample {
-    /// Time of the sample in milliseconds, from any start.
+    /// Time of the sample, in milliseconds from an arbitrary origin.
     pub at_ms: u64,
     /// Memory of the server process (`used_memory_rss`); up to 100 ms old.
     pub resident: u64,
-    /// Memory that it has allocated (`used_memory`).
+    /// Allocated memory (`used_memory`).
     pub allocated: u64,
     /// Writes that replicas have not read; 0 while the backlog holds them.
     pub unread: u64,
-    /// Bytes of all writes so far (`master_repl_offset`).
+    /// Total bytes written (`master_repl_offset`).
     pub written: u64,
-    /// Number of keys that were changed, evicted or have expired so far.
+    /// Total number of keys changed, evicted or expired.
     pub changes: u64,
     /// CPU time of the server process so far, in microseconds, if it is known.
     pub cpu_us: Option<u64>,
-    /// Whether no fork runs or can begin, so that only the replica buffer is at risk.
+    /// Whether no fork is running or can start, so that only the replica buffer is at risk.
     pub only_replicates: bool,
-    /// The child process, if one runs.
+    /// The running child process, if any.
     pub child: Option<Child>,
 }
 
 impl ForkSample {
-    /// Returns the sample for the fork of a replica: its memory and child, and the writes of this
-    /// primary, which reach it a moment later. The primary copies no pages for them, so they cost
-    /// the replica more CPU time.
+    /// Builds the sample for a fork on a replica, by combining the replica's memory and child with this
+    /// primary's writes. The CPU time is scaled up, because the replica pays for copy-on-write and the
+    /// primary does not.
     #[must_use]
     pub fn with_fork_of(self, replica: &Self) -> Self {
         let cpu_us = self.cpu_us.map(|us| us.saturating_mul(SLOWDOWN_IN_A_FORK));
@@ -114,32 +116,32 @@ impl ForkSample {
     }
 }
 
-/// The child process of a primary, by its last report.
+/// The last reported state of a child process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Child {
-    /// Number of the fork (`total_forks`).
+    /// The fork's sequence number (`total_forks`).
     pub number: u64,
-    /// Pages that it no longer shares with the server, in bytes (`current_cow_size`).
+    /// Memory that the child no longer shares with the server, in bytes (`current_cow_size`).
     pub copied: u64,
-    /// Greatest possible age of that value, in milliseconds.
+    /// The maximum age of `copied`, in milliseconds.
     pub copied_age_ms: u64,
-    /// Share of the keys that it has sent, from 0 to 100.
+    /// The percentage of keys sent so far.
     pub percent_done: u64,
 }
 
-/// What happens to the writers until the next sample.
+/// How writes are throttled until the next sample.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Pace {
-    /// They are not paused: the fork fits even if it copies every page.
+    /// Writes are not throttled, because the fork fits even if every page is copied.
     Free,
-    /// They wait, and are then admitted for a time.
+    /// Writes are delayed and then admitted briefly.
     Slowed {
-        /// The wait, in milliseconds; 0 for writers that are slow enough by themselves.
+        /// The delay, in milliseconds; 0 if clients already write slowly enough.
         wait_ms: u64,
-        /// The admission, in milliseconds; at least 1.
+        /// The length of the admission, in milliseconds; at least 1.
         admit_ms: u64,
     },
-    /// They stay paused.
+    /// Writes stay paused.
     Held,
     /// The fork must be aborted, or must not start.
     Abort(GuardFailure),
@@ -150,11 +152,11 @@ pub enum Pace {
 pub enum GuardFailure {
     /// The fork does not fit into the memory limit, even without writes.
     NoRoom,
-    /// The writes had used up the free memory, and the copy did not end while they were paused.
+    /// Writes used up the free memory, and the transfer did not finish while they were paused.
     TooSlow,
     /// The primary stopped replying during its fork.
     SourceLost,
-    /// A backup has used up the time for which it may delay writers.
+    /// A backup exhausted its budget for delaying writes.
     SlowStorage,
 }
 
@@ -193,12 +195,12 @@ impl fmt::Display for GuardFailure {
     }
 }
 
-/// Decides the pace of the writers of one primary from its samples.
+/// Computes a primary's write [`Pace`] from successive samples.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Pacer {
-    /// The previous sample, and the pace after it.
+    /// The previous sample and the resulting pace.
     last: Option<(ForkSample, Pace)>,
-    /// What the writers cost in each millisecond of their last admission.
+    /// The cost of writes per millisecond during the last admission.
     rate: Rate,
     fork: Option<Fork>,
     /// The memory that was free at the previous sample, in bytes; `None` if no fork could use it.
@@ -217,7 +219,7 @@ struct Cost {
 }
 
 impl Cost {
-    /// Returns the most that the writes between two samples can have cost.
+    /// Returns an upper bound for the cost of the writes between two samples.
     fn between(earlier: &ForkSample, later: &ForkSample, limits: &ForkLimits) -> Self {
         let buffer = later.written.saturating_sub(earlier.written);
         let pages = later.changes.saturating_sub(earlier.changes).saturating_mul(BYTES_A_CHANGE);
@@ -269,9 +271,9 @@ impl Headroom {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Fork {
     number: u64,
-    /// The last sample before it.
+    /// The last sample before the fork.
     start: ForkSample,
-    /// Time and memory cost of each sample that the report of the child may not cover.
+    /// Time and memory cost of each sample that the child's report may not include yet.
     unreported: VecDeque<(u64, u64)>,
 }
 
@@ -295,9 +297,8 @@ impl Pacer {
         pace
     }
 
-    /// Checks an admission right before it, and returns the resulting pace. `queued` are the bytes
-    /// that paused clients have sent: a node executes them all at once, however short the
-    /// admission.
+    /// Rechecks the pace just before an admission. `queued` is the number of bytes that paused clients
+    /// have sent. The node executes all of them at once, however short the admission is.
     pub fn check_queues(&mut self, queued: u64) -> Pace {
         let Some((now, mut pace)) = self.last else { return Pace::Held };
         let memory_per_byte = self
@@ -414,8 +415,8 @@ impl Pacer {
         if self.is_batched && !now.only_replicates { 1 } else { headroom.safe_ms() }
     }
 
-    /// Spreads the milliseconds of writing that are affordable evenly over the rest of the fork. A
-    /// long wait is decided again with each sample, because the fork may end earlier.
+    /// Spreads the affordable write time evenly over the rest of the fork. Long waits are re-evaluated
+    /// at every sample, because the fork may finish early.
     ///
     /// For example, if 200 ms of writing are affordable and the fork has 4000 ms to go, clients may
     /// write for a twentieth of the time. A backup waits 95 ms and admits for 5 ms, if that is within
@@ -438,11 +439,11 @@ impl Pacer {
         if is_over { Pace::Abort(GuardFailure::TooSlow) } else { Pace::Held }
     }
 
-    /// Estimates how long the running fork still lasts. One that reports no progress and has
-    /// outlasted the assumed speed is taken to be half done.
+    /// Estimates the running fork's remaining time. A fork that reports no progress and is slower than
+    /// assumed is treated as half done.
     ///
-    /// An estimate that is too short only spends the headroom early, after which writes are held. One
-    /// that is too long delays writes needlessly. `Writers::pause_ms` must be far more pessimistic.
+    /// Underestimating only spends the headroom early, after which writes stay paused. Overestimating
+    /// delays writes needlessly. `Writers::pause_ms` must be far more pessimistic.
     fn remaining_ms(&self, now: &ForkSample, limits: &ForkLimits) -> Option<u64> {
         let elapsed = now.at_ms.saturating_sub(self.fork.as_ref()?.start.at_ms);
         let done = now.child?.percent_done.min(100);

@@ -1,5 +1,4 @@
-//! The result of planning: steps with their reasons, blocked actions, and conditions that are
-//! waited for.
+//! The result of planning: steps with their reasons, blocked actions, and pending conditions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,20 +10,21 @@ use super::fence::FenceOrder;
 use super::ids::{Moment, PodName, PodUid, Shard};
 use super::step::{Step, StepKind};
 
-/// Why a step is wanted. The set is fixed, because it is a label of metrics and events.
+/// Why a step is proposed. The set of values is fixed because metrics and events use them as labels.
 ///
-/// The limits act on it too. For example, the disruption budget never holds back a `Repair`.
+/// The planner's limits also depend on the reason. For example, the disruption budget never holds back
+/// a `Repair`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Reason {
-    /// The cluster is in its formation.
+    /// The cluster is being formed.
     Form,
     /// Something failed or was lost.
     Repair,
     /// A copy is missing.
     Capacity,
-    /// There are more copies than wanted.
+    /// There are more copies than desired.
     Surplus,
-    /// A member is outdated: it was made from an earlier spec.
+    /// A member is outdated: it was created from an earlier spec.
     Upgrade,
     /// A worker is draining, or a member is terminating.
     Evacuate,
@@ -38,11 +38,11 @@ pub enum Reason {
     Purge,
     /// The user requested it.
     Requested,
-    /// A setting of a running node differs from the wanted one.
+    /// A setting on a running node differs from the desired value.
     Settings,
-    /// The state of a member is published in its Pod.
+    /// A member's state is being published on its Pod.
     Report,
-    /// Data is backed up, restored or imported.
+    /// Data is being backed up, restored or imported.
     Transfer,
 }
 
@@ -65,7 +65,7 @@ impl Reason {
         Self::Transfer,
     ];
 
-    /// Returns the meaning for users, as a sentence without a full stop.
+    /// Returns a user-facing description, without a trailing period.
     pub fn words(self) -> &'static str {
         match self {
             Self::Form => "The cluster is being formed",
@@ -87,7 +87,7 @@ impl Reason {
 }
 
 impl fmt::Display for Reason {
-    /// Writes the released name of the reason, which metrics and logs use.
+    /// Writes the stable name that metrics and logs use.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             // Despite this name, it has nothing to do with `spec.balance`.
@@ -100,11 +100,11 @@ impl fmt::Display for Reason {
 /// A step with its reason.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Proposal {
-    /// The effect.
+    /// The step to execute.
     pub step: Step,
     /// Category of the reason.
     pub why: Reason,
-    /// The reason as a sentence, for logs, events and test cases.
+    /// A human-readable explanation for logs, events and test cases.
     pub note: String,
 }
 
@@ -122,7 +122,7 @@ pub enum BlockReason {
     Paused,
     /// The custom resource is being deleted.
     Deleting,
-    /// The same step failed recently. It is repeated after an increasing delay.
+    /// The same step failed recently and will be retried with backoff.
     BackingOff,
     /// The address of a member is still listed under another node id.
     AddressInUse,
@@ -130,64 +130,64 @@ pub enum BlockReason {
     NotEmpty,
     /// A Pod exists and its node is unreachable.
     Unseen,
-    /// Data does not fit into the shard, or under the memory limit, that it is to move to.
+    /// The data would not fit in the target shard or under the new memory limit.
     WouldNotFit,
-    /// The last migration of slots between two shards failed.
+    /// The last slot migration between two shards failed.
     MigrationFailed,
-    /// Migrations of slots between two shards fail again and again.
+    /// Slot migrations between two shards keep failing.
     SlotsStuck,
-    /// Full syncs of a shard fail again and again.
+    /// A shard's full syncs keep failing.
     SyncFails,
     /// Members lack a module that the data needs.
     ModuleMissing,
     /// Too few copies are in sync to remove one.
     WouldLoseCopy,
-    /// The number of shards that lack a copy or have one replaced has reached
-    /// `spec.maxDisruptedShards`.
+    /// The number of shards that are missing or replacing a copy has reached `spec.maxDisruptedShards`.
     DisruptionBudget,
     /// No worker has room for the replacement that has to exist before another member is removed.
     NoWorker,
-    /// Primaries must be spread evenly over workers or zones, and no hand-over can achieve it.
+    /// Primaries must be spread evenly over workers or zones, but no planned failover can achieve that.
     PrimariesUneven,
-    /// A member fails repeatedly right after its start.
+    /// A member keeps crashing at startup.
     CrashLoop,
-    /// A node does not support a setting or refuses its value.
+    /// A node does not support a setting or rejects its value.
     SettingRefused,
-    /// A user of the spec cannot be set: its password is missing, or a node refuses its rules.
+    /// A user in the spec cannot be applied: its password is missing, or a node rejects its rules.
     UserRefused,
     /// The passwords of running members are lost.
     CredentialsLost,
-    /// Objects with the names of this cluster's objects belong to another manager.
+    /// Another manager owns objects with names that this cluster needs.
     ForeignOperator,
-    /// An object of the cluster cannot be read.
+    /// One of the cluster's objects cannot be read.
     Unreadable,
     /// The spec is invalid, and no earlier one is stored.
     InvalidSpec,
     /// The certificate that the spec names is missing or cannot be used.
     CertificateRefused,
-    /// The cluster is open or too old for the external access of its spec.
+    /// The requested external access is rejected, because the cluster allows unauthenticated access or
+    /// its Valkey version is too old.
     ExternalRefused,
-    /// A node has no stable address that works.
+    /// A node has no working stable address.
     AddressUnusable,
     /// A slot owner is unreachable, its replicas cannot be elected, and there is no proof that it
     /// is dead.
     Unproven,
-    /// Only a user can choose between the data of a stale copy and the writes that it lacks.
+    /// A stale copy is missing writes, and the user must decide whether to accept the loss.
     StaleCopy,
     /// The data of closed shards could not be loaded.
     RestoreFailed,
 }
 
-/// An action that is necessary and blocked.
+/// A necessary action that is blocked.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Blocked {
     /// The reason as a code.
     pub code: BlockReason,
-    /// The shard concerned, if it is only one.
+    /// The affected shard, if there is exactly one.
     pub shard: Option<Shard>,
     /// What is blocked, why, and what would unblock it.
     pub message: String,
-    /// The failure of the step that is repeated later, if the code is [`BlockReason::BackingOff`].
+    /// The failure that caused the backoff, if the code is [`BlockReason::BackingOff`].
     pub failure: Option<StepFailure>,
     /// The Pod that has to stay, if the code is [`BlockReason::WouldLoseCopy`].
     pub kept_pod: Option<PodName>,
@@ -196,7 +196,7 @@ pub struct Blocked {
 }
 
 impl Blocked {
-    /// Creates one whose cause is not a failed step.
+    /// Creates a blocked action that is not caused by a step failure.
     pub fn new(code: BlockReason, shard: Option<Shard>, message: String) -> Self {
         Self { code, shard, message, failure: None, kept_pod: None, remedies: Vec::new() }
     }
@@ -223,7 +223,7 @@ pub struct StepFailure {
 }
 
 impl StepFailure {
-    /// Creates the failure of this step.
+    /// Creates a failure record for `step`.
     pub fn new(step: &Step, error: &str) -> Self {
         let is_for_address = step.is_for_address();
         Self { kind: step.kind(), activity: step.activity(), error: error.to_owned(), is_for_address }
@@ -239,67 +239,68 @@ impl fmt::Display for StepFailure {
 /// A condition that has to be met before the plan can continue.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Waiting {
-    /// The shard concerned, if it is only one.
+    /// The affected shard, if there is exactly one.
     pub shard: Option<Shard>,
-    /// The present stage of the operation.
+    /// The current stage of the operation.
     pub stage: Stage,
-    /// The condition as a sentence.
+    /// A human-readable description of the condition.
     pub message: String,
 }
 
-/// Stage of an operation, for users. Ordered as the stages follow each other.
+/// The user-facing stage of an operation. Variants are in chronological order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Stage {
-    /// All keys are deleted, as the spec requests.
+    /// All keys are being deleted, as the spec requests.
     DroppingKeys,
-    /// Pods are created, scheduled and started.
+    /// Pods are being created, scheduled and started.
     AddingPods,
-    /// Nodes join the cluster.
+    /// Nodes are joining the cluster.
     JoiningNodes,
-    /// Slots are assigned.
+    /// Slots are being assigned.
     AssigningSlots,
-    /// Replicas synchronize with their primaries.
+    /// Replicas are syncing with their primaries.
     Syncing,
-    /// Slots migrate between shards.
+    /// Slots are migrating between shards.
     MovingSlots,
     /// The nodes are converging to the same view of the cluster.
     Agreeing,
-    /// Nodes load certificates.
+    /// Nodes are loading certificates.
     LoadingCertificates,
-    /// Nodes switch between plain text and TLS.
+    /// Nodes are switching between plaintext and TLS.
     SwitchingTls,
     /// A shard has no primary and an election is running.
     Electing,
-    /// A replica takes over from a primary that will be removed.
+    /// A replica is taking over from a primary that will be removed.
     HandingOver,
-    /// Members are removed.
+    /// Members are being removed.
     RemovingPods,
-    /// Kubelets give running Pods their new resources.
+    /// Pods are being resized in place.
     ResizingPods,
-    /// Nodes change what they refer clients to: host names or addresses.
+    /// Nodes are switching between hostnames and IP addresses in their redirects.
     SwitchingEndpoints,
     /// Shards are closed to users until their data is loaded.
     Restoring,
-    /// A terminating former primary redirects its last clients. The rest of the cluster does not wait for that.
+    /// A terminating former primary is redirecting its last clients. This does not hold up the rest of
+    /// the cluster.
     Redirecting,
 }
 
-/// The plan of one pass.
+/// The plan for one reconciliation.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Plan {
     /// Steps to execute now.
     pub steps: Vec<Proposal>,
     /// Blocked actions.
     pub blocked: Vec<Blocked>,
-    /// Conditions that are waited for.
+    /// Conditions to wait for.
     pub waiting: Vec<Waiting>,
-    /// The orders for the fences of the nodes, which hold until the next plan.
+    /// What to do with each node's fence until the next plan.
     pub fences: BTreeMap<PodUid, FenceOrder>,
     /// Whether a standby leaves a forced failover to the leader for now.
     pub is_left_to_leader: bool,
-    /// Lost shards that get their slots only when the status records them as closed.
+    /// Lost shards that the status must record as closed before they get their slots back.
     pub shards_to_close: BTreeSet<Shard>,
-    /// A new state of `status.balance`. Slots follow a layout only when the status has it.
+    /// A new value for `status.balance`. Slots only move once the layout is recorded there.
     pub balance_record: Option<BalanceRecord>,
 }
 
@@ -314,8 +315,8 @@ impl Plan {
         self.blocked.push(Blocked::new(code, shard, message));
     }
 
-    /// Whether there is nothing to do and nothing to wait for. Blocked actions do not count,
-    /// because waiting does not resolve them, and neither do a backup and a fence that is opened.
+    /// Whether there is nothing to do or wait for. Blocked actions are ignored because waiting does not
+    /// resolve them. Backups, stable address steps and fence resets are ignored too.
     pub fn quiet(&self) -> bool {
         self.is_complete() && self.waiting.is_empty()
     }
@@ -358,11 +359,11 @@ impl fmt::Display for Plan {
 /// The outcome of a step.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Outcome {
-    /// The effect was accepted. The next pass observes whether it succeeded.
+    /// The request was accepted. The next reconciliation observes whether it took effect.
     Done,
-    /// A precondition of the step no longer holds, as the sentence says. Nothing was done.
+    /// A precondition no longer holds, so nothing was done. Contains the explanation.
     Stale(String),
-    /// The step was refused or its reply was lost, as the sentence says.
+    /// The request was rejected or its reply was lost. Contains the error.
     Failed(String),
 }
 
@@ -378,8 +379,8 @@ pub struct StepResult {
 /// How the API server words a rejection by a `ResourceQuota`, which has no status code of its own.
 pub const EXCEEDED_QUOTA: &str = "exceeded quota";
 
-/// Delays between repeated attempts of failed steps. Kept in memory only: losing them repeats a
-/// step earlier and has no other effect.
+/// Retry backoff for failed steps. It is kept in memory only, since losing it merely causes an earlier
+/// retry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FailureBackoff {
     failed: BTreeMap<String, Attempt>,
@@ -398,7 +399,7 @@ impl FailureBackoff {
     /// Longest delay, in milliseconds.
     const LONGEST_MS: i64 = 30_000;
 
-    /// Records a failure of the step.
+    /// Records that the step failed.
     pub fn record_failure(&mut self, step: &Step, now: Moment, error: impl Into<String>) {
         let a = self.failed.entry(step.backoff_key()).or_insert(Attempt {
             failures: 0,
@@ -410,12 +411,12 @@ impl FailureBackoff {
         a.error = error.into();
     }
 
-    /// Records a success of the step.
+    /// Resets the step's backoff.
     pub fn record_success(&mut self, step: &Step) {
         self.failed.remove(&step.backoff_key());
     }
 
-    /// Removes all records. Used after a change of the spec, which may have resolved any failure.
+    /// Resets all backoffs. Called after a spec change, which may have fixed any of the failures.
     pub fn clear(&mut self) {
         self.failed.clear();
     }
@@ -425,7 +426,7 @@ impl FailureBackoff {
         self.failed.retain(|_, attempt| !attempt.error.contains(EXCEEDED_QUOTA));
     }
 
-    /// Returns until when the step is delayed after a recent failure, and the error.
+    /// If the step is in backoff, returns its retry time and last error.
     pub fn held_back(&self, step: &Step, now: Moment) -> Option<(Moment, &str)> {
         // Computing the key of a step is expensive, and usually no step has failed.
         let a = if self.failed.is_empty() { None } else { self.failed.get(&step.backoff_key()) }?;

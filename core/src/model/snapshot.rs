@@ -1,5 +1,5 @@
-//! All observations of one pass. A value that could not be observed is marked as such; it is
-//! neither an error nor zero.
+//! Everything observed in one reconciliation. Values that could not be observed are marked as unknown
+//! rather than treated as errors or zeros.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,74 +32,75 @@ use crate::model::node::{NodeReport, Observed};
 use crate::model::pod::{Phase, Pod};
 use crate::model::worker::Worker;
 
-/// All input of the planner, grouped by its source.
+/// The planner's complete input, grouped by source.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Snapshot {
     /// Time of the pass. The clock is read only once.
     pub now: Moment,
-    /// The wanted state.
+    /// The desired state.
     pub desired: EffectiveSpec,
-    /// Revision of Pods that are created from the present spec.
+    /// The revision of Pods created from the current spec.
     pub revision: Revision,
     /// Held shards and in-place resizes.
     pub rollout: Rollout,
-    /// What the API server shows of Pods, workers and other objects.
+    /// Pods, workers and other objects from the API server.
     pub kubernetes: KubernetesState,
     /// What the Secrets contain.
     pub secrets: SecretState,
     /// What the Valkey nodes report.
     pub valkey: ValkeyState,
-    /// What earlier passes have recorded in the status. It survives a restart of the operator.
+    /// State recorded in the status, which survives operator restarts.
     pub recorded: RecordedState,
-    /// What a user requests by annotations.
+    /// User requests made through annotations.
     pub requests: UserRequests,
-    /// Observations of earlier passes; empty after a restart of the operator.
+    /// Observations from earlier reconciliations; empty after an operator restart.
     pub history: ObservationHistory,
-    /// Role of this process in the leader election at the end of the observation.
+    /// This process's leader election state at the end of the observation.
     pub leadership: LeadershipState,
-    /// Milliseconds from the last request for the Lease that the API server has answered until
-    /// `now`. For the leader that was a renewal. Negative if it was sent during the observation.
+    /// Milliseconds between the last Lease request that the API server answered (a renewal, for the
+    /// leader) and `now`. Negative if the request was sent during the observation.
     pub api_silence_ms: i64,
-    /// How many nodes of this cluster may use the lowest node timeout during formation. The
-    /// operator limits their total number.
+    /// How many of this cluster's nodes may use the minimum node timeout during formation. The operator
+    /// caps the total across all clusters.
     pub low_timeout_budget: usize,
 }
 
-/// What the API server shows of Pods, workers and other objects.
+/// Pods, workers and other objects from the API server.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct KubernetesState {
-    /// The Pods that the custom resource with this UID controls.
+    /// The member Pods that this `ValkeyCluster` controls, matched by its UID.
     pub pods: BTreeMap<PodName, Pod>,
-    /// Its Pods that are no members.
+    /// The cluster's non-member Pods, such as backup and restore Pods.
     pub transfers: Transfers,
     /// Names that other Pods already use, so that no Pod can be created with them.
     pub unavailable_pod_names: BTreeSet<PodName>,
     /// The workers of the Kubernetes cluster.
     pub workers: Arc<BTreeMap<WorkerName, Worker>>,
-    /// The Services of single nodes and for the first contact from outside. Of one that is not
-    /// listed, it is not known whether its name is free.
+    /// The per-node Services and the external bootstrap Service. If an entry is missing, it is unknown
+    /// whether that Service exists.
     pub services: BTreeMap<ServiceTarget, ServiceState>,
-    /// Objects other than Pods that are missing or differ from the wanted state.
+    /// Objects other than Pods that are missing or differ from the desired state.
     pub outdated_objects: BTreeSet<Object>,
-    /// The other manager of objects with the names of this cluster's objects, as a sentence.
-    /// Nothing is changed then.
+    /// Describes another manager that owns objects with this cluster's names. While this is set, the
+    /// operator changes nothing.
     pub conflicting_manager: Option<String>,
-    /// What could not be read in this pass.
+    /// Objects that could not be read in this pass.
     pub failed_reads: Vec<FailedRead>,
 }
 
 /// An object that could not be read.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct FailedRead {
-    /// The object and the error, as a sentence.
+    /// A message naming the object and the error.
     pub message: String,
-    /// Whether members must not be changed without it. Otherwise, only the object itself is left alone.
+    /// Whether the failure blocks all changes to members. Otherwise, only the object itself is left
+    /// alone.
     pub is_essential: bool,
 }
 
 impl KubernetesState {
-    /// Whether Kubernetes counts no member as ready although some have been: each is terminating,
-    /// has a failing container, or is on an unreachable worker.
+    /// Whether the cluster had ready members, but now has none: each is terminating, has a failing
+    /// container, or is on an unreachable worker.
     pub fn is_deserted(&self) -> bool {
         let worker_of = |p: &Pod| self.workers.get(p.worker.as_ref()?);
         let is_reachable = |p: &Pod| worker_of(p).is_none_or(|w| w.unreachable_since.is_none());
@@ -114,7 +115,7 @@ impl KubernetesState {
         self.services.get(&target)?.present()
     }
 
-    /// Returns the `resourceVersion` of such a Service.
+    /// Returns the `resourceVersion` of one of this cluster's Services.
     pub fn service_version(&self, target: ServiceTarget) -> Option<&str> {
         self.service(target)?.version.as_deref()
     }
@@ -124,7 +125,7 @@ impl KubernetesState {
         self.services.iter().filter_map(|(target, state)| Some((*target, state.present()?.route.as_ref()?)))
     }
 
-    /// Whether some Service is a stable address.
+    /// Whether any Service acts as a stable address.
     pub fn has_stable_addresses(&self) -> bool {
         self.routes().any(|(target, _)| target != ServiceTarget::Primary)
     }
@@ -134,12 +135,13 @@ impl KubernetesState {
         self.workers.values().any(|worker| worker.is_of_karpenter && worker.excluded_by.is_none())
     }
 
-    /// Returns the label `kubernetes.io/hostname` that a Pod for this worker prefers.
+    /// Returns the `kubernetes.io/hostname` value for a Pod's preferred node affinity to the chosen
+    /// worker.
     ///
-    /// With Karpenter there is none. It tries all preferences as requirements, and drops every
-    /// anti-affinity before the first node affinity (`Relax` in kubernetes-sigs/karpenter,
-    /// `scheduling/preferences.go`). A preferred worker that is full or is to be removed would
-    /// therefore let it put the copies of a shard together.
+    /// Returns `None` with Karpenter, which first treats all preferences as requirements and then
+    /// relaxes every anti-affinity before any node affinity (`Relax` in kubernetes-sigs/karpenter,
+    /// `scheduling/preferences.go`). If the preferred worker were full or about to be removed,
+    /// Karpenter could therefore co-locate a shard's copies.
     pub fn preferred_hostname(&self, chosen: &WorkerName) -> Option<String> {
         let hostname = self.workers.get(chosen).map_or(chosen.as_str(), |known| &known.hostname);
         (!self.has_karpenter()).then(|| hostname.to_owned())
@@ -155,16 +157,15 @@ pub struct SecretState {
     pub certificates: Option<Certificates>,
     /// Password hashes of the system users; `None` if the passwords are not available.
     pub system_users: Option<SystemUserHashes>,
-    /// Password hashes of each user of the spec that has passwords, or what is missing, as a
-    /// sentence.
+    /// For each user in the spec that has passwords, their hashes or a message saying what is missing.
     pub user_passwords: BTreeMap<String, Result<Vec<Digest>, String>>,
-    /// The generated Secrets by user name. One that cannot be judged in this pass is left out.
+    /// The generated Secrets by username. Secrets whose state is unknown in this pass are omitted.
     pub generated: BTreeMap<String, GeneratedSecret>,
     /// Warnings about passwords in the spec that are still usable.
     pub password_warnings: BTreeSet<Warning>,
-    /// The Secrets of `spec.backup.storage` that do not exist.
+    /// Secrets that `spec.backup.storage` references but that do not exist.
     pub missing_for_backup: BTreeSet<String>,
-    /// The resource version of the Secret with its encryption keys, if there is one.
+    /// The `resourceVersion` of the backup encryption key Secret, if any.
     pub backup_keys_version: Option<String>,
 }
 
@@ -173,32 +174,32 @@ pub struct SecretState {
 pub struct ValkeyState {
     /// Report of the node at each Pod's address.
     pub nodes: BTreeMap<PodUid, Observed<NodeReport>>,
-    /// Reports of podless nodes: nodes whose Pod object is gone, and that others still list or
-    /// whose worker has returned.
+    /// Reports from nodes whose Pod object is gone, but that peers still list or whose worker has
+    /// returned.
     pub podless_nodes: BTreeMap<NodeId, Observed<NodeReport>>,
     /// Function libraries of the slot owners.
     pub functions: Functions,
-    /// The load of the slots. It is measured only with `spec.balance`.
+    /// Per-slot load, measured only with `spec.balance`.
     pub load: LoadObservation,
-    /// The sizes of the slots. They are measured while slots may have to move.
+    /// Slot sizes, measured while slots may have to move.
     pub sizes: SizeObservation,
     /// Settings and users that were set on nodes and read back.
     pub applied: AppliedValues,
 }
 
-/// What earlier passes have recorded in the status. It survives a restart of the operator.
+/// State recorded in the status, which survives operator restarts.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct RecordedState {
     /// `status.formed`, written before the first slot is assigned. If it is set and no node owns
     /// slots, data was lost; the cluster is not new.
     pub formation_started: bool,
-    /// Whether the formation was once complete (`status.topology` is recorded). From then on the
-    /// cluster may have data.
+    /// Whether formation has ever completed (`status.topology` is recorded). From then on, the cluster
+    /// may hold data.
     pub formation_complete: bool,
     /// The shards that have slots according to `status.topology`. A shard whose owner does not
     /// reply is still included. Empty before the formation is complete.
     pub shards_with_slots: BTreeSet<Shard>,
-    /// The slots that `status.topology` lists for them.
+    /// Each shard's slots according to `status.topology`.
     pub slots: Layout,
     /// The layout that the data was last distributed for (`status.shape`); `None` before the
     /// formation is complete.
@@ -213,9 +214,9 @@ pub struct RecordedState {
     pub addresses: Option<Addresses>,
     /// The port in `status.endpoints`, which external clients were given.
     pub external_port: Option<u16>,
-    /// The wanted owners of the slots (`status.balance`).
+    /// The desired slot layout (`status.balance`).
     pub balance: Option<BalanceRecord>,
-    /// The last backup that has ended (`status.backup`).
+    /// The last finished backup (`status.backup`).
     pub backup: Option<BackupRecord>,
     /// The journal (`status.backup.continuous`).
     pub journal: JournalRecord,
@@ -227,7 +228,7 @@ pub struct RecordedState {
     pub restore: Option<RestoreRecord>,
     /// `status.rewind`, which may have been copied from another cluster. Use [`Snapshot::rewind`].
     pub rewind: Option<RewindRecord>,
-    /// Whether shards were once loaded and opened again (`status.lastRestore`).
+    /// Whether any shard has ever been restored and reopened (`status.lastRestore`).
     pub was_restored: bool,
     /// Where the data comes from (`status.lastLoss` and `status.lastRestore`).
     pub origin: Origin,
@@ -235,10 +236,10 @@ pub struct RecordedState {
     pub verification: Option<VerificationRecord>,
 }
 
-/// What a user requests by annotations.
+/// User requests made through annotations.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct UserRequests {
-    /// The hand-over that a user requests, if there is one.
+    /// The requested planned failover, if any.
     pub hand_over: Option<HandOverRequest>,
     /// Nodes that a user has declared dead.
     pub declared_dead: BTreeSet<NodeId>,
@@ -257,7 +258,7 @@ pub struct UserRequests {
 }
 
 impl Snapshot {
-    /// Returns the last rewind of this very cluster.
+    /// Returns the last rewind, ignoring a record that was copied from another cluster.
     pub fn rewind(&self) -> Option<&RewindRecord> {
         self.recorded.rewind.as_ref().filter(|record| record.request.uid == self.desired.key.uid)
     }
@@ -267,25 +268,26 @@ impl Snapshot {
         self.rewind().is_some_and(|record| record.phase == RewindPhase::Loading)
     }
 
-    /// Whether a rewind keeps clients away from all keys.
+    /// Whether a rewind has closed the whole cluster to clients.
     pub fn is_closed_for_rewind(&self) -> bool {
         self.rewind()
             .is_some_and(|record| matches!(record.phase, RewindPhase::Closing(_) | RewindPhase::Loading))
     }
 
-    /// Returns the time of a rewind whose data has no backup yet. The newest backup still leads to the discarded writes.
+    /// Returns the rewind's target time if no backup has been taken since. Until then, restoring to the
+    /// latest point would bring back the discarded writes.
     pub fn rewind_without_backup(&self) -> Option<Moment> {
         self.rewind()?.refill_to
     }
 
-    /// Whether this process has reached the API server at this time or later. A cut that began
-    /// earlier has then left it on the side of Kubernetes.
+    /// Whether this process has reached the API server at or after `time`. If so, it is on the API
+    /// server's side of any partition that began earlier.
     pub fn has_reached_api_since(&self, time: Moment) -> bool {
         self.api_silence_ms <= self.now.since(time)
     }
 
-    /// Whether the host of this Pod acknowledges nothing. A spec that gives the pings back to Valkey
-    /// asks that this be ignored, so that only the node timeout counts.
+    /// Whether this Pod's host has stopped acknowledging TCP packets. Setting the ping interval to 0
+    /// (Valkey's default) in the spec disables this signal, so that only the node timeout counts.
     pub fn is_unacknowledged(&self, pod: &Pod) -> bool {
         self.history.unacknowledged.contains(&pod.uid)
             && self.desired.config.get(PING_INTERVAL).is_none_or(|ms| ms != "0")
@@ -305,8 +307,8 @@ impl Snapshot {
         desired
     }
 
-    /// Whether the Pod must be replaced: it was made from an earlier spec and cannot be resized to match, or
-    /// by an earlier release without a hostname that the spec needs.
+    /// Whether the Pod must be replaced, because it comes from an earlier spec and cannot be resized to
+    /// match, or because an earlier release created it without the hostname that the spec needs.
     pub fn is_outdated(&self, pod: &Pod) -> bool {
         let differs = match self.rollout.resizes.get(&pod.uid) {
             Some(resize) => matches!(resize, Resize::Failed(_)),
@@ -325,12 +327,12 @@ impl Snapshot {
         self.secrets.certificates.as_ref()?.expires.filter(|at| *at < self.now)
     }
 
-    /// Whether a Pod that was made from the present spec is in service.
+    /// Whether any Pod created from the current spec is in service.
     pub fn is_revision_in_service(&self) -> bool {
         self.has_pod_in_service(&self.revision)
     }
 
-    /// Returns how much of the present Pod template is known to work.
+    /// Returns how much of the current Pod template is known to work.
     pub fn proven_template(&self) -> Proven {
         if self.is_revision_in_service() {
             Proven::All
@@ -345,7 +347,7 @@ impl Snapshot {
         self.kubernetes.pods.values().any(|pod| pod.revision == *revision && pod.gate == Some(true))
     }
 
-    /// Returns where the nodes run that announce stable addresses.
+    /// Returns the Pod IPs of the nodes that announce stable addresses.
     pub fn pod_addresses(&self) -> PodAddresses {
         self.history.clients.pod_addresses.with_holders(self.kubernetes.routes().map(|(_, route)| route))
     }

@@ -1,10 +1,10 @@
-//! Errors of the communication with a node, in categories that do not depend on the client library.
+//! Errors from communicating with a node, categorized independently of the client library.
 
 use std::io::{self, ErrorKind};
 
 use crate::model::ProbeFailure;
 
-/// Why a command has no reply, or a negative one.
+/// Why a command failed or received no reply.
 ///
 /// After `Timeout` and `Reset` the command may have been executed. The connection is then closed
 /// and the state of the node read again; the command is never repeated blindly.
@@ -13,14 +13,14 @@ pub enum ValkeyError {
     /// No process listens at the address.
     #[error("connection refused")]
     Refused,
-    /// There is no route to the address, or its host acknowledges nothing: its worker is gone or
-    /// cut off.
+    /// There is no route to the address, or the host does not acknowledge TCP packets. The worker is
+    /// down or partitioned.
     #[error("address unreachable")]
     Unreachable,
     /// The other end has closed the connection.
     #[error("connection closed")]
     Reset,
-    /// There was no reply in time.
+    /// The request timed out.
     #[error("request timed out")]
     Timeout,
     /// The node does not accept the user or its password (`WRONGPASS`, `NOAUTH`), or the client certificate.
@@ -29,25 +29,25 @@ pub enum ValkeyError {
     /// `NOPERM`: the user lacks the permission.
     #[error("permission denied: {}", shortened_message(.0))]
     Denied(String),
-    /// `LOADING`: the node loads a dataset.
+    /// `LOADING`: the node is loading a dataset.
     #[error("the node is loading its dataset")]
     Loading,
-    /// `BUSY`: a script or function blocks the node.
+    /// `BUSY`: a script or function is blocking the node.
     #[error("the node is busy with a script")]
     Busy,
-    /// Any other refusal, in the words of the node.
+    /// Any other error reply, verbatim.
     #[error("the node returned an error: {}", shortened_message(.0))]
     Server(String),
-    /// The reply does not match the documentation of the command.
+    /// The reply does not have the command's documented format.
     #[error("unexpected response: {}", shortened_message(.0))]
     Protocol(String),
 }
 
-/// Longest part of a node's message that is shown, in characters. Logs, events and conditions must
-/// not grow with what a node sends.
+/// The maximum displayed length of a node's message, in characters. This bounds the size of logs,
+/// events and conditions.
 const SHOWN: usize = 300;
 
-/// Returns the beginning of a node's message as one line.
+/// Truncates a node's message and flattens it to one line.
 fn shortened_message(text: &str) -> String {
     text.chars().take(SHOWN).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
@@ -93,18 +93,17 @@ impl ValkeyError {
         }
     }
 
-    /// Whether the node does not list the id in the command (`CLUSTER REPLICATE`,
-    /// `CLUSTER FORGET`).
+    /// Whether the node does not know the node ID passed to `CLUSTER REPLICATE` or `CLUSTER FORGET`.
     pub fn is_unknown_node(&self) -> bool {
         matches!(self, Self::Server(text) if text.contains("Unknown node"))
     }
 
-    /// Whether the node is older than the command or setting.
+    /// Whether the node's Valkey version does not support the command.
     pub fn is_unknown_command(&self) -> bool {
         matches!(self, Self::Server(text) if text.contains("unknown subcommand") || text.contains("unknown command"))
     }
 
-    /// Whether the connection is unusable; a new one may work.
+    /// Whether the connection is unusable, so that reconnecting may help.
     pub fn is_connection(&self) -> bool {
         matches!(self, Self::Refused | Self::Unreachable | Self::Reset | Self::Timeout | Self::Auth(_))
     }
@@ -114,7 +113,7 @@ impl ValkeyError {
         !matches!(self, Self::Refused | Self::Unreachable | Self::Timeout)
     }
 
-    /// Returns why a probe of a node with this error has failed.
+    /// Classifies the error as a probe failure.
     pub fn probe_failure(&self) -> ProbeFailure {
         match self {
             Self::Refused => ProbeFailure::Refused,
@@ -134,7 +133,7 @@ impl ValkeyError {
 mod tests {
     use super::*;
 
-    /// The texts are those of Valkey 8.0.1, 8.1.1 and 9.1.2.
+    /// The error messages were captured from Valkey 8.0.1, 8.1.1 and 9.1.2.
     #[test]
     fn answers_fall_into_their_categories() {
         let cases = [

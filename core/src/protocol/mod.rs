@@ -1,5 +1,5 @@
-//! Parses replies. Pure, never panics. Unknown parts are ignored, but malformed ones are an error:
-//! a line that is left out would look like a node that does not exist.
+//! Pure parsers for Valkey replies, which never panic. Unknown parts are ignored, but malformed parts
+//! are errors, because a skipped line would look like a missing node.
 
 mod acl;
 pub mod client_list;
@@ -31,7 +31,7 @@ pub use slot_stats::{SLOT_STATS, parse_owned_slots, parse_slot_stats};
 
 #[cfg(test)]
 pub(crate) mod testdata {
-    //! Recorded replies of real servers; `testdata/README.md` describes how they were made.
+    //! Replies recorded from real servers, as described in `testdata/README.md`.
 
     /// The Valkey versions of the recorded replies.
     pub(crate) const LINES: [&str; 3] = ["8.0", "8.1", "9.1"];

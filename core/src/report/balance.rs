@@ -1,5 +1,5 @@
-//! Balancing by load in the status and in events. No message of a condition has a measured figure,
-//! so that a settled cluster causes no writes.
+//! Status and events for load-based rebalancing. Condition messages never contain measurements, so a
+//! stable cluster causes no status updates.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
@@ -21,11 +21,12 @@ use crate::plan::analysis::shards::balance_record;
 use crate::plan::analysis::slot_ownership::has_even_numbers;
 use crate::plan::analysis::statistics::why_not_measurable;
 
-/// The least load of a shard that is still named, in percent of that of the busiest one.
+/// A shard stays in the condition message while it has at least this percentage of the busiest shard's
+/// load.
 const SIMILAR_PERCENT: u64 = 80;
 
-/// Returns `status.balance` after this pass. After `spec.balance` is removed, it stays until the
-/// numbers of slots are even, so that a restarted operator knows why slots are to move.
+/// Returns `status.balance` after this pass. If `spec.balance` is removed, the record is kept until
+/// slots are evenly spread again, so that a restarted operator knows why they need to move.
 pub(super) fn balance_status(health: &Health<'_, '_>) -> Option<BalanceStatus> {
     let former = || health.view.snapshot.recorded.balance.as_ref().filter(|_| !has_even_numbers(health.view));
     let record = newest_record(health).or_else(former)?;
@@ -44,7 +45,7 @@ fn newest_record<'h>(health: &'h Health<'_, '_>) -> Option<&'h BalanceRecord> {
     health.plan.balance_record.as_ref().or(balance_record(health.view))
 }
 
-/// Reads `status.balance` back; `None` if its layout does not give each slot one owner.
+/// Parses `status.balance`; `None` unless its layout gives each slot exactly one owner.
 pub(super) fn recorded_balance(status: &BalanceStatus) -> Option<BalanceRecord> {
     let shards = (0..=u16::MAX).map(Shard).zip(&status.layout);
     let layout: Option<Layout> = shards.map(|(shard, text)| Some((shard, text.parse().ok()?))).collect();
@@ -124,7 +125,8 @@ pub(super) fn unbalanced(
     Some(Unbalanced { reason: reason.to_owned(), message: excess + &rest, shard: Some(shard.0.into()), slot })
 }
 
-/// Returns the remedy to report. One that needs a user stays until a round would clearly help.
+/// Returns the remedy to report. A remedy that requires user action is kept until rebalancing would
+/// clearly help.
 fn lasting_remedy(facts: &LoadFacts, found: BalanceRemedy, before: Option<&Condition>) -> BalanceRemedy {
     let reported = match before.map(|c| c.reason.as_str()) {
         Some(condition_reason::HOT_SLOT) => BalanceRemedy::HotSlot,
@@ -159,7 +161,7 @@ fn next_round_text(health: &Health<'_, '_>, facts: &LoadFacts) -> String {
     }
 }
 
-/// Returns the slots of a shard with at least half the load of its hottest one, that one first.
+/// Returns a shard's slots that have at least half the load of its hottest slot, hottest first.
 fn hottest_slots(facts: &LoadFacts, shard: Shard) -> Vec<u16> {
     let ranked = facts.owners.get(&shard).map(|slots| facts.load.weights.ranked(slots)).unwrap_or_default();
     let least = ranked.first().map_or(0, |(_, weight)| weight / 2);
@@ -170,7 +172,7 @@ fn condition_of(status: &ValkeyClusterStatus) -> Option<&Condition> {
     status.conditions.iter().find(|c| c.type_ == StatusReason::Unbalanced.as_str())
 }
 
-/// Returns the event for a round that starts, ends, or is only proposed.
+/// Returns the event for a rebalancing round that has started, completed or been proposed.
 pub(super) fn round_event(
     health: &Health<'_, '_>,
     status: &ValkeyClusterStatus,

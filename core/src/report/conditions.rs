@@ -1,4 +1,4 @@
-//! Conditions and summary of the status, in the words of the status reference.
+//! Builds the status conditions and summary, as documented in the status reference.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
@@ -21,7 +21,7 @@ use crate::model::{BlockReason, Moment, SLOTS, Stage};
 use crate::plan::analysis::users;
 use crate::report::problems::is_healthy;
 
-/// Condition without its times.
+/// A condition without its transition time and observed generation.
 struct ConditionDraft {
     type_: String,
     status: &'static str,
@@ -39,8 +39,9 @@ fn draft_condition(
     ConditionDraft { type_: type_.to_owned(), status, reason: reason.into(), message: message.into() }
 }
 
-/// Returns all conditions of the pass. Those besides Ready, Progressing, `ClusterFormed`,
-/// `SlotsAssigned`, `UsersReady`, `BackupReady` and `ContinuousBackupReady` exist only while they are true.
+/// Returns all conditions for this pass. Except for `Ready`, `Progressing`, `ClusterFormed`,
+/// `SlotsAssigned`, `UsersReady`, `BackupReady` and `ContinuousBackupReady`, conditions are only
+/// present while they are true.
 pub(super) fn all_conditions(
     health: &Health<'_, '_>,
     backup: Option<&BackupStatus>,
@@ -84,8 +85,7 @@ pub(super) fn all_conditions(
     all.into_iter().map(|v| with_times(v, s.desired.generation, s.now, previous)).collect()
 }
 
-/// Returns the conditions for a spec that cannot be planned for. All other conditions of the
-/// cluster stay.
+/// Returns the conditions for an invalid spec. Unrelated conditions are carried over.
 pub(super) fn invalid_spec_conditions(
     sentence: &str,
     generation: i64,
@@ -103,17 +103,17 @@ fn stalled_conditions(sentence: &str) -> [ConditionDraft; 3] {
         .map(|(type_, status)| draft_condition(type_, status, StatusReason::InvalidSpec.as_str(), sentence))
 }
 
-/// Whether the condition says how far the spec has been carried out.
+/// Whether the condition tracks progress in applying the spec.
 fn is_about_spec(type_: &str) -> bool {
     [condition_type::READY, condition_type::PROGRESSING, condition_type::RECONCILING, condition_type::STALLED]
         .contains(&type_)
 }
 
-/// Returns state, reason and message. The state is Ready while the condition Ready is true; a
-/// problem of such a cluster is then the reason.
+/// Returns the top-level state, reason and message. The state is Ready whenever the `Ready` condition
+/// is true, and any remaining problem then appears as the reason.
 ///
-/// The message always contains that a cluster is paused. Otherwise users would wait for a repair
-/// that does not come.
+/// If the cluster is paused, the message always says so. Otherwise users would wait for a repair that
+/// never comes.
 pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition]) -> (State, String, String) {
     let find = |type_: &str| conditions.iter().find(|c| c.type_ == type_);
     let holds = |type_: &str| find(type_).filter(|c| c.status == "True");
@@ -249,7 +249,7 @@ fn capitalize_first(text: &str) -> String {
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }
 
-/// How many problems the condition `Degraded` names.
+/// Maximum number of problems in the `Degraded` message.
 const NAMED_PROBLEMS: usize = 3;
 
 /// Returns the problems that the `Degraded` condition lists, worst first.
@@ -310,7 +310,7 @@ fn slots_condition(health: &Health<'_, '_>) -> ConditionDraft {
     )
 }
 
-/// Returns the condition of the users, if the spec has any.
+/// Returns the `UsersReady` condition, if the spec has any users.
 fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let wanted = health.view.snapshot.desired.users.len();
     let state = (wanted > 0).then(|| users::users_state(health.view))?;
@@ -337,8 +337,8 @@ fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     }
 }
 
-/// Returns the conditions of a paused cluster. The valkey-io operator has the second one, for its
-/// annotation.
+/// Returns the conditions for a paused cluster. `ReconciliationPaused` matches what the valkey-io
+/// operator sets for its pause annotation.
 fn paused_conditions(health: &Health<'_, '_>) -> impl Iterator<Item = ConditionDraft> {
     let desired = &health.view.snapshot.desired;
     let message = format!("{}: the operator is only observing the cluster", desired.pause_message());
@@ -351,8 +351,8 @@ fn paused_conditions(health: &Health<'_, '_>) -> impl Iterator<Item = ConditionD
     all.into_iter().filter(|(.., holds)| *holds).map(draft)
 }
 
-/// Returns the condition of an upgrade: Pods of an earlier spec are being updated. Its reason is
-/// that of the valkey-io operator; the reasons of Progressing name the present stage.
+/// Returns the `Reconciling` condition while outdated Pods are being updated. Its reason matches the
+/// valkey-io operator's; `Progressing` shows the current stage.
 fn upgrade_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let desired = &health.view.snapshot.desired;
     let (outdated, all) = (health.outdated, desired.members());
@@ -364,7 +364,8 @@ fn upgrade_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     })
 }
 
-/// Adds the times. The time of the last transition stays while the status stays.
+/// Adds the observed generation and `lastTransitionTime`, which only changes when the condition's
+/// status does.
 fn with_times(
     v: ConditionDraft,
     generation: i64,

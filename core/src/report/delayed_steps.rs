@@ -1,7 +1,7 @@
-//! Steps that are not done yet: what the plan waits for, and what it refuses.
+//! Builds `status.waiting` and `status.refused`, which list the steps that have not run yet.
 //!
-//! The texts contain no seconds and no number of slots. These change from pass to pass, and the
-//! status would be written each time.
+//! Messages omit durations and slot counts, which change on every pass and would cause constant status
+//! updates.
 
 use super::failed_steps::just_failed;
 use super::health::Health;
@@ -14,14 +14,14 @@ use crate::model::{BlockReason, Blocked, Plan, Shard, Stage, StepFailure, Waitin
 /// Maximum number of entries in each of the two lists.
 const SHOWN: usize = 8;
 
-/// Returns what the plan waits for, in the order in which it continues.
+/// Returns what the plan is waiting for, in execution order.
 pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
     let mut all: Vec<&Waiting> = plan.waiting.iter().collect();
     all.sort_by_key(|w| (w.stage != Stage::Electing, w.stage));
     let mut out: Vec<DelayedStep> = Vec::new();
     for w in all {
         let message = match (w.stage, w.shard) {
-            // The operation has the number of slots.
+            // The slot count is in `status.operation` instead.
             (Stage::MovingSlots, None) => "Slots are moving between shards".to_owned(),
             _ => w.message.clone(),
         };
@@ -33,8 +33,8 @@ pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
     out
 }
 
-/// Returns the refused steps, those first that need a user. A step that has just failed is one of
-/// them: the next pass delays it, and the list stays the same.
+/// Returns the refused steps, starting with those that need user action. Includes steps that just
+/// failed, so that the list does not change when the next pass backs off from them.
 ///
 /// Also returns the fixes that these entries suggest.
 pub(super) fn refused_steps(health: &Health<'_, '_>) -> (Vec<DelayedStep>, Vec<Remedy>) {

@@ -1,4 +1,4 @@
-//! Collects the events of a pass, and derives those that report a change of the status.
+//! Collects the events for a reconciliation pass, including those derived from status changes.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::api::{Severity, StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
 use crate::model::{PodName, Snapshot, StepResult};
 
-/// Returns the events of a pass, in the order in which things happened.
+/// Returns this pass's events in chronological order.
 pub(super) fn pass_events(
     health: &Health<'_, '_>,
     status: &ValkeyClusterStatus,
@@ -44,14 +44,14 @@ pub(super) fn pass_events(
     let transfers =
         backup::backup_events(s, done, status).into_iter().chain(restore::opening_event(status, previous));
     all.extend(transfers.map(|event| (event, None)));
-    // The first failure of a step is also a change of the status, with the same words.
+    // Deduplicate: a step's first failure also changes the status, which yields an identical event.
     let mut said = BTreeSet::new();
     all.retain(|(event, _)| said.insert((event.reason.clone(), event.note.clone())));
     let known = |name: PodName| s.kubernetes.pods.get(&name).map(|pod| (name, pod.uid.clone()));
     all.into_iter().map(|(note, pod)| EventNote { pod: pod.and_then(known), ..note }).collect()
 }
 
-/// Returns an event for each shard that has another primary than before.
+/// Returns an event for each shard whose primary has changed.
 fn failover_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
     let before = previous.map(|p| p.topology.as_slice()).unwrap_or_default();
     let changed = status.topology.iter().filter_map(|now| {
@@ -65,7 +65,7 @@ fn failover_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyCluster
     changed.collect()
 }
 
-/// Returns an event for a new state of the hand-over that a user requested.
+/// Returns an event when a user-requested failover completes or is rejected.
 fn hand_over_request_event(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
@@ -82,8 +82,8 @@ fn hand_over_request_event(
     }
 }
 
-/// Returns an event for a new state of each node that a user declared dead. An unknown id needs
-/// none: the node is already forgotten, which has an event of its own.
+/// Returns an event when a user's declaration that a node is dead is accepted or rejected. Unknown IDs
+/// are skipped, because forgetting the node already emitted an event.
 fn declared_dead_events(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
@@ -101,8 +101,7 @@ fn declared_dead_events(
     })
 }
 
-/// Whether the previous pass found no primary, and one of the replicas that it found is now the
-/// primary.
+/// Whether `pod` was a replica in the previous pass, while its shard had no primary.
 fn led_by_a_former_replica(last: &crate::api::ShardTopology, pod: &str) -> bool {
     last.primary.is_none() && last.replicas.iter().any(|r| r.pod == pod)
 }
@@ -121,7 +120,7 @@ fn transition_events(
         all.push(warning_event(&degraded.reason.as_str().into(), degraded.message.clone()));
     }
     if let Some(note) = refused_users(status, before) {
-        // Do not repeat what the event of the worst problem already contains.
+        // Skip this if the `Degraded` event already contains the message.
         let is_repeated = all.iter().any(|(e, _)| e.reason == StatusReason::UserRefused.as_str())
             && listed_problems(health).iter().any(|problem| problem.message == note);
         all.extend((!is_repeated).then(|| warning_event(&StatusReason::UserRefused, note)));
@@ -145,7 +144,7 @@ fn transition_events(
     all
 }
 
-/// Whether the condition is new, or has another status or reason than before.
+/// Whether the condition is new, or its status or reason has changed.
 fn has_changed(now: &Condition, before: &[Condition]) -> bool {
     find_condition(before, &now.type_)
         .is_none_or(|last| last.status != now.status || last.reason != now.reason)
@@ -190,8 +189,8 @@ fn has_new_fault(status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -
         && !is_identical(StatusReason::KnownFault.as_str(), status, previous)
 }
 
-/// Returns the message about users of the spec that cannot be set, if it is new. It does not depend
-/// on worse problems of the cluster.
+/// Returns the message about users that cannot be applied, if it has changed. It is reported even if
+/// the cluster has more severe problems.
 fn refused_users(status: &ValkeyClusterStatus, before: &[Condition]) -> Option<String> {
     let refused = |all| {
         find_condition(all, condition_type::USERS_READY)

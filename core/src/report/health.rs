@@ -19,27 +19,27 @@ pub(super) struct Health<'v, 'a> {
     pub(super) plan: &'v Plan,
     /// The steps of this pass with their outcomes.
     pub(super) done: &'v [StepResult],
-    /// Wanted shards with a primary and every wanted replica in sync.
+    /// Desired shards with a primary and all desired replicas in sync.
     pub(super) ready: Vec<Shard>,
-    /// Wanted shards whose primary replies, but with too few replicas in sync.
+    /// Desired shards with a responsive primary but too few in-sync replicas.
     pub(super) short_of_replicas: Vec<Shard>,
-    /// Wanted shards without a primary that replies.
+    /// Desired shards without a responsive primary.
     pub(super) without_primary: Vec<Shard>,
-    /// Wanted shards that have no slots yet.
+    /// Desired shards that have no slots yet.
     pub(super) without_slots: Vec<Shard>,
-    /// Number of shards that own slots, wanted or not.
+    /// Number of shards that own slots, including shards that are being removed.
     pub(super) serving_shards: usize,
-    /// Number of slots with a known owner, by its own report or by the lists of other nodes.
+    /// Number of slots with a known owner, as reported by the owner itself or by its peers.
     pub(super) known_slots: u16,
-    /// Whether every slot has exactly one owner that replies.
+    /// Whether every slot has exactly one responsive owner.
     pub(super) owned_once: bool,
-    /// Whether every node that replies knows every other and reports the cluster as ok.
+    /// Whether all responsive nodes know each other and report `cluster_state:ok`.
     pub(super) complete: bool,
-    /// Number of Pods of an earlier revision.
+    /// Number of Pods that run an outdated revision or are being resized.
     pub(super) outdated: usize,
     /// The measured load.
     pub(super) load: Option<LoadFacts>,
-    /// Problems that users should know about, the worst first.
+    /// Problems that users should know about, most severe first.
     pub(super) problems: Vec<Problem>,
     /// Warnings about known Valkey bugs.
     pub(super) known_faults: Vec<Warning>,
@@ -78,12 +78,13 @@ impl<'v, 'a> Health<'v, 'a> {
         }
     }
 
-    /// Whether the formation was once complete, so that what is missing now was lost.
+    /// Whether formation has ever completed. If so, anything missing was lost rather than not yet
+    /// created.
     pub(super) fn was_formed(&self) -> bool {
         self.view.snapshot.recorded.formation_complete || self.complete
     }
 
-    /// Whether a round of `spec.balance` begins, runs or ends in this pass.
+    /// Whether a rebalancing round starts, continues or ends in this pass.
     pub(super) fn is_in_round(&self) -> bool {
         let mut records = self.plan.balance_record.iter().chain(shards::balance_record(self.view));
         records.any(BalanceRecord::is_running_round)
@@ -91,7 +92,7 @@ impl<'v, 'a> Health<'v, 'a> {
             && !awaits_layout(self.view)
     }
 
-    /// Returns what the plan waits for first. A shard without a primary comes before all else.
+    /// Returns the plan's earliest unfinished wait. Elections take priority.
     pub(super) fn first_wait(&self) -> Option<&'v Waiting> {
         self.plan.unfinished_waits().min_by_key(|w| (w.stage != Stage::Electing, w.stage))
     }
@@ -105,9 +106,10 @@ impl<'v, 'a> Health<'v, 'a> {
             *members.entry(self.member_state(&user_rules, member).to_owned()).or_default() += 1;
         }
         let lost = self.without_primary.iter().filter(|shard| !is_busy_for_a_moment(self.view, **shard));
-        // Until the cluster is formed, its shards have had no primary that could be lost.
+        // A shard cannot lose its primary before the cluster has formed.
         let lost = if self.view.snapshot.recorded.formation_complete { lost.count() } else { 0 };
-        // The members of a deleted cluster end on purpose, which must not raise an alert.
+        // Members are expected to terminate while a cluster is being deleted, so that must not raise an
+        // alert.
         let (short, lost) =
             if self.view.snapshot.desired.deleting { (0, 0) } else { (self.short_of_replicas.len(), lost) };
         let shards = [("ready", self.ready.len()), ("short", short), ("lost", lost)];

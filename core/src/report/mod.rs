@@ -1,8 +1,8 @@
-//! Report of a pass: status, events and gauges. Pure: no client, and the only clock is that of the
-//! snapshot.
+//! Builds the status, events and gauges for a reconciliation pass. Does no I/O, and takes the time from
+//! the snapshot.
 //!
-//! The report is derived from the observed facts and the plan, never from a stored phase. Texts
-//! change only when facts do, so that a settled cluster causes no writes.
+//! The report is derived from the observed state and the plan, never from a stored phase. Messages only
+//! change when the state does, so a stable cluster causes no status updates.
 
 mod backup;
 mod backup_notices;
@@ -61,8 +61,8 @@ pub use recorded::{hand_over_request, recorded_state};
 pub use refused_writes::reason_of_error_reply;
 pub use scheduler_messages::explain_unscheduled_transfer;
 
-/// Returns the report of a pass. `previous` is the last written status: it contains the times of
-/// unchanged conditions, and `status.formed`.
+/// Builds the report for a pass. `previous` is the last written status, which supplies values such as
+/// condition transition times and `status.formed`.
 pub fn report(
     snapshot: &Snapshot,
     plan: &Plan,
@@ -116,7 +116,7 @@ pub fn report(
         waiting: delayed_steps::waiting_steps(plan),
         refused,
         last_loss: losses::last_loss(last_loss, &losses, newest_backup, snapshot.now),
-        // Only its own step writes this field.
+        // Only the `RecordInSync` step changes this field.
         in_sync: previous.map(|previous| previous.in_sync.clone()).unwrap_or_default(),
         balance: balance::balance_status(&health),
         backup,
@@ -148,9 +148,8 @@ pub fn report(
     Report { status, events, gauges, unwanted_losses, load: health.load, problems, refusal_remedies }
 }
 
-/// Whether the status of a pass with these results may be written. After a failed purge it is not
-/// known whether its record was written. The next pass reads it, and this status would overwrite
-/// it.
+/// Whether it is safe to write the status after these steps. A failed purge may or may not have written
+/// its record, which the next pass needs to read and this status would overwrite.
 pub fn can_write_status(done: &[StepResult]) -> bool {
     !done.iter().any(|result| {
         matches!(
@@ -160,8 +159,8 @@ pub fn can_write_status(done: &[StepResult]) -> bool {
     })
 }
 
-/// Returns what external clients are given. It stays while members come and go, and while a
-/// change of the spec is not complete.
+/// Returns the endpoints for external clients. Keeps the previous value while members are being
+/// replaced or a spec change is in progress.
 fn external_endpoints(view: &ClusterView<'_>, previous: Option<&ValkeyClusterStatus>) -> Vec<String> {
     let kept = previous.filter(|_| view.snapshot.desired.access.external.is_some());
     match endpoints::first_contact(view) {
@@ -170,7 +169,7 @@ fn external_endpoints(view: &ClusterView<'_>, previous: Option<&ValkeyClusterSta
     }
 }
 
-/// Returns the state of the hand-over that a user requests, if there is one.
+/// Returns the state of the user-requested failover, if any.
 fn hand_over_status(view: &ClusterView<'_>) -> Option<HandOver> {
     let request = view.snapshot.requests.hand_over.as_ref()?;
     let from = request.from.clone();
@@ -186,7 +185,7 @@ fn hand_over_status(view: &ClusterView<'_>) -> Option<HandOver> {
     Some(HandOver { request: request.wanted.clone(), state, from: from.map(|f| f.to_string()), message })
 }
 
-/// Returns the state of each node that a user declares dead.
+/// Returns the state of each node that a user has declared dead.
 fn declared_dead_nodes(view: &ClusterView<'_>) -> Vec<GoneNode> {
     let nodes = declared_dead::death_confirmations(view).map(|(id, verdict)| {
         let (state, message) = match verdict {
@@ -202,8 +201,8 @@ fn declared_dead_nodes(view: &ClusterView<'_>) -> Vec<GoneNode> {
     nodes.collect()
 }
 
-/// Returns the status of an invalid spec without a fallback. `sentence` describes what to change.
-/// All other facts of the previous status stay.
+/// Returns the status for an invalid spec when there is no last working spec to fall back on.
+/// `sentence` explains the fix. Unrelated status fields are carried over.
 pub fn invalid_spec_status(cr: &ValkeyCluster, sentence: &str, now: Moment) -> ValkeyClusterStatus {
     let previous = cr.status.as_ref();
     let generation = cr.metadata.generation.unwrap_or_default();
@@ -220,7 +219,7 @@ pub fn invalid_spec_status(cr: &ValkeyCluster, sentence: &str, now: Moment) -> V
     }
 }
 
-/// Returns the new data layout if this pass has dropped the keys.
+/// Returns the new data layout if this pass purged the keys.
 fn purged_layout(done: &[StepResult]) -> Option<DataLayout> {
     let steps = done.iter().filter(|d| d.outcome == Outcome::Done).map(|d| &d.proposal.step);
     steps

@@ -1,5 +1,4 @@
-//! Conditions for facts that users should know but that block nothing. Each exists only while it is
-//! true.
+//! Notices: informational conditions that do not block anything. Each is only present while it is true.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +19,7 @@ use crate::plan::analysis::forks;
 use crate::plan::analysis::shard_memory::{overfull_member, smallest_limit};
 use crate::view::ClusterView;
 
-/// Returns all current notices. The reason of each is also the type of its condition.
+/// Returns all current notices. Each notice's reason is also its condition type.
 pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = Problem> {
     let v = health.view;
     let faults: Vec<&str> = health.known_faults.iter().map(|fault| fault.message.as_str()).collect();
@@ -49,8 +48,8 @@ pub(super) fn known_faults(health: &Health<'_, '_>) -> Vec<Warning> {
     faults
 }
 
-/// Returns a message if primaries have a library in different states and it is not clear which one
-/// is newer.
+/// Returns a message if primaries have different versions of a function library, and it is unclear
+/// which is newest.
 fn functions_differ(v: &ClusterView<'_>) -> Option<String> {
     let functions = &v.snapshot.valkey.functions;
     let unclear = functions.differing().filter(|(_, newest)| functions.settled && *newest == Newest::Unclear);
@@ -85,7 +84,7 @@ fn replica_too_small(v: &ClusterView<'_>) -> Option<String> {
     None
 }
 
-/// Returns a message if values of `spec.config` let a node use more than its memory limit.
+/// Returns a message if `spec.config` allows a node to exceed its memory limit.
 fn memory_overcommitted(v: &ClusterView<'_>) -> Option<String> {
     let budgets = v.all_members().filter_map(|m| forks::member_budget(m, &v.snapshot.desired));
     let budget =
@@ -101,8 +100,8 @@ fn memory_overcommitted(v: &ClusterView<'_>) -> Option<String> {
     ))
 }
 
-/// Returns a message if a terminating Pod would end before its replacement has the data. The time
-/// is rounded up to a power of two, so that the message seldom changes.
+/// Returns a message if a terminating Pod would be killed before its replacement has synced. The
+/// estimate is rounded up to a power of two to keep the message stable.
 fn grace_period_too_short(v: &ClusterView<'_>) -> Option<String> {
     let seconds = forks::sync_beyond_grace_s(v)?.checked_next_power_of_two()?;
     Some(format!(
@@ -113,7 +112,7 @@ fn grace_period_too_short(v: &ClusterView<'_>) -> Option<String> {
     ))
 }
 
-/// Returns a message while guards delay writers.
+/// Returns a message while fork guards are throttling writes.
 fn writes_slowed(v: &ClusterView<'_>) -> Option<String> {
     let slowed: BTreeSet<_> =
         v.snapshot.history.guards.values().filter(|g| g.slows_writers).map(|g| g.shard).collect();

@@ -1,5 +1,5 @@
-//! Problems that users should know about: lost primaries, refusals that do not end by themselves,
-//! Pods that do not start.
+//! Problems that users should know about: lost primaries, persistently blocked steps, and Pods that do
+//! not start.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,20 +21,20 @@ use crate::report::types::{Problem, short_list};
 use crate::resources::needs;
 use crate::view::{ClusterView, Member};
 
-/// A Pod that has not started after this time is reported, even if Kubernetes gives no reason. In
-/// milliseconds.
+/// Grace period before reporting an unhealthy node or a Pod that has not started, even if Kubernetes
+/// gives no reason, in milliseconds.
 const PATIENCE_MS: i64 = 10_000;
 
-/// How long a replica of an older version may take to get in sync before it is reported, in
-/// milliseconds.
+/// How long a replica that runs an older version than its primary may take to sync before it is
+/// reported, in milliseconds.
 const SYNC_PATIENCE_MS: i64 = 20_000;
 
-/// How long a slot of a round may have no owner in the reports of the nodes, in milliseconds.
+/// How long a slot may appear unowned during a rebalancing round, in milliseconds.
 const UNOWNED_MS: i64 = 1_000;
 
 impl Problem {
-    /// Whether all clients are served. A refused certificate has no effect while the nodes have an
-    /// earlier one that is still valid.
+    /// Whether all clients are still served despite this problem. A rejected certificate is harmless
+    /// while the nodes' previous certificate is still valid.
     pub(crate) fn is_mild(&self, view: &ClusterView<'_>) -> bool {
         let certified = || view.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.published.is_some());
         self.reason.severity() == Severity::Mistake
@@ -44,15 +44,14 @@ impl Problem {
     }
 }
 
-/// Whether a cluster may be Ready in spite of this refusal.
+/// Whether a cluster can be Ready despite this blocked step.
 pub(crate) fn is_harmless(view: &ClusterView<'_>, blocked: &Blocked) -> bool {
     is_user_requested(blocked.code)
         || persistent_problem(&view.snapshot.desired.template.scheduling, blocked)
             .is_some_and(|t| t.is_mild(view))
 }
 
-/// Whether the cluster is as the spec requires, with nothing left to do but a round of
-/// `spec.balance`.
+/// Whether the cluster matches its spec, with no work left except possibly a rebalancing round.
 pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
     let is_settled = health.owned_once
         && health.complete
@@ -65,14 +64,14 @@ pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
         && (is_settled || only_a_round_is_left(health))
 }
 
-/// Whether a fence could not be opened, or the node timeout not be changed. Both are routine, and
-/// count only if they fail.
+/// Whether resetting a fence or changing the node timeout failed. Both steps are routine, and only
+/// affect health if they fail.
 fn failed_to_keep_serving(result: &StepResult) -> bool {
     result.proposal.step.keeps_serving() && result.outcome != Outcome::Done
 }
 
-/// Whether all that is unsettled belongs to a round. While slots change their owner, the reports of
-/// the nodes do not match for a moment.
+/// Whether all remaining work belongs to a rebalancing round. Nodes briefly disagree while slots change
+/// owners.
 fn only_a_round_is_left(health: &Health<'_, '_>) -> bool {
     use StepKind::{ClearMigrationState, Configure, GuardFork, MigrateSlots, MigrateSlotsByKey};
     let is_of_round = |p: &Proposal| {
@@ -98,14 +97,15 @@ fn only_a_round_is_left(health: &Health<'_, '_>) -> bool {
         && health.plan.blocked.iter().all(passes)
 }
 
-/// Returns all problems, the worst first. Their texts stay the same while the facts do.
+/// Returns all problems, most severe first. Messages only change when the underlying state does.
 pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
     let mut all: Vec<Problem> =
         expired_certificate(health.view).into_iter().chain(primary_lost(health)).collect();
     let scheduling = &health.view.snapshot.desired.template.scheduling;
     let (for_addresses, failed): (BTreeSet<StepFailure>, BTreeSet<StepFailure>) =
         failing_steps(health).partition(|failure| failure.is_for_address);
-    // It is the cause of the members without an address below, and repeats itself for each Service.
+    // List a Service failure before the missing addresses that it causes, and only once, since it
+    // repeats for every Service.
     all.extend(for_addresses.first().and_then(|failure| address_failure(health.view, failure)));
     let refusals = health.plan.blocked.iter().filter(|blocked| blocked.failure.is_none());
     all.extend(refusals.filter_map(|blocked| persistent_problem(scheduling, blocked)));
@@ -118,7 +118,7 @@ pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
     all.extend(refilling_problem(health.view));
     all.extend(failing_step(health));
     all.extend(undone_step(health.view));
-    // Any other failure explains why nothing goes on.
+    // Only report a lack of progress if no other failure explains it.
     if all.iter().all(|problem| problem.is_mild(health.view)) {
         all.extend(no_progress(health));
     }
@@ -127,8 +127,7 @@ pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
     all
 }
 
-/// Returns a problem for nodes that refuse clients with `CLUSTERDOWN` although no primary is
-/// missing.
+/// Reports nodes that return `CLUSTERDOWN` even though no primary is missing.
 fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
     let s = health.view.snapshot;
     let long =
@@ -146,7 +145,7 @@ fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
     })
 }
 
-/// Returns a problem for nodes that reply slowly.
+/// Reports nodes that respond slowly.
 fn slow_nodes(view: &ClusterView<'_>) -> Option<Problem> {
     let slow = view.responding().filter(|(m, _)| view.snapshot.history.slow.contains(&m.pod.uid));
     let names: Vec<String> = slow.map(|(m, _)| m.pod.name.to_string()).collect();
@@ -160,11 +159,11 @@ fn slow_nodes(view: &ClusterView<'_>) -> Option<Problem> {
     })
 }
 
-/// Returns a problem for replicas of an older version that do not get in sync with a newer primary.
-/// Data that only the newer version supports cannot be copied to them.
+/// Reports replicas that fail to sync from a primary with a newer version. They cannot receive data
+/// that only the newer version supports.
 ///
-/// Measured with 8.1.1 below 9.1.2: after one `HEXPIRE`, each full sync ends in "Can't store key in
-/// RDB version 11".
+/// Measured with an 8.1.1 replica of a 9.1.2 primary: after one `HEXPIRE`, every full sync fails with
+/// "Can't store key in RDB version 11".
 fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
     let late = |id| {
         view.snapshot
@@ -188,8 +187,8 @@ fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
     })
 }
 
-/// Returns a problem for nodes that run and have not reported for a while, or load their data.
-/// There is one problem for each kind of failure.
+/// Reports running nodes that have been unresponsive or loading data for too long, with one problem per
+/// kind of failure.
 fn silent_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
     let mut found: BTreeMap<ProbeFailure, Vec<String>> = BTreeMap::new();
     let past = &view.snapshot.history;
@@ -197,7 +196,7 @@ fn silent_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
     for m in view.all_members().filter(|m| m.pod.phase == Phase::Running && !m.pod.terminating) {
         let kind = match m.observed {
             _ if past.loading.get(&m.pod.uid).is_some_and(long) => ProbeFailure::Busy,
-            // It is no passing state of a start, so it is reported at once.
+            // This is never a transient startup state, so report it immediately.
             Observed::Unreachable(ProbeFailure::TooManyClients) => ProbeFailure::TooManyClients,
             Observed::Unreachable(kind) if past.unreachable_since.get(&m.pod.uid).is_some_and(long) => *kind,
             _ => continue,
@@ -246,12 +245,12 @@ fn primary_lost(health: &Health<'_, '_>) -> Option<Problem> {
     Some(Problem::new(StatusReason::PrimaryLost, message))
 }
 
-/// Whether a user requested the refusal, or it ends soon by itself. Then it is not a problem.
+/// Whether the step is blocked because a user paused or deleted the cluster, which is not a problem.
 pub(crate) fn is_user_requested(code: BlockReason) -> bool {
     matches!(code, BlockReason::Paused | BlockReason::Deleting)
 }
 
-/// Returns the problem of a refusal that does not end by itself.
+/// Reports a blocked step, unless it is only temporarily delayed.
 pub(crate) fn persistent_problem(scheduling: &Scheduling, blocked: &Blocked) -> Option<Problem> {
     if let Some(failure) = &blocked.failure {
         return persistent_failure(scheduling, failure);
@@ -264,7 +263,7 @@ pub(crate) fn persistent_problem(scheduling: &Scheduling, blocked: &Blocked) -> 
     })
 }
 
-/// Adds how many Services the cluster needs if a quota has rejected one.
+/// Reports a failed Service update. If a quota rejected it, adds how many Services the cluster needs.
 fn address_failure(v: &ClusterView<'_>, failure: &StepFailure) -> Option<Problem> {
     let desired = &v.snapshot.desired;
     let mut problem = persistent_failure(&desired.template.scheduling, failure)?;
@@ -278,7 +277,7 @@ fn address_failure(v: &ClusterView<'_>, failure: &StepFailure) -> Option<Problem
     Some(problem)
 }
 
-/// Returns the problem of a failed step that needs a user.
+/// Reports a failed step if it needs user action.
 fn persistent_failure(scheduling: &Scheduling, failure: &StepFailure) -> Option<Problem> {
     Some(Problem::new(reason_of(failure)?, with_related_fields(&failure.to_string(), scheduling)))
 }
@@ -321,11 +320,12 @@ impl From<BlockReason> for StatusReason {
 /// Returns one problem for each reason why Pods do not start.
 fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
     let mut found: Vec<(Problem, usize)> = Vec::new();
-    // If the server runs, the problem is another container of the Pod.
+    // If the server is running, the problem is in another of the Pod's containers.
     let beside = |p: &Pod| p.phase == Phase::Running && p.problem.is_some();
     let waiting = view
         .all_members()
-        // It is deleted, and the upgrade goes on without it.
+        // An unschedulable prestarted Pod is simply deleted, and the rolling update continues without
+        // it.
         .filter(|m| !(m.is_prestarted() && m.pod.is_unschedulable()))
         .filter(|m| !is_for_optional_move(view, m.pod))
         .map(|m| m.pod)
@@ -370,7 +370,7 @@ fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
     let reason = match problem.reason.as_str() {
         "" => StatusReason::PodNotStarted,
         "Unschedulable" => StatusReason::PodUnschedulable,
-        // The kubelet alternates between both reasons. One name keeps the reason the same.
+        // The kubelet alternates between these two reasons. Merge them to keep the status stable.
         "ErrImagePull" => StatusReason::ImagePullBackOff,
         other => StatusReason::from(other),
     };

@@ -1,4 +1,4 @@
-//! Reads back what a report has recorded in the status for later passes.
+//! Reads back the state that earlier passes persisted in the status.
 
 use super::backup::{recorded_backup, recorded_refill_source};
 use super::balance::recorded_balance;
@@ -12,7 +12,7 @@ use crate::api::status::HandOverState;
 use crate::api::{ShardTopology, ValkeyClusterStatus};
 use crate::model::{HandOverRequest, PodName, RecordedState, Shard};
 
-/// Returns the facts that this status records.
+/// Extracts the persisted state from a status.
 pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
     let with_slots = status.topology.iter().filter(|shard| !shard.slots.is_empty());
     let slots_of = |t: &ShardTopology| Some((Shard(t.shard.try_into().ok()?), t.slots.parse().ok()?));
@@ -43,8 +43,7 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
     }
 }
 
-/// Returns the hand-over that an annotation with this value requests, with the state that the
-/// status records for it.
+/// Parses a planned failover annotation, and adds the request's progress from the status.
 pub fn hand_over_request(annotation: &str, status: Option<&ValkeyClusterStatus>) -> HandOverRequest {
     let wanted = annotation.trim().to_owned();
     let known = status.and_then(|status| status.hand_over.as_ref()).filter(|h| h.request == wanted);

@@ -1,4 +1,4 @@
-//! Primaries that run and do not accept writes, with the words that clients get.
+//! Reports running primaries that reject writes, quoting the error that clients see.
 
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
@@ -14,10 +14,10 @@ use crate::resources::quantity::format_bytes;
 use crate::resources::valkey_conf;
 use crate::view::{ClusterView, Member};
 
-/// Longest pause of a hand-over, in milliseconds, with a margin.
+/// The longest write pause during a planned failover, plus a margin, in milliseconds.
 const HAND_OVER_PAUSE_MS: u64 = 1_000;
 
-/// An error with which Valkey refuses a write: how it begins, and its reason in the status.
+/// The prefix of a Valkey error reply, and the corresponding status reason.
 struct ErrorReply {
     start: &'static str,
     reason: StatusReason,
@@ -26,8 +26,8 @@ struct ErrorReply {
 const NOREPLICAS: ErrorReply = ErrorReply { start: "NOREPLICAS", reason: StatusReason::TooFewReplicas };
 const MISCONF: ErrorReply = ErrorReply { start: "MISCONF", reason: StatusReason::PersistenceFailed };
 
-/// All errors that have a reason. The operator finds the causes of the last four in other ways than
-/// from the state of a primary.
+/// All error replies that map to a status reason. The operator detects the last four elsewhere, not
+/// from a primary's write state.
 const ERROR_REPLIES: [ErrorReply; 6] = [
     NOREPLICAS,
     MISCONF,
@@ -38,7 +38,7 @@ const ERROR_REPLIES: [ErrorReply; 6] = [
 ];
 
 impl ErrorReply {
-    /// Returns the problem of Pods that reply with this error. `rest` is the rest of the reply.
+    /// Builds the problem for Pods that return this error. `rest` is the error text after the prefix.
     fn into_problem(self, pods: &str, rest: &str, advice: &str) -> Problem {
         Problem::new(
             self.reason,
@@ -47,12 +47,12 @@ impl ErrorReply {
     }
 }
 
-/// Returns the reason that the status has for this reply of a server to a write, if there is one.
+/// Maps a server's error reply to a status reason, if there is one.
 pub fn reason_of_error_reply(reply: &str) -> Option<StatusReason> {
     ERROR_REPLIES.into_iter().find(|error| reply.starts_with(error.start)).map(|error| error.reason)
 }
 
-/// Returns one problem for each cause of refused writes.
+/// Returns one problem for each cause of rejected writes.
 pub(super) fn refused_writes(v: &ClusterView<'_>) -> Vec<Problem> {
     let mut found: Vec<(WriteRefusal, Vec<&Member<'_>>)> = Vec::new();
     for (member, node) in v.shards().filter_map(|(shard, _)| v.primary(shard)) {
@@ -71,8 +71,8 @@ pub(super) fn refused_writes(v: &ClusterView<'_>) -> Vec<Problem> {
     problems.chain(memory_full(v)).collect()
 }
 
-/// Whether the refusal is a passing part of a formation, a change of roles or a guarded fork, or
-/// comes from a fence.
+/// Whether the operator itself caused the rejection: through a fence, or transiently during formation,
+/// a failover or a guarded fork.
 fn is_own_work(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, refusal: WriteRefusal) -> bool {
     let s = v.snapshot;
     match refusal {
@@ -132,8 +132,8 @@ fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Membe
     }
 }
 
-/// Returns a problem for primaries that refuse writes because their data has reached the memory
-/// limit. The message contains the limit, because the used memory changes all the time.
+/// Reports primaries that reject writes because they have reached `maxmemory`. The message shows the
+/// limit rather than the usage, which changes constantly.
 fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
     let full = |shard: Shard| {
         let (member, node) = v.primary(shard)?;
@@ -143,7 +143,7 @@ fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
     };
     let shards: Vec<String> = v.shards().filter_map(|(shard, _)| full(shard)).collect();
     (!shards.is_empty()).then(|| {
-        // Without a memory limit, the setting is that of the spec, or it was set by hand.
+        // Without a memory limit, `maxmemory` comes from `spec.config` or was set manually.
         let desired = &v.snapshot.desired;
         let is_derived = valkey_conf::memory_limit(desired).is_some()
             && !desired.config.keys().any(|key| key.eq_ignore_ascii_case(MAXMEMORY));

@@ -1,4 +1,4 @@
-//! Types of the report.
+//! Report types and conversion helpers.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::model::advice::Remedy;
 use crate::model::balance::LoadFacts;
 use crate::model::event::EventNote;
 
-/// Report of a pass.
+/// The status, events and metrics from one reconciliation pass.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Report {
     /// Status to write, if it differs from the previous one.
@@ -20,7 +20,7 @@ pub struct Report {
     pub events: Vec<EventNote>,
     /// Values for the metrics.
     pub gauges: Gauges,
-    /// The number of times that keys or writes were lost in this pass, without purges.
+    /// The number of data losses in this pass, excluding purges.
     pub unwanted_losses: usize,
     /// The load, for the metrics and for `kubectl valkey`; `None` while it is not known.
     pub load: Option<LoadFacts>,
@@ -30,18 +30,18 @@ pub struct Report {
     pub refusal_remedies: Vec<Remedy>,
 }
 
-/// Gauges of one cluster. The keys are fixed, and each of them always exists.
+/// One cluster's gauges. The maps always contain the same keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gauges {
-    /// Wanted shards by state: `ready`, `short` of copies, `lost` (no primary replies any more).
+    /// Desired shards by state: `ready`, `short` (missing replicas) or `lost` (no responsive primary).
     pub shards: BTreeMap<String, i64>,
     /// Pods by state: `ready`, `joining`, `silent`, `pending`, `ended`, `leaving`.
     pub members: BTreeMap<String, i64>,
-    /// Most primaries on a worker minus the fewest on a schedulable one.
+    /// The highest primary count on any worker, minus the lowest on a schedulable worker.
     pub worker_spread: i64,
     /// Primaries whose fence has tripped.
     pub tripped_fences: i64,
-    /// Expiry of the certificate in seconds since 1970; `None` without TLS.
+    /// Certificate expiry as a Unix timestamp in seconds; `None` without TLS.
     pub certificate_expires: Option<i64>,
     /// The state of the backups; `None` without `spec.backup`.
     pub backup: Option<BackupGauges>,
@@ -49,31 +49,32 @@ pub struct Gauges {
     pub journal_lag: Option<i64>,
 }
 
-/// Gauges of the backups of one cluster.
+/// One cluster's backup gauges.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BackupGauges {
-    /// When the newest backup was complete, in seconds since 1970; `None` before the first.
+    /// When the newest backup completed, as a Unix timestamp in seconds; `None` before the first
+    /// backup.
     pub last_success: Option<i64>,
-    /// Whether a backup should exist that does not: it is due, runs, or has failed.
+    /// Whether a backup is outstanding: due, in progress or failed.
     pub is_due: bool,
 }
 
-/// Converts a time of the API to a moment.
+/// Converts a Kubernetes `Time` to a `Moment`.
 pub(crate) fn moment_of(time: &Time) -> Moment {
     Moment(time.0.as_millisecond())
 }
 
-/// Converts a count to the integer of the API.
+/// Converts a count to the API's `i64`, saturating on overflow.
 pub(crate) fn api_count(count: u64) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-/// Converts a moment to the time of the API, in whole seconds.
+/// Converts a `Moment` to a Kubernetes `Time`, rounding down to whole seconds.
 pub(crate) fn api_time(moment: Moment) -> Time {
     Time(Timestamp::from_second(moment.0.div_euclid(1000)).unwrap_or_default())
 }
 
-/// Problem with its reason and message.
+/// A problem to report in the status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// The reason in the status.
@@ -90,7 +91,7 @@ impl Problem {
     }
 }
 
-/// Lists the first items, and the number of the others.
+/// Joins the first few items, followed by "and N more" if there are others.
 pub(crate) fn short_list(items: Vec<String>) -> String {
     const SHOWN: usize = 6;
     let more = items.len().saturating_sub(SHOWN);

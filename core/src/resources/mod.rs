@@ -1,5 +1,5 @@
-//! Builds the Kubernetes objects of a cluster from its desired state. Pure: the same input gives
-//! the same bytes.
+//! Builds a cluster's Kubernetes objects from its desired state. All builders are deterministic and
+//! perform no I/O.
 
 pub mod addresses;
 pub mod diff;

@@ -1,4 +1,4 @@
-//! Objects of a cluster besides its Pods: headless Services, `ConfigMap` and Secret. Pure.
+//! Builds a cluster's headless Services, `ConfigMap` and system Secret.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,11 @@ use super::system_users::Credentials;
 use super::valkey_conf::{self, BUS_PORT, CLIENT_PORT, CONFIG_FILE};
 use crate::model::{Desired, EffectiveSpec};
 
-/// Returns both Services: the one for clients, and the one that lists all nodes whatever their
-/// state.
+/// Builds the client Service and the Service that lists all nodes, ready or not.
 ///
-/// The Service for clients lists the members that are ready. If there are none, `publish_all` makes
-/// it list all members, for example when all are terminating and serve until others are in sync.
-/// Each of them reports where the slots are; an empty Service would leave clients without any node.
+/// The client Service normally lists ready members. If none are ready, for example because all are
+/// terminating but still serving, `publish_all` makes it list every member. Any member can return the
+/// slot map, whereas an empty Service would leave clients unable to connect.
 pub fn build_services(desired: &Desired, publish_all: bool) -> [Service; 2] {
     let mut clients = build_client_service(desired);
     if let Some(spec) = &mut clients.spec {
@@ -42,11 +41,11 @@ pub fn build_services(desired: &Desired, publish_all: bool) -> [Service; 2] {
     [clients, nodes]
 }
 
-/// Returns the Service for clients: it lists the address of each member that is ready.
+/// Builds the client Service, which lists the ready members.
 pub fn build_client_service(desired: &Desired) -> Service {
     let mut meta = owned_metadata(desired);
     metadata::add_metadata(&mut meta, &desired.template.service);
-    // Always present, so that this annotation also shows when nothing is wanted any more.
+    // Always set the annotation, so that removing the last custom entry is detected as drift.
     meta.annotations.get_or_insert_default().entry(ADDED_METADATA.to_owned()).or_default();
     Service { metadata: meta, spec: Some(headless_spec(desired, false)), status: None }
 }
@@ -83,8 +82,8 @@ pub fn build_config_map(desired: &EffectiveSpec) -> ConfigMap {
     }
 }
 
-/// Returns the Secret with the passwords of the system users. It has no owner, because it must
-/// outlive the cluster object until the last Pod is gone.
+/// Builds the Secret that holds the system users' passwords. It has no owner, because it must outlive
+/// the cluster object until the last Pod is gone.
 pub fn build_password_secret(desired: &EffectiveSpec, credentials: &Credentials) -> Secret {
     let annotations = BTreeMap::from([(CLUSTER_UID.to_owned(), desired.key.uid.clone())]);
     Secret {
@@ -98,8 +97,9 @@ pub fn build_password_secret(desired: &EffectiveSpec, credentials: &Credentials)
     }
 }
 
-/// Whether the user `default` is open when a node starts. If the spec contains this user, it is
-/// closed at start and set together with all other users. An exposed cluster keeps it closed.
+/// Whether nodes start with a passwordless `default` user. If the spec defines that user, it starts
+/// disabled and is configured along with the other users. It also stays disabled while the cluster is
+/// exposed.
 pub fn is_default_user_open(desired: &EffectiveSpec) -> bool {
     !desired.users.contains_key("default") && desired.hold.is_none()
 }

@@ -1,8 +1,8 @@
-//! `valkey.conf`: the settings with which every node starts. Pure.
+//! Renders `valkey.conf`, which every node reads at startup.
 //!
-//! It contains only settings that Valkey 8.0, 8.1 and 9.x all know, because a node refuses to start
-//! with an unknown one. Settings of later versions, and those that users can change on a running
-//! node, are set live when replication is enabled on a node.
+//! It only contains settings that Valkey 8.0, 8.1 and 9.x all support, because an unknown setting stops
+//! a node from starting. Newer settings and the user's runtime settings are applied live when
+//! replication is enabled on a node.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -21,25 +21,24 @@ pub const CLIENT_PORT: i32 = 6379;
 pub const BUS_PORT: i32 = 16379;
 /// Directory where `valkey.conf` is mounted.
 pub const CONFIG_DIR: &str = "/etc/valkey";
-/// Directory where the parts of the Secret that a node needs are mounted.
+/// Directory where the ACL and replication credential files are mounted.
 pub const ACCESS_DIR: &str = "/etc/valkey-access";
 /// Name of the configuration file, in the `ConfigMap` and in the mounted directory.
 pub const CONFIG_FILE: &str = "valkey.conf";
-/// Name of the file with the users, in the Secret and in the mounted directory.
+/// Name of the ACL file, in the Secret and in the mounted directory.
 pub const USERS_FILE: &str = "users.acl";
-/// Name of the file with the credentials of a node for its primary, in the Secret and in the
-/// mounted directory.
+/// Name of the replication credentials file, in the Secret and in the mounted directory.
 pub const PRIMARY_FILE: &str = "primary.conf";
 
 /// Socket on which a node listens for processes in its own container.
 pub const SOCKET: &str = "/dev/shm/valkey.sock";
 
-/// Line above the settings of `spec.config`, at the end of the file.
+/// Marker line that precedes the `spec.config` settings at the end of the file.
 const FROM_SPEC: &str = "# From spec.config, as far as a running server does not change it.";
 
-/// Returns the text of `valkey.conf` for this cluster.
+/// Renders the cluster's `valkey.conf`.
 pub fn valkey_conf(desired: &EffectiveSpec) -> String {
-    // `spec.config` is set live, and the budget then follows it.
+    // Ignore `spec.config` here. The memory budget is adjusted when those settings are applied live.
     let budget = memory_limit(desired).map(|limit| MemoryBudget::new(limit, &BTreeMap::new()));
     let backlog = budget.map_or(USUAL_BACKLOG, |budget| budget.backlog);
     let replica_buffer =
@@ -103,7 +102,7 @@ include {ACCESS_DIR}/{PRIMARY_FILE}
     text
 }
 
-/// Returns the settings of `spec.config` in this text of [`valkey_conf`].
+/// Parses the `spec.config` settings from the output of [`valkey_conf`].
 pub fn spec_settings_in(text: &str) -> BTreeMap<String, String> {
     let settings = text.split_once(FROM_SPEC).map_or("", |(_, rest)| rest);
     let pair = |line: &str| line.split_once(' ').map(|(key, value)| (key.to_owned(), unquote_value(value)));
@@ -128,20 +127,20 @@ pub fn memory_limit(desired: &Desired) -> Option<u64> {
     quantity::parse_whole_units(&limits.get("memory")?.0).filter(|bytes| *bytes > 0)
 }
 
-/// Returns the argument of `valkey-server` that loads a module. It is one word, because the server
-/// takes a separate word such as `--use-coordinator` for a setting of its own.
+/// Returns the `valkey-server` argument that loads a module. It must be a single argument, or the
+/// server would parse a module flag such as `--use-coordinator` as a server setting.
 pub(super) fn load_module_argument(module: &Module) -> String {
     let words: Vec<String> = [&module.path].into_iter().chain(&module.args).map(|w| quote_value(w)).collect();
     format!("--loadmodule {}", words.join(" "))
 }
 
-/// Returns a value as one argument in the configuration file (`sdssplitargs`): in double quotes,
-/// with escapes.
+/// Quotes and escapes a value, so that Valkey's config parser (`sdssplitargs`) reads it as one
+/// argument.
 fn quote_value(value: &str) -> String {
     format!("\"{}\"", value.replace('\\', r"\\").replace('"', "\\\""))
 }
 
-/// Returns the value from which [`quote_value`] made this text.
+/// The inverse of [`quote_value`].
 fn unquote_value(text: &str) -> String {
     let inner = text.strip_prefix('"').and_then(|t| t.strip_suffix('"')).unwrap_or(text);
     let mut chars = inner.chars();

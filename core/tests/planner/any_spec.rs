@@ -1,6 +1,7 @@
 //! A property test: no spec that the CRD accepts, valid or not, changes the outcome of a primary's crash.
 //!
-//! The specs follow the CRD's schema but not its validation rules, so they include some that admission refuses.
+//! The generated specs follow the CRD's schema but not its validation rules, so admission would reject
+//! some of them.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -53,7 +54,7 @@ fn no_spec_changes_the_outcome_of_a_crash() {
         let before = json!({"shards": shards, "replicas": 1});
         let mut spec = before.clone();
         let made = generate_object(schema, &mut |n| rng.random_range(0..n)).object;
-        // A pause is the one way to ask for no failovers.
+        // `paused` is skipped, because it is the only field that disables failovers.
         for (field, value) in made["spec"].as_object().unwrap() {
             if field != "paused" && rng.random_bool(0.3) {
                 spec[field] = value.clone();

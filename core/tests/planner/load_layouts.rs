@@ -1,5 +1,4 @@
-//! Tests the properties of the layouts for a load (`plan::algorithms::balance`), with
-//! generated loads.
+//! Property tests for load-based slot layouts (`plan::algorithms::balance`), using generated loads.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +54,8 @@ fn even(shards: u16) -> Layout {
     (0..shards).map(|i| (Shard(i), Slots::share(i, shards))).collect()
 }
 
-/// Returns the facts of a cluster with any room, in which this load has lasted for a window.
+/// Returns the balancing inputs for a cluster with unlimited memory that has had this load for a full
+/// window.
 fn facts(owners: Layout, weights: PerSlot) -> LoadFacts {
     let (by, looks) = (Measure::Traffic, vec![weights.by_shard(&owners); LOOKS]);
     let (bytes, keys) = (PerSlot::default(), PerSlot::default());
@@ -69,7 +69,7 @@ fn facts(owners: Layout, weights: PerSlot) -> LoadFacts {
     }
 }
 
-/// Gives the shards little room, and makes some slots large.
+/// Limits the shards' free memory and makes some slots large.
 fn limit(facts: &mut LoadFacts, rng: &mut StdRng) {
     let mut size = |most: u64| if rng.random_bool(0.05) { most + 1 } else { rng.random_range(0..most / 500) };
     facts.load.bytes = (0..SLOTS).map(|slot| (slot, size(LARGE_BYTES))).collect();

@@ -1,9 +1,9 @@
 //! Checks that every field of the spec has an effect on the objects, the Pods or the plan. A field
 //! without effect does not belong in the CRD.
 //!
-//! The test reads the schema, so that it covers new fields automatically. Values follow from the
-//! types. [`SAMPLES`] contains values for types that are not specific enough, and [`BESIDE`] other
-//! fields that a field needs.
+//! The test reads the schema, so it covers new fields automatically. Values are derived from the field
+//! types. [`SAMPLES`] provides values where the type is not specific enough, and [`BESIDE`] lists the
+//! other fields that a field depends on.
 
 use std::fmt::Write as _;
 
@@ -78,7 +78,7 @@ const SAMPLES: &[(&str, &str, &str)] = &[
 
 const EGRESS_RULES: &str = r#"[{"to": [{"podSelector": {}}], "ports": [{"port": 443}]}]"#;
 
-/// Fields without effect on the plans of this test, and the tests that cover them.
+/// Fields that do not affect this test's plans, and the tests that cover them instead.
 const ELSEWHERE: &[(&str, &str)] = &[
     ("scheduling.node.spread.primaries.mode", "the plan cases `spread_primaries` and `placement`"),
     ("scheduling.zone.spread.primaries.mode", "the plan cases `spread_primaries` and `placement`"),
@@ -168,7 +168,7 @@ fn spec_schema() -> Value {
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].clone()
 }
 
-/// Collects the fields without further fields, in the order of the schema.
+/// Collects the leaf fields in schema order.
 fn leaves(schema: &Value, steps: &[String], required: bool, out: &mut Vec<Field>) {
     let path = steps.join(".").replace(".[]", "[]");
     let known = SAMPLES.iter().any(|(sample, ..)| *sample == path);
@@ -299,7 +299,7 @@ fn effects(spec: &Value) -> Result<String, String> {
     Ok(out)
 }
 
-/// Returns the Pods that back up a cluster with this spec, and that load a new one.
+/// Returns the backup and restore Pods for this spec.
 fn transfer_pods(desired: &Desired) -> Vec<Pod> {
     let backup =
         desired.backup.as_ref().map(|backup| (&backup.pod, ["done users", "done transfers"].as_slice()));
@@ -315,7 +315,7 @@ fn transfer_pods(desired: &Desired) -> Vec<Pod> {
     backup.into_iter().chain(restore).map(pod).collect()
 }
 
-/// Returns three clusters: one that matches the usual spec, one with outdated members, and one with
+/// Returns three clusters: one that matches the base spec, one with outdated members, and one with
 /// fewer shards.
 fn worlds(desired: &Desired) -> Vec<Snapshot> {
     let as_is = || Snapshot {

@@ -1,4 +1,4 @@
-//! Creates the clusters of the report tests and compares the reports with files.
+//! Cluster fixtures and golden-file comparison for the report tests.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -82,7 +82,7 @@ pub(crate) fn pod(shard: u16, index: u16, phase: Phase) -> Pod {
     }
 }
 
-/// Returns a cluster whose Pods all exist and have not started.
+/// Returns a cluster whose Pods are all Pending.
 pub(crate) fn pending(replicas: u16) -> Snapshot {
     let mut s = empty(replicas);
     for (shard, index) in places(replicas) {

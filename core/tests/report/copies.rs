@@ -1,5 +1,5 @@
-//! Tests what passes remember and report about copies: failed and slow syncs, deposed primaries,
-//! stale copies, budgets that do not fit, and nodes of a lost worker.
+//! Tests replication history and reporting: failed and slow syncs, deposed primaries, stale replicas,
+//! overcommitted memory, and nodes on a lost worker.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use valkey_cluster_core::view::history::{record_snapshot, returned_nodes};
 
 use super::clusters::{change, formed, healthy, id, ip, planned, pod_name, pod_uid, said};
 
-/// Records the snapshot as a pass does, and lets this many milliseconds go by.
+/// Records the snapshot in the history, as a reconciliation does, then advances the clock by `ms`.
 fn pass(s: &mut Snapshot, ms: i64) {
     let seen = s.clone();
     record_snapshot(&mut s.history, &seen);
@@ -112,7 +112,7 @@ fn a_former_primary_is_stale_unless_it_has_handed_over() {
         pass(s, 1000);
     };
     label_as_deposed(&mut handed_over);
-    assert!(!marks_as_stale(&handed_over), "what the operator has seen itself holds over the label");
+    assert!(!marks_as_stale(&handed_over), "observed history overrides the label");
     let mut after_restart = after.clone();
     label_as_deposed(&mut after_restart);
     assert!(marks_as_stale(&after_restart));
@@ -159,12 +159,12 @@ fn a_forgotten_node_is_looked_for_when_its_worker_returns() {
     pass(&mut s, 86_400_000);
     let looked_for =
         |s: &Snapshot| returned_nodes(&ClusterView::new(s)).map(|(_, ip)| ip).collect::<Vec<_>>();
-    assert!(looked_for(&s).is_empty(), "its worker is still away");
+    assert!(looked_for(&s).is_empty(), "its worker is still unreachable");
     Arc::make_mut(&mut s.kubernetes.workers).get_mut(&worker).unwrap().unreachable_since = None;
     assert_eq!(looked_for(&s), [ip(0, 1)]);
     s.valkey.podless_nodes.insert(id(0, 1), Observed::Unreachable(ProbeFailure::Refused));
     pass(&mut s, 1000);
-    assert!(looked_for(&s).is_empty(), "it has ended");
+    assert!(looked_for(&s).is_empty(), "the node has exited");
 }
 
 #[test]

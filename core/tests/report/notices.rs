@@ -1,5 +1,5 @@
-//! Tests reports about busy primaries, known faults and different function libraries: they are
-//! mentioned, and do not raise false alarms.
+//! Tests that busy primaries, known Valkey bugs and conflicting function libraries are reported without
+//! raising false alarms.
 
 use testkit::defaults::START;
 use testkit::plan_world::parse_world;
@@ -54,7 +54,7 @@ fn a_primary_that_is_busy_for_a_moment_is_not_lost() {
             n.peers.lines_mut().get_mut(&id(1, 0)).unwrap().suspected = true;
         });
     }
-    assert_eq!(report(&suspected).status.reason, "PrimaryLost", "most slot owners have lost it, too");
+    assert_eq!(report(&suspected).status.reason, "PrimaryLost", "most slot owners suspect it too");
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn replicas_that_load_for_long_are_named() {
         for seen in
             [before.valkey.nodes[&pod_uid(0, 1)].clone(), Observed::Unreachable(ProbeFailure::Timeout)]
         {
-            // A node that loads its data replies now and then.
+            // A loading node only responds intermittently.
             before.valkey.nodes.insert(pod_uid(0, 1), seen);
             record_snapshot(&mut s.history, &before);
         }
@@ -127,7 +127,7 @@ fn known_faults_are_reported_before_an_upgrade_and_while_it_lasts() {
     assert_eq!(recorded_state(&first.status).known_faults, ["valkey:9.1.2/stream-upgrade", "8.1.1/publish"]);
     assert!(
         !said(&s, Some(&first.status)).events.iter().any(|e| e.reason == "KnownFault"),
-        "it is said once"
+        "reported only once"
     );
 
     for (shard, index) in places(1) {
@@ -138,7 +138,7 @@ fn known_faults_are_reported_before_an_upgrade_and_while_it_lasts() {
         running.starts_with("Valkey 9.1.2 has a heap overflow") && !running.contains("crashes"),
         "{running}"
     );
-    // For a tag that is not a version, the first Pod with this image provides it.
+    // If the tag is not a version, the version comes from the first Pod that runs the image.
     s.desired.template.image = "valkey:latest".into();
     change(&mut s, 0, 0, |n| n.version = Version::new(8, 1, 1));
     s.kubernetes.pods.get_mut(&pod_name(0, 0)).unwrap().revision = Revision::new("before");
@@ -157,11 +157,11 @@ fn a_library_that_was_changed_in_two_ways_is_named() {
     let report = said(&s, Some(&healthy()));
     let condition = report.status.conditions.iter().find(|c| c.type_ == "FunctionsDiffer").unwrap();
     assert!(condition.message.contains("Function library lib"), "{}", condition.message);
-    assert_eq!(report.status.state, healthy().state, "everybody is served");
+    assert_eq!(report.status.state, healthy().state, "all clients are still served");
 }
 
-/// 2-1 was created with the older image again, after data was written that the older version cannot
-/// read.
+/// Replica 2-1 was recreated with an older image, after clients wrote data that the older version
+/// cannot read.
 #[test]
 fn the_way_back_to_an_older_version_is_closed() {
     let mut s = formed(1);
@@ -183,7 +183,7 @@ fn the_way_back_to_an_older_version_is_closed() {
     let closed = |s: &Snapshot| said(s, None).status.message.contains("newer version");
     see(&mut s, 20_000);
     assert!(!closed(&s), "a full sync takes a while");
-    // A full sync that starts again has not succeeded.
+    // A restarted full sync does not count as success.
     change(&mut s, 2, 1, |n| {
         n.role = Role::Replica {
             of: id(2, 0),
@@ -194,7 +194,7 @@ fn the_way_back_to_an_older_version_is_closed() {
     golden("20-no-way-back", &said(&s, None));
     change(&mut s, 2, 1, |n| n.version = Version::new(9, 1, 1));
     see(&mut s, 20_002);
-    assert!(!closed(&s), "of the same line");
+    assert!(!closed(&s), "same minor version");
 }
 
 /// A slow node is reported, and the cluster stays Ready, because the node still serves.
@@ -207,7 +207,7 @@ fn a_slow_node() {
     let ready = report.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
     assert_eq!(ready.status, "True");
     s.history.slow = [pod_uid(7, 0)].into();
-    assert_eq!(said(&s, Some(&healthy())).status, healthy(), "it is gone");
+    assert_eq!(said(&s, Some(&healthy())).status, healthy(), "the slow Pod is gone");
 }
 
 /// Returns a cluster with a lost primary, a known fault and a password warning.

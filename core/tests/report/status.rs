@@ -1,4 +1,4 @@
-//! Compares the status and the events in a number of situations with readable texts.
+//! Tests the status and events in common situations, mostly against golden files.
 
 use testkit::defaults::START;
 use testkit::plan_world;
@@ -39,7 +39,7 @@ fn an_image_that_cannot_be_pulled() {
         pod.problem.as_mut().unwrap().reason = "ImagePullBackOff".into();
     }
     let next = said(&s, Some(&first.status));
-    assert_eq!((next.status, next.events), (first.status, vec![]), "the kubelet tells the two in turn");
+    assert_eq!((next.status, next.events), (first.status, vec![]), "the kubelet alternates reasons");
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn pods_that_do_not_start_are_named_after_ten_seconds() {
     let first = said(&s, None);
     golden("04-not-started", &first);
     s.now = Moment(START + 60_000);
-    assert_eq!(said(&s, Some(&first.status)).status, first.status, "nothing counts seconds");
+    assert_eq!(said(&s, Some(&first.status)).status, first.status, "no durations in messages");
 }
 
 #[test]
@@ -158,16 +158,16 @@ fn nothing_is_changed_while_paused() {
     let mut idle = formed(1);
     idle.desired.paused = true;
     let status = said(&idle, Some(&healthy())).status;
-    assert_eq!(status.state.unwrap().to_string(), "Ready", "nothing is wanted that is not there");
+    assert_eq!(status.state.unwrap().to_string(), "Ready", "nothing is missing");
     assert_eq!((status.reason.as_str(), status.operation), ("Paused", None));
     lose(&mut idle, 1, 0);
     let status = said(&idle, Some(&healthy())).status;
     assert_eq!(status.reason, "PrimaryLost");
     assert!(status.message.ends_with("; Reconciliation is paused (spec.paused is true)"));
-    assert_eq!(status.operation.unwrap().progress, "Paused", "it would be mended");
+    assert_eq!(status.operation.unwrap().progress, "Paused", "a repair is pending");
 }
 
-/// A problem with the password of one user does not concern clients of the other users.
+/// A problem with one user's password does not affect the other users' clients.
 #[test]
 fn a_wrong_user_leaves_the_cluster_ready() {
     let world = ["cluster 3x1 healthy", "all nodes has=app has=eve", "user app missing", "user eve"];
@@ -213,7 +213,7 @@ fn events_name_the_pods_that_they_are_about() {
     let led = report.events.iter().find(|e| e.reason == "FailoverCompleted").unwrap();
     assert_eq!(led.pod, Some((pod_name(1, 1), pod_uid(1, 1))));
     let created = report.events.iter().find(|e| e.reason == "PodCreated").unwrap();
-    assert_eq!(created.pod, None, "it is not there yet");
+    assert_eq!(created.pod, None, "the Pod does not exist yet");
     let many = said(&plan_world::parse_world(&["cluster 100x1 new"]).unwrap(), None);
     let created = many.events.iter().find(|e| e.reason == "PodCreated").unwrap();
     assert!(created.note.len() <= 1024 && created.note.ends_with(" more"), "{}", created.note);
@@ -228,7 +228,7 @@ fn a_setting_that_no_server_knows() {
     golden("13-setting", &said(&s, Some(&healthy())));
 }
 
-/// All refused settings are reported at once, and the cluster stays Ready.
+/// All rejected settings are reported together, and the cluster stays Ready.
 #[test]
 fn settings_that_servers_refuse() {
     let mut s = formed(1);
@@ -260,7 +260,7 @@ fn settings_that_servers_refuse() {
     assert_eq!(said(&s, Some(&first.status)).status, first.status, "nothing changes from pass to pass");
 }
 
-/// The message names the limit, because the used memory changes all the time.
+/// The message shows the limit rather than the usage, which changes constantly.
 #[test]
 fn a_primary_without_memory() {
     let mut s = formed(1);
@@ -277,7 +277,7 @@ fn a_primary_without_memory() {
     fill(&mut s, 30_000_000, false);
     assert_eq!(said(&s, Some(&first.status)).status, healthy());
     fill(&mut s, 43_700_000, true);
-    assert_eq!(said(&s, Some(&first.status)).status, healthy(), "it makes room");
+    assert_eq!(said(&s, Some(&first.status)).status, healthy(), "it evicts keys");
 }
 
 #[test]
@@ -312,11 +312,11 @@ fn no_node_responds() {
     }
     let report = said(&s, Some(&healthy()));
     golden("15-silent", &report);
-    assert_eq!(report.status.topology.len(), 3, "that data may exist is never forgotten");
+    assert_eq!(report.status.topology.len(), 3, "the topology is retained");
 }
 
-/// A replica that runs and does not reply is reported after ten seconds, with a reason for each
-/// kind of failure. The message does not change from pass to pass.
+/// A running but unresponsive replica is reported after ten seconds, with a distinct reason for each
+/// kind of failure. The message stays the same across passes.
 #[test]
 fn each_kind_of_silence_has_its_name() {
     let kinds = [
@@ -337,16 +337,16 @@ fn each_kind_of_silence_has_its_name() {
             degraded.filter(|c| c.reason == reason && c.message.contains("valkey-c-1-1"))
         };
         s.now = s.now.plus_ms(10_000);
-        assert!(named(&s).is_none(), "{reason}: it may be over in a moment");
+        assert!(named(&s).is_none(), "{reason}: may be transient");
         s.now = s.now.plus_ms(1);
-        let first = named(&s).unwrap_or_else(|| panic!("{reason} is not said"));
+        let first = named(&s).unwrap_or_else(|| panic!("{reason} is not reported"));
         assert!(first.message.contains(words), "{first:?}");
         s.now = s.now.plus_ms(10_000);
-        assert_eq!(named(&s).map(|c| c.message), Some(first.message), "nothing counts seconds");
+        assert_eq!(named(&s).map(|c| c.message), Some(first.message), "no durations in messages");
     }
 }
 
-/// The node cannot reach enough others on the cluster bus, while the operator can reach it.
+/// The operator can reach the node, but the node cannot reach enough peers on the cluster bus.
 #[test]
 fn a_node_that_turns_clients_away() {
     let mut s = formed(1);
@@ -360,7 +360,7 @@ fn a_node_that_turns_clients_away() {
     let reported = |s: &Snapshot| said(s, Some(&healthy())).status.message.contains("CLUSTERDOWN");
     see(&mut s, 0);
     see(&mut s, 10_000);
-    assert!(!reported(&s), "it may be over in a moment");
+    assert!(!reported(&s), "may be transient");
     see(&mut s, 10_001);
     golden("21-clusterdown", &said(&s, Some(&healthy())));
     let mut leaderless = s.clone();
@@ -370,7 +370,7 @@ fn a_node_that_turns_clients_away() {
     see(&mut s, 10_002);
     change(&mut s, 1, 1, |n| n.state_ok = false);
     see(&mut s, 20_000);
-    assert!(!reported(&s), "it was well in between");
+    assert!(!reported(&s), "it recovered in between");
 }
 
 #[test]
@@ -423,7 +423,7 @@ fn a_spec_that_cannot_be_planned_for() {
     let status = invalid_spec_status(&cr, sentence, Moment(START + 5000));
     assert_eq!(status.formed, cr.status.as_ref().unwrap().formed);
     cr.status = Some(status.clone());
-    assert_eq!(invalid_spec_status(&cr, sentence, Moment(START + 9000)), status, "said once");
+    assert_eq!(invalid_spec_status(&cr, sentence, Moment(START + 9000)), status, "idempotent");
     let gauges = valkey_cluster_core::report::types::Gauges::default();
     golden("16-refused", &Report { status, events: vec![], gauges, ..said(&formed(1), None) });
 }
@@ -477,14 +477,14 @@ fn a_user_that_cannot_be_set_is_an_event_whatever_else_is_wrong() {
     assert_eq!(nothing, [""; 0]);
     let no_password = "UserRefused: app has no password";
     let (first, refused) = reported(&["user app missing"], Some(&calm));
-    assert_eq!(first, [no_password], "once, though it is the worst trouble, too");
-    assert_eq!(reported(&["user app missing"], Some(&refused)).0, [""; 0], "it is no news");
+    assert_eq!(first, [no_password], "not duplicated by the Degraded event");
+    assert_eq!(reported(&["user app missing"], Some(&refused)).0, [""; 0], "not repeated");
     let (worse, lost) = reported(&["user app missing", "dead 1-0 Refused"], Some(&calm));
     assert_eq!(worse.len(), 2, "{worse:?}");
     assert!(worse[0].starts_with("PrimaryLost: ") && worse[1] == no_password, "{worse:?}");
     let both = reported(&["user app missing", "user eve missing", "dead 1-0 Refused"], Some(&lost)).0;
-    assert_eq!(both, ["UserRefused: app has no password; eve has no password"], "another sentence is news");
+    assert_eq!(both, ["UserRefused: app has no password; eve has no password"], "the message changed");
     let slow = reported(&["user app", "node 1-0 lacks=app"], Some(&calm)).0;
-    assert_eq!(slow, [""; 0], "a node that is about to get its users is no trouble");
+    assert_eq!(slow, [""; 0], "pending users are not a problem");
     assert_eq!(reported(&["user app"], Some(&refused)).0, [""; 0]);
 }

@@ -1,5 +1,5 @@
-//! Checks that the generated CRD is up to date, follows the API conventions, and refuses invalid
-//! objects with a message.
+//! Checks that the generated CRD is up to date, follows the API conventions, and rejects invalid
+//! objects with a helpful message.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,7 +21,7 @@ fn schema() -> Value {
     crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone()
 }
 
-/// Returns the schema for the CEL interpreter of these tests, which does not support `type()`.
+/// Returns the schema, rewritten for the test CEL interpreter, which does not support `type()`.
 fn judged() -> Value {
     let mut text = schema().to_string();
     while let Some((_, rest)) = text.split_once("type(") {
@@ -85,7 +85,7 @@ fn every_rule_has_an_accepted_and_a_refused_example() {
         let sentence = text.lines().next().unwrap().strip_prefix("# refused with: ").unwrap();
         let [accepted, refused] = documents.as_slice() else { panic!("{id}: two documents") };
         assert_eq!(refusals(accepted), Vec::<String>::new(), "{id}");
-        // A rule about changes refuses the second document as a change of the first.
+        // Validate the second document as an update of the first, so that transition rules apply too.
         let said = refusals_of_change(Some(accepted), refused);
         assert_eq!(said.len(), 1, "{id}: one refusal, not {said:?}");
         assert!(said[0].contains(sentence), "{id}: {said:?} does not say {sentence:?}");
@@ -135,8 +135,8 @@ fn fields_of_other_operators_are_refused_with_what_to_write_instead() {
     }
 }
 
-/// `kubectl apply` and `GitOps` tools compare a list as a whole. A default that the API server adds
-/// to an item would make the list differ from the applied one permanently.
+/// `kubectl apply` and `GitOps` tools compare lists as a whole, so a defaulted field in a list item
+/// would cause a permanent diff.
 #[test]
 fn items_of_lists_have_no_defaults() {
     fn items<'a>(node: &'a Value, found: &mut Vec<&'a Value>) {
@@ -151,8 +151,8 @@ fn items_of_lists_have_no_defaults() {
     assert!(with.is_empty(), "{with:?}");
 }
 
-/// The API server keeps unknown fields of an object that may also be a word. It refuses them by
-/// their number, which holds only if every known field has a default.
+/// The API server does not prune string-or-object fields. `maxProperties` rejects unknown properties
+/// instead, which only works if every known property has a default.
 #[test]
 fn an_object_that_may_be_a_word_has_no_room_for_unknown_fields() {
     let spec = &schema()["properties"]["spec"]["properties"];
@@ -200,7 +200,7 @@ fn the_samples_are_accepted_and_can_be_built() {
     let mut names = BTreeSet::new();
     for entry in fs::read_dir(root().join("manifests/samples")).unwrap() {
         let path = entry.unwrap().path();
-        // A sample may contain other objects that it needs, such as certificates of cert-manager.
+        // A sample may include supporting objects, such as cert-manager certificates.
         for document in documents(&path).1.into_iter().filter(|d| d["kind"] == "ValkeyCluster") {
             assert_eq!(refusals(&document), Vec::<String>::new(), "{}", path.display());
             let mut cr: api::ValkeyCluster = serde_json::from_value(document).unwrap();

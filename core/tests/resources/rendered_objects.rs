@@ -1,5 +1,5 @@
-//! Compares the built objects with readable files (`core/tests/golden`), and checks what else they
-//! promise.
+//! Compares the built objects with the golden files in `core/tests/golden`, and checks their
+//! invariants.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -106,7 +106,7 @@ fn service() {
     let [clients, nodes] = resources::build_services(&minimal(), false);
     golden::check("core/tests/golden/service.yaml", &yaml(&clients));
     golden::check("core/tests/golden/service-nodes.yaml", &yaml(&nodes));
-    // The Service as an earlier operator version created it, and as it is while no member is ready.
+    // This variant is used while no member is ready, and was also created by earlier releases.
     let [all, _] = resources::build_services(&minimal(), true);
     assert!(resources::has_drifted(&clients, &all) && resources::has_drifted(&all, &clients));
 }
@@ -127,7 +127,8 @@ fn services_for_external_clients() {
     assert_eq!(resources::pod_revision(&desired), resources::pod_revision(&minimal()));
 }
 
-/// Each shard has a budget that selects only its Pods, and that of shard 0 has the released name.
+/// Each shard's budget selects only its own Pods, and shard 0's budget keeps the name from earlier
+/// releases.
 #[test]
 fn disruption_budget() {
     golden::check(
@@ -200,7 +201,7 @@ fn pod() {
     );
 }
 
-/// A change of this file means that an upgrade of the operator makes every running Pod outdated.
+/// If this golden file changes, upgrading the operator will replace every running Pod.
 #[test]
 fn revisions_are_pinned() {
     let mut text =
@@ -217,7 +218,7 @@ fn revisions_are_pinned() {
     golden::check("core/tests/golden/revisions.txt", &text);
 }
 
-/// A name and the change that it makes to a spec.
+/// A named spec mutation.
 type Change = (&'static str, &'static dyn Fn(&mut Desired));
 
 #[test]
@@ -294,7 +295,7 @@ fn every_object_carries_the_recommended_labels() {
         let labels = &object["metadata"]["labels"];
         for key in ["name", "instance", "version", "component", "part-of", "managed-by"] {
             let value = labels[format!("app.kubernetes.io/{key}")].as_str().unwrap_or("missing!");
-            // Without an owner, Argo CD would delete it for the name of an Application.
+            // The Secret has no owner, so Argo CD would prune it if this label matched an Application.
             let must_be_empty = key == "instance" && object["kind"] == "Secret";
             assert!(
                 is_label_value(value) != must_be_empty,

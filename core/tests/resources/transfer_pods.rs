@@ -1,4 +1,4 @@
-//! Tests the Pods of backups, restores and imports.
+//! Tests backup, restore and import Pods.
 
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
@@ -24,7 +24,7 @@ fn first_pod(desired: &Desired) -> (Pod, Task) {
     let mut s = plan_world::parse_world(&["cluster 2x0 healthy", "all nodes keys=0"]).unwrap();
     s.desired.spec = desired.clone();
     if desired.restore.is_some() {
-        // No Pod of a new cluster has been Ready yet.
+        // In a new cluster, no Pod has been Ready yet.
         for pod in s.kubernetes.pods.values_mut() {
             pod.gate = None;
         }
@@ -129,7 +129,8 @@ fn latest_may_be_of_another_cluster_only_in_a_folder_that_is_named_to_be_read() 
     }
 }
 
-/// Another hash would make each cluster take its storage for a new one after an upgrade of the operator.
+/// This JSON is hashed. If it changed, every cluster would treat its storage as new after an operator
+/// upgrade.
 #[test]
 fn the_storage_has_the_json_that_earlier_releases_have_hashed() {
     let [(_, desired), ..] = specs();

@@ -1,7 +1,8 @@
 //! In-sync sets: records which members may be promoted, for `Safe` and for `WAITAOF`.
 //!
-//! A replica joins once it follows its primary, and leaves when it stops. Leaving is always safe, so the delays
-//! here only decide how long writers wait for it. While the primary is missing, no member leaves.
+//! A replica joins the set once it is replicating from its primary, and is removed when it stops.
+//! Removal is always safe, so the delays here only determine how long writers wait for a lost replica.
+//! No member is removed while the primary is missing.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,8 @@ use crate::plan::analysis::shards::has_slots;
 use crate::plan::steps::in_sync::change_to;
 use crate::view::{ClusterView, Member};
 
-/// How long the replicas have to connect to a new primary, in milliseconds. They need about 100.
+/// How long replicas may take to connect to a new primary, in milliseconds. They normally need about
+/// 100 ms.
 const RECONNECT_MS: i64 = 3_000;
 
 /// How long a replica stays in the set after it has stopped responding, in milliseconds.
@@ -131,7 +133,8 @@ fn stays_while_silent(
 ) -> bool {
     let s = v.snapshot;
     if domains.can_elect_behind_cut() && may_hold_copy(v, member) {
-        // The missing majority may elect it, so this primary must not go on without it.
+        // The unreachable majority may elect this member, so the primary must not accept writes without
+        // it.
         return true;
     }
     if !member.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip)) {
@@ -163,8 +166,8 @@ fn report_recovery(v: &ClusterView<'_>, shard: Shard, set: &InSyncSet, plan: &mu
     }
 }
 
-/// Returns the set for a shard whose primary is dead and whose remaining replicas are not in sync. The best of them
-/// is admitted once the shard is closed for a refill, or its loss is accepted.
+/// Returns the set for a shard whose primary is dead and whose remaining replicas are out of sync. The
+/// best replica is added once the shard is closed for a refill or the data loss is accepted.
 fn set_with_last_replica(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) -> Option<InSyncSet> {
     let recorded = v.snapshot.recorded.in_sync.get(&shard)?;
     let primary = missing_primaries(v)

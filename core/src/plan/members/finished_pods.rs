@@ -37,7 +37,7 @@ pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Deletes a running member that must be replaced and has no data to wait for.
+/// Deletes a running member that must be replaced and has no data to preserve.
 fn recreate_if_empty(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
     let is_outdated = v.snapshot.is_outdated(m.pod);
     if is_outdated && m.is_unused() {
@@ -51,11 +51,11 @@ fn recreate_if_empty(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
     }
 }
 
-/// Returns the deletion of a replica whose primary died during the formation: it owns no slots and
-/// cannot be given any.
+/// Returns a step that deletes a replica whose primary died during formation, since it cannot be
+/// assigned slots.
 ///
-/// It is deleted if its shard has only such replicas. It is also deleted if no node can introduce
-/// the new owner to it, because it lists the slots of the dead one.
+/// The replica is deleted if its shard has only such replicas, or if it cannot be introduced to the new
+/// owner because it still lists the dead primary's slots.
 fn unusable_replica(v: &ClusterView<'_>, shard: Shard) -> Option<Proposal> {
     let members: Vec<_> = v.staying(shard).collect();
     let mut orphans: Vec<_> = members.iter().filter(|m| follows_dead_primary(v, m)).collect();
@@ -79,8 +79,8 @@ fn follows_dead_primary(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.by_id(primary).is_none() && !runs_without_pod
 }
 
-/// Whether the member does not list the owner of the slots of its shard, and only other replicas of
-/// its dead primary still list that primary.
+/// Whether the member does not know its shard's slot owner, and its dead primary is listed only by that
+/// primary's replicas.
 fn is_cut_off_from(v: &ClusterView<'_>, m: &Member<'_>, owner: &NodeId) -> bool {
     let (Some(node), Some((dead, _))) = (m.node(), m.link()) else { return false };
     if node.peers.contains_key(owner) {

@@ -31,9 +31,8 @@ pub(crate) fn remove_surplus_members(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Removes the members of a shard that has no slots and gets none, while they hold nothing. The
-/// reports of the slot owners prove that other shards have all slots; missing replies prove
-/// nothing.
+/// Deletes the empty members of a removed shard that has no slots left. Only the slot owners' reports
+/// can prove that other shards own all slots; a missing reply is not proof.
 fn remove_unwanted_shard(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) {
     let left = v.staying(shard).count();
     if left > 0 {
@@ -41,14 +40,14 @@ fn remove_unwanted_shard(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) {
         plan.wait(Some(shard), Stage::RemovingPods, message);
     }
     for member in v.staying(shard).filter(|m| holds_nothing(v, m)) {
-        // Do not delete it as a retired replica, even if it is one: its primary may be missing, and
-        // there is no copy to keep.
+        // Do not use the `Retired` precondition even for a retired replica: its primary may be missing,
+        // and there is no copy to preserve.
         plan.steps.push(delete_step(member, deletion_precondition(member), "its shard is being removed"));
     }
     remove_stray_replicas(v, shard, plan);
 }
 
-/// Whether a member of an unwanted shard has no data and is not about to receive any.
+/// Whether a member of a removed shard has no data and is not about to receive any.
 fn holds_nothing(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     if member.is_unused() || never_started(member) {
         return true;
@@ -59,18 +58,18 @@ fn holds_nothing(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     v.owned_slots().is_all() || copies_nothing(v, member)
 }
 
-/// Whether the member replies, and either is not a replica or has a primary that reports no slots.
+/// Whether the member responds, and is either not a replica or replicates a primary without slots.
 fn copies_nothing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Some((primary_id, _)) = m.link() else { return m.node().is_some() };
     v.by_id(primary_id).and_then(Member::node).is_some_and(|primary| primary.slots().is_empty())
 }
 
-/// Whether the member holds a copy of the data of another shard.
+/// Whether the member holds a copy of another shard's data.
 ///
-/// A primary whose last slots went to a node without slots becomes a replica of that node, because
-/// Valkey takes this for a failover. The same happens to a primary that comes back after its slots
-/// have moved. It cannot be attached to another primary, since it may be the last copy of that
-/// data, and is removed like any other copy.
+/// A primary whose last slots move to a node without slots becomes that node's replica, because Valkey
+/// treats this as a failover. The same happens to a primary that returns after its slots have moved. It
+/// may be the last copy of that data, so it is removed like any other copy instead of being attached to
+/// another primary.
 fn replicates_other_shard(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Some((primary_id, _)) = m.link() else { return false };
     let Some(primary) = v.by_id(primary_id) else { return false };
@@ -110,7 +109,7 @@ fn reduce_shard(v: &ClusterView<'_>, shard: Shard, too_many: usize, plan: &mut P
     let members = if too_many == 1 { "member" } else { "members" };
     plan.wait(Some(shard), Stage::RemovingPods, format!("Shard {shard} has {too_many} surplus {members}"));
     if is_replacing(v, shard) {
-        // The spec or the worker has changed back: other members leave now.
+        // The spec change or drain was reverted, so different members are now due for removal.
         for member in v.staying(shard).filter(|m| v.replacement_reason(m).is_none()) {
             plan.steps.extend(cancel_retirement(v, member));
         }
@@ -164,7 +163,7 @@ fn retire_step(m: &Member<'_>, note: &str) -> Option<Proposal> {
     Some(Proposal::new(NodeStep::Retire { on: m.target()? }, Reason::Surplus, note))
 }
 
-/// Returns the condition under which a member that holds nothing is deleted.
+/// Returns the precondition for deleting a member that holds no data.
 fn deletion_precondition(m: &Member<'_>) -> DeletionPrecondition {
     if never_started(m) {
         DeletionPrecondition::NotRunning
@@ -175,12 +174,12 @@ fn deletion_precondition(m: &Member<'_>) -> DeletionPrecondition {
     }
 }
 
-/// Returns the deletion of the member. If it is a retired replica, `others` replicas have to stay
-/// in sync.
+/// Returns the step that deletes the member. For a retired replica, `others` is the number of replicas
+/// that must remain in sync.
 fn delete_if_safe(m: &Member<'_>, others: u16, note: &str) -> Option<Proposal> {
     let retired = m.node().is_some_and(NodeReport::is_retiring) && m.link().is_some();
-    // A retired replica leads again if its primary handed over to it while it was ending. It has no
-    // replicas then, and must not be deleted while it holds data.
+    // A retired replica can be promoted by a terminating primary. It then has no replicas, and must not
+    // be deleted while it holds data.
     let only_if = match deletion_precondition(m) {
         DeletionPrecondition::Empty if retired => DeletionPrecondition::Retired { others },
         DeletionPrecondition::Empty if !is_empty(m) => return None,

@@ -27,7 +27,7 @@ fn excluding_fields(v: &ClusterView<'_>) -> Vec<String> {
     all.into_iter().map(describe).collect()
 }
 
-/// Returns why no worker may take the replacement of a copy of this shard, and what would help.
+/// Explains why no worker can accept a replacement for this shard, and how to fix it.
 pub(crate) fn no_worker_problem(
     v: &ClusterView<'_>,
     shard: Shard,
@@ -57,7 +57,7 @@ pub(crate) fn no_worker_problem(
     blocked.with_remedies([Remedy::AddWorker, Remedy::UncordonWorker])
 }
 
-/// Returns the message for a shard that no worker may take although there are open workers.
+/// Returns the message for when workers are available but none matches the shard's constraints.
 fn no_match_message(
     v: &ClusterView<'_>,
     shard: Shard,
@@ -83,7 +83,7 @@ fn no_match_message(
     )
 }
 
-/// Returns the names of the fields that require members to be apart or even.
+/// Returns the names of the spread fields that are set to `Required`.
 fn required_spread_fields(scheduling: &Scheduling) -> Vec<&'static str> {
     let rules = [
         (scheduling.node.shard, "node.spread.shard"),
@@ -94,18 +94,18 @@ fn required_spread_fields(scheduling: &Scheduling) -> Vec<&'static str> {
     rules.into_iter().filter(|(mode, _)| *mode == SpreadMode::Required).map(|(_, name)| name).collect()
 }
 
-/// A constraint that a member violates where it is.
+/// A constraint that a member violates on its current worker.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Violation {
-    /// It is pinned to a zone without an open worker.
+    /// The member is pinned to a zone with no available worker.
     NoWorkerInZone,
-    /// It is pinned to this zone, whose workers cannot take it.
+    /// The member is pinned to this zone, whose workers cannot accept it.
     ZoneFull(Zone),
-    /// This field requires it to be apart from other members that are at the same place.
+    /// The member shares a worker or zone with other copies, which this field forbids.
     NotApart(&'static str),
 }
 
-/// Returns the constraints that members violate and that no open worker would satisfy.
+/// Returns the violated constraints that no available worker could satisfy.
 pub(crate) fn violated_constraints(v: &ClusterView<'_>) -> Vec<Blocked> {
     let scheduling = &v.snapshot.desired.template.scheduling;
     if !v.snapshot.recorded.formation_complete
@@ -116,8 +116,8 @@ pub(crate) fn violated_constraints(v: &ClusterView<'_>) -> Vec<Blocked> {
     }
     let mut occupancy = Occupancy::new(v);
     let mut broken: BTreeMap<Violation, BTreeSet<Shard>> = BTreeMap::new();
-    // Only complete shards are checked: where members come and go, a replacement counts at its
-    // requested worker, beside the member that leaves.
+    // Only settled shards are checked, because during a replacement both the old and the new member
+    // would be counted.
     let copies = v.snapshot.desired.copies();
     let settled =
         |m: &Member<'_>| m.is_staying() && m.pod.phase == Phase::Running && v.replacement_reason(m).is_none();

@@ -64,14 +64,14 @@ fn has_just_migrated(node: &NodeReport) -> bool {
         && node.slot_migrations.iter().any(|job| !job.incoming && job.age_ms <= 1000)
 }
 
-/// Whether only the Pod of a backup asks this node for a snapshot. That Pod guards its fork itself,
+/// Whether a backup Pod is the only receiver of this node's snapshot. That Pod runs its own fork guard,
 /// and two guards would lift each other's pauses.
 fn is_read_by_backup_alone(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let backup = v.snapshot.kubernetes.transfers.backup.as_ref().and_then(|pod| pod.ip);
     backup.is_some() && node.syncs.receivers.iter().eq([&backup])
 }
 
-/// Returns the problem of a shard that lacks a copy after several full syncs.
+/// Returns a problem if the shard is still missing a copy after several failed full syncs.
 fn repeated_failure(
     v: &ClusterView<'_>,
     shard: Shard,
@@ -80,7 +80,7 @@ fn repeated_failure(
 ) -> Option<Blocked> {
     let past = &v.snapshot.history;
     let attempts = past.copies.attempts.get(&node.id).filter(|a| a.failures >= SyncAttempts::REPEATED)?;
-    // An older version that cannot read the data has a reason of its own.
+    // A replica whose version is too old to read the data is reported separately.
     let has_older_version =
         v.staying(shard).filter_map(Member::node).any(|other| other.version.line() < node.version.line());
     let lacks_copy = v.staying(shard).count() > v.synced_replicas(shard).len() + 1;

@@ -44,8 +44,8 @@ fn are_owners_guessed(v: &ClusterView<'_>) -> bool {
     shards.filter(|shard| shards::has_slots(v, *shard) && v.primary(*shard).is_none()).count() > 1
 }
 
-/// Returns the layout for the wanted number of shards: by the load if that is known and fits, and
-/// otherwise by the sizes alone.
+/// Returns the layout for the desired shard count. It is based on load if that is known and the result
+/// fits, and otherwise on data size alone.
 fn layout_for_scaling(v: &ClusterView<'_>) -> Option<Layout> {
     let facts = load_facts(v);
     if awaits_sizes(v) || (facts.is_none() && awaits_first_figures(v)) {
@@ -75,7 +75,7 @@ fn layout_of_due_round(v: &ClusterView<'_>) -> Option<Layout> {
     let s = v.snapshot;
     let settings = s.desired.balance.filter(|settings| settings.is_automatic)?;
     let last_move = shards::balance_record(v).and_then(|record| record.reached_at);
-    // Moving slots would end the backup.
+    // Moving slots would abort a running backup.
     if last_move.is_some_and(|at| s.now.since(at) < settings.pause_ms())
         || s.kubernetes.transfers.is_backing_up()
     {

@@ -21,28 +21,28 @@ use crate::view::{ClusterView, Member};
 /// row.
 const PAUSE_MS: i64 = 500;
 
-/// The longest delay, in milliseconds.
+/// The maximum backoff, in milliseconds.
 const LONGEST_PAUSE_MS: i64 = 30_000;
 
-/// The age in milliseconds from which a failure is no longer reported.
+/// How long a failure is reported, in milliseconds.
 const REPORTED_MS: i64 = 120_000;
 
-/// The number of failures in a row from which a user has to act.
+/// The number of consecutive failures after which the user must intervene.
 const REPEATED: usize = 4;
 
-/// Slots that are to move from one member to another.
+/// Slots to move from one member to another.
 pub(crate) struct Move<'m, 'a> {
     pub source: &'m Member<'a>,
     pub target: &'m Member<'a>,
     pub slots: &'m Slots,
-    /// Whether no other slots are to move to the target.
+    /// Whether this is the target's only source.
     pub is_only_one: bool,
     pub why: Reason,
     pub note: &'m str,
 }
 
-/// Proposes at most `most` slot migrations, or one key-by-key migration, and returns how much of
-/// `most` that uses. After a failure there is only one at a time, of half the usual size.
+/// Proposes up to `most` atomic migrations, or one key-by-key migration, and returns how much of that
+/// budget is used. After a failure, migrations run one at a time, and each failure halves their size.
 pub(crate) fn propose_migrations(
     v: &ClusterView<'_>,
     m: &Move<'_, '_>,
@@ -73,7 +73,7 @@ pub(crate) fn propose_migrations(
         return 0;
     }
     if is_by_key(node, there, most_bytes_in(v, node, m.slots)) {
-        // Valkey refuses to open slots while a slot migration runs.
+        // Valkey rejects a key-by-key migration while an atomic migration is running.
         if node.runs_slot_migration() || there.runs_slot_migration() {
             return 0;
         }
@@ -86,7 +86,7 @@ pub(crate) fn propose_migrations(
         plan.steps.push(Proposal::new(NodeStep::MigrateSlotsByKey { on, to, slots }, m.why, m.note));
         return most;
     }
-    // Valkey refuses a slot migration while either end has partly migrated slots. Those are
+    // Valkey rejects an atomic migration while either node has partly migrated slots, so those are
     // finished first.
     if !there.open_slots.is_empty() {
         return 0;
@@ -97,7 +97,7 @@ pub(crate) fn propose_migrations(
     }
     let most = match failures.first() {
         None => most,
-        // The next attempt is under way.
+        // A retry is already in progress.
         Some(_) if is_exporting_to(node, &to) && failures.len() < REPEATED => 0,
         Some(last) => {
             plan.blocked.push(failed_migration_problem(
@@ -113,7 +113,7 @@ pub(crate) fn propose_migrations(
             usize::from(last.age_ms >= pause_ms && !is_exporting_to(node, &to) && !leaves_backup_alone)
         }
     };
-    // A single slot can be larger than a migration should be.
+    // A single slot can exceed the target migration size.
     let purpose = GuardPurpose::Migration(bytes.max(size));
     plan.steps.extend(fork_guard::guard_step(v, m.source, purpose, Reason::Scale).filter(|_| most > 0));
     let (mut begun, mut left) = (0, m.slots.clone());
@@ -130,7 +130,7 @@ pub(crate) fn propose_migrations(
     begun
 }
 
-/// Returns the bytes that other shards are sending to this target, or begin to send in this plan.
+/// Returns the bytes that other shards are sending to this target, including migrations in this plan.
 /// They all pass through its replica buffer.
 fn bytes_from_others(v: &ClusterView<'_>, plan: &Plan, source: &Target, target: &Target) -> u64 {
     let proposed = plan.steps.iter().filter_map(|p| {
@@ -192,8 +192,8 @@ fn failures_in_a_row<'n>(node: &'n NodeReport, to: &Target, is_backing_up: bool)
     if row.first().is_some_and(|last| last.age_ms <= REPORTED_MS || is_backing_up) { row } else { Vec::new() }
 }
 
-/// Returns the report of a failed migration. The source often knows only that the target has closed
-/// the connection, so the target's words are added.
+/// Returns the problem to report for a failed migration. The source often knows only that the target
+/// closed the connection, so the target's error is included.
 fn failed_migration_problem(
     last: &SlotMigration,
     times: usize,

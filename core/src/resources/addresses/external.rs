@@ -1,8 +1,8 @@
-//! Whether a cluster can be reached from outside, and what it keeps for as long as it can. Pure.
+//! Keeps authentication and TLS in place for as long as a cluster is reachable from outside Kubernetes.
 //!
-//! One change of the spec can remove `external` together with the passwords, or replace passwords
-//! by client certificates. The nodes then lose a protection only once the cluster is not exposed
-//! any more, or once they all have the other one.
+//! A single spec change can remove both `external` and the passwords, or replace passwords with client
+//! certificates. The old authentication method then stays in force until the cluster is no longer
+//! exposed or all nodes enforce the new method.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::resources::labels;
 use crate::resources::start_settings::Running;
 use crate::resources::tls::secret::auth_clients;
 
-/// Whether this is the name of a member for clients outside Kubernetes.
+/// Whether `host` is a member's external hostname.
 pub fn is_external_name(key: &ClusterKey, host: &str) -> bool {
     host.split_once('.').is_some_and(|(pod, domain)| {
         let inside = || format!("{}.{}.svc.", labels::nodes_name(&key.name), key.namespace);
@@ -33,7 +33,7 @@ pub fn requires_certificates(node: &NodeReport) -> bool {
         && TlsMode::of(node) == Some(TlsMode::Tls)
 }
 
-/// Whether the node has a user that needs no password, or does not show its users.
+/// Whether the node has a passwordless user, or its users are unknown.
 pub fn may_have_open_user(node: &NodeReport) -> bool {
     node.users.as_ref().is_none_or(|users| users.values().any(|line| is_open(line)))
 }
@@ -49,10 +49,10 @@ pub fn keep_protection(
     system_secret: Option<&Secret>,
 ) -> Option<Hold> {
     let nodes: Vec<&NodeReport> = running.nodes.values().filter_map(Observed::reported).collect();
-    // A gateway also leads to the new Pods of a cluster whose nodes are all lost.
+    // Even if all nodes are lost, the gateway will route to their replacements.
     let was_reached = desired.access.external.is_some() && recorded.external_port.is_some();
     if has_external_names(&desired.key, &nodes) {
-        // Beside an external port, the address of a Pod would lead nowhere.
+        // Keep announcing hostnames, because a Pod IP combined with an external port is unreachable.
         desired.host_names.get_or_insert_with(|| desired.access.cluster_domain.clone());
     } else if !was_reached && !has_external_services {
         return None;
@@ -80,8 +80,8 @@ pub fn keep_protection(
     hold
 }
 
-/// Whether a node that starts with this Secret needs no password. A change of the operator's own
-/// passwords delays the rewriting of its files.
+/// Whether a node that starts with this Secret allows unauthenticated access. The Secret's files can
+/// lag behind the spec during a system password rotation.
 fn opens_default_user(secret: &Secret) -> bool {
     let files = secret.data.iter().flat_map(|data| data.values());
     files
@@ -89,13 +89,13 @@ fn opens_default_user(secret: &Secret) -> bool {
         .any(|line| line.starts_with(b"user default on"))
 }
 
-/// Whether a Pod may have started with earlier files, and has not shown its users.
+/// Whether any Pod may have started with an outdated ACL file and has not reported its users.
 fn has_unseen_pod(running: Running<'_>) -> bool {
     let is_seen = |pod: &Pod| running.nodes.get(&pod.uid).and_then(Observed::reported).is_some();
     running.pods.values().any(|pod| may_run(pod) && !is_seen(pod))
 }
 
-/// Whether the Pod has got its files, or is getting them, and has not ended.
+/// Whether the Pod is scheduled and has not exited, so it may already have mounted its configuration.
 pub fn may_run(pod: &Pod) -> bool {
     pod.worker.is_some() && !matches!(pod.phase, Phase::Finished { .. })
 }
@@ -105,7 +105,8 @@ pub fn has_external_services(kubernetes: &KubernetesState) -> bool {
     kubernetes.services.values().filter_map(ServiceState::present).any(|service| service.kind.is_external())
 }
 
-/// Whether a node that refers clients to names has an external name, or lists one.
+/// Whether any node that redirects clients by hostname reports an external hostname for itself or a
+/// peer.
 fn has_external_names(key: &ClusterKey, nodes: &[&NodeReport]) -> bool {
     let mut read_lists = BTreeSet::new();
     nodes.iter().filter(|node| node.refers_to_names()).any(|node| {

@@ -1,4 +1,4 @@
-//! Which addresses a cluster uses if its spec does not say. Pure.
+//! Chooses the default for `spec.networking.addresses`.
 
 pub mod external;
 pub mod name_slices;
@@ -55,7 +55,7 @@ mod tests {
     use crate::model::addresses::Route;
     use crate::model::addresses::external::ServiceKind;
 
-    /// Returns the choice for a cluster that has this routed Service.
+    /// Returns the chosen address mode. `routed` is an existing Service that has a route.
     fn choice(
         spec: Option<Addresses>,
         recorded: &RecordedState,

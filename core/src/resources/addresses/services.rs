@@ -1,5 +1,5 @@
-//! The Services of single nodes and of the primary, and the one for the first contact from outside.
-//! Pure.
+//! Builds the per-node Services, the primary Service, and the seed Service that external clients
+//! connect to first.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -16,18 +16,19 @@ use crate::resources::diff::has_drifted;
 use crate::resources::labels::{self, ADDED_METADATA, COMPONENT, HOLDER, LEADS_TO, NODE_INDEX, SHARD_INDEX};
 use crate::resources::metadata;
 
-/// Annotations from which external-dns makes a DNS record for a load balancer. By default it reads
-/// only the first one from version 0.22 on, and only the second one before (its pull request 6424).
+/// Annotations that tell external-dns to create a DNS record for a load balancer. By default, 0.22 and
+/// later only read the first, and older versions only the second (kubernetes-sigs/external-dns#6424).
 const DNS_NAMES: [&str; 2] =
     ["external-dns.kubernetes.io/hostname", "external-dns.alpha.kubernetes.io/hostname"];
 
 /// Name of the client port, in the Pods and in the Services.
 const PORT_NAME: &str = "client";
 
-/// The ports of a stable address. Nodes announce the second one while TLS is switched on or off.
+/// The ports of a stable address. Nodes announce the second port while TLS is being enabled or
+/// disabled.
 pub(super) const PORTS: [(&str, u16); 2] = [(PORT_NAME, CLIENT_PORT), ("switching", SEPARATE_TLS_PORT)];
 
-/// Returns the name of a Service. Those of nodes are named like Pods.
+/// Returns a Service's name. Per-node Services are named after their Pods.
 pub fn service_name(cluster: &str, target: ServiceTarget) -> String {
     match target {
         ServiceTarget::AnyMember => format!("{}-external", labels::common_name(cluster)),
@@ -36,14 +37,14 @@ pub fn service_name(cluster: &str, target: ServiceTarget) -> String {
     }
 }
 
-/// Returns where the Service with this name leads; `None` if it is none of these Services.
+/// The inverse of [`service_name`]. Returns `None` for any other name.
 pub fn target_of_service(cluster: &str, name: &str) -> Option<ServiceTarget> {
     let member = labels::shard_and_index(name).map(|(shard, index)| ServiceTarget::Member(shard, index));
     let mut targets = member.into_iter().chain([ServiceTarget::AnyMember, ServiceTarget::Primary]);
     targets.find(|target| service_name(cluster, *target) == name)
 }
 
-/// Returns the name under which external clients find a node, or any member.
+/// Returns the external hostname for a Service target.
 pub fn external_name(cluster: &str, target: ServiceTarget, domain: &str) -> String {
     match target {
         ServiceTarget::AnyMember => format!("{}.{domain}", labels::common_name(cluster)),
@@ -53,12 +54,12 @@ pub fn external_name(cluster: &str, target: ServiceTarget, domain: &str) -> Stri
     }
 }
 
-/// Returns the indexes of the copies of a shard and of one replacement.
+/// Returns the Pod indexes needed for a shard's copies plus one replacement.
 pub(crate) fn usual_indexes(desired: &Desired) -> RangeInclusive<u16> {
     0..=desired.replicas.saturating_add(1)
 }
 
-/// Returns the Services of this type that exist for these shards, whichever Pods they have.
+/// Returns the Services of type `kind` that these shards always need, regardless of which Pods exist.
 pub(crate) fn usual_targets(
     desired: &Desired,
     shards: impl IntoIterator<Item = Shard>,
@@ -115,7 +116,7 @@ pub fn build_node_service(
         &Metadata { annotations: annotations.unwrap_or_default(), ..Metadata::default() },
     );
     let own = meta.annotations.get_or_insert_default();
-    // Always present, so that this annotation also shows when nothing is wanted any more.
+    // Always set the annotation, so that removing the last custom entry is detected as drift.
     own.entry(ADDED_METADATA.to_owned()).or_default();
     let records = route_annotations(desired, route).into_iter();
     own.extend(records.filter_map(|(key, value)| Some((key.to_owned(), value?))));
@@ -132,9 +133,11 @@ pub fn build_node_service(
     Service { metadata: meta, spec: Some(spec), status: None }
 }
 
-/// Returns the merge patch that gives this route to a Service, unless that has changed since the snapshot.
+/// Returns a merge patch that sets a Service's route. It conflicts if the Service has changed since the
+/// snapshot.
 pub fn route_patch(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -> Value {
-    // A withdrawal records nothing, and must not lose to another patch of the same pass.
+    // Withdrawing a route is unconditional: it records no state, and must not conflict with another
+    // patch in the same reconciliation.
     let is_withdrawal = target.selected_place(route).is_none();
     json!({
         "metadata": {
@@ -172,14 +175,14 @@ fn selector(desired: &Desired, target: ServiceTarget, route: Option<&Route>) -> 
     selector
 }
 
-/// Returns the annotations that record a route. One without a value is to be absent.
+/// Returns the annotations that record a route. `None` means that the annotation must be removed.
 fn route_annotations(desired: &Desired, route: Option<&Route>) -> BTreeMap<&'static str, Option<String>> {
     let pod = route.map(|route| labels::pod_name(&desired.key.name, route.to.0, route.to.1).to_string());
     let holder = route.and_then(|route| route.holder.as_ref());
     [(LEADS_TO, pod), (HOLDER, holder.map(|holder| format!("{} {}", holder.node, holder.pod_ip)))].into()
 }
 
-/// Returns the route that the annotations of a Service record.
+/// Parses the route from a Service's annotations.
 pub fn recorded_route(live: &Service) -> Option<Route> {
     let annotations = live.metadata.annotations.as_ref()?;
     let holder = annotations.get(HOLDER).and_then(|text| {
@@ -203,7 +206,7 @@ fn annotations(
     all
 }
 
-/// Returns the same Service with a request for what clients know of it.
+/// Requests the cluster IP and node port that clients already know for this Service.
 pub fn with_known_address(mut service: Service, known: KnownAddress) -> Service {
     if let Some(spec) = &mut service.spec {
         spec.cluster_ip = known.ip.map(|ip| ip.to_string());
@@ -214,7 +217,7 @@ pub fn with_known_address(mut service: Service, known: KnownAddress) -> Service 
     service
 }
 
-/// Returns the facts of a live Service of the cluster.
+/// Converts a live Service into its observed state.
 pub fn observed_service(
     desired: &Desired,
     target: ServiceTarget,

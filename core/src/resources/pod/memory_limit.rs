@@ -1,9 +1,7 @@
-//! Refuses a memory limit that is too low for the data: the members keep the limit that they have.
-//! Pure.
+//! Rejects a memory limit that is too low for the data, so that members keep their current limit.
 //!
-//! A member with such a limit would be killed while it copies, or would refuse all writes as soon
-//! as it is the primary. The rest of the spec is carried out, and a missing copy gets the same
-//! limit as the others.
+//! With such a limit, a member would be `OOMKilled` while syncing, or reject all writes once promoted.
+//! The rest of the spec is still applied, and replacement Pods get the current limit.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +12,11 @@ use crate::model::valkey_config::MAXMEMORY;
 use crate::model::{Desired, Memory, Phase, Pod, PodName, PodUid};
 use crate::resources::{pod_revision, valkey_conf};
 
-/// Memory that a node needs besides its data, in bytes (13 to 18 MB on Valkey 8.0.1 and 9.1.2 with
-/// 190 to 340 MB of data).
+/// A node's memory overhead, in bytes (13 to 18 MB on Valkey 8.0.1 and 9.1.2 with 190 to 340 MB of
+/// data).
 const SERVER: u64 = 16 << 20;
 
-/// Name of the memory in limits and requests.
+/// The resource name for memory in limits and requests.
 const MEMORY: &str = "memory";
 
 /// Returns the desired state with the current limit of the members, if that is higher and the limit
@@ -26,11 +24,10 @@ const MEMORY: &str = "memory";
 ///
 /// There are two exceptions:
 ///
-/// - If keys may be dropped (`purge`), they are dropped first.
-/// - A change that has begun continues: once there are members with either limit, going back would
-///   replace members, too.
+/// - With `purge`, the new limit applies, because the keys are deleted first.
+/// - A rolling update that is in progress continues, because reverting it would also replace members.
 ///
-/// `memory_of` returns the memory use of the node in a Pod, if that node owns slots.
+/// `memory_of` returns the memory usage of a Pod's node, if that node owns slots.
 #[must_use]
 pub fn with_sufficient_limit(
     desired: Desired,
@@ -60,15 +57,15 @@ pub fn with_sufficient_limit(
         memory.used >> 20,
         least.div_ceil(1 << 20),
     );
-    // A limit from a LimitRange looks like one of the spec; the revision shows which of them it
-    // was.
+    // The Pod's limit may come from a LimitRange instead of the spec. Only the revision tells them
+    // apart.
     let without = Some(with_limit(&desired, None)).filter(|d| pod_revision(d) == pod.revision);
     (without.unwrap_or_else(|| with_limit_of(&desired, pod)), Some(sentence))
 }
 
-/// Returns the size of the largest node, in bytes: the highest memory limit of the spec and of the
-/// Pods. A Pod without one counts with the memory that its node uses, rounded up to a power of two
-/// so that the size seldom changes.
+/// Returns the largest node size in bytes: the highest memory limit in the spec or on any Pod. A Pod
+/// without a limit is sized by its memory usage, rounded up to a power of two to keep the result
+/// stable.
 pub fn node_size(
     desired: &Desired,
     pods: &BTreeMap<PodName, Pod>,
@@ -78,8 +75,8 @@ pub fn node_size(
     pods.values().filter_map(size).chain(valkey_conf::memory_limit(desired)).max().unwrap_or(0)
 }
 
-/// Returns the lowest limit, in bytes, that holds this much data and allows writes. Writes are not
-/// considered for caches, which make room themselves, nor if the spec sets `maxmemory`.
+/// Returns the lowest limit, in bytes, that fits the data and still allows writes. Write headroom is
+/// ignored if the node evicts keys or the spec sets `maxmemory`.
 fn lowest_sufficient_limit(desired: &Desired, memory: Memory) -> u64 {
     let held = memory.used + memory.used / 20 + SERVER;
     let is_own = memory.evicts || desired.config.contains_key(MAXMEMORY);
@@ -87,8 +84,8 @@ fn lowest_sufficient_limit(desired: &Desired, memory: Memory) -> u64 {
     held.max(written)
 }
 
-/// Returns the desired state with the limit of this Pod. If the Pod was created with a request of
-/// the same size, the request is restored as well, because both are usually lowered together.
+/// Returns the desired state with this Pod's memory limit. If the Pod's request equalled its limit, the
+/// request is restored too, because both are usually lowered together.
 fn with_limit_of(desired: &Desired, pod: &Pod) -> Desired {
     let limited = with_limit(desired, pod.memory_limit);
     let mut both = limited.clone();
@@ -120,8 +117,8 @@ mod tests {
         with_limit(&desired, limit)
     }
 
-    /// Returns the member of a shard, created with the first limit in its spec and running with the
-    /// second.
+    /// Returns a single Pod, given the limit in the spec that it was created from and its effective
+    /// limit.
     fn member((made_with, in_force): (Option<u64>, Option<u64>)) -> BTreeMap<PodName, Pod> {
         let name = PodName::new("valkey-c-0-0");
         let made = pod_revision(&wanted(made_with));

@@ -12,7 +12,7 @@ fn wish(config: &[(&str, &str)]) -> Desired {
     desired
 }
 
-/// A cluster of two Pods with this image, whose nodes report the same.
+/// A cluster of two Pods whose nodes report the same version and settings.
 struct Cluster {
     pods: BTreeMap<PodName, Pod>,
     nodes: BTreeMap<PodUid, Observed<NodeReport>>,
@@ -48,7 +48,7 @@ impl Cluster {
         let running = Running { pods: &self.pods, nodes: &self.nodes, applied: &self.applied };
         let settled = with_start_settings(wish(now), Some(&file), running);
         let at_start = settled.template.at_start.clone().unwrap();
-        // An operator that starts now finds the file and returns the same.
+        // A restarted operator must derive the same settings from the new file.
         let again = super::with_start_settings(
             wish(now),
             Some(&valkey_conf(&EffectiveSpec::unadjusted(settled.clone()))),
@@ -94,9 +94,9 @@ fn threads_are_in_the_file_where_a_server_does_not_change_them() {
     assert_eq!(Cluster::new("8.1.1", &before).after(&before, &now), of(&now));
     assert_eq!(Cluster::new("9.1.2", &before).after(&before, &now), of(&before));
     assert_eq!(Cluster::new("9.1.2", &before).after(&[], &now), of(&[]));
-    // A value with which nodes do not start changes nothing.
+    // A value that would stop nodes from starting is ignored.
     assert_eq!(Cluster::new("8.1.1", &before).after(&before, &[("io-threads", "abc")]), of(&before));
-    // New Pods are created from another image anyway.
+    // The image is changing, so the Pods are being replaced anyway.
     let mut other = Cluster::new("9.1.2", &before);
     other.pods.values_mut().for_each(|p| p.image = "valkey:8".to_owned());
     assert_eq!(other.after(&before, &now), of(&now));
