@@ -1,5 +1,5 @@
-//! Tests how fast the operator forms a cluster of each version of Valkey, and that it replaces a
-//! lost replica. The cluster check judges the result, which shares no code with the operator.
+//! Tests how fast the operator forms a cluster on each Valkey version, and that it replaces a lost
+//! replica. The result is verified by the cluster checker, which shares no code with the operator.
 //!
 //! `SUITE=full VALKEY_SERVERS=… cargo test --test real_valkey formation -- --ignored --nocapture`
 //! measures the median of 20 formations.
@@ -19,12 +19,12 @@ use valkey_cluster_operator::model::node_timeout::NODE_TIMEOUT_MS;
 
 use crate::world::World;
 
-/// Limit from the start of the operator to a formed cluster, with servers that have passed Valkey's
-/// own wait after a start.
+/// Maximum time from operator startup to a formed cluster, excluding Valkey's own startup delay.
 const FORMED: Duration = Duration::from_secs(1);
-/// A new server serves as a primary only 2 s after its start: these are older.
+/// How long the servers run before formation. Valkey waits 2 s after startup before serving as a
+/// primary.
 const AGE: Duration = Duration::from_secs(3);
-/// Limit for every wait, whatever else the machine does.
+/// Timeout for each wait, generous enough for a busy machine.
 const LIMIT: Duration = Duration::from_mins(1);
 /// Three shards with one replica each.
 const MEMBERS: usize = 6;
@@ -51,11 +51,11 @@ async fn every_version_forms_at_once_and_gets_a_lost_replica_back() {
     }
 }
 
-/// Returns a world without an operator, whose servers run and have never been asked anything.
+/// Returns a world with running but unconfigured servers, and no operator.
 async fn unformed_cluster(version: Version) -> World {
     let mut world = World::three_shards(version);
     let began = Instant::now();
-    // Kubelets act only in a tick, so that no server starts while this operator runs.
+    // Kubelets only act on a tick, so no server starts while this operator is running.
     while world.pods().len() < MEMBERS || world.plans().is_empty() {
         assert!(began.elapsed() < LIMIT, "the Pods were not created:\n{}", world.plan_log());
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -69,7 +69,7 @@ async fn unformed_cluster(version: Version) -> World {
     world
 }
 
-/// Kills the server of a replica and deletes its Pod by force.
+/// Kills a replica, force-deletes its Pod and waits for the replacement.
 async fn replaces_a_lost_replica(world: &mut World) {
     let replica = world.find(&Who::Replica(0)).await.unwrap();
     let lost = Instant::now();
@@ -79,7 +79,7 @@ async fn replaces_a_lost_replica(world: &mut World) {
     wait_until_settled(world, lost).await;
 }
 
-/// Waits until the nodes themselves report one cluster, with the real node timeout.
+/// Waits until the nodes themselves report a complete cluster with the expected node timeout.
 async fn wait_until_whole(world: &mut World) {
     let expected =
         Expected { shards: Some(3), replicas: Some(1), node_timeout_ms: Some(NODE_TIMEOUT_MS.into()) };

@@ -1,5 +1,5 @@
-//! Generates snapshots of large clusters. Every node has its own report, and the nodes share few
-//! different peer lists.
+//! Generates snapshots of large clusters. Every node has its own report, but the nodes share a small
+//! number of peer lists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -17,7 +17,7 @@ use valkey_cluster_core::plan::configuration::users::users_of_acl_file;
 use crate::defaults;
 
 const NOW: i64 = 1_000_000;
-/// Number of different peer lists while a change spreads.
+/// Number of distinct peer lists while a change propagates.
 const LISTS: usize = 4;
 const WORKERS: u16 = 60;
 /// Number of members that join at once.
@@ -35,8 +35,8 @@ pub fn settled(shards: u16, replicas: u16) -> Snapshot {
     s
 }
 
-/// Returns a cluster after a change of the spec. A third of the shards is up to date, one shard has
-/// a replacement in sync, all others wait.
+/// Returns a cluster in a rolling update. A third of the shards are up to date, one shard has an
+/// in-sync replacement, and the rest are waiting.
 pub fn upgrading(shards: u16, replicas: u16) -> Snapshot {
     let mut s = settled(shards, replicas);
     for pod in s.kubernetes.pods.values_mut().filter(|p| p.shard.0 >= shards / 3) {
@@ -48,7 +48,7 @@ pub fn upgrading(shards: u16, replicas: u16) -> Snapshot {
     s
 }
 
-/// Returns a cluster in which every second member has ended, among them half of the primaries.
+/// Returns a cluster in which every other member has exited, including half of the primaries.
 pub fn half_dead(shards: u16, replicas: u16) -> Snapshot {
     let mut s = settled(shards, replicas);
     let gone = |p: &Pod| (p.shard.0 + p.index).is_multiple_of(2);
@@ -75,8 +75,8 @@ pub fn half_dead(shards: u16, replicas: u16) -> Snapshot {
     s
 }
 
-/// Returns a cluster in which up to 125 shards lost one member. The replacement is running and
-/// knows no other node.
+/// Returns a cluster in which up to 125 shards have each lost a member. The replacements are running
+/// but have not met any other node.
 pub fn joining(shards: u16, replicas: u16) -> Snapshot {
     let mut s = empty(shards, replicas);
     for shard in (0..shards).map(Shard) {
@@ -96,8 +96,8 @@ pub fn joining(shards: u16, replicas: u16) -> Snapshot {
     s
 }
 
-/// Marks these nodes as failed on all others and breaks the links to them. A failed primary keeps
-/// its slots in the lists, a failed replica its primary.
+/// Marks these nodes as failed in all peer lists and breaks the links to them. Failed primaries are
+/// still listed with their slots, and failed replicas with their primary.
 fn mark_failed(s: &mut Snapshot, ids: &BTreeSet<NodeId>) {
     for seen in s.valkey.nodes.values_mut() {
         if let Observed::Reported(node) = seen
@@ -165,7 +165,7 @@ fn worker(n: u16) -> (WorkerName, Worker) {
     (worker.name.clone(), worker)
 }
 
-/// Returns an id as long as a real one. The order of the ids has no meaning.
+/// Returns a node ID of realistic length. The IDs sort in arbitrary order.
 fn id(shard: Shard, index: u16) -> NodeId {
     let n = u32::from(shard.0) << 4 | u32::from(index);
     NodeId::new(format!("{:08x}{n:032x}", n.wrapping_mul(2_654_435_761)))
@@ -216,7 +216,7 @@ fn member(s: &mut Snapshot, shard: Shard, index: u16, revision: &str) {
     }
 }
 
-/// Returns the report of a member in sync, with an empty peer list.
+/// Returns an in-sync member's report, with an empty peer list.
 fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
     let version = Version::new(9, 1, 2);
     let mut config = valkey_config::managed_settings(&s.desired, version, s.desired.node_timeout_ms());
@@ -238,7 +238,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
     }
 }
 
-/// Returns the peer list that follows from the nodes' own reports.
+/// Builds the complete peer list from the nodes' own reports.
 fn whole_list(s: &Snapshot) -> BTreeMap<NodeId, Peer> {
     let reports = s.valkey.nodes.values().filter_map(Observed::reported);
     let listed = |n: &NodeReport| {
@@ -256,7 +256,7 @@ fn list_all_nodes(s: &mut Snapshot) {
     share(s, &lines, 1);
 }
 
-/// Distributes this many equal peer lists over the nodes; each list is shared by its part of them.
+/// Allocates `lists` identical peer lists and shares them among the nodes round-robin.
 fn share(s: &mut Snapshot, lines: &BTreeMap<NodeId, Peer>, lists: usize) {
     let lists: Vec<_> = (0..lists).map(|_| Arc::new(lines.clone())).collect();
     for (i, seen) in s.valkey.nodes.values_mut().enumerate() {

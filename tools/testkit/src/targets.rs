@@ -1,8 +1,8 @@
-//! Fuzz targets: each parses a reply of a node or a spec, and checks properties that must hold for
-//! any input. Input comes from libFuzzer (`cargo ci`) and from `core/tests/parsers` in every test
-//! run.
+//! Fuzz targets. Each parses a node's reply or a spec, and checks properties that must hold for any
+//! input. Input comes from libFuzzer (`cargo ci`), and from `core/tests/parsers` in every test run.
 //!
-//! `fuzz/src/main.rs` compiles this file, too. There `valkey_cluster_core` is that program itself.
+//! `fuzz/src/main.rs` also compiles this file, with `valkey_cluster_core` as an alias for the fuzz
+//! crate itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -34,9 +34,9 @@ use crate::objects;
 /// One fuzz target.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// The name. Without recorded replies, its seeds are in `fuzz/seeds/<name>`.
+    /// The target's name. Unless it uses recorded replies, its seeds are in `fuzz/seeds/<name>`.
     pub name: &'static str,
-    /// Part of the file names of the recorded replies that serve as seeds.
+    /// A file name substring that selects the recorded replies to use as seeds.
     recorded: Option<&'static str>,
     /// Parses one input.
     pub run: fn(&str),
@@ -62,7 +62,7 @@ impl Target {
     /// Returns the seed files in this repository.
     ///
     /// # Errors
-    /// If a directory of this repository cannot be read.
+    /// If the seed directory cannot be read.
     pub fn seeds(self, root: &Path) -> io::Result<Vec<PathBuf>> {
         let (folder, has) = match self.recorded {
             Some(has) => (root.join("core/src/protocol/testdata"), has),
@@ -76,11 +76,11 @@ impl Target {
     }
 }
 
-/// How many times its size in an RDB a converted value may allocate. LZF expands up to 88 times, a packed
-/// field without a time 3 times, and a vector doubles.
+/// The most that a converted value may allocate, as a multiple of its size in the RDB. LZF expands up
+/// to 88 times, a packed field without an expiry time 3 times, and a growing `Vec` doubles.
 const MOST_GROWTH: usize = 88 * 3 * 2;
 
-/// Maximum length of an error about an unreadable reply, in bytes: it is logged in every pass.
+/// Maximum length of a parse error, in bytes. Such errors are logged on every reconciliation.
 const SENTENCE: usize = 1000;
 
 fn understood<T>(outcome: Result<T, ValkeyError>) -> Option<T> {
@@ -122,7 +122,7 @@ fn info(text: &str) {
     }
 }
 
-/// Makes metrics of `INFO everything` and `CLUSTER INFO`.
+/// Converts `INFO everything` and `CLUSTER INFO` to metrics.
 fn node_metrics(text: &str) {
     for detail in [Detail::Basic, Detail::All] {
         let mut page = NodeMetrics::new(detail);
@@ -202,8 +202,8 @@ fn acl(text: &str) {
     }
 }
 
-/// Reads an RDB, given in hexadecimal digits; other characters are ignored. Taking its values from
-/// a small buffer has to give the same entries and the same end as passing over them.
+/// Parses a hex-encoded RDB, ignoring non-hex characters. Reading the values through a small buffer
+/// must yield the same entries and result as skipping them.
 fn snapshot(text: &str) {
     let digits: Vec<u8> = text.chars().filter_map(|digit| u8::try_from(digit.to_digit(16)?).ok()).collect();
     let bytes: Vec<u8> = digits.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect();
@@ -231,14 +231,15 @@ fn snapshot(text: &str) {
     };
     let skipped = read(bytes.len().max(1), false);
     assert_eq!(read(7, false), skipped);
-    // Only a conversion looks into a value, and may find it damaged.
+    // Only reading a value inspects its contents, so it can find corruption that skipping misses.
     let taken = read(7, true);
     assert!(taken == skipped || (taken.1.is_err() && skipped.0.starts_with(&taken.0)));
     assert!(skipped.1.err().is_none_or(|sentence| sentence.len() < SENTENCE));
     drop(rdb::convert_payload(&bytes));
 }
 
-/// Reads each line as a command of a replication stream, and its first two arguments as a pattern and a key.
+/// Parses each line as a replicated command, and also uses its first two arguments as a glob pattern
+/// and a key.
 fn writes(text: &str) {
     for line in text.lines() {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
@@ -284,8 +285,8 @@ fn choices(text: &str) {
     spec(&made.object.to_string());
 }
 
-/// Checks that an object that the schema accepts can be parsed. Where the schema leaves a part
-/// open, the error must name the field.
+/// Checks that a schema-valid object can be deserialized. It may only fail where the schema preserves
+/// unknown fields, and the error must then name the field.
 pub fn assert_readable(made: &objects::Made) {
     let Err(error) = serde_json::from_value::<ValkeyCluster>(made.object.clone()) else { return };
     let error = error.to_string();
@@ -293,7 +294,8 @@ pub fn assert_readable(made: &objects::Made) {
     assert!(error.starts_with("spec.") && error.contains(": "), "{error}: {}", made.object);
 }
 
-/// Parses a `ValkeyCluster` and builds its objects, or checks that the refusal has a message.
+/// Parses a `ValkeyCluster` and builds its resources, or checks that the validation error has a
+/// message.
 fn spec(text: &str) {
     let Ok(cr) = serde_json::from_str::<ValkeyCluster>(text) else { return };
     let desired = match api::desired(&cr) {
@@ -317,8 +319,8 @@ fn spec(text: &str) {
     let _ = (resources::build_network_policy(&desired), resources::build_client_service(&desired));
 }
 
-/// The contents of segments, separated by form feeds. Both readers of a stream have to agree on its commands,
-/// and a replay has each slot once, on a route without a hole.
+/// Parses journal segments separated by form feeds. Both stream parsers must agree on command
+/// boundaries, and a replay must cover each slot exactly once, without gaps in the stream.
 fn segments(text: &str) {
     drop(first_line::<Envelope>(text.as_bytes()));
     let position = StreamPosition { id: "a".to_owned(), offset: 0 };

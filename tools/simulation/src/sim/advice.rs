@@ -1,7 +1,7 @@
-//! Simulates a user who follows the advice of the status, and so checks that a remedy works.
+//! Simulates a user who applies the fixes that the status suggests, to check that they work.
 //!
-//! The user reads only what the status says, and applies one remedy for each problem. If that does
-//! not lead to Ready, the run fails like any other that does not end well.
+//! The user relies only on the status, and applies one remedy per problem. The run fails if the cluster
+//! does not become Ready afterwards.
 
 use valkey_cluster_operator::api::StatusReason;
 use valkey_cluster_operator::model::advice::Remedy;
@@ -13,16 +13,17 @@ use crate::sim::state::load::MIB;
 use crate::sim::ticks;
 use crate::sim::world::World;
 
-/// Ticks for which a problem lasts before the user acts. A cluster counts as quiet only later.
+/// Ticks that a problem must persist before the user acts. Shorter than the time after which a cluster
+/// counts as quiet.
 const READING: i64 = 40;
 
-/// The factor by which the user raises a value if the advice has no number. It covers every
+/// The factor by which the user raises a value if the advice gives no number. Large enough for every
 /// shortage in the scripts.
 const GENEROUS: u16 = 4;
 
 impl World {
-    /// Applies a remedy for a problem that lasts, if the run has a user who does. Returns whether
-    /// one was applied.
+    /// Applies a remedy for a persistent problem, if the script has enabled `follow advice`. Returns
+    /// whether a remedy was applied.
     pub(crate) fn follow_advice(&mut self) -> bool {
         let Some(advised) = &mut self.advised else { return false };
         let mut conditions = self.resource.status.iter().flat_map(|status| &status.conditions);
@@ -37,7 +38,7 @@ impl World {
             return false;
         }
         let choice = advised.choice;
-        // `kubectl valkey status` prints the general remedy of the reason below the message.
+        // `kubectl valkey status` prints the reason's generic remedy below the message.
         let general = general_remedy(&reason.as_str().into());
         let specific = self.actions_for(&self.resource.suggestions.for_problems());
         let offered = if specific.is_empty() { self.actions_for(general.as_slice()) } else { specific };
@@ -51,7 +52,8 @@ impl World {
         true
     }
 
-    /// Answers `StaleCopy` as a user who looks every ten seconds, and prefers the confirmed writes.
+    /// Resolves `StaleCopy` like a user who checks every ten seconds and prefers to recover the
+    /// confirmed writes.
     pub(crate) fn choose_between_copies(&mut self) {
         if self.now % ticks(10_000) != 0 || self.kube.unreachable {
             return;
@@ -67,7 +69,7 @@ impl World {
         }
     }
 
-    /// Returns the words for a failure after these remedies; nothing if there were none.
+    /// Lists the applied remedies as a suffix for a failure message. Empty if none were applied.
     pub(crate) fn failed_remedies(&self) -> String {
         let remedied = self.advised.iter().flat_map(|advised| &advised.remedied);
         let words = remedied.map(|(reason, remedy)| format!("; the remedy for {reason} was: {remedy}"));

@@ -1,5 +1,4 @@
-//! Simulates the API server, the scheduler and the kubelets: Pods with UIDs, workers, and addresses
-//! that are used again.
+//! Simulates the API server, scheduler and kubelets, including Pod UIDs, workers and IP address reuse.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -17,36 +16,37 @@ use valkey_cluster_operator::model::{
 use crate::sim::state::secrets::Secrets;
 use crate::sim::{TICK_MS, ticks};
 
-/// Time without a heartbeat after which the node controller marks a worker, in milliseconds. The
+/// Milliseconds without a heartbeat after which the node controller marks a worker unreachable. The
 /// Kubernetes default is 40 s; this value keeps runs short.
 const GRACE_MS: i64 = 4000;
 
-/// A Pod in the API server, and the next actions of its kubelet.
+/// A Pod in the API server, with its kubelet's scheduled actions.
 #[derive(Clone, PartialEq, Debug)]
 pub struct PodObject {
-    /// The Pod as an observation shows it.
+    /// The Pod as the operator observes it.
     pub pod: Pod,
     pub(crate) image: String,
     /// The worker that its affinity prefers.
     pub(crate) wanted: Option<WorkerName>,
     /// Its scheduling requirements.
     pub(crate) constraints: PlacementConstraints,
-    /// Whether its anti-affinity excludes workers with counted copies of its shard.
+    /// Whether it has required anti-affinity to the Pods of its shard that carry the anti-affinity
+    /// label.
     pub(crate) strict: bool,
-    /// Whether its topology spread constraint requires an even spread of the counted copies over
-    /// the zones.
+    /// Whether its topology spread constraint requires its shard's labelled Pods to be spread evenly
+    /// across zones.
     pub(crate) even: bool,
     /// When the kubelet starts the server.
     pub(crate) starts_at: Option<i64>,
-    /// When the server of a stopping Pod ends.
+    /// When a terminating Pod's server exits.
     pub(crate) stops_at: Option<i64>,
-    /// Whether its preStop hook has ended.
+    /// Whether its preStop hook has finished.
     pub(crate) let_go: bool,
     /// When the object is removed from the API server.
     pub(crate) gone_at: Option<i64>,
     pub(crate) started_at: Option<i64>,
     pub(crate) process: Option<NodeId>,
-    /// Since when its eviction is asked for.
+    /// When its eviction was first requested.
     pub(crate) unwanted_since: Option<i64>,
 }
 
@@ -55,38 +55,38 @@ impl PodObject {
         self.pod.terminating || self.pod.disrupted
     }
 
-    /// Whether the server ends within moments in any case.
+    /// Whether the server is about to exit, whatever the operator does.
     pub(crate) fn is_ending(&self) -> bool {
         self.let_go || (self.pod.terminating && self.gone_at.is_some())
     }
 }
 
-/// The seconds of the grace period that the preStop hook leaves to the server.
+/// Seconds of the grace period that remain for the server after the preStop hook times out.
 const AFTER_HOOK_SECONDS: i64 = 15;
 
 /// The time that a kubelet gives its Pods when its worker shuts down (`shutdownGracePeriod`), in
 /// milliseconds.
 const SHUTDOWN_MS: i64 = 20_000;
 
-/// The shutdown of a worker.
+/// A graceful worker shutdown.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Shutdown {
-    /// The tick at which the power is off.
+    /// The tick at which the worker powers off.
     pub off_at: i64,
     /// Whether the worker boots afterwards.
     pub boots: bool,
 }
 
-/// What happens to a request to resize a Pod.
+/// The outcome of a Pod resize request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ResizeAnswer {
     /// The kubelet applies it.
     Applied,
-    /// The kubelet waits for room.
+    /// The kubelet defers it until there is capacity.
     Deferred,
-    /// The kubelet refuses it.
+    /// The kubelet rejects it.
     Infeasible,
-    /// The API server refuses it.
+    /// The API server rejects it.
     Rejected,
 }
 
@@ -100,21 +100,21 @@ pub(crate) struct WorkerObject {
     pub worker: Worker,
     pub capacity: usize,
     pub resizes: ResizeAnswer,
-    /// Whether it has no power.
+    /// Whether the worker is powered off.
     pub off: bool,
-    /// Its kubelet is ending all Pods, or has done so.
+    /// Set once a graceful shutdown has begun.
     pub shutdown: Option<Shutdown>,
-    /// Since when the kubelet is unreachable.
+    /// When the kubelet became unreachable.
     pub away_since: Option<i64>,
-    /// Since when the worker would accept any Pod.
+    /// When the worker last became schedulable with ample capacity.
     pub free_since: Option<i64>,
 }
 
-/// A capacity for all Pods of a cluster.
+/// A worker capacity large enough for all of a cluster's Pods.
 const ROOM: usize = 100;
 
 impl WorkerObject {
-    /// Returns the worker as the API server shows it: one that is not Ready is not schedulable.
+    /// Returns the worker as the operator observes it. A worker that is not Ready is unschedulable.
     pub(crate) fn seen(&self) -> Worker {
         Worker { schedulable: self.is_open(), ..self.worker.clone() }
     }
@@ -134,31 +134,31 @@ pub struct Kubernetes {
     /// The contents of `valkey.conf`, once the operator has created its ConfigMap.
     pub config_file: Option<String>,
     pub(crate) secrets: Secrets,
-    /// Whether new Pods get the address that was released last. Otherwise they get a new one.
+    /// Whether new Pods reuse the most recently released IP address.
     pub(crate) reuse_addresses: bool,
-    /// The API server is unreachable: nothing is scheduled, written or removed.
+    /// Whether the API server is unreachable, in which case nothing is scheduled, written or removed.
     pub(crate) unreachable: bool,
     /// The grace period of the Pods, in seconds.
     pub(crate) grace_seconds: i64,
     /// The `PodDisruptionBudget` of each shard.
     pub(crate) budgets: BTreeMap<Shard, PodDisruptionBudgetSpec>,
-    /// The most Pods that the `ResourceQuota` of the namespace allows.
+    /// The Pod limit in the namespace's `ResourceQuota`.
     pub(crate) quota: Option<usize>,
     next_uid: u64,
     next_ip: u32,
     free_ips: Vec<IpAddr>,
 }
 
-/// What the kubelets do after a tick.
+/// A kubelet event that is due in the current tick.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Kubelet {
-    /// The server of this Pod starts.
+    /// The Pod's server starts.
     Start(PodName),
-    /// The server of this Pod crashes.
+    /// The Pod's server crashes.
     Crash(PodName),
-    /// The server of this stopping Pod ends.
+    /// The terminating Pod's server exits.
     Stop(PodName),
-    /// The object of this Pod is removed.
+    /// The Pod object is removed.
     Gone(PodName),
 }
 
@@ -180,12 +180,12 @@ impl Kubernetes {
         );
     }
 
-    /// Returns the number of Pods that count against a quota: all that have not ended.
+    /// Returns the number of Pods that count against the quota, which excludes finished Pods.
     pub(crate) fn pods_in_quota(&self) -> usize {
         self.pods.values().filter(|o| !matches!(o.pod.phase, Phase::Finished { .. })).count()
     }
 
-    /// Returns the refusal of one more Pod, if the quota is used up.
+    /// Returns an error if another Pod would exceed the quota.
     pub(crate) fn check_quota(&self) -> Result<(), String> {
         match self.quota {
             Some(most) if self.pods_in_quota() >= most => Err(format!("exceeded quota: pods={most}")),
@@ -237,8 +237,8 @@ impl Kubernetes {
         self.pods.insert(new.name, object);
     }
 
-    /// Sets `deletionTimestamp`. A running server holds on in its preStop hook, at most until
-    /// `stops_at`. A Pod whose server has ended or never started is removed soon.
+    /// Sets `deletionTimestamp`. The preStop hook keeps a running server alive until `stops_at` at the
+    /// latest. A Pod whose server has exited or never started is removed shortly afterwards.
     pub(crate) fn delete(&mut self, name: &PodName, now: i64, rng: &mut StdRng) {
         let latest = now + ticks((self.grace_seconds - AFTER_HOOK_SECONDS) * 1000);
         if let Some(object) = self.pods.get_mut(name).filter(|o| !o.pod.terminating) {
@@ -250,8 +250,8 @@ impl Kubernetes {
         }
     }
 
-    /// Ends the preStop hook: the server ends within tenths of a second, and its object is removed
-    /// about 2 s later (observed on Kubernetes 1.33).
+    /// Finishes the preStop hook. The server exits within tenths of a second, and the Pod object is
+    /// removed about 2 s later (observed on Kubernetes 1.33).
     pub(crate) fn let_go(&mut self, name: &PodName, now: i64, rng: &mut StdRng) {
         if let Some(object) = self.pods.get_mut(name).filter(|o| o.is_leaving() && !o.is_ending()) {
             object.let_go = true;
@@ -262,8 +262,8 @@ impl Kubernetes {
         }
     }
 
-    /// Shuts a worker down: its kubelet marks all Pods as disrupted, and ends those at once that
-    /// have not started.
+    /// Starts a graceful worker shutdown. The kubelet marks all Pods as disrupted, and immediately
+    /// fails any Pod that has not started.
     pub(crate) fn shut_down(&mut self, worker: &WorkerName, now: i64) {
         let off_at = now + ticks(SHUTDOWN_MS);
         let Some(object) = self.workers.get_mut(worker) else { return };
@@ -280,7 +280,8 @@ impl Kubernetes {
         }
     }
 
-    /// Returns the workers that have shut down: all their Pods have ended, or the time is over.
+    /// Returns the workers whose shutdown is complete, because all their Pods have stopped or the grace
+    /// period has expired.
     pub(crate) fn shut(&self, now: i64) -> Vec<WorkerName> {
         let runs = |w: &WorkerName| {
             self.pods.values().any(|o| o.pod.worker.as_ref() == Some(w) && o.process.is_some())
@@ -291,7 +292,7 @@ impl Kubernetes {
         self.workers.values().filter(due).map(|o| o.worker.name.clone()).collect()
     }
 
-    /// Marks workers as unreachable whose kubelet has not sent a heartbeat for a while.
+    /// Marks a worker unreachable once its kubelet has missed heartbeats for too long.
     pub(crate) fn heartbeats(&mut self, now: i64, cut: &BTreeSet<WorkerName>) {
         for object in self.workers.values_mut() {
             let away = object.off || cut.contains(&object.worker.name);
@@ -345,7 +346,8 @@ impl Kubernetes {
             self.workers.values().filter(|w| w.away_since.is_some()).map(|w| w.worker.name.clone()).collect();
         for (name, object) in &mut self.pods {
             let ended = matches!(object.pod.phase, Phase::Finished { .. });
-            // The kubelet is unreachable; the object of an ended Pod does not need it.
+            // Nothing happens while the kubelet is unreachable, except that finished Pods can be
+            // removed.
             if !ended && object.pod.worker.as_ref().is_some_and(|w| away.contains(w)) {
                 continue;
             }
@@ -378,7 +380,7 @@ impl Kubernetes {
         asks
     }
 
-    /// Whether the requirements of the Pod and of the existing Pods allow this worker.
+    /// Whether the scheduling constraints of this Pod and the existing Pods allow this worker.
     fn accepted(&self, object: &PodObject, w: &Worker) -> bool {
         let constraints = &object.constraints;
         let here = self.pods.values().filter(|o| o.pod.worker.as_ref() == Some(&w.name));
@@ -394,9 +396,9 @@ impl Kubernetes {
             && (!object.even || self.keeps_even(object, w))
     }
 
-    /// Evaluates `maxSkew: 1` over the zones, with `DoNotSchedule` and `nodeTaintsPolicy: Honor`. A
-    /// worker without a zone accepts no Pod. Zones without an open worker and terminating Pods do
-    /// not count.
+    /// Evaluates `maxSkew: 1` across zones, with `DoNotSchedule` and `nodeTaintsPolicy: Honor`. A
+    /// worker without a zone is ineligible. Terminating Pods are ignored, as are zones without a
+    /// schedulable worker.
     fn keeps_even(&self, object: &PodObject, w: &Worker) -> bool {
         let open = self.workers.values().filter(|o| o.is_open());
         let zones: BTreeSet<&Zone> = open.filter_map(|o| o.worker.zone.as_ref()).collect();
@@ -414,8 +416,8 @@ impl Kubernetes {
         w.zone.as_ref().is_some_and(|zone| copies(zone) + itself <= least + 1)
     }
 
-    /// Binds waiting Pods. The affinity is a preference; otherwise the open worker with the fewest
-    /// Pods is used.
+    /// Binds each pending Pod to its preferred worker if possible, or else to the eligible worker with
+    /// the fewest Pods.
     fn schedule(&mut self, now: i64, rng: &mut StdRng) {
         let waiting: Vec<PodName> = self
             .pods
@@ -447,7 +449,7 @@ impl Kubernetes {
     }
 }
 
-/// The content of a CREATE request.
+/// The contents of a Pod creation request.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct NewPod {
     pub name: PodName,

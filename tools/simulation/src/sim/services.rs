@@ -40,14 +40,15 @@ impl World {
         }
     }
 
-    /// Deletes all Services. Their addresses stay taken for `release_ms`.
+    /// Deletes all Services. Their cluster IPs remain allocated for `release_ms`.
     pub(crate) fn delete_services(&mut self, release_ms: i64) {
         for service in std::mem::take(&mut self.services.all).into_values() {
             self.services.released_at.insert(service.ip, self.now + release_ms / TICK_MS);
         }
     }
 
-    /// Creates a Service, with the address `known` if there is one. An existing one stays as it is.
+    /// Creates a Service, reusing the `known` address if there is one. An existing Service is left
+    /// unchanged.
     pub(crate) fn apply_service(
         &mut self,
         target: ServiceTarget,
@@ -70,7 +71,7 @@ impl World {
         Ok(())
     }
 
-    /// Changes the route of a Service, unless it has changed since these facts were observed.
+    /// Changes a Service's route, unless the Service has changed since the snapshot was taken.
     pub(crate) fn route_service(
         &mut self,
         target: ServiceTarget,
@@ -101,7 +102,7 @@ impl World {
         Ok(())
     }
 
-    /// Returns the process at which a new connection to this address of a Service arrives.
+    /// Returns the node that a new connection to this Service IP would reach.
     pub(crate) fn node_behind(&self, ip: IpAddr) -> Option<&Node> {
         let service = self.services.all.values().find(|service| service.ip == ip)?;
         let place = service.selected(self.now)?;
@@ -109,7 +110,8 @@ impl World {
         self.process(&pod.pod.name).filter(|_| service.publishes_unready || pod.pod.gate == Some(true))
     }
 
-    /// Returns what is wrong with the addresses of a cluster at rest. `members` are its processes.
+    /// Returns an error if a settled cluster's announced addresses or Service routes are wrong.
+    /// `members` are the cluster's nodes.
     pub(crate) fn wrong_address(&self, members: &[&Node]) -> Option<String> {
         let desired = &self.resource.desired;
         let announced: BTreeSet<IpAddr> =

@@ -1,4 +1,4 @@
-//! Starts the server of a Pod, with the settings of its configuration file.
+//! Starts a Pod's simulated server with the settings from its configuration file.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -32,7 +32,7 @@ fn version_of(image: &str) -> Option<Version> {
 }
 
 impl World {
-    /// Starts the server of a Pod that has a worker.
+    /// Starts a scheduled Pod's server.
     pub(crate) fn start(&mut self, name: &PodName) {
         let Some(object) = self.kube.pods.get(name) else { return };
         let (uid, worker) = (object.pod.uid.clone(), object.pod.worker.clone());
@@ -109,8 +109,8 @@ impl World {
         id
     }
 
-    /// Returns the settings in `valkey.conf`, which include the final node timeout. Other settings
-    /// of the spec are applied when the node joins.
+    /// Returns the settings in `valkey.conf`, including the post-formation node timeout. The spec's
+    /// other settings are applied when the node joins.
     pub(crate) fn first_config(&self) -> BTreeMap<String, String> {
         let desired = &self.resource.desired;
         let failover_timeout = MANUAL_FAILOVER_TIMEOUT_MS.to_string();
@@ -142,7 +142,7 @@ impl World {
         config
     }
 
-    /// Returns the settings that decide about memory, from the operator's real `valkey.conf`.
+    /// Returns the memory settings from the operator's real `valkey.conf`.
     fn memory_settings(&self, load: Load) -> BTreeMap<String, String> {
         let file = valkey_conf(&self.current_spec());
         let in_file = |key: &str| {

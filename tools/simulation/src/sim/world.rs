@@ -1,4 +1,5 @@
-//! The world of a run: the spec, Kubernetes, the processes, the clients, and one clock for all.
+//! The complete state of a run: the spec, Kubernetes, the Valkey and operator processes, the clients
+//! and their shared clock.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,30 +57,30 @@ pub struct Resource {
     pub(crate) suggestions: Suggestions,
     /// The nodes that a user has declared dead by annotation.
     pub(crate) declared_dead: BTreeSet<NodeId>,
-    /// The stale copies whose data a user keeps.
+    /// The stale copies whose data loss the user has accepted.
     pub(crate) accept_loss: BTreeSet<NodeId>,
-    /// The stale copies that a user wants refilled.
+    /// The stale copies for which the user has requested a refill.
     pub(crate) refill: BTreeSet<NodeId>,
-    /// The hand-over that a user requests by annotation.
+    /// The planned failover that the user has requested by annotation.
     pub(crate) hand_over: Option<String>,
 }
 
-/// Faults of the next passes and steps.
+/// Faults to inject into upcoming passes and steps.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct OperatorFaults {
-    /// The next pass with more steps than this crashes after that many.
+    /// Crashes the operator after this many steps, in the next pass that has more steps than that.
     pub crash_after: Option<usize>,
-    /// Age of the observed state in observations, and the number of affected passes.
+    /// Stale reads: the snapshot's age in observations, and the number of affected passes.
     pub stale: Option<(usize, usize)>,
-    /// The same for the Pods only; the nodes are observed in their current state.
+    /// Like `stale`, but only the Pod cache is stale. Node reports are current.
     pub stale_pods: Option<(usize, usize)>,
-    /// Number of steps that are refused.
+    /// Number of steps to reject.
     pub refuse: usize,
-    /// Number of steps that are done without a reply.
+    /// Number of steps that take effect but whose response is lost.
     pub lose: usize,
     /// Number of passes that take a tick for each step.
     pub slow: usize,
-    /// Number of writes of another `status.balance` that the API server refuses.
+    /// Number of `status.balance` changes that the API server rejects.
     pub refuse_layouts: usize,
 }
 
@@ -99,11 +100,11 @@ pub struct World {
     /// The clients that write.
     pub clients: Clients,
     pub(crate) operators: Vec<Operator>,
-    /// The processes of these operators.
+    /// The process state of each entry in `operators`.
     pub(crate) processes: Vec<Process>,
-    /// The number of the operator whose pass runs, or ran last.
+    /// The index of the operator that is reconciling, or that reconciled last.
     pub(crate) acting: usize,
-    /// The guards of forks, by the number of their operator and their Pod.
+    /// The fork guards, keyed by operator index and Pod UID.
     pub(crate) guards: BTreeMap<(usize, PodUid), GuardTask>,
     /// Set while the API server is unreachable.
     pub(crate) away: Option<Away>,
@@ -116,20 +117,20 @@ pub struct World {
     pub trace: Trace,
     /// The number of faults and changes so far.
     pub tally: Tally,
-    /// The variant of the operator.
+    /// The part of the operator that is disabled for mutation testing, if any.
     pub mutant: Mutant,
     /// The cluster size from which the operator uses sampled observations.
     pub(crate) sampling: Sampling,
-    /// The tick of each event of the script.
+    /// The tick at which each script event occurred.
     pub happened: Vec<i64>,
-    /// The number of shards for which the load has data.
+    /// The initial number of shards, which determines the load's total data size.
     pub(crate) first_shards: u16,
     pub(crate) lineages: u64,
-    /// The bytes of data that a node had room for when the load began.
+    /// A node's data capacity when the load began, in bytes.
     pub(crate) first_capacity: Option<u64>,
     pub(crate) start: Start,
     pub(crate) transfers: TransferWorld,
-    /// Set if a user follows the advice of the status.
+    /// Set if a simulated user applies the fixes that the status suggests.
     pub(crate) advised: Option<Advised>,
 }
 
@@ -141,7 +142,7 @@ fn template(strict: bool, strict_zones: bool) -> Template {
 }
 
 impl World {
-    /// Creates the world before the first pass of the operator.
+    /// Creates the world as it is before the operator's first pass.
     pub fn new(start: &Start, trace: Trace) -> Self {
         let mut kube = Kubernetes::default();
         kube.reuse_addresses = start.reuse_addresses;
@@ -213,7 +214,7 @@ impl World {
         Moment(self.now * TICK_MS)
     }
 
-    /// Returns the revision of a spec. The last one is cached, because every observation needs it.
+    /// Returns a spec's Pod revision. The last result is cached, because every observation needs it.
     pub(crate) fn revision(asked: &Desired) -> Revision {
         thread_local!(static LAST: RefCell<(Desired, Revision)> = {
             let spec = Desired::default();
@@ -290,7 +291,7 @@ impl World {
             self.clients.excuse_half_way(&self.valkey, &old);
         }
         self.record_streams();
-        // Before the clients write, since a new write could hide a missing one.
+        // Check before the clients write, since a new write could mask a lost write.
         self.check_guarantees();
         let open = self.kube.pods.values().filter(|o| o.pod.gate == Some(true));
         let open: BTreeSet<&NodeId> = open.filter_map(|o| o.process.as_ref()).collect();
@@ -301,13 +302,14 @@ impl World {
         self.traffic();
         self.valkey.serve_demand();
         self.look_at_load();
-        // A write is acknowledged after the link has received it. What a crash destroys is then
-        // lost only for lack of copies.
+        // Replicate new writes within the same tick, so that a crash loses acknowledged data only if
+        // the shard is short of copies.
         self.valkey.replication(self.now, &mut self.rng);
         self.check();
     }
 
-    /// Ends the preStop hooks that see the release mark, or a node without slots and peers.
+    /// Finishes the preStop hook of each terminating Pod whose node has the release marker, or has
+    /// neither slots nor peers.
     fn holds(&mut self) {
         let ends = |n: &Node, uid: &PodUid| {
             n.config.get(NODENAME).is_some_and(|v| *v == format!("{RELEASED}{uid}"))
@@ -323,14 +325,14 @@ impl World {
         }
     }
 
-    /// Starts the next pass of all operators at once, as watches and monitor connections do.
+    /// Triggers an immediate pass on every operator, as a watch event or node monitor would.
     pub(crate) fn wake(&mut self) {
         for operator in &mut self.operators {
             operator.next_pass = operator.next_pass.min(self.now + 1);
         }
     }
 
-    /// Ends the server of a Pod.
+    /// Stops a Pod's server.
     fn end(&mut self, name: &PodName) {
         let Some(object) = self.kube.pods.get(name) else { return };
         if let Some(id) = object.process.clone() {
@@ -344,7 +346,7 @@ impl World {
         }
     }
 
-    /// Ends a process. Its address becomes free, and its Pod stays in the API server.
+    /// Terminates a Valkey process and frees its address. Its Pod remains in the API server.
     pub(crate) fn die(&mut self, id: &NodeId, cause: Cause) {
         if !self.valkey.nodes.contains_key(id) {
             return;
@@ -364,14 +366,14 @@ impl World {
         }
     }
 
-    /// Cuts the power of a worker: its processes end, and no kubelet reports it.
+    /// Powers off a worker. Its processes die without the kubelet reporting it.
     pub(crate) fn power_off(&mut self, worker: &WorkerName) {
         if let Some(object) = self.kube.workers.get_mut(worker) {
             object.off = true;
         }
         let here: Vec<NodeId> =
             self.valkey.nodes.values().filter(|n| n.worker == *worker).map(|n| n.id.clone()).collect();
-        // They end at the same moment, so that none of them counts as a copy of another.
+        // Mark them all as dying first, so that none counts as a surviving copy of another.
         for id in &here {
             self.valkey.get_mut(id).dies_at = Some((i64::MAX, Cause::Environment));
         }
@@ -384,8 +386,8 @@ impl World {
         }
     }
 
-    /// Restores the power of a worker, or schedules a boot for the end of its shutdown. Its kubelet
-    /// then reports which servers have ended, and removes terminating Pods.
+    /// Powers a worker back on, or schedules that for the end of its shutdown. Its kubelet then reports
+    /// the servers as exited and removes terminating Pods.
     pub(crate) fn boot(&mut self, worker: &WorkerName) {
         let Some(object) = self.kube.workers.get_mut(worker) else { return };
         if let Some(shutdown) = object.shutdown.as_mut().filter(|_| !object.off) {
@@ -407,8 +409,8 @@ impl World {
             let ran = now - object.started_at.unwrap_or(now);
             object.pod.phase = Phase::Finished { at, ran_ms: ran * TICK_MS };
             object.process = None;
-            // The status has no address any more, but the message of the readiness gate contains
-            // it.
+            // The Pod status loses its IP, so the address survives only in the readiness gate's
+            // message.
             if object.pod.gate.is_none() {
                 object.pod.ip = None;
             }
@@ -425,7 +427,7 @@ impl World {
         self.wake();
     }
 
-    /// Ends the partition of a worker. Its kubelet then ends processes whose Pods are gone.
+    /// Heals a worker's network partition. Its kubelet then kills the processes whose Pods are gone.
     pub(crate) fn heal(&mut self, worker: &WorkerName) {
         if !self.valkey.cut.remove(worker) {
             return;
@@ -448,11 +450,11 @@ impl World {
         self.watch.abandoned = self.watch.abandoned.or(&left);
     }
 
-    /// Accepts the loss of data that only this process, or processes that are ending, hold.
+    /// Accepts the loss of data that exists only on this node, or on other nodes that are about to
+    /// exit.
     fn environment_takes(&mut self, id: &NodeId) {
         (self.watch.upset_at, self.watch.harmed_at) = (self.now, self.now);
-        // A preStop hook ends with the next check of the release mark, so that a released node
-        // counts as ending.
+        // A released node is about to exit, because its preStop hook finishes at the next poll.
         let marked = |o: &PodObject| {
             let node = o.process.as_ref().and_then(|p| self.valkey.nodes.get(p));
             node.is_some_and(|n| n.config.get(NODENAME).is_some_and(|v| v.starts_with(RELEASED)))
@@ -460,11 +462,12 @@ impl World {
         let pods = self.kube.pods.values().filter(|o| o.is_leaving());
         let ending = pods.filter(|o| o.is_ending() || marked(o)).filter_map(|o| o.process.clone());
         let mut doomed: BTreeSet<NodeId> = ending.collect();
-        // A kubelet stops the process of a deleted Pod as soon as its partition ends.
+        // A kubelet stops a deleted Pod's process as soon as its partition heals.
         let has_pod = |n: &Node| self.kube.pods.values().any(|o| o.pod.uid == n.uid);
         let condemned = self.valkey.nodes.values().filter(|n| n.dies_at.is_some() || !has_pod(n));
         doomed.extend(condemned.map(|n| n.id.clone()));
-        // A replica that is marked as stale is not elected, even if another one is further behind.
+        // A replica that is marked as stale is not elected, even if the other replicas are further
+        // behind.
         let replicas = self.valkey.nodes.values().filter(|n| n.of.as_ref() == Some(id) && !n.data.is_empty());
         let (marked, electable): (Vec<&Node>, Vec<&Node>) =
             replicas.partition(|n| n.retiring() && n.stale_since.is_some());
@@ -475,7 +478,7 @@ impl World {
         self.clients.excuse(&self.valkey, &doomed);
     }
 
-    /// Returns the process of a Pod, if it runs.
+    /// Returns a Pod's Valkey process, if it is running.
     pub fn process(&self, name: &PodName) -> Option<&Node> {
         self.valkey.nodes.get(self.kube.pods.get(name)?.process.as_ref()?)
     }

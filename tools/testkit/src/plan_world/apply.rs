@@ -1,5 +1,5 @@
-//! Parses the lines that change the initial cluster. Unknown words are errors, so that no case
-//! tests less than it states.
+//! Parses the lines that modify the initial cluster. Unknown words are errors, so that a typo cannot
+//! silently weaken a test case.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
         ["request", wanted, rest @ ..] => request(s, wanted, rest),
         ["in-sync", rest @ ..] => in_sync::line(s, rest),
         ["past", rest @ ..] => past(s, rest),
-        // refused <setting>=<value> <error of every node>
+        // refused <setting>=<value> <error that every node returns>
         ["refused", setting, says @ ..] => {
             refused(s, pair(setting), &says.join(" "));
             Ok(())
@@ -185,7 +185,7 @@ fn machine(s: &mut Snapshot, name: &str, word: &str) -> Done {
         "closed" => entry.schedulable = false,
         "cordoned" => (entry.schedulable, entry.draining) = (false, true),
         "zone" => entry.zone = Some(Zone::new(value)),
-        // lost=<ms ago>
+        // back=<ms ago>, lost=<ms ago>
         "back" => entry.ready_since = Some(Moment(NOW - parse::<i64>(value)?)),
         "lost" => entry.unreachable_since = Some(Moment(NOW - parse::<i64>(value)?)),
         "out-of-service" => entry.out_of_service = true,
@@ -251,7 +251,7 @@ fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> Done {
         "revision" => pod.revision = Revision::new(value),
         "modules" => pod.module_paths = spec_modules(value).into_iter().map(|module| module.path).collect(),
         "failures" => pod.failures = parse(value)?,
-        // By a signal, according to the exit code (137).
+        // Killed by a signal, according to the exit code (137).
         "killed" => pod.killed = true,
         "bare" => pod.has_certificates = false,
         "nameless" => pod.has_host_name = false,
@@ -317,7 +317,7 @@ fn peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[&str])
     Ok(())
 }
 
-/// Removes the Pod object of a member; its process keeps replying.
+/// Removes a member's Pod object, while its node keeps responding.
 fn unpodded(s: &mut Snapshot, (shard, index): (Shard, u16)) -> Done {
     let uid = PodUid::new(format!("u{shard}-{index}"));
     s.kubernetes.pods.retain(|_, pod| pod.uid != uid);
@@ -326,8 +326,8 @@ fn unpodded(s: &mut Snapshot, (shard, index): (Shard, u16)) -> Done {
     Ok(())
 }
 
-/// Ends the process of a member. `how` is the result of a probe of its address; it also decides
-/// whether the other nodes still see an open connection.
+/// Kills a member's node. `how` is the failure that probing its address returns, and also determines
+/// whether its peers still see an open connection.
 fn dead(s: &mut Snapshot, at: (Shard, u16), how: &str) -> Done {
     let id = node_id(at.0, at.1);
     let uid = PodUid::new(format!("u{}-{}", at.0, at.1));

@@ -1,4 +1,4 @@
-//! The healthy cluster that a plan case begins with, and the names of its parts.
+//! Builds the initial cluster for a planner test case, and defines its names, IDs and addresses.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -18,7 +18,7 @@ use valkey_cluster_core::view::history::record_snapshot;
 
 use crate::defaults;
 
-/// The time of every case, in milliseconds.
+/// The current time in every test case, in milliseconds.
 pub(super) const NOW: i64 = 1_000_000;
 
 /// The initial state of the cluster.
@@ -126,7 +126,7 @@ pub(super) fn ip(shard: Shard, index: u16) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(10, 0, u8::try_from(shard.0).unwrap_or(255), u8::try_from(index).unwrap_or(255)))
 }
 
-/// Returns the cluster IP of a Service: 10.96.SHARD.INDEX, and 10.96.255.x for the others.
+/// Returns a Service's cluster IP: 10.96.SHARD.INDEX for per-node Services, and 10.96.255.x otherwise.
 pub(super) fn service_ip(target: ServiceTarget) -> IpAddr {
     let [high, low] = match target {
         ServiceTarget::Member(shard, index) => [shard.0, index].map(|n| u8::try_from(n).unwrap_or(255)),
@@ -144,7 +144,7 @@ pub(super) fn pod_name(shard: Shard, index: u16) -> PodName {
     PodName::new(format!("valkey-c-{shard}-{index}"))
 }
 
-/// Adds a Pod on its usual worker: the copies of a shard are on consecutive workers.
+/// Adds a Pod on its default worker. A shard's members are placed on consecutive workers.
 pub(super) fn member(s: &mut Snapshot, shard: Shard, index: u16, state: State) {
     let started = state > State::Pending;
     let pod = Pod {
@@ -168,7 +168,7 @@ pub(super) fn member(s: &mut Snapshot, shard: Shard, index: u16, state: State) {
     s.kubernetes.pods.insert(pod.name.clone(), pod);
 }
 
-/// Adds a replica in sync that all nodes know.
+/// Adds an in-sync replica that all nodes know about.
 pub(super) fn one_more(s: &mut Snapshot, (shard, index): (Shard, u16)) {
     member(s, shard, index, State::Healthy);
     let primary = PodUid::new(format!("u{shard}-0"));
@@ -214,7 +214,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
     }
 }
 
-/// Makes all nodes list each other with the state that each one reports.
+/// Rebuilds every node's peer list from the other nodes' own reports.
 pub(super) fn acquaint(s: &mut Snapshot) {
     let reports: Vec<(IpAddr, NodeReport)> = s
         .kubernetes

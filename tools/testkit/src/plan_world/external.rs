@@ -1,4 +1,4 @@
-//! Parses the lines about external access and about the Services of single nodes.
+//! Parses the test case lines for external access and per-node Services.
 
 use valkey_cluster_core::model::acl::{Passwords, User, expected_line};
 use valkey_cluster_core::model::addresses::endpoint::Endpoint;
@@ -79,7 +79,7 @@ pub(super) fn reports(s: &mut Snapshot) -> impl Iterator<Item = &mut NodeReport>
         .filter_map(|seen| if let Observed::Reported(node) = seen { Some(node) } else { None })
 }
 
-/// Disables the user `default`, in the spec and on every node.
+/// Disables the `default` user, in the spec and on every node.
 fn close_default_user(s: &mut Snapshot) {
     let rules = vec!["resetchannels".to_owned()];
     let user = User { enabled: false, passwords: Passwords::None, rules, databases: None };
@@ -117,7 +117,7 @@ fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> 
     Ok(())
 }
 
-/// Gives all nodes their external names and ports, or their internal names.
+/// Makes all nodes announce either their external hostnames and ports, or their internal hostnames.
 fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> Done {
     let external = s.desired.access.external.clone().filter(|_| is_external);
     let inside = format!("{}.default.svc.cluster.local", labels::nodes_name("c"));

@@ -1,4 +1,6 @@
-//! Parses simulated clusters from a few lines: a cluster in a usual state, then the differences.
+//! Builds snapshots from a compact text format. The first line selects a standard cluster, and the
+//! other lines modify it. Members are written as `<shard>-<index>`, and the comments below list
+//! alternative keywords.
 //!
 //! ```text
 //! cluster 3x1 healthy            # new | pending | fresh | latched | healthy
@@ -106,7 +108,7 @@ use valkey_cluster_core::resources::system_users::{HAND_OVER_PERMISSION, REPLICA
 use self::base::cluster;
 pub use self::transfers::execute;
 
-/// Parses the lines of a case.
+/// Builds a snapshot from a test case's lines.
 ///
 /// # Errors
 /// If a line has an unknown word, or refers to a member that does not exist.
@@ -121,7 +123,7 @@ pub fn parse_world(lines: &[&str]) -> Result<Snapshot, String> {
 /// Applies more lines to a cluster.
 ///
 /// # Errors
-/// As [`parse_world`].
+/// See [`parse_world`].
 pub fn change_world(s: &mut Snapshot, lines: &[&str]) -> Result<(), String> {
     lines.iter().try_for_each(|line| apply::line(s, line).map_err(|why| format!("{line:?}: {why}")))?;
     if s.desired.failover.is_safe {
@@ -130,7 +132,7 @@ pub fn change_world(s: &mut Snapshot, lines: &[&str]) -> Result<(), String> {
     Ok(())
 }
 
-/// Gives the nodes the replication user that they have with `Safe`.
+/// Removes the replication user's failover permission on every node, as `Safe` does.
 fn withhold_hand_overs(s: &mut Snapshot) {
     for seen in s.valkey.nodes.values_mut() {
         if let Observed::Reported(node) = seen

@@ -1,6 +1,5 @@
-//! Checks what happens on both sides of a cut: clients write to cut-off primaries, too. Two nodes
-//! accept writes for one slot only briefly, each loss is reported, and no fence stops a cluster that
-//! nothing is wrong with.
+//! Checks network partitions, with clients writing on both sides. Split brain must be brief, every loss
+//! must be reported, and no fence may stop a healthy cluster.
 
 use valkey_cluster_operator::model::fence::LAST_WAIT_MS;
 use valkey_cluster_operator::model::step::{FailoverBasis, StopEvidence};
@@ -14,21 +13,22 @@ use crate::sim::valkey::Node;
 use crate::sim::world::World;
 use crate::sim::{TICK_MS, ticks};
 
-/// Milliseconds for which a fenced primary may accept writes after a fast failover. The operator
-/// sees a cut sooner here than it can in fact, so this is the whole time of the fence.
+/// Milliseconds for which a fenced primary may accept writes after a `Fast` failover. The simulated
+/// operator detects a partition sooner than a real operator can, so this allows the full time that a
+/// fence needs to take effect.
 const FAST_OVERLAP_MS: i64 = 4_000;
 
 /// Milliseconds beyond the node timeout for which two nodes may accept writes for one slot.
 const LONGEST_OVERLAP_MS: i64 = 2_500;
 
-/// Milliseconds for which `Safe` may reject writes after the crash of a replica.
+/// Milliseconds for which `Safe` may reject writes after a replica crashes.
 const SAFE_STALL_MS: i64 = 2_000;
 
-/// Ticks after which an undisturbed operator has seen a change and has acted on it.
+/// Ticks that a healthy operator may take to notice a change and react.
 const NOTICED: i64 = 30;
 
 impl World {
-    /// Lets the clients behind a cut write to each primary there that accepts it.
+    /// Sends a client write to every partitioned primary that still accepts writes.
     pub(crate) fn write_behind_cuts(&mut self) {
         if !self.clients.writing || self.valkey.cut.is_empty() {
             return;
@@ -41,7 +41,8 @@ impl World {
         for (id, slot) in open.collect::<Vec<_>>() {
             let node = self.valkey.get_mut(&id);
             node.record_write();
-            // Only a journal can confirm such a write, which then has to survive.
+            // The counter matters only with a journal, which may confirm the write. It must then
+            // survive.
             if has_journal && !node.open.contains_key(&slot) {
                 *node.data.entry(slot).or_insert(0) += 1;
             }
@@ -52,7 +53,7 @@ impl World {
         }
     }
 
-    /// Notes from when a primary that the operator has replaced must refuse writes.
+    /// Records the deadline by which a primary that the operator has replaced must reject writes.
     pub(crate) fn replaces(&mut self, primary: &NodeId, by: FailoverBasis) {
         let FailoverBasis::WithoutMajority(evidence) = by else { return };
         self.tally.one(tally::TAKEOVERS);
@@ -66,9 +67,14 @@ impl World {
         self.watch.cuts.must_refuse_from.insert(primary.clone(), self.now + ticks(overlap_ms));
     }
 
-    /// Whether `Fast` has mistaken a blocked client for a fence that ended with its operator process, or relies on a
-    /// fence that expires because it was armed before a failover gave its side the majority. A primary that was given
-    /// up can also complete an isolated majority across two domains, whose fences the standby resets.
+    /// Whether a known limitation of `Fast` leaves this primary unfenced:
+    ///
+    /// * A blocked client was mistaken for a fence that disappeared when its operator process exited.
+    ///
+    /// * The fence expires, because it was armed before a failover gave its side the majority.
+    ///
+    /// * A given-up primary completes an isolated majority across two failure domains, and the standby
+    ///   resets that side's fences.
     fn has_failed_open(&self, primary: &NodeId) -> bool {
         if self.resource.desired.failover.is_safe {
             return false;
@@ -92,7 +98,8 @@ impl World {
         self.valkey.nodes.values().any(|node| node.leads() && self.may_give_up(node))
     }
 
-    /// Whether the spec allows to give up this node: neither it nor another copy can be reached.
+    /// Whether the spec allows giving up on this node, which requires all copies of its data to be
+    /// unreachable.
     pub(crate) fn may_give_up(&self, node: &Node) -> bool {
         let is_copy = |other: &&Node| {
             other.lineage == node.lineage && !other.data.is_empty() && other.stale_since.is_none()
@@ -102,7 +109,7 @@ impl World {
             && copies.all(|copy| self.valkey.is_absent(copy))
     }
 
-    /// Accepts the loss of what a node has that is given up.
+    /// Accepts the loss of a given-up node's data.
     pub(crate) fn gives_up(&mut self, id: &NodeId) {
         let Some(lineage) = self.valkey.nodes.get(id).map(|node| node.lineage) else { return };
         self.leaves_unfenced(id);
@@ -112,8 +119,9 @@ impl World {
         self.clients.last.extend(self.watch.cuts.given_up.iter().cloned());
     }
 
-    /// Notes that `Fast` replaces a running primary whose connections are rejected. If the successor is the isolated
-    /// one, the unconfirmed writes that it has missed are lost, even if other replicas have them.
+    /// Records that `Fast` is replacing a running primary because a firewall rejects connections to it.
+    /// If the successor is on the isolated side, any unconfirmed writes that it missed are lost, even
+    /// if other replicas have them.
     pub(crate) fn mistakes_firewall_for_crash(&mut self, primary: &NodeId, successor: &NodeId) {
         self.leaves_unfenced(primary);
         self.watch.guarantees.unrecorded_successors.insert(successor.clone());
@@ -125,13 +133,15 @@ impl World {
         }
     }
 
-    /// Notes that a primary is replaced although it may go on accepting writes, as the spec allows.
+    /// Records that a primary is being replaced although it may keep accepting writes, as the spec
+    /// allows.
     pub(crate) fn leaves_unfenced(&mut self, primary: &NodeId) {
         let slots = self.valkey.nodes.get(primary).map(|node| node.slots.clone()).unwrap_or_default();
         self.watch.cuts.unfenced = self.watch.cuts.unfenced.or(&slots);
     }
 
-    /// Notes that the formation assigns these slots again, if their first owner was deleted before it was Ready.
+    /// Records that formation is reassigning these slots, if their original owner was deleted before it
+    /// became Ready.
     pub(crate) fn restarts_formation(&mut self, slots: &Slots) {
         let deleted =
             self.kube.pods.values().filter(|object| object.pod.terminating && object.pod.gate != Some(true));
@@ -140,7 +150,7 @@ impl World {
         }
     }
 
-    /// Returns the first violation of the promises about cuts.
+    /// Returns the first violation of the network partition guarantees.
     pub(crate) fn cut_violation(&mut self) -> Option<String> {
         self.unfenced_primary()
             .or_else(|| self.lasting_overlap())
@@ -154,7 +164,7 @@ impl World {
         let replaced = &mut self.watch.cuts.must_refuse_from;
         replaced
             .retain(|id, _| valkey.nodes.get(id).is_some_and(|node| node.leads() && valkey.is_absent(node)));
-        // The fence of a node that a script blocks closes only when that has ended.
+        // A fence cannot trip while a script is blocking the node.
         for (_, from) in replaced.iter_mut().filter(|(id, _)| valkey.nodes[*id].is_blocked()) {
             *from = (*from).max(now + 1 + ticks(LAST_WAIT_MS.cast_signed()));
         }
@@ -183,8 +193,8 @@ impl World {
             .then(|| format!("two nodes have accepted writes for slots {twice} for {lasted_ms} ms"))
     }
 
-    /// Returns an error if a primary has returned with writes that are lost, an operator has had the
-    /// time to see it, and the status does not say so.
+    /// Returns an error if a primary lost writes on rejoining the cluster, and the status does not
+    /// report the loss although the operator has had time to detect it.
     fn unreported_cut_off_writes(&mut self) -> Option<String> {
         for (id, mut write) in std::mem::take(&mut self.watch.cuts.writes) {
             if write.lost_at.is_none() {
@@ -202,7 +212,7 @@ impl World {
                     None => {}
                 }
             }
-            // It may be cut off again before an operator has reached it.
+            // The node may be partitioned again before an operator reaches it.
             if self.valkey.nodes.get(&id).is_some_and(|node| self.valkey.is_absent(node)) {
                 write.lost_at = write.lost_at.map(|_| self.now);
             }
@@ -230,8 +240,9 @@ impl World {
         })
     }
 
-    /// Whether no operator could compare the node with its successor: it has ended right after its
-    /// return, or the leader that knew of its absence has. A standby does not write the status.
+    /// Whether no operator could compare the node with its successor, because the node exited right
+    /// after rejoining, or the leader that knew of its absence exited. Standbys do not count, since
+    /// they do not write the status.
     fn could_not_see(&self, id: &NodeId, lost_at: i64) -> bool {
         let cuts = &self.watch.cuts;
         let has_ended =
@@ -247,7 +258,7 @@ impl World {
         has_ended || is_forgotten || !cuts.unfenced.is_empty()
     }
 
-    /// Returns an error if a fence stops a primary although the operator and the network are well.
+    /// Returns an error if a fence stops a primary although the operator and the network are healthy.
     fn needless_fence(&mut self) -> Option<String> {
         let (valkey, faults) = (&self.valkey, &self.operator_faults);
         let is_whole = valkey.cut.is_empty() && valkey.hidden.is_empty() && valkey.dark.is_empty();

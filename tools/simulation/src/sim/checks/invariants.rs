@@ -18,7 +18,7 @@ use crate::sim::kubernetes::{PodObject, WorkerObject};
 use crate::sim::valkey::{Node, as_shown_by_server};
 use crate::sim::world::World;
 
-/// Ticks for which two nodes may claim the same slot, until an election is known everywhere.
+/// Ticks for which two nodes may claim the same slot while an election result propagates.
 const SETTLING: i64 = 30;
 
 impl World {
@@ -68,9 +68,8 @@ impl World {
     fn low_timeout(&mut self) -> Option<String> {
         let low = [FORMING_TIMEOUT_MS, FORMING_TIMEOUT_LARGE_MS].map(i64::from);
         let keys = self.ours().any(|n| !n.data.is_empty());
-        // A low timeout is harmless on an empty node that waits for its first slots, because it has
-        // no vote and nothing to lose, and on a node that cannot be reached or could not a moment
-        // ago.
+        // A low timeout is harmless on an empty node without slots, which has no vote and nothing to
+        // lose. It is also tolerated on a node that is, or recently was, unreachable.
         let newcomer = |n: &Node| n.of.is_none() && n.slots.is_empty() && n.data.is_empty();
         let away = |w: &WorkerName| self.valkey.cut.contains(w) || self.valkey.hidden.contains(w);
         let out_of_reach =
@@ -84,7 +83,7 @@ impl World {
             return None;
         };
         let since = *self.watch.hasty_since.get_or_insert(self.now);
-        // Old facts can cause that on a node with slots, too.
+        // A pass with a stale snapshot can also briefly lower the timeout on a slot owner.
         let passes = passes || self.now - self.watch.upset_at <= SETTLING;
         if passes && self.now - since <= SETTLING {
             return None;
@@ -111,7 +110,7 @@ impl World {
         let missing = Slots::all().minus(&all);
         let forgotten = |n: &Node| n.slots.is_empty() && n.view.values().all(|e| e.slots.is_empty());
         if self.ours().all(forgotten) {
-            // All nodes that knew an owner have ended.
+            // Every node that knew of a slot owner has exited.
             self.watch.abandoned = missing.clone();
         }
         self.watch.abandoned = self.watch.abandoned.and(&missing);
@@ -135,19 +134,19 @@ impl World {
         None
     }
 
-    /// Returns an error if the copies in sync are on several workers, and would all be on one after
-    /// the deletion of this member, although another worker has been free since before the last
-    /// copy was created. Then the place of a copy or the choice of the member to remove was wrong.
+    /// Returns an error if deleting this member would concentrate a shard's copies on one worker,
+    /// although another worker has had capacity since before the newest copy was created. That means
+    /// the operator either misplaced a copy or chose the wrong member to remove.
     pub(crate) fn crowds(&self, shard: Shard, going: &PodName) -> Option<String> {
         let places = |copies: &[&PodObject]| copies.iter().filter_map(|o| o.pod.worker.clone()).collect();
         let after = self.copies(shard, Some(going));
         let (before, left): (BTreeSet<WorkerName>, BTreeSet<WorkerName>) =
             (places(&self.copies(shard, None)), places(&after));
         let last = after.iter().map(|o| o.pod.created.0 / TICK_MS).max()?;
-        // The scheduler decides in the end.
+        // The scheduler may override the operator's preferred worker.
         let elsewhere = after.iter().any(|o| o.wanted.is_some() && o.wanted != o.pod.worker);
         let zones = self.resource.desired.template.scheduling.zone.shard == SpreadMode::Required;
-        // While more members are to be removed, this is not the final state.
+        // If more members are still to be removed, this is not the final placement.
         if after.len() < 2
             || after.len() > self.resource.desired.copies()
             || left.len() > 1
@@ -178,8 +177,8 @@ impl World {
         members.filter(|o| self.process(&o.pod.name).is_some_and(holds)).collect()
     }
 
-    /// Returns the first difference from the spec. When the plan is quiet there must be none. With
-    /// `going` terminating Pods may still exist, and a round may be under way.
+    /// Returns the first difference between the cluster and its spec. There must be none once the plan
+    /// is quiet. `going` tolerates terminating Pods and a rebalancing round in progress.
     pub(crate) fn unfinished(&self, plan: &Plan, going: bool) -> Option<String> {
         let desired = &self.resource.desired;
         if let Some((slot, known, best)) = self.clients.unreadable(&self.valkey) {
@@ -262,7 +261,7 @@ impl World {
         Slots::all().minus(&owned)
     }
 
-    /// Returns an error if slots have no owner, or if a wanted shard has too few replicas in sync.
+    /// Returns an error if any slot has no owner, or a desired shard has too few in-sync replicas.
     pub(crate) fn not_serving(&self) -> Option<String> {
         let desired = &self.resource.desired;
         let missing = self.not_owned();
@@ -273,8 +272,8 @@ impl World {
         (0..desired.shards).map(Shard).find(short).map(|s| format!("shard {s} is short of a copy"))
     }
 
-    /// Returns a setting that is neither from the spec nor a default. A value that the server
-    /// refuses has no effect.
+    /// Returns a setting whose value differs from the spec, or from the default if the spec omits it.
+    /// Spec values that the server rejects are ignored.
     fn unsettled<'a>(&self, node: &'a Node) -> Option<(&'a String, &'a String)> {
         let (first, config) = (self.first_config(), &self.resource.desired.config);
         let wanted =
@@ -288,7 +287,7 @@ impl World {
         node.config.iter().find(differs)
     }
 
-    /// Whether a blocked step is the result of the spec.
+    /// Whether the spec itself explains why a step is blocked.
     fn expected(&self, code: BlockReason) -> bool {
         match code {
             BlockReason::SettingRefused | BlockReason::BackingOff => !self.resource.desired.config.is_empty(),
@@ -335,7 +334,7 @@ impl World {
         }
         let places: BTreeSet<_> = pods.iter().map(|o| &o.pod.worker).collect();
         let strict = desired.template.scheduling.node.shard == SpreadMode::Required;
-        // A member that shares a worker with another copy is moved after some time without changes.
+        // A member that shares a worker with another copy is moved only after a quiet period.
         let young = self.kube.pods.values().any(|o| self.moment().since(o.pod.created) < 2 * PAUSE_MS);
         if strict && places.len() != pods.len() && !young {
             return Some(format!("two copies of shard {shard} share a worker"));

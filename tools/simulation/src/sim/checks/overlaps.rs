@@ -1,8 +1,8 @@
-//! Checks that planned operations do not overlap: disruptions of shards, hand-overs, removals of
-//! copies.
+//! Checks that planned operations do not overlap: shard disruptions, planned failovers and replica
+//! removals.
 //!
-//! The checks use the true state at the moment of the effect, not the observed one. A pass that
-//! observed an old state is exempt, but what it started counts for later passes.
+//! The checks use the actual state when a step takes effect, rather than the observed state. A pass
+//! with a stale snapshot is exempt, but the operations that it starts count against later passes.
 
 use std::collections::BTreeSet;
 
@@ -21,12 +21,12 @@ fn is_retired(node: &Node) -> bool {
 }
 
 impl World {
-    /// Checks the disruption budget when a replacement is created, a prestarted one joins, or a
-    /// role moves in an unimpaired shard.
+    /// Checks the disruption budget when a replacement is created, a prestarted Pod joins, or a healthy
+    /// shard fails over.
     ///
-    /// All impaired shards use up the budget, whatever the cause. The shard itself is exempt if it
-    /// was impaired before, or if the operator cannot reach all its copies. On a drained worker,
-    /// shards that only wait for capacity do not count.
+    /// Every impaired shard counts against the budget, whatever the cause. The check is skipped if this
+    /// shard was already impaired, or if the operator cannot reach all its copies. During a drain,
+    /// shards that are only waiting for capacity do not count.
     pub(crate) fn disrupts(&mut self, shard: Shard) {
         let Some(Acting { sees_now: true, why, .. }) = self.watch.turns.acting else { return };
         let planned = matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement);
@@ -47,8 +47,8 @@ impl World {
         }
     }
 
-    /// Checks that a Pod is prestarted only while no shard lacks a member, and within the bound of
-    /// additional Pods.
+    /// Checks that a Pod is prestarted only while no shard lacks a member, and within the limit on
+    /// surge Pods.
     pub(crate) fn prestarts(&mut self, name: &PodName) {
         let Some(Acting { sees_now: true, .. }) = self.watch.turns.acting else { return };
         let desired = &self.resource.desired;
@@ -72,7 +72,7 @@ impl World {
         else {
             return;
         };
-        // A member that the operator does not reach has been replaced by a repair.
+        // Skip members that the operator cannot reach, since a repair has already replaced them.
         let is_heard = |n: &&Node| !n.is_blocked() && self.heard(n.ip).is_some_and(|other| other.id == n.id);
         let heard = self.staying(shard).into_iter().flatten().filter(is_heard);
         let is_second = heard.filter(|n| !is_retired(n)).count() > self.resource.desired.copies();
@@ -82,7 +82,8 @@ impl World {
         self.disrupts(shard);
     }
 
-    /// Whether the Pod was created before its turn, stays, and has no process that may replicate.
+    /// Whether the Pod was created ahead of its turn, is not terminating, and does not have replication
+    /// enabled yet.
     fn is_prestarted(&self, o: &PodObject) -> bool {
         let waits = match o.pod.phase {
             Phase::Pending => true,
@@ -92,13 +93,13 @@ impl World {
         o.pod.placement.prestarted && !o.is_leaving() && waits
     }
 
-    /// Counts the members that stay and are not retired.
+    /// Counts the active members that are not retired.
     fn remaining(&self, shard: Shard) -> usize {
         self.staying(shard).into_iter().filter(|n| !n.is_some_and(is_retired)).count()
     }
 
-    /// Whether the shard has no primary that stays, too few replicas in sync, or a wrong number of
-    /// members that stay.
+    /// Whether the shard has no active primary, too few in-sync replicas, or the wrong number of active
+    /// members.
     fn impaired(&self, shard: Shard) -> bool {
         let desired = &self.resource.desired;
         let led = self.staying(shard).into_iter().flatten().any(Node::leads);
@@ -107,14 +108,15 @@ impl World {
         !led || synced < usize::from(desired.replicas) || self.remaining(shard) != desired.copies()
     }
 
-    /// Whether one of its members is on a worker that only the operator cannot reach.
+    /// Whether any of the shard's members is on a worker that only the operator cannot reach.
     fn is_partly_hidden(&self, shard: Shard) -> bool {
         let mut homes =
             self.kube.pods.values().filter(|o| o.pod.shard == shard).filter_map(|o| o.pod.worker.as_ref());
         homes.any(|worker| self.valkey.hidden.contains(worker))
     }
 
-    /// Whether other shards own all its slots. The status shows that from the next pass on.
+    /// Whether all of the shard's slots have moved to other shards. The status only reflects this after
+    /// the next pass.
     fn has_given_all(&self, shard: Shard) -> bool {
         let pods = self.kube.pods.values();
         let leading =
@@ -128,15 +130,15 @@ impl World {
         pods.filter(|o| self.process(&o.pod.name).is_some_and(|n| !n.slots.is_empty())).count() > 1
     }
 
-    /// Returns the processes of the members that are neither stopping nor prestarted; `None` for
-    /// one that has not started.
+    /// Returns the node of each active member, meaning neither stopping nor prestarted. The entry is
+    /// `None` if the server has not started.
     fn staying(&self, shard: Shard) -> Vec<Option<&Node>> {
         let pods = self.kube.pods.values().filter(|o| o.pod.shard == shard && !o.is_leaving());
         let stays = pods.filter(|o| !matches!(o.pod.phase, Phase::Finished { .. }) && !self.is_prestarted(o));
         stays.map(|o| self.process(&o.pod.name)).collect()
     }
 
-    /// Whether the shard is complete and no worker accepts its additional member.
+    /// Whether the shard is fully replicated and its replacement Pod is unschedulable.
     fn waits_for_room(&self, shard: Shard) -> bool {
         let desired = &self.resource.desired;
         let pods = self.kube.pods.values().filter(|o| o.pod.shard == shard && !o.is_leaving());
@@ -152,16 +154,16 @@ impl World {
         asked.purge && self.resource.shape == Some(wanted)
     }
 
-    /// Checks that no other hand-over of this operator is under way, because two simultaneous
-    /// elections take votes from each other. Hand-overs of another operator are unknown to it;
-    /// failovers by Valkey and forced ones do not count.
+    /// Checks that this operator has no other planned failover in progress, because concurrent
+    /// elections compete for votes. Automatic and forced failovers do not count, nor do planned
+    /// failovers by another operator, which this operator cannot know about.
     pub(crate) fn begins_hand_over(&mut self, shard: Shard, granted: bool) {
         let Some(Acting { operator, .. }) = self.watch.turns.acting else { return };
         let now = self.now;
         let flights = &mut self.watch.turns.flights;
         flights.retain(|f| f.until > now);
         let other = flights.iter().find(|f| f.operator == operator).map(|f| f.shard);
-        // A hand-over without a majority pauses the writes for this long.
+        // A planned failover that gets no majority pauses writes until it times out.
         let until = now + if granted { 1 } else { ticks(MANUAL_FAILOVER_TIMEOUT_MS.into()) };
         flights.push(Flight { operator, shard, until });
         if let Some(other) = other {
@@ -170,8 +172,8 @@ impl World {
         }
     }
 
-    /// Checks that no other replica of the same primary is retired when this one is. Unreachable
-    /// replicas are exempt: their state is unknown, and they do not count as copies in sync.
+    /// Checks that a primary has only one retired replica at a time. Unreachable replicas are exempt,
+    /// because their state is unknown and they do not count as in-sync copies.
     pub(crate) fn retires(&mut self, id: &NodeId) {
         let Some(Acting { sees_now: true, .. }) = self.watch.turns.acting else { return };
         let Some(shard) =
@@ -194,7 +196,7 @@ impl World {
         }
     }
 
-    /// Checks that a pass deletes only one retired replica of a shard. A stale one is no copy.
+    /// Checks that a pass deletes at most one retired replica per shard. Stale replicas do not count.
     pub(crate) fn removes(&mut self, uid: &PodUid, shard: Shard) {
         let Some(Acting { operator, .. }) = self.watch.turns.acting else { return };
         if self.valkey.nodes.values().any(|n| n.uid == *uid && n.is_marked_stale()) {

@@ -1,9 +1,8 @@
 //! Checks the status that each pass writes.
 //!
-//! A blocked step is either named by the status of the same pass, or no longer blocked after a
-//! limited time, and so is each wait. When the status says Ready, the cluster matches the spec.
-//! That is checked at the moment of an observation, because changes between two observations are
-//! unknown.
+//! Every blocked step and every wait must either be reported in the status or resolve within a time
+//! limit. When the status says Ready, the cluster must match the spec. This is checked at observation
+//! time, because the operator cannot know about changes between observations.
 
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::{BlockReason, Blocked, Snapshot, SpecSource};
@@ -16,27 +15,28 @@ use crate::sim::state::checks::About;
 use crate::sim::ticks;
 use crate::sim::world::World;
 
-/// Ticks for which a temporarily blocked step may be missing in the status.
+/// Ticks for which a transiently blocked step may go unreported.
 const CURED: i64 = 900;
 
-/// Ticks for which the status may say Ready while the cluster serves only in part. The limit is
-/// above the pause between two passes.
+/// Ticks for which the status may still say Ready while the cluster is degraded. Longer than the
+/// interval between passes.
 const STALE: i64 = 30;
 
-/// That is checked every this many ticks.
+/// Ticks between two checks for an outdated Ready condition.
 const LOOKED_AT: i64 = 5;
 
-/// Ticks within which each wait ends or is named, besides the time of a copy and a grace period.
+/// Ticks within which every wait must end or be reported, not counting data transfer time and the grace
+/// period.
 const NAMED: i64 = 2000;
 
-/// Slowest copy that is no problem yet, in bytes per second.
+/// The slowest acceptable data transfer, in bytes per second.
 const SLOWEST_COPY: u64 = 2_000_000;
 
-/// Maximum number of problems in the condition `Degraded`, the most severe first.
+/// Maximum number of problems that the `Degraded` condition lists, most severe first.
 const SHOWN: usize = 3;
 
 impl World {
-    /// Writes the report of a pass like `publish`, and checks it.
+    /// Writes a pass's status, as the real operator does, and checks it.
     pub(crate) fn publish(&mut self, snapshot: &Snapshot, pass: &Pass, sees_now: bool) {
         let done = &pass.results;
         let Report { status, events, problems, refusal_remedies, .. } =
@@ -49,7 +49,7 @@ impl World {
         if self.refuses_layout(&status) {
             return;
         }
-        // The result for an old spec must not replace the result for a newer one.
+        // A status computed for an outdated generation must not overwrite a newer status.
         if snapshot.desired.generation == self.resource.desired.generation && can_write_status(done) {
             self.write(status.clone());
             self.resource.suggestions.problems = problems;
@@ -60,7 +60,8 @@ impl World {
         }
         let missing =
             self.unreported(&status, pass, is_full).or_else(|| self.waits_unnamed(&status, snapshot));
-        // Checking the whole world is expensive: only for a change to Ready, and from time to time.
+        // Checking the whole world is expensive, so do it only periodically and on a transition to
+        // Ready.
         let asked = !was || self.tally.of(tally::PASSES).is_multiple_of(ASKED_AGAIN);
         let honest = if asked && sees_now && says_ready(&status) { self.not_ready(pass) } else { None };
         let shaken = (!says_ready(&status) && self.has_only_a_round(&pass.plan)).then(|| {
@@ -73,7 +74,7 @@ impl World {
         }
     }
 
-    /// Whether the API server refuses this status because of its layout.
+    /// Whether an injected fault rejects this status write because it changes `status.balance`.
     fn refuses_layout(&mut self, status: &ValkeyClusterStatus) -> bool {
         let before = self.resource.status.as_ref().and_then(|status| status.balance.as_ref());
         let refuses = self.operator_faults.refuse_layouts > 0 && before != status.balance.as_ref();
@@ -85,7 +86,7 @@ impl World {
         refuses
     }
 
-    /// Stores the status, and what later passes read from it.
+    /// Stores the status, and extracts the fields that later passes read.
     fn write(&mut self, status: ValkeyClusterStatus) {
         self.accept_rewind(status.rewind.as_ref());
         let resource = &mut self.resource;
@@ -114,7 +115,7 @@ impl World {
             return Some(format!("{:?} is refused, and the status does not say so: {}", b.code, b.message));
         }
         let now = self.now;
-        // A shard may wait for its turn for as long as one member after another is replaced.
+        // A shard may keep waiting for its turn as long as other members are still being replaced.
         let newest = self.kube.pods.values().map(|o| o.pod.created).max().unwrap_or_default();
         let about = |b: &&Blocked| match b.code {
             BlockReason::DisruptionBudget => (b.code, b.shard, format!("since the Pod of {newest:?}")),
@@ -129,8 +130,8 @@ impl World {
         Some(format!("{about:?} is refused for {} s, and the status says nothing of it", CURED / 10))
     }
 
-    /// Returns an error if the status has said the same about the same Pods for longer than any
-    /// stage may take, and names no problem.
+    /// Returns an error if the status message and the Pods have not changed for longer than any stage
+    /// may take, yet no problem is reported.
     fn waits_unnamed(&mut self, status: &ValkeyClusterStatus, snapshot: &Snapshot) -> Option<String> {
         let unchanged = &mut self.watch.unreported.unchanged;
         if says_ready(status) || degraded(status) || snapshot.desired.paused {
@@ -153,8 +154,8 @@ impl World {
             .then(|| format!("the status names no problem, and has said for minutes: {}", status.message))
     }
 
-    /// Returns an error if the status says Ready while the cluster serves only in part, for longer
-    /// than an observation takes. After a pass that observed an old state the time starts again.
+    /// Returns an error if the status still says Ready after the operator has had time to observe
+    /// unowned slots or missing replicas. A pass with a stale snapshot restarts the timer.
     pub(crate) fn lies(&mut self) -> Option<String> {
         if self.now % LOOKED_AT != 0 {
             return None;
@@ -172,8 +173,7 @@ impl World {
         late.then(|| format!("the status has said for {} s that it is ready, and yet: {why}", STALE / 10))
     }
 
-    /// Returns an error if the cluster is not ready in truth. While it is paused, it only has to
-    /// serve.
+    /// Returns an error if the cluster is not actually ready. A paused cluster only has to be serving.
     fn not_ready(&self, pass: &Pass) -> Option<String> {
         let why =
             if self.resource.desired.paused { self.not_serving() } else { self.unfinished(&pass.plan, true) };
@@ -181,7 +181,7 @@ impl World {
     }
 }
 
-/// Whether the condition `Ready` is true.
+/// Whether the `Ready` condition is true.
 pub(crate) fn says_ready(status: &ValkeyClusterStatus) -> bool {
     status.conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True")
 }
@@ -204,7 +204,7 @@ fn is_quoted(status: &ValkeyClusterStatus, blocked: &Blocked) -> bool {
     status.conditions.iter().any(|condition| condition.message.contains(&cause))
 }
 
-/// Whether the step becomes possible as soon as another one is done, or on the next attempt.
+/// Whether the block clears by itself, once another step completes or on the next retry.
 fn cures_itself(code: BlockReason) -> bool {
     matches!(
         code,

@@ -1,6 +1,6 @@
-//! Runs the operator's pass in the simulated world. The history, the planner, the guards and the
-//! report are the operator's own. Only the effects are simulated: reading facts, and executing
-//! steps in a random order, between which the world goes on and the operator can crash.
+//! Runs a reconcile pass in the simulated world, using the operator's real history, planner, guards and
+//! status reporting. Only observation and step execution are simulated. Steps run in random order, and
+//! between any two steps time can pass or the operator can crash.
 
 mod copies;
 mod execute;
@@ -34,7 +34,7 @@ use crate::sim::world::World;
 /// Maximum age of a stale read, in observations.
 const MEMORY: usize = 20;
 
-/// Every this many passes a plan is made twice.
+/// The interval between expensive checks, such as planning twice, in passes.
 pub(crate) const ASKED_AGAIN: u64 = 8;
 
 /// A finished pass.
@@ -43,12 +43,12 @@ pub(crate) struct Pass {
     pub plan: Plan,
     pub results: Vec<StepResult>,
     pub crashed: bool,
-    /// Whether it observed the current state.
+    /// Whether the pass observed the current state rather than a stale cache.
     pub fresh: bool,
 }
 
 impl World {
-    /// Runs one pass of the operator with this number.
+    /// Runs one reconcile pass on the operator with this index.
     pub(crate) fn pass(&mut self, number: usize) -> Pass {
         let mut operator = std::mem::take(&mut self.operators[number]);
         self.acting = number;
@@ -108,7 +108,7 @@ impl World {
         pass
     }
 
-    /// Ends an operator process, and returns the one that starts in its place.
+    /// Terminates an operator process and returns its replacement.
     pub(crate) fn successor(&mut self, number: usize, ended: Operator) -> Operator {
         self.watch.turns.forget(number);
         self.watch.rounds.busy_at = self.now;
@@ -125,7 +125,7 @@ impl World {
 
     fn observe(&mut self, operator: &mut Operator) -> (Arc<Snapshot>, bool) {
         if let Some(seen) = self.look_without_api(operator) {
-            // A stale read afterwards must not have reports of nodes from before the outage.
+            // Later stale reads must not return node reports from before the outage.
             operator.past.clear();
             return (Arc::new(seen), false);
         }
@@ -139,7 +139,7 @@ impl World {
             self.operator_faults.stale = (left > 0).then_some((age, left));
             self.tally.one(tally::STALE);
             self.watch.upset_at = self.now;
-            // An outdated cache does not affect what this process has written or remembers itself.
+            // A stale cache does not affect the process's own writes or its in-memory state.
             let (old, fresh) = (Snapshot::clone(&old), Arc::unwrap_or_clone(fresh));
             let old = Snapshot {
                 now: fresh.now,
@@ -165,15 +165,16 @@ impl World {
         (fresh, true)
     }
 
-    /// Checks that the plan depends only on the facts: a second plan is the same, even if the facts
-    /// come in another order. Only some passes are checked, because that doubles their cost.
+    /// Checks that planning is deterministic: the same snapshot yields the same plan, even when
+    /// reordered. This doubles the cost of a pass, so only some passes are checked.
     fn same_facts_same_plan(&mut self, snapshot: &Snapshot, attempts: &FailureBackoff, first: &Plan) {
         let is_backing_off = first.blocked.iter().any(|blocked| blocked.code == BlockReason::BackingOff);
         match self.tally.of(tally::PASSES) % (2 * ASKED_AGAIN) {
             0 if self.mutant.plan(snapshot, attempts) != *first => {
                 self.watch.broken(self.now, "the same facts gave two plans".to_owned());
             }
-            // Recent failures and repeats are stored under names that the other order changes.
+            // Skip this during a backoff, because reordering changes the keys that failures and
+            // repeated steps are stored under.
             ASKED_AGAIN if *attempts == FailureBackoff::default() && !is_backing_off => {
                 let reversed = with_reversed_uids(snapshot);
                 let again = self.mutant.plan(&reversed, attempts);
@@ -189,8 +190,8 @@ impl World {
         }
     }
 
-    /// Executes the first lane alone, then the others in any interleaving. The order within a lane
-    /// is kept.
+    /// Executes the `Urgent` and `First` lanes, then interleaves the other lanes randomly. The order
+    /// within each lane is preserved.
     fn execute_plan(
         &mut self,
         (number, sees_now): (usize, bool),

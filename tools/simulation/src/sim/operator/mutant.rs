@@ -1,5 +1,4 @@
-//! Variants of the operator without one rule, one limit, one guard or one protection of full
-//! nodes.
+//! Operator variants for mutation testing. Each disables one rule, limit, guard or memory protection.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,19 +9,20 @@ use valkey_cluster_operator::model::{FailureBackoff, ObservationHistory, Plan, S
 use valkey_cluster_operator::plan;
 use valkey_cluster_operator::report::{recorded_state, report};
 
-/// The part that is omitted.
+/// The part of the operator that is disabled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Mutant {
-    /// Nothing: the complete operator.
+    /// The unmodified operator.
     #[default]
     None,
-    /// One rule of the planner.
+    /// A planner rule.
     Rule(&'static str),
-    /// One limit of the planner.
+    /// A planner limit.
     Admission(&'static str),
-    /// One guard: where it refuses, the effect is done nevertheless.
+    /// An executor guard. The step runs even if the guard rejects it.
     Guard(&'static str),
-    /// One protection of full nodes: a setting by its name, or one of the constants here.
+    /// A protection for nearly full nodes, identified by a Valkey setting name or a constant in this
+    /// module.
     Protection(&'static str),
 }
 
@@ -32,24 +32,24 @@ const BACK_OFF: &str = "the delay after a failure";
 const PAUSE: &str = "the pause";
 const WARNING: &str = "the warning before an upgrade";
 
-/// The protection that slows the writers during a fork.
+/// The protection that throttles writes during a fork.
 pub const PACING: &str = "the pacing of writers";
-/// The protection of a fork whose guard has stopped: the dead man's switch, and a pause that outlasts
-/// the copy.
+/// The protections against a fork guard that stops running: the dead man's switch, and a write pause
+/// that outlasts the sync.
 pub const FAIL_SAFE: &str = "the guard that fails safe";
-/// The protection that refuses the eviction of a last copy.
+/// The protection that blocks the eviction of a shard's last copy.
 pub const EVICTIONS: &str = "the disruption budgets";
-/// The protection that replaces a primary that was deposed while it ran.
+/// The protection that replaces a primary that was deposed while still running.
 pub const DEPOSED: &str = "the memory of deposed primaries";
-/// The protection that checks a layout with measured sizes, instead of average slots.
+/// The protection that checks a layout using measured slot sizes instead of the average size.
 pub const SIZES: &str = "the measured sizes of slots";
-/// The protection that rolls a stalled migration back, and lets hand-overs pass it.
+/// The protection that rolls back a stalled migration and lets planned failovers proceed despite it.
 pub const ROLLBACK: &str = "the rollback of stalled migrations";
 
-/// The limits that can be omitted.
+/// The limits that can be disabled.
 pub const ADMISSIONS: &[&str] = &[BUDGET, CHANGES, BACK_OFF, PAUSE, WARNING];
 
-/// The guards of the executor that the simulated world runs.
+/// The executor guards that the simulation runs.
 pub const GUARDS: &[&str] = &[
     "identity",
     "introduce",
@@ -87,7 +87,7 @@ pub const GUARDS: &[&str] = &[
 ];
 
 impl Mutant {
-    /// Returns the plan of this variant.
+    /// Returns the plan that this mutant produces.
     pub fn plan(self, snapshot: &Snapshot, attempts: &FailureBackoff) -> Plan {
         let as_if = |s: Snapshot| plan::plan(&s, attempts);
         let s = || snapshot.clone();
@@ -134,12 +134,13 @@ impl Mutant {
         }
     }
 
-    /// Whether nodes keep the value of earlier releases for this setting.
+    /// Whether this mutant leaves the setting at the value that earlier releases used.
     pub(crate) fn omits_setting(self, key: &str) -> bool {
         matches!(self, Mutant::Protection(name) if name == key)
     }
 
-    /// Returns the result of a guard, or of `anyhow` if this guard is omitted and refuses.
+    /// Returns a guard's result. If the guard fails but this mutant disables it, returns the result of
+    /// `anyhow` instead.
     pub(crate) fn guarded<T, E>(
         self,
         name: &str,

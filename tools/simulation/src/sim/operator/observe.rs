@@ -38,7 +38,7 @@ impl World {
         self.snapshot_with(pods, applied, history)
     }
 
-    /// Observes the nodes of these Pods, which may come from an old cache.
+    /// Observes the nodes of these Pods, which may come from a stale cache.
     pub(crate) fn snapshot_with(
         &self,
         pods: BTreeMap<PodName, Pod>,
@@ -129,7 +129,7 @@ impl World {
         let at = running_pods_by_address(pods);
         let at: BTreeMap<PodUid, (IpAddr, &Pod)> =
             at.into_iter().map(|(ip, pod)| (pod.uid.clone(), (ip, pod))).collect();
-        // Like the real operator: during formation every node sends a full report.
+        // Like the real operator, fetch a full report from every node during formation.
         let above = if self.resource.whole { self.sampling.above } else { usize::MAX };
         let mut seen = match looks.first_round(
             &at.keys().cloned().collect(),
@@ -158,7 +158,7 @@ impl World {
         seen
     }
 
-    /// Returns the short or the full reply of a node.
+    /// Returns a node's summary or full report.
     fn answer(&self, ip: IpAddr, located: &PodAddresses, briefly: bool) -> ProbeResult {
         let report = match self.ask(ip, located) {
             Observed::Reported(report) => report,
@@ -180,8 +180,7 @@ impl World {
         defaults::brief(report, numbers, |of| node.view.get(of).and_then(|e| e.ip))
     }
 
-    /// Returns the report of the process at an address. A process of another cluster refuses the
-    /// operator's password.
+    /// Queries the node at an address. A node from another cluster rejects the operator's password.
     fn ask(&self, ip: IpAddr, located: &PodAddresses) -> Observed<NodeReport> {
         match self.valkey.nodes.values().find(|n| n.ip == ip) {
             _ if self.is_hidden(ip) => Observed::Unreachable(ProbeFailure::Timeout),
@@ -211,7 +210,7 @@ impl World {
         }
     }
 
-    /// Returns the podless nodes that others list, observed at their listed addresses.
+    /// Queries the nodes that appear in peer lists but have no Pod, at their listed addresses.
     fn podless_nodes(
         &self,
         nodes: &BTreeMap<PodUid, Observed<NodeReport>>,
@@ -276,13 +275,13 @@ impl World {
     }
 }
 
-/// Returns the replication link. The offset follows from the clients' counters, which only grow.
+/// Returns the replication link. The offset is derived from the clients' counters, which only increase.
 pub(crate) fn replication_link(node: &Node) -> ReplicationLink {
     let offset = if node.repl.synced { 1 + node.dropped + node.data.values().sum::<u64>() } else { 0 };
     ReplicationLink { up: node.repl.up, syncing: node.repl.sync_until.is_some(), offset, idle_seconds: 0 }
 }
 
-/// Returns the peer list of a node, with the entry for itself.
+/// Returns a node's peer list, including its own entry.
 fn peers(node: &Node) -> Peers {
     let itself = Peer {
         ip: address_in(&node.config).or(Some(node.ip)),
@@ -317,8 +316,7 @@ fn peer(e: &crate::sim::valkey::Entry) -> Peer {
     }
 }
 
-/// Returns the replicas that the primary reports as online. That includes one that still loads the
-/// data.
+/// Returns the replicas that the primary reports as online, including replicas that are still loading.
 fn online_replicas(valkey: &Valkey, primary: &Node) -> BTreeSet<IpAddr> {
     let copies = valkey.nodes.values().filter(|r| r.repl.partner.as_ref() == Some(&primary.id));
     copies.filter(|r| r.repl.up || r.repl.loading).map(|r| r.ip).collect()

@@ -1,18 +1,18 @@
-//! A user who reads the status and does what it says.
+//! State for the simulated user who applies the fixes that the status suggests.
 
 use std::collections::BTreeMap;
 
 use valkey_cluster_operator::model::advice::Remedy;
 use valkey_cluster_operator::report::types::Problem;
 
-/// What that user remembers.
+/// The simulated user's state.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Advised {
-    /// Selects one of the remedies that the status offers, counted round-robin.
+    /// The index of the suggested remedy to apply, modulo the number of suggestions.
     pub choice: usize,
-    /// The problem that the status shows, and the tick since which it does.
+    /// The problem in the status, and the tick at which it appeared.
     pub shown: Option<(String, i64)>,
-    /// The problems that have had their remedy, each with that remedy.
+    /// The problems handled so far, each with the remedy that was applied.
     pub remedied: Vec<(String, String)>,
 }
 

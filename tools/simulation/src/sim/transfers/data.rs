@@ -1,5 +1,5 @@
-//! What the Pod of a transfer does to the data: it reads all primaries, or empties and loads the
-//! closed ones. An error is the sentence of its failure.
+//! Simulates a transfer Pod's data operations. A backup reads all primaries, and a restore flushes and
+//! loads the closed shards. Errors are the Pod's failure message.
 
 use valkey_cluster_operator::model::acl::is_on;
 use valkey_cluster_operator::model::balance::part_of;
@@ -28,7 +28,7 @@ impl Node {
 }
 
 impl World {
-    /// Returns the primaries of the slots of a task, in the order of their slots.
+    /// Returns the primaries that own a task's slots, in slot order.
     fn primaries_for(&self, task: &Task) -> Result<Vec<&Node>, String> {
         let serves = |node: &&Node| node.cluster == 0 && node.leads() && !self.valkey.is_absent(node);
         let mut all: Vec<&Node> = self
@@ -47,7 +47,8 @@ impl World {
         Ok(all)
     }
 
-    /// Returns the counters of partly migrated slots that are on their targets. Both ends have to agree.
+    /// Returns the counters of half-migrated slots that have already reached the target. Fails if
+    /// source and target disagree about a migration.
     fn migrated_counters(&self, primaries: &[&Node]) -> Result<Vec<(u16, u64)>, String> {
         let mut counters = Vec::new();
         for node in primaries {
@@ -137,8 +138,8 @@ impl World {
         Ok(TransferResult::Loaded(Loaded { source, keys, owners, is_complete: true, ..Loaded::default() }))
     }
 
-    /// `FLUSHALL` on these primaries. It is a violation if a client has written to one of them,
-    /// unless it lacks confirmed writes.
+    /// Runs `FLUSHALL` on these primaries. Discarding a client's write is a violation, unless the
+    /// primary is being refilled because it lacks confirmed writes.
     fn empty(&mut self, primaries: &[NodeId]) {
         for id in primaries {
             let is_replaced = self
@@ -158,8 +159,8 @@ impl World {
         }
     }
 
-    /// Loads the slots of a primary, and returns the number of its keys. From now on the loaded
-    /// values must be kept like acknowledged writes.
+    /// Loads a primary's slots from a backup and returns its key count. From then on, the loaded values
+    /// count as acknowledged writes.
     fn load_into(&mut self, id: &NodeId, backup: &Backup) -> u64 {
         let node = self.valkey.get_mut(id);
         node.data.extend(backup.counters.iter().filter(|(slot, _)| node.slots.contains(**slot)));

@@ -1,6 +1,6 @@
 //! Simulates certificates: the Secrets, the files in each Pod, and the trust between nodes.
 //!
-//! The id of a certificate names the CA that signed it: `m@b`.
+//! A certificate's ID includes its issuer: `m@b` is certificate `m`, signed by CA `b`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,9 +18,9 @@ use crate::sim::state::secrets::Secrets;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
-/// Ticks until a kubelet updates mounted files by itself.
+/// Ticks until a kubelet's periodic sync refreshes mounted files.
 const LATE: std::ops::RangeInclusive<i64> = 100..=900;
-/// Ticks until a kubelet updates them after a change of the Pod.
+/// Ticks until a kubelet refreshes mounted files after a Pod update.
 const SOON: std::ops::RangeInclusive<i64> = 5..=20;
 
 impl Secrets {
@@ -40,8 +40,8 @@ fn trusts(a: &CertificateSet, b: &CertificateSet) -> bool {
 }
 
 impl World {
-    /// Writes these CAs and a certificate of the first one into the Secret of the spec. "spoilt"
-    /// makes the Secret unusable, and "off" removes TLS from the spec.
+    /// Writes these CAs, and a certificate signed by the first CA, to the spec's TLS Secret. Two `leaf`
+    /// values are special: "spoilt" makes the Secret invalid, and "off" removes TLS from the spec.
     pub(crate) fn issue(&mut self, authorities: &[String], leaf: &str) {
         let before = self.asks_for_tls();
         if leaf == "off" {
@@ -49,7 +49,7 @@ impl World {
         } else {
             self.write_secret(authorities, leaf);
         }
-        // Pods with certificates need another Pod spec.
+        // Turning TLS on or off changes the Pod spec.
         if before != self.asks_for_tls() {
             self.resource.desired.generation += 1;
             self.watch.upset_at = self.now;
@@ -123,7 +123,7 @@ impl World {
         }
     }
 
-    /// Returns the TLS settings with which the server of a new Pod starts.
+    /// Mounts the certificates in a new Pod, and returns its server's initial TLS settings.
     pub(crate) fn first_files(&mut self, uid: &PodUid) -> BTreeMap<String, String> {
         if !self.kube.pods.values().any(|o| o.pod.uid == *uid && o.pod.has_certificates) {
             return BTreeMap::new();
@@ -158,7 +158,8 @@ impl World {
         Some(certificates)
     }
 
-    /// Switches one node after the other; the operator may crash in between.
+    /// Switches the nodes' TLS mode one at a time. Randomly fails partway, to simulate an operator
+    /// crash.
     pub(crate) fn switch(&mut self, on: &[Target], to: TlsMode) -> Result<(), String> {
         for target in on {
             self.identity(target)?;
@@ -186,9 +187,9 @@ impl World {
         if has { Ok(()) } else { Err("Unable to update TLS configuration".to_owned()) }
     }
 
-    /// Returns an error if a node with TLS does not trust the certificate of another one, because
-    /// any of them may connect to each other at any moment. Podless nodes that have no slots or were
-    /// replaced are exempt, and so are pairs that do not know each other.
+    /// Returns an error if a TLS node does not trust another node's certificate, since any two nodes
+    /// may connect at any time. A node without a Pod is exempt if it has no slots, has been replaced,
+    /// or if neither node knows the other.
     pub(crate) fn mistrust(&self) -> Option<String> {
         self.kube.secrets.certificates.as_ref()?;
         let has_pod = |n: &Node| self.kube.pods.values().any(|o| o.process.as_ref() == Some(&n.id));
@@ -211,7 +212,7 @@ impl World {
         found.map(|(x, _, y, _)| format!("{} does not trust the certificate of {}", x.id, y.id))
     }
 
-    /// Returns an error if a node does not use the wanted certificates. Called at the end.
+    /// Returns an error if a node does not use the desired certificates. Part of the final state check.
     pub(crate) fn wrong_certificates(&self, going: bool) -> Option<String> {
         let leaves = |n: &Node| going && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
         let mut ours = self.valkey.nodes.values().filter(|n| n.cluster == 0 && !leaves(n));

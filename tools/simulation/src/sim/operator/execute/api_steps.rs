@@ -51,8 +51,8 @@ impl World {
                     self.removes(uid, *shard);
                 }
                 if *only_if == DeletionPrecondition::Unreachable {
-                    // Without a grace period the object is removed at once. Its process, if there
-                    // is one, does not notice.
+                    // A force deletion removes the object immediately. The Pod's process, if any, keeps
+                    // running.
                     self.kube.pods.remove(name);
                 } else {
                     self.kube.delete(name, self.now, &mut self.rng);

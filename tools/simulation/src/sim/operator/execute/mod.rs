@@ -1,4 +1,4 @@
-//! Executes steps like the real executor: first the guard, then one write.
+//! Executes steps like the real executor, which checks a step's guard and then performs a single write.
 
 mod api_steps;
 mod in_sync;
@@ -22,20 +22,20 @@ use crate::sim::run::tally;
 use crate::sim::state::operator::Applied;
 use crate::sim::world::World;
 
-/// Milliseconds for which a hand-over holds the clients, until the other copies have reconnected.
+/// Milliseconds for which a planned failover pauses writes while the replicas reconnect.
 const RELINK_MS: i64 = 300;
 
-/// Rounds in which primaries raise their epochs within one step.
+/// Maximum rounds of epoch bumps within one step.
 const EPOCH_ROUNDS: usize = 10;
 
-/// Why a step was not done.
+/// Why a step was skipped or failed.
 enum No {
     Stale(String),
     Failed(String),
 }
 
 impl World {
-    /// Executes a step of a plan that was made from these facts.
+    /// Executes a step. `facts` is the snapshot that it was planned from.
     pub(crate) fn execute(&mut self, step: &Step, facts: &Snapshot, applied: &mut Applied) -> Outcome {
         if self.operator_faults.refuse > 0 {
             self.operator_faults.refuse -= 1;
@@ -63,7 +63,8 @@ impl World {
         outcome
     }
 
-    /// Returns the result of a guard, or of `anyhow` if the mutant omits this guard.
+    /// Returns a guard's result. If the guard fails but the mutant disables it, returns the result of
+    /// `anyhow` instead.
     fn unless<T>(&self, guard: &str, said: Result<T, String>, anyhow: impl FnOnce() -> T) -> Result<T, No> {
         self.mutant.guarded(guard, said, anyhow).map_err(No::Stale)
     }
@@ -133,7 +134,7 @@ impl World {
                 self.identity(on).map_err(stale)?;
                 self.valkey.get_mut(&on.node).users.remove(user);
             }
-            // There are no functions in this world.
+            // Function libraries are not simulated.
             NodeStep::Library { on, .. } => drop(self.identity(on).map_err(stale)?),
             NodeStep::UpdateReplicationPassword { on } => {
                 self.identity(on).map_err(stale)?;
@@ -181,8 +182,8 @@ impl World {
             NodeStep::Retire { on } => self.retire(on, true)?,
             NodeStep::CancelRetirement { on } => {
                 self.retire(on, false)?;
-                // The spec has changed back: the place of the replacement was chosen for another
-                // final state.
+                // The spec was reverted, so the replacement was placed for a final state that no longer
+                // applies.
                 self.watch.upset_at = self.now;
             }
             NodeStep::HandOver { on, from } => self.hand_over(on, from, facts)?,
@@ -215,7 +216,7 @@ impl World {
         Ok(())
     }
 
-    /// Lets the primaries outbid each other, with a ping after each bid.
+    /// Bumps the primaries' epochs in turn until they exceed `above`, gossiping after each bump.
     fn raise_epochs(&mut self, on: &[Target], above: u64) -> Result<(), No> {
         for target in on.iter().cycle().take(on.len() * EPOCH_ROUNDS) {
             if self.identity(target).map_err(No::Stale)?.own.slots.is_empty() {
@@ -231,8 +232,8 @@ impl World {
         Ok(())
     }
 
-    /// Reads the spec again, drops all keys, and records that in the status. The operator may crash
-    /// before the last part.
+    /// Rereads the spec, drops all keys, and records the purge in the status. The status write fails at
+    /// random.
     fn purge(&mut self, on: &[Target], shape: &DataLayout) -> Result<(), No> {
         let live = self.current_spec();
         let now = DataLayout { shards: live.shards, revision: resources::pod_revision(&live) };
@@ -277,7 +278,8 @@ impl World {
             FailoverBasis::WithoutVotes(DeathEvidence::GivenUp)
                 | FailoverBasis::WithoutData(DeathEvidence::GivenUp)
         );
-        // A rejecting firewall looks like a crash. `Fast` takes that risk, and the guarantees judge `Safe`.
+        // A rejecting firewall looks like a crash. `Fast` accepts that risk, and `checks::guarantees`
+        // covers `Safe`.
         let is_rejected =
             at.is_some_and(|ip| self.valkey.resets_at(ip, self.acting_process().worker.as_ref()));
         if is_rejected && by == &FailoverBasis::WithoutVotes(DeathEvidence::Refused) {
@@ -373,9 +375,9 @@ impl World {
         }
     }
 
-    /// Whether other nodes own all its slots with newer epochs.
+    /// Whether all of the node's slots are owned by other nodes with higher epochs.
     pub(crate) fn superseded(&self, node: &crate::sim::valkey::Node) -> bool {
-        // A node without data loses nothing, whatever the epochs are.
+        // A node without data has nothing to lose, regardless of epochs.
         let newer = |n: &&crate::sim::valkey::Node| n.epoch > node.epoch || node.data.is_empty();
         let newer = self.valkey.nodes.values().filter(|n| n.leads() && n.id != node.id).filter(newer);
         newer.fold(node.slots.clone(), |left, n| left.minus(&n.slots)).is_empty()
@@ -426,7 +428,7 @@ impl World {
         self.valkey.config_set(&on.node, NODENAME, &mark).map_err(No::Failed)
     }
 
-    /// Reports deletions that are never allowed, whatever the guard returned.
+    /// Reports a violation if a deletion is unsafe, regardless of what the guard decided.
     fn before_delete(
         &mut self,
         name: &PodName,
@@ -443,7 +445,7 @@ impl World {
         if self.watch.cuts.given_up.contains(&node.id) && self.valkey.is_absent(node) {
             return;
         }
-        // An isolated node may still claim slots. What counts is the owner according to the others.
+        // An isolated node may still claim slots, so go by the other nodes' view.
         let unheard = matches!(
             only_if,
             DeletionPrecondition::Unreachable
@@ -458,8 +460,8 @@ impl World {
         }
         let (before, after) = (self.in_sync(shard, None).len(), self.in_sync(shard, Some(name)).len());
         let floor = before.min(usize::from(desired.replicas));
-        // A deletion that is based on old facts does not end the server, which holds on until
-        // others are in sync. The next pass observes it again.
+        // A deletion based on a stale snapshot is harmless: the preStop hook keeps the server running
+        // until other replicas are in sync, and the next pass re-evaluates it.
         let held = self.watch.turns.acting.is_some_and(|a| !a.sees_now)
             && matches!(only_if, DeletionPrecondition::Retired { .. });
         if after < floor && desired.wants(shard) && !held {
