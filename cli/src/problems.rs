@@ -1,4 +1,4 @@
-//! Turns the conditions of a cluster into separate problems, each with its next step. Pure.
+//! Splits a cluster's conditions into individual problems, each with its next step. Does no I/O.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
@@ -6,8 +6,8 @@ use valkey_cluster_core::api::journal_status::CONTINUOUS_BACKUP_READY;
 use valkey_cluster_core::api::{Severity, StatusReason, ValkeyCluster, ValkeyClusterStatus};
 use valkey_cluster_core::model::advice::{Advice, PROBLEM_SEPARATOR};
 
-/// The verbs with which the advice in a message begins. They only decide where a line breaks: a message without one is
-/// shown whole, with the general remedy of its reason.
+/// Verbs that mark the start of the advice in a message. They only affect layout: a message without one
+/// is shown unsplit, followed by the generic remedy for its reason.
 const ADVICE_VERBS: &[&str] = &[
     "add", "allow", "apply", "bring", "check", "choose", "copy", "correct", "create", "extract", "fix",
     "generate", "give", "grant", "issue", "load", "lower", "make", "put", "raise", "remove", "renew",
@@ -19,7 +19,7 @@ const ADVICE_VERBS: &[&str] = &[
 pub struct Problem {
     /// The reason of its condition.
     pub reason: StatusReason,
-    /// Whether something does not work, as opposed to a risk.
+    /// Whether this is an actual failure rather than a risk.
     pub is_failure: bool,
     /// What is wrong, and what to do.
     pub advice: Advice,
@@ -60,7 +60,7 @@ fn has_same_cause(earlier: &Problem, later: &Problem) -> bool {
     later.advice.problem.ends_with(&earlier.advice.problem) || (are_about_backups && has_same_fix)
 }
 
-/// Returns the subject of messages that do not name it.
+/// Returns a prefix for messages that do not say what failed.
 fn subject_of(reason: &StatusReason) -> &'static str {
     match reason {
         StatusReason::BackupFailed => "backups are failing: ",
@@ -69,7 +69,8 @@ fn subject_of(reason: &StatusReason) -> &'static str {
     }
 }
 
-/// Breaks a message before its advice, unless that is in parentheses or follows only a field name.
+/// Splits a message into problem and advice. Never splits inside parentheses or directly after a
+/// leading field name.
 fn split_advice(message: &str) -> Advice {
     for (position, separator) in message.match_indices([';', ':']) {
         let (problem, rest) = message.split_at(position);
@@ -97,7 +98,8 @@ pub fn problem_conditions(status: &ValkeyClusterStatus) -> impl Iterator<Item = 
     })
 }
 
-/// Returns the reason that has the severity and the remedy of a condition. For `Unbalanced`, that is its type.
+/// Returns the reason that determines a condition's severity and remedy. For `Unbalanced`, the
+/// condition type is used instead.
 fn cause_of(condition: &Condition) -> StatusReason {
     match StatusReason::from(condition.type_.as_str()) {
         StatusReason::Unbalanced => StatusReason::Unbalanced,
@@ -105,18 +107,18 @@ fn cause_of(condition: &Condition) -> StatusReason {
     }
 }
 
-/// Returns what a user has to do about a condition; `None` if the operator continues by itself.
+/// Returns the remedy for a condition; `None` if no user action is needed.
 fn remedy_for_condition(cluster: &ValkeyCluster, condition: &Condition) -> Option<String> {
     let is_loading = cluster.status.as_ref().is_some_and(|status| status.restore.is_some());
     match cause_of(condition) {
         StatusReason::Unbalanced if condition.reason == "Waiting" => None,
-        // No backup is made of closed shards, so the restore comes first.
+        // Closed shards are not backed up, so the restore has to finish first.
         StatusReason::BackupFailed | StatusReason::JournalInterrupted if is_loading => None,
         cause => remedy_for(cluster, cause.as_str()),
     }
 }
 
-/// Returns what a user has to do about a reason; `None` if the operator continues by itself.
+/// Returns the remedy for a reason; `None` if no user action is needed.
 pub fn remedy_for(cluster: &ValkeyCluster, reason: &str) -> Option<String> {
     StatusReason::from(reason).remedy_for(&cluster.name_any(), &cluster.namespace().unwrap_or_default())
 }

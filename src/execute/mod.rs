@@ -1,7 +1,7 @@
-//! Executes plans: for each step the guard, then one effect. Lanes run in parallel, the steps of a
-//! lane one after another.
+//! Executes plans. Each step checks its guard and then applies one change. Steps are grouped into
+//! lanes, which run concurrently, while the steps within a lane run in order.
 //!
-//! No step waits until its effect is complete: the next pass observes it.
+//! Steps do not wait for their changes to take effect. The next pass observes the result.
 
 mod fences;
 mod kubernetes;
@@ -24,8 +24,7 @@ use valkey::{ExecutorOptions, ValkeyExecutor};
 
 pub(crate) use kubernetes::pods::short_grace_period;
 
-/// Executes a plan. Returns the outcome of each step that was reached, and records it for the next
-/// pass.
+/// Executes a plan. Returns the outcome of each attempted step, and records it for the next pass.
 pub async fn execute(
     ctx: &Ctx,
     snapshot: &Snapshot,
@@ -52,7 +51,7 @@ pub async fn execute(
     results
 }
 
-/// Returns the executor of steps on nodes; `None` while passwords or certificates are not known.
+/// Returns the executor for Valkey steps, or `None` until the passwords and certificates are known.
 fn valkey_executor(ctx: &Ctx, snapshot: &Snapshot, memory: &ClusterMemory) -> Option<ValkeyExecutor> {
     let options = ExecutorOptions {
         connector: Arc::clone(&ctx.connector),
@@ -74,7 +73,7 @@ struct Executor<'a> {
     ctx: &'a Ctx,
     snapshot: &'a Snapshot,
     api_wait: ApiWait<'a>,
-    /// The lanes of the plan run in parallel and share the memory.
+    /// Behind a mutex, because concurrent lanes share it.
     memory: Mutex<&'a mut ClusterMemory>,
     nodes: Option<ValkeyExecutor>,
     /// Whether the `ValkeyCluster` exists. Read once per pass, and only if the pass creates an
@@ -84,7 +83,7 @@ struct Executor<'a> {
 
 impl Executor<'_> {
     async fn run_step(&self, step: &Step) -> Outcome {
-        // A plan that was made without the Lease has only steps that are safe without it.
+        // A plan made without the Lease only contains steps that do not need it.
         let has_lost_lease =
             self.snapshot.leadership == LeadershipState::Leader && !self.ctx.leadership.holds_lease();
         if has_lost_lease && !step.needs_no_lease() {

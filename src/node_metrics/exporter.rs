@@ -1,5 +1,5 @@
-//! The subcommand `exporter`: metrics of the Valkey node in the same Pod, as a replacement for
-//! `redis_exporter`. It takes the same variables.
+//! The `exporter` subcommand, which serves metrics for the Valkey node in the same Pod. It replaces
+//! `redis_exporter` and accepts the same environment variables.
 //!
 //! It uses a plain socket, because fred's handshake includes a command that the exporter's user may not run.
 
@@ -23,13 +23,13 @@ use crate::valkey::protocol::resp::{Value, encode};
 use crate::valkey::socket::{Socket, UNEXPECTED_REPLY};
 use valkey_cluster_core::resources::tls::any_certificate::config_accepting_any_certificate;
 
-/// Time that the node has for all replies.
+/// Total timeout for querying the node.
 const REPLY: Duration = Duration::from_secs(2);
-/// The largest reply that is read, in bytes. `INFO everything` of Valkey 9.1.2 has 10 KB, and some
-/// 100 bytes more for each command that was called.
+/// Maximum reply size in bytes. On Valkey 9.1.2, `INFO everything` is 10 KB, plus about 100 bytes for
+/// each distinct command that has been called.
 const LARGEST_REPLY: usize = 4 << 20;
 
-/// Serves the metrics of the node until `stop`.
+/// Serves the node's metrics until `stop` is cancelled.
 ///
 /// # Errors
 /// If the address is in use, or TLS cannot be set up.
@@ -38,7 +38,8 @@ pub async fn run(flags: &ExporterFlags, stop: CancellationToken) -> anyhow::Resu
     let listener = http::bind_any_family(address).await.with_context(|| {
         format!("cannot listen on {address}; choose another address with --web.listen-address")
     })?;
-    // No certificate names the loopback address, and no other Pod can be there.
+    // Skip verification: certificates do not cover the loopback address, and no other Pod can listen on
+    // it.
     let tls = flags.node.tls.then(config_accepting_any_certificate).transpose()?.map(Arc::new);
     tracing::info!(%address, node = %flags.node, "serving node metrics");
     http::serve_pages(listener, Arc::new(NodePage { flags: flags.clone(), tls, turn: Mutex::new(()) }), stop)
@@ -49,7 +50,7 @@ pub async fn run(flags: &ExporterFlags, stop: CancellationToken) -> anyhow::Resu
 struct NodePage {
     flags: ExporterFlags,
     tls: Option<Arc<ClientConfig>>,
-    /// One scrape at a time, whoever asks.
+    /// Serializes scrapes from all clients.
     turn: Mutex<()>,
 }
 
@@ -91,7 +92,7 @@ impl NodePage {
     async fn connect(&self) -> anyhow::Result<Socket> {
         let NodeAddress { host, port, .. } = &self.flags.node;
         let stream = TcpStream::connect((host.as_str(), *port)).await.context("cannot connect")?;
-        // The certificate is not verified, and the password is for this Pod only.
+        // The certificate is not verified, so the password must not leave this Pod.
         ensure!(stream.peer_addr()?.ip().is_loopback(), "the node is not in this Pod");
         match &self.tls {
             None => Ok(Socket::new(stream, LARGEST_REPLY)),

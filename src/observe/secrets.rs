@@ -1,8 +1,8 @@
-//! Reads passwords: those of the system users, and those that the users of the spec name. Reads
-//! only the Secrets with these names, and only when a watch has shown another version.
+//! Reads the passwords of the system users and of `spec.users`. Only referenced Secrets are fetched,
+//! and only when the watch shows a new version.
 //!
-//! Passwords of the spec are converted to SHA-256 digests, as Valkey stores them, before any other
-//! code uses them.
+//! User passwords are converted to SHA-256 digests, the form in which Valkey stores them, before any
+//! other code sees them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,11 +21,11 @@ use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::state::user_secrets::{Kept, UserSecret};
 
-/// Passwords of each user that has some, or a message about what is missing.
+/// Password digests, or an error message, for each user that has passwords.
 type UserPasswords = BTreeMap<String, Result<Vec<Digest>, String>>;
 
-/// Reads the passwords of the system users, unless they are known or their Secret belongs to
-/// another cluster.
+/// Reads the system users' passwords, unless they are already cached or their Secret belongs to another
+/// cluster.
 pub(super) async fn ensure_credentials(
     ctx: &Ctx,
     desired: &Desired,
@@ -52,8 +52,8 @@ async fn read_system_secret(ctx: &Ctx, desired: &Desired) -> kube::Result<Option
     Ok(found.filter(|s| s.annotations().get(labels::CLUSTER_UID) == Some(&desired.key.uid)))
 }
 
-/// Returns the digests for the system users and for the users of the spec. If `urgent`, uses only
-/// the cluster memory.
+/// Returns the password digests for the system users and `spec.users`. If `urgent`, uses only cached
+/// data.
 pub(super) async fn observe_passwords(
     ctx: &Ctx,
     desired: &EffectiveSpec,
@@ -83,15 +83,15 @@ fn backup_keys_version(ctx: &Ctx, desired: &Desired) -> Option<String> {
     ctx.secret_meta(&desired.key.namespace, name)?.metadata.resource_version.clone()
 }
 
-/// Returns the Secrets of the storage that do not exist. The operator does not read their contents.
+/// Returns the names of missing backup storage Secrets. The operator never reads their contents.
 fn missing_backup_secrets(ctx: &Ctx, desired: &Desired) -> BTreeSet<String> {
     let needs = desired.backup.iter().flat_map(|backup| backup.storage.secrets());
     let missing = needs.filter(|need| ctx.secret_meta(&desired.key.namespace, need.name).is_none());
     missing.map(|need| need.name.to_owned()).collect()
 }
 
-/// Reads the Secret again if a watch has shown another version. After a failed read, the known
-/// passwords stay in use.
+/// Re-reads the Secret if the watch shows a new version. If the read fails, the cached passwords stay
+/// in use.
 async fn refresh_system_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemory) {
     let meta = ctx.secret_meta(&desired.key.namespace, &labels::secret_name(&desired.key.name));
     let known = memory.credentials.system_secret.as_ref().and_then(|s| s.metadata.resource_version.clone());
@@ -106,14 +106,13 @@ async fn refresh_system_secret(ctx: &Ctx, desired: &Desired, memory: &mut Cluste
     }
 }
 
-/// Returns the digests for the system users, and the reason if their Secret has to be written
-/// again.
+/// Returns the system users' digests and, if their Secret must be rewritten, the reason.
 fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option<SystemUserHashes> {
     let (known, secret) =
         (memory.credentials.system_users.as_ref()?, memory.credentials.system_secret.as_ref()?);
     let note = |key: &str| secret.annotations().get(key);
     let asked = desired.rotation.as_ref().is_some_and(|r| note(labels::ROTATED) != Some(r));
-    // Keys that a user has added to the Secret do not matter.
+    // Ignore any extra keys that a user has added to the Secret.
     let live = |key: &String| secret.data.as_ref().and_then(|data| data.get(key));
     let differs = known
         .secret_data(resources::objects::is_default_user_open(desired))
@@ -123,7 +122,7 @@ fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option
         let list: Vec<&str> = known.missing.iter().copied().collect();
         Some(format!("the Secret is missing a password for {}", list.join(" and ")))
     } else if known.former.is_some() {
-        // Complete the running change of passwords first: only one previous password is kept.
+        // Finish the current rotation first, because only one previous password is kept.
         None
     } else if asked {
         Some(format!("the annotation {} requests new passwords", annotations::ROTATE))
@@ -148,8 +147,8 @@ fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option
         .or_else(|| renew.map(|why| SystemUserHashes { renew: Some(why), ..SystemUserHashes::default() }))
 }
 
-/// Returns the passwords of the users of the spec, or messages about what is missing. If `urgent`,
-/// uses only the cluster memory: a user whose Secret is not known is left out.
+/// Returns the digests or an error message for each user in the spec. If `urgent`, uses only cached
+/// data and omits users whose Secret is not cached.
 async fn user_passwords(
     ctx: &Ctx,
     desired: &Desired,
@@ -182,7 +181,7 @@ async fn user_passwords(
     all
 }
 
-/// Reads the Secret with this name if its version is not the known one.
+/// Reads the named Secret unless the cached copy is current.
 async fn read_named(
     ctx: &Ctx,
     desired: &Desired,
@@ -202,7 +201,7 @@ async fn read_named(
     let secret = match api.get_opt(name).await {
         Ok(Some(secret)) => secret,
         Ok(None) => return Err(format!("the Secret {name} was deleted; create it")),
-        // Use the known version, if there is one.
+        // Fall back to the cached copy.
         Err(_) if memory.credentials.user_secrets.contains_key(name) => return Ok(()),
         Err(error) => return Err(format!("the Secret {name} cannot be read: {error}")),
     };
@@ -213,8 +212,8 @@ async fn read_named(
     Ok(())
 }
 
-/// Returns the password as Valkey stores it: as a SHA-256 digest. The Secret may also contain the
-/// digest itself after a `#`.
+/// Returns the password's SHA-256 digest, which is what Valkey stores. The Secret may instead contain
+/// the digest itself, prefixed with `#`.
 ///
 /// Editors and `echo` end a file with a newline, and `kubectl create secret --from-file` keeps it.
 /// A client that reads the password from the Secret may or may not remove it, so both forms are
@@ -232,8 +231,7 @@ fn password_hash(bytes: &[u8]) -> Result<Kept, &'static str> {
     Ok(Kept { digest: password_digest(bytes), trimmed: line.map(password_digest) })
 }
 
-/// Returns messages about passwords of the spec that end with a newline, with what to write
-/// instead.
+/// Returns a warning, including the fix, for each user password that ends with a newline.
 fn password_warnings(desired: &Desired, known: &BTreeMap<String, UserSecret>) -> BTreeSet<Warning> {
     let mut odd = BTreeSet::new();
     for (user, wish) in &desired.users {

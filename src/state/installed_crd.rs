@@ -1,16 +1,17 @@
-//! Which fields of the status the CRDs of earlier releases declare. Pure.
+//! Tracks which status fields each earlier release's CRD declares. Performs no I/O.
 
 use crate::api::ValkeyClusterStatus;
 use crate::api::reported_status::Reported;
 
-/// The CRD that the API server has, as far as the status is concerned.
+/// The installed CRD version, identified by the status fields it lacks. Each variant also lacks
+/// everything that later variants lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum InstalledCrd {
-    /// It also lacks `waiting`, `refused` and `lastLoss`.
+    /// Lacks `waiting`, `refused` and `lastLoss`.
     WithoutLosses,
-    /// It lacks the lineage of backups, held backups and their verification.
+    /// Lacks backup lineages, held backups and backup verification.
     WithoutLineages,
-    /// It lacks the continuous backup.
+    /// Lacks continuous backup.
     WithoutJournal,
     /// It lacks the source of a refill, the last segment, the image, the last working spec, rewinds and `reported`.
     WithoutRefillSource,
@@ -19,7 +20,7 @@ pub enum InstalledCrd {
 }
 
 impl InstalledCrd {
-    /// Returns the CRD to assume once the API server has refused a field of this one.
+    /// Returns the next older version, to try after the API server rejects a field.
     pub fn earlier(self) -> Option<Self> {
         match self {
             Self::Current => Some(Self::WithoutRefillSource),

@@ -1,4 +1,5 @@
-//! One function for each command that the operator uses. They send and parse; they decide nothing.
+//! Typed wrappers for the Valkey commands that the operator uses. They only send commands and parse
+//! replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -20,15 +21,16 @@ use crate::model::{MigrationState, NodeId, PodUid, Slots, TlsMode};
 /// How a replica takes over from its primary.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Failover {
-    /// The primary holds its writes until the replica has all of them: nothing is lost.
+    /// The primary pauses writes until the replica has caught up, so no data is lost.
     Planned,
-    /// Without the primary, with the votes of the other primaries: for a dead primary.
+    /// Skips coordination with the primary, but still needs the other primaries' votes. Used when the
+    /// primary is dead.
     Force,
-    /// Without votes: for a cluster without a majority.
+    /// Skips the election. Used when the cluster has no quorum.
     Takeover,
 }
 
-/// What `CLUSTER RESET` changes besides the slots and the list of nodes.
+/// The `CLUSTER RESET` mode. Both modes clear the slots and the peer list.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Reset {
     /// The id stays the same.
@@ -37,7 +39,7 @@ pub enum Reset {
     Hard,
 }
 
-/// Returns the setting that allows a terminating Pod to stop: its `preStop` hook reads it in
+/// Returns the setting that releases a terminating Pod. The Pod's `preStop` hook watches for it in
 /// `nodes.conf`.
 pub fn release_setting(uid: &PodUid) -> BTreeMap<String, String> {
     BTreeMap::from([(NODENAME.to_owned(), format!("{RELEASED}{uid}"))])
@@ -53,7 +55,7 @@ pub async fn cluster_info(node: &dyn Connection) -> Result<ClusterInfo, ValkeyEr
     ClusterInfo::parse(node.call(&["CLUSTER", "INFO"]).await?.text()?)
 }
 
-/// `CLUSTER NODES`: 125 bytes per line, so 125 KB from a node that lists a thousand.
+/// `CLUSTER NODES`. Each line is about 125 bytes, so the reply is 125 KB in a 1,000-node cluster.
 pub async fn cluster_nodes(node: &dyn Connection) -> Result<Vec<NodeLine>, ValkeyError> {
     parse_nodes(node.call(&["CLUSTER", "NODES"]).await?.text()?)
 }
@@ -80,7 +82,7 @@ pub async fn info(node: &dyn Connection, sections: &[&str]) -> Result<Info, Valk
     Info::parse(&node.call(&argv).await?.lossy_text()?)
 }
 
-/// `CONFIG GET`. Settings that this version does not have are missing in the reply.
+/// `CONFIG GET`. Settings unknown to this Valkey version are omitted from the reply.
 pub async fn config_get(
     node: &dyn Connection,
     keys: &[&str],
@@ -89,7 +91,7 @@ pub async fn config_get(
     node.call(&argv).await?.text_fields()
 }
 
-/// `CONFIG SET` of all pairs in one command: all are set or none.
+/// `CONFIG SET`, applying all settings atomically.
 pub async fn config_set(
     node: &dyn Connection,
     settings: &BTreeMap<String, String>,
@@ -101,11 +103,11 @@ pub async fn config_set(
 
 /// Switches a node to plain text or TLS with one `CONFIG SET`.
 ///
-/// Before TLS, all clients are disconnected, so that none continues in plain text. The commands go
-/// in one burst, and the node accepts nothing else in between.
+/// Switching to TLS first disconnects all clients, so that none stays on plaintext. The commands are
+/// pipelined, so the node accepts nothing else in between.
 ///
-/// This connection stays open. So do those of replicas and of the cluster bus, until the other end
-/// opens a new one; it learns the new port within a second.
+/// This connection stays open. Replication and cluster bus connections stay open until the peer
+/// reconnects; peers learn the new port within a second.
 pub async fn switch_tls_mode(node: &dyn Connection, to: TlsMode) -> Result<(), ValkeyError> {
     let settings = to.settings();
     let set =
@@ -122,7 +124,7 @@ pub async fn switch_tls_mode(node: &dyn Connection, to: TlsMode) -> Result<(), V
     answers.into_iter().try_for_each(|killed| killed?.int().map(|_| ()))
 }
 
-/// `ACL SETUSER`. The rules are added to those of the user; `reset` as the first one replaces them.
+/// `ACL SETUSER`. Adds to the user's existing rules, unless the first rule is `reset`.
 pub async fn acl_setuser(node: &dyn Connection, user: &str, rules: &[&str]) -> Result<(), ValkeyError> {
     let argv = [&["ACL", "SETUSER", user], rules].concat();
     node.call(&argv).await?.ok()
@@ -133,7 +135,7 @@ pub async fn acl_getuser(node: &dyn Connection, user: &str) -> Result<Option<Acl
     AclUser::parse(&node.call(&["ACL", "GETUSER", user]).await?)
 }
 
-/// `ACL DELUSER`. Closes the connections of the user. Succeeds if the user does not exist.
+/// `ACL DELUSER`. Closes the user's connections. Succeeds if the user does not exist.
 pub async fn acl_deluser(node: &dyn Connection, user: &str) -> Result<(), ValkeyError> {
     node.call(&["ACL", "DELUSER", user]).await?.int().map(|_| ())
 }
@@ -143,7 +145,7 @@ pub async fn acl_list(node: &dyn Connection) -> Result<AclList, ValkeyError> {
     parse_acl_list(&node.call(&["ACL", "LIST"]).await?)
 }
 
-/// `CLUSTER ADDSLOTSRANGE`. Refused as a whole if the node lists an owner for one of the slots.
+/// `CLUSTER ADDSLOTSRANGE`. The whole command is rejected if any of the slots already has an owner.
 pub async fn add_slots(node: &dyn Connection, slots: &Slots) -> Result<(), ValkeyError> {
     let ends: Vec<String> =
         slots.ranges().iter().flat_map(|r| [r.first.to_string(), r.last.to_string()]).collect();
@@ -152,8 +154,7 @@ pub async fn add_slots(node: &dyn Connection, slots: &Slots) -> Result<(), Valke
     node.call(&argv).await?.ok()
 }
 
-/// `CLUSTER SET-CONFIG-EPOCH`. Accepted only while the node lists no other nodes and its epoch is
-/// 0.
+/// `CLUSTER SET-CONFIG-EPOCH`. Only accepted while the node has no peers and its epoch is 0.
 pub async fn set_config_epoch(node: &dyn Connection, epoch: u64) -> Result<(), ValkeyError> {
     node.call(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch.to_string()]).await?.ok()
 }
@@ -174,13 +175,13 @@ pub async fn cluster_meet(
     node.call(&argv).await?.ok()
 }
 
-/// `CLUSTER REPLICATE`. The node must list the primary, own no slots and hold no keys (unless it is
-/// a replica already).
+/// `CLUSTER REPLICATE`. The node must know the primary and, unless it is already a replica, have no
+/// slots or keys.
 pub async fn cluster_replicate(node: &dyn Connection, primary: &NodeId) -> Result<(), ValkeyError> {
     node.call(&["CLUSTER", "REPLICATE", primary.as_str()]).await?.ok()
 }
 
-/// `CLUSTER FORGET`. The node also refuses the id for the next 60 s.
+/// `CLUSTER FORGET`. The node also bans the ID for 60 s.
 pub async fn cluster_forget(node: &dyn Connection, id: &NodeId) -> Result<(), ValkeyError> {
     node.call(&["CLUSTER", "FORGET", id.as_str()]).await?.ok()
 }
@@ -210,7 +211,7 @@ pub async fn migrate_slots(node: &dyn Connection, slots: &Slots, to: &NodeId) ->
     node.call(&argv).await?.ok()
 }
 
-/// Whether the node is the source of a running slot migration. Before Valkey 9.0 there are none.
+/// Whether the node is the source of a slot migration in progress. Always `false` before Valkey 9.0.
 pub async fn is_exporting_slots(node: &dyn Connection) -> Result<bool, ValkeyError> {
     match node.call(&["CLUSTER", "GETSLOTMIGRATIONS"]).await {
         Err(error) if error.is_unknown_command() => Ok(false),
@@ -220,7 +221,8 @@ pub async fn is_exporting_slots(node: &dyn Connection) -> Result<bool, ValkeyErr
     }
 }
 
-/// `CLUSTER CANCELSLOTMIGRATIONS`: the slots stay with this node. Succeeds if none runs.
+/// `CLUSTER CANCELSLOTMIGRATIONS`. The slots stay on this node. Succeeds if no migration is in
+/// progress.
 pub async fn cancel_slot_migrations(node: &dyn Connection) -> Result<(), ValkeyError> {
     match node.call(&["CLUSTER", "CANCELSLOTMIGRATIONS"]).await {
         Ok(_) | Err(ValkeyError::Server(_)) => Ok(()),
@@ -228,17 +230,18 @@ pub async fn cancel_slot_migrations(node: &dyn Connection) -> Result<(), ValkeyE
     }
 }
 
-/// Returns the id that the node has given to this connection.
+/// Returns this connection's client ID.
 pub async fn client_id(node: &dyn Connection) -> Result<String, ValkeyError> {
     Ok(node.call(&["CLIENT", "ID"]).await?.int()?.to_string())
 }
 
-/// Returns the line of `CLIENT LIST` for the connection with this id; empty if it is closed.
+/// Returns the `CLIENT LIST` line for a client ID, or an empty string if that connection is closed.
 pub async fn client_line(node: &dyn Connection, id: &str) -> Result<String, ValkeyError> {
     Ok(node.call(&["CLIENT", "LIST", "ID", id]).await?.lossy_text()?.into_owned())
 }
 
-/// Closes the replication connections whose address is chosen; `None` is the Unix socket.
+/// Closes the replica connections whose address satisfies `is_chosen`. A `None` address means the Unix
+/// socket.
 pub async fn disconnect_replicas(
     node: &dyn Connection,
     is_chosen: impl Fn(Option<IpAddr>) -> bool + Send + Sync,
@@ -256,7 +259,7 @@ pub async fn disconnect_replicas(
     node.call_many(&burst).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
 }
 
-/// Closes the connections of these users, except those that replicate.
+/// Closes these users' connections, except replication connections.
 pub async fn disconnect_users<'a>(
     node: &dyn Connection,
     users: impl Iterator<Item = &'a str>,
@@ -266,32 +269,32 @@ pub async fn disconnect_users<'a>(
     node.call_many(&burst).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
 }
 
-/// `CLIENT LIST`, reduced to the connections of applications.
+/// `CLIENT LIST`, filtered to application connections.
 pub async fn applications(node: &dyn Connection) -> Result<Vec<Application>, ValkeyError> {
     Ok(applications_in(&node.call(&["CLIENT", "LIST"]).await?.lossy_text()?).collect())
 }
 
-/// `CLIENT KILL ID` for each ID, in one burst.
+/// Pipelines `CLIENT KILL ID` for each ID.
 pub async fn disconnect_ids(node: &dyn Connection, ids: &[String]) -> Result<(), ValkeyError> {
     let burst: Vec<Vec<&str>> = ids.iter().map(|id| vec!["CLIENT", "KILL", "ID", id]).collect();
     node.call_many(&burst).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
 }
 
-/// The state that `CLUSTER SETSLOT` gives to a slot.
+/// The slot state to set with `CLUSTER SETSLOT`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SlotState<'a> {
-    /// The node imports it from this one.
+    /// The slot is being imported from the given node.
     Importing(&'a NodeId),
-    /// The node migrates it to this one.
+    /// The slot is being migrated to the given node.
     Migrating(&'a NodeId),
-    /// This node owns it.
+    /// The given node owns the slot.
     Node(&'a NodeId),
-    /// It is not being migrated.
+    /// The slot is not being migrated.
     Stable,
 }
 
-/// `CLUSTER SETSLOT` for each slot, in one burst. Each waits for the replicas for up to 2 s (Valkey
-/// 8.0 and newer). Returns the first error after all replies.
+/// Pipelines `CLUSTER SETSLOT` for each slot. On Valkey 8.0 and later, each command waits up to 2 s for
+/// the replicas. Reads all replies, then returns the first error.
 pub async fn set_slots(
     node: &dyn Connection,
     slots: &[u16],
@@ -309,11 +312,10 @@ pub async fn set_slots(
     node.call_many(&burst).await.into_iter().try_for_each(|answer| answer?.ok())
 }
 
-/// The name of a key: any bytes.
+/// A key name, which may contain arbitrary bytes.
 pub type Key = Vec<u8>;
 
-/// Sends commands about keys of one database in one burst. Afterwards the connection uses database
-/// 0 again.
+/// Pipelines key commands against one database, then switches the connection back to database 0.
 async fn in_database(
     node: &dyn Connection,
     database: u32,
@@ -333,18 +335,18 @@ async fn in_database(
     Ok(answers.collect())
 }
 
-/// Some keys of slots in one database.
+/// A batch of keys from one database, grouped by slot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listed {
     /// The keys of each slot.
     pub keys: Vec<Vec<Key>>,
-    /// Whether the node was a primary after it had listed them.
+    /// Whether the node was still a primary after listing the keys.
     pub leads: bool,
     /// The databases that hold keys, in any slot.
     pub databases: BTreeSet<u32>,
 }
 
-/// Lists up to `count` keys of each slot in this database, in one burst.
+/// Lists up to `count` keys per slot in this database, using one pipeline.
 pub async fn keys_in_slots(
     node: &dyn Connection,
     database: u32,
@@ -387,15 +389,15 @@ pub async fn keys_in_all_databases(
     Ok(all)
 }
 
-/// `CLUSTER COUNTKEYSINSLOT` for each slot, in one burst: the keys in database 0.
+/// Pipelines `CLUSTER COUNTKEYSINSLOT` for each slot. Only counts keys in database 0.
 pub async fn count_keys_in_slots(node: &dyn Connection, slots: &[u16]) -> Result<Vec<u64>, ValkeyError> {
     let slots: Vec<String> = slots.iter().map(u16::to_string).collect();
     let burst: Vec<Vec<&str>> = slots.iter().map(|slot| vec!["CLUSTER", "COUNTKEYSINSLOT", slot]).collect();
     node.call_many(&burst).await.into_iter().map(|count| Ok(count?.int()?.unsigned_abs())).collect()
 }
 
-/// `MEMORY USAGE` of each key of a database in bytes, in one burst. Returns 0 for a key that is
-/// gone; for a slot that is being migrated, the node replies `ASK` in this case.
+/// Pipelines `MEMORY USAGE` for each key and returns the sizes in bytes. A missing key has size 0,
+/// including when the node replies `ASK` because its slot is migrating.
 pub async fn memory_usage(
     node: &dyn Connection,
     database: u32,
@@ -411,12 +413,11 @@ pub async fn memory_usage(
     answers.into_iter().map(bytes).collect()
 }
 
-/// `MIGRATE … REPLACE AUTH2 … KEYS …` for the keys of each slot in this database, in one burst. The
-/// keys stay in their database, and `limit` is for all slots together.
+/// Pipelines `MIGRATE … REPLACE AUTH2 … KEYS …` for each slot's keys. The keys keep their database
+/// number, and `limit` is the total timeout for all slots.
 ///
-/// An earlier attempt without a reply may have left a key on both nodes. The source's copy then
-/// replaces the other, because it is the one that clients used. Keys that no longer exist are
-/// skipped.
+/// An earlier attempt that timed out may have left a key on both nodes. The source's copy wins, because
+/// clients have been using it. Keys that no longer exist are skipped.
 pub async fn migrate_keys(
     node: &dyn Connection,
     (host, port): (&str, &str),
@@ -436,8 +437,8 @@ pub async fn migrate_keys(
     })
 }
 
-/// `FLUSHALL ASYNC`. The user gets the permission only for this call: the operator's own user may
-/// not drop keys at any other time.
+/// `FLUSHALL ASYNC`. The permission is granted only for this call, so the operator's user cannot drop
+/// keys at any other time.
 pub async fn flush_all(node: &dyn Connection, user: &str) -> Result<(), ValkeyError> {
     let burst = [
         vec!["ACL", "SETUSER", user, "+flushall"],
@@ -447,17 +448,17 @@ pub async fn flush_all(node: &dyn Connection, user: &str) -> Result<(), ValkeyEr
     node.call_many(&burst).await.into_iter().try_for_each(|answer| answer?.ok())
 }
 
-/// Ends the process of the node at once. The user gets the permission only for this call.
+/// Shuts the node down immediately. The permission is granted only for this call.
 pub async fn shut_down(node: &dyn Connection, user: &str) -> Result<(), ValkeyError> {
     acl_setuser(node, user, &["+shutdown"]).await?;
     match node.call(&["SHUTDOWN", "NOSAVE", "NOW", "FORCE"]).await {
-        // A node that ends does not reply.
+        // On success, the node exits without replying.
         Ok(_) | Err(ValkeyError::Reset) => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-/// `CLUSTER RESET`. Refused on a primary that holds keys; the data of a replica is flushed.
+/// `CLUSTER RESET`. A primary that holds keys rejects it, while a replica flushes its data.
 pub async fn cluster_reset(node: &dyn Connection, kind: Reset) -> Result<(), ValkeyError> {
     let word = match kind {
         Reset::Soft => "SOFT",

@@ -1,5 +1,5 @@
-//! Traits for an open connection to a node and for opening one. The rest of the operator uses them
-//! instead of the client library, and tests replace them.
+//! The connection and connector traits. They hide the client library from the rest of the operator and
+//! let tests substitute mocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,18 +14,17 @@ use super::protocol::reply::Reply;
 use super::tls::Tls;
 use crate::model::tls_mode::SEPARATE_TLS_PORT;
 
-/// An open connection to one node. No reply takes longer than its [`CommandTimeouts`]. Dropping it
-/// closes the socket.
+/// An open connection to one node. Every call is bounded by its [`CommandTimeouts`]. Dropping it closes
+/// the socket.
 ///
-/// It is for administrative commands only, and of those with keys only for the ones that move them:
-/// the client library closes the connection when a node replies `CLUSTERDOWN`, which only commands
-/// with keys receive.
+/// Use it only for administrative and key migration commands. Other key commands can get a
+/// `CLUSTERDOWN` reply, which makes the client library close the connection.
 pub trait Connection: Send + Sync {
     /// Sends one command and waits for its reply.
     fn call<'a>(&'a self, argv: &'a [&'a str]) -> BoxFuture<'a, Result<Reply, ValkeyError>>;
 
-    /// Sends commands in one burst, and returns one reply per command in the same order. If the
-    /// connection fails or the time is over, every command has that error.
+    /// Pipelines the commands and returns their replies in order. If the connection fails or times out,
+    /// every command gets that error.
     fn call_many<'a>(
         &'a self,
         commands: &'a [Vec<&'a str>],
@@ -36,14 +35,13 @@ pub trait Connection: Send + Sync {
         })
     }
 
-    /// Does the same for arguments that may be any bytes, such as names of keys.
+    /// Like [`Self::call_many`], but for binary arguments such as key names.
     fn call_many_bytes<'a>(
         &'a self,
         commands: &'a [Vec<&'a [u8]>],
     ) -> BoxFuture<'a, Vec<Result<Reply, ValkeyError>>>;
 
-    /// Completes when the connection is closed, within milliseconds after the end of the other
-    /// process.
+    /// Resolves when the connection closes, which happens within milliseconds of the server exiting.
     fn closed(&self) -> BoxFuture<'_, ()>;
 }
 
@@ -54,8 +52,8 @@ pub fn words<'a>(command: &[&'a str]) -> Vec<&'a [u8]> {
 
 /// Opens connections.
 pub trait Connector: Send + Sync {
-    /// Connects and authenticates. One attempt takes at most twice `access.limits.connect` plus 250
-    /// ms; a second port or password takes a second attempt.
+    /// Connects and authenticates. Each attempt takes at most twice `access.limits.connect` plus 250
+    /// ms. Falling back to another port or password costs another attempt.
     fn connect<'a>(
         &'a self,
         addr: SocketAddr,
@@ -73,28 +71,28 @@ pub trait Connector: Send + Sync {
     }
 }
 
-/// The credentials, the encryption and the time limits of a connection.
+/// A connection's credentials, TLS settings and timeouts.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct ConnectOptions {
     /// The ACL user; `None` is `default`.
     pub username: Option<String>,
-    /// Its password.
+    /// The user's password.
     pub password: Option<String>,
-    /// The encryption; `None` is plain text.
+    /// The TLS configuration, or `None` for plaintext.
     pub tls: Option<Tls>,
-    /// Members that need another transport, while a cluster switches to or from TLS.
+    /// Members that need a different transport while the cluster is switching to or from TLS.
     pub exceptions: TransportExceptions,
     /// The previous password, for nodes that do not have the new one yet.
     pub former: Option<String>,
-    /// The time limits.
+    /// The timeouts.
     pub limits: CommandTimeouts,
-    /// How long the kernel retransmits what the other host does not acknowledge, before it closes
-    /// the connection (`TCP_USER_TIMEOUT`). `None` is the kernel's default of about 15 minutes. Only
-    /// monitors apply it.
+    /// How long the kernel retransmits unacknowledged data before closing the connection
+    /// (`TCP_USER_TIMEOUT`). `None` uses the kernel default of about 15 minutes. Only monitors apply
+    /// it.
     pub ack_timeout: Option<Duration>,
 }
 
-/// Addresses that need another transport than all others.
+/// Per-address overrides of the cluster's transport.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TransportExceptions {
     /// Members that were created without certificates and can only use plain text.
@@ -133,19 +131,19 @@ impl fmt::Debug for ConnectOptions {
     }
 }
 
-/// Time limits for a node.
+/// Timeouts for talking to a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CommandTimeouts {
-    /// For opening the connection, and again for the authentication.
+    /// Applies separately to connecting and to authenticating.
     pub connect: Duration,
-    /// For a reply.
+    /// Applies to ordinary commands.
     pub reply: Duration,
-    /// For the reply to a command that may take long (see [`CommandTimeouts::of`]).
+    /// Applies to potentially slow commands (see [`CommandTimeouts::of`]).
     pub long_reply: Duration,
 }
 
 impl Default for CommandTimeouts {
-    /// A healthy node replies within 1 ms; 2 s are enough for a busy worker.
+    /// A healthy node replies within 1 ms, and 2 s is enough even on a busy worker.
     fn default() -> Self {
         Self {
             connect: Duration::from_secs(2),
@@ -155,7 +153,7 @@ impl Default for CommandTimeouts {
     }
 }
 
-/// Subcommands of `CLUSTER` that change what a node writes to `nodes.conf`.
+/// `CLUSTER` subcommands that make a node rewrite `nodes.conf`.
 const CHANGES: [&str; 12] = [
     "ADDSLOTS",
     "ADDSLOTSRANGE",
@@ -172,16 +170,15 @@ const CHANGES: [&str; 12] = [
 ];
 
 impl CommandTimeouts {
-    /// Limits for reading many nodes in one pass, where one without a reply must not delay the
-    /// others.
+    /// Short timeouts for querying many nodes, so that an unresponsive node does not hold up the pass.
     pub fn brief() -> Self {
         Self { connect: Duration::from_millis(500), reply: Duration::from_secs(1), ..Self::default() }
     }
 
-    /// Returns the time limit of this command. A node replies to a change of the cluster's topology
-    /// after it has synced `nodes.conf` to its disk, which may be busy (`clusterBeforeSleep` in
-    /// Valkey). `CLUSTER RESET` and `CLUSTER REPLICATE` may flush a dataset, `CLUSTER SETSLOT`
-    /// waits for replicas for up to 2 s, `CONFIG SET maxmemory` may evict keys.
+    /// Returns the timeout for a command. Topology changes can be slow, because the node syncs
+    /// `nodes.conf` to disk before replying (`clusterBeforeSleep` in Valkey). In addition,
+    /// `CLUSTER RESET` and `CLUSTER REPLICATE` may flush the dataset, `CLUSTER SETSLOT` waits up to 2 s
+    /// for replicas, and `CONFIG SET maxmemory` may evict keys.
     pub fn of(&self, argv: &[&str]) -> Duration {
         let word = |i: usize| argv.get(i).copied().unwrap_or_default().to_ascii_uppercase();
         match (word(0).as_str(), word(1).as_str()) {
@@ -191,7 +188,7 @@ impl CommandTimeouts {
         }
     }
 
-    /// Returns the longest time limit of these commands.
+    /// Returns the longest timeout among these commands.
     pub(super) fn of_burst(&self, commands: &[Vec<&[u8]>]) -> Duration {
         let limits = commands.iter().map(|argv| {
             let name: Vec<&str> =

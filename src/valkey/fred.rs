@@ -1,20 +1,19 @@
 //! Connects to nodes over TCP with the client library fred 10.
 //!
-//! fred has five properties that must not affect the rest of the operator. Each is covered by a
-//! test, the last by `tests/real_valkey/observation_cost.rs`:
+//! This module works around five fred behaviors. Each is covered by a test, the last by
+//! `tests/real_valkey/observation_cost.rs`:
 //!
-//! - It keeps socket and task after the last handle is dropped. So the task is owned here and
-//!   aborted.
-//! - It queues commands forever after the connection has failed. So a finished task is checked
-//!   first, every wait has a limit, and a connection with an overdue reply is closed.
-//! - It would repeat a command that may already have been executed. So the number of attempts is 1.
-//! - It reconnects by itself if it is given a policy. So it is given none.
-//! - It reports a new connection only to listeners that exist already. So listening starts before
-//!   connecting. (Otherwise, on a busy machine, one of 8,000 connections was open and yet waited
-//!   for until the limit.)
+//! - fred keeps the socket and task alive after the last handle is dropped, so we own the task and
+//!   abort it.
+//! - It queues commands forever once the connection has failed, so we check that the task is alive, put
+//!   a timeout on every call, and close the connection after a timeout.
+//! - It retries commands that may already have run, so we allow only one attempt.
+//! - It reconnects automatically if given a reconnect policy, so we do not set one.
+//! - It only notifies existing listeners of a new connection, so we subscribe before connecting.
+//!   Without this, one in 8,000 successful connections timed out on a busy machine.
 //!
-//! fred greets with `HELLO 3 AUTH user password` in one plain line, so user and password must not
-//! contain spaces or quotes. Those that the operator generates are letters and digits.
+//! fred sends `HELLO 3 AUTH user password` as an inline command, so the username and password must not
+//! contain spaces or quotes. The operator generates alphanumeric passwords.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -41,11 +40,11 @@ use super::protocol::reply::Reply;
 use super::protocol::resp::encode;
 use super::session::Session;
 
-/// Added to fred's own time limit for connecting, which does not always take effect.
+/// Margin for our own timeout around fred's connect timeout, which does not always fire.
 const SLACK: Duration = Duration::from_millis(250);
 
-/// From this number of commands on, a `PING` is queued behind a burst. fred sends a packet for each
-/// command of a pipeline unless another command waits.
+/// Pipelines with at least this many commands get a trailing `PING`, because fred sends one packet per
+/// pipelined command unless another command is queued.
 const LONG_BURST: usize = 32;
 
 /// The capacity of each of fred's seven event channels. They are allocated for every connection, and only
@@ -82,11 +81,11 @@ impl Connector for FredConnector {
 struct FredNode {
     client: Client,
     limits: CommandTimeouts,
-    /// The task of fred that owns the socket.
+    /// fred's task, which owns the socket.
     task: AbortHandle,
-    /// Completes when that task has ended, with the reason.
+    /// Resolves to the exit reason when the task ends.
     ended: Shared<BoxFuture<'static, ValkeyError>>,
-    /// Whether a reply was overdue.
+    /// Whether a command has timed out.
     given_up: AtomicBool,
 }
 
@@ -105,9 +104,9 @@ impl Login for FredNode {
         let client = build_client(addr, access, tls.map(Arc::as_ref)).map_err(|e| from_fred(&e))?;
         let waits = client.clone();
         let mut open = Box::pin(async move { waits.wait_for_connect().await });
-        // The first poll starts to listen; there is no event yet.
+        // Poll once to subscribe to the connect event before it can fire.
         let _ = futures::poll!(&mut open);
-        // Owned before the first await, so that a cancelled connect frees the socket.
+        // Take ownership of the task before the first await, so that cancellation frees the socket.
         let running = client.connect();
         let task = running.abort_handle();
         let why_ended = |end| match end {
@@ -116,7 +115,7 @@ impl Login for FredNode {
         };
         let ended = running.map(why_ended).boxed().shared();
         let this = Self { client, limits: access.limits, task, ended, given_up: AtomicBool::new(false) };
-        // Once for the socket, once for the greeting.
+        // Allow one connect timeout for TCP and another for the handshake.
         with_timeout(access.limits.connect * 2 + SLACK, async {
             tokio::select! {
                 open = open => open.map_err(|e| from_fred(&e)),
@@ -133,8 +132,8 @@ impl FredNode {
         self.given_up.load(Ordering::Relaxed) || self.task.is_finished()
     }
 
-    /// Closes the connection after an overdue reply: the next reply could belong to any command,
-    /// and it is unknown whether this one was executed.
+    /// Closes the connection after a timeout, because later replies could no longer be matched to
+    /// commands and the timed-out command may or may not have run.
     fn give_up_if_late<T>(&self, outcome: Result<T, ValkeyError>) -> Result<T, ValkeyError> {
         if matches!(outcome, Err(ValkeyError::Timeout)) {
             self.given_up.store(true, Ordering::Relaxed);
@@ -192,7 +191,7 @@ impl Connection for FredNode {
         Box::pin(async move {
             match self.call_all(commands).await {
                 Ok(answers) if answers.len() == commands.len() => answers,
-                // fred returns one error if the whole burst has failed.
+                // fred returns a single error if the whole pipeline failed.
                 Ok(answers) => {
                     let why = answers.into_iter().find_map(Result::err).unwrap_or(ValkeyError::Reset);
                     vec![self.give_up_if_late(Err(why)); commands.len()]
@@ -218,8 +217,8 @@ fn build_client(
         IpAddr::V6(ip) => format!("[{ip}]"),
     };
     let mut server = Server::new(host, addr.port());
-    // A placeholder: an address in brackets is no valid server name, and the operator's own
-    // verifier ignores the name (see `tls`).
+    // Use a placeholder, because a bracketed address is not a valid server name. Our verifier ignores
+    // the name anyway (see `tls`).
     server.tls_server_name = tls.map(|_| "valkey".into());
     let tls = tls.map(|config| TlsConfig::from(TlsConnector::from(config.clone())));
     let config = Config {
@@ -237,7 +236,8 @@ fn build_client(
             c.internal_command_timeout = access.limits.connect;
             c.max_command_attempts = 1;
             c.max_redirections = 0;
-            // Disabled: it would close the connection during a long command.
+            // Leave unresponsiveness detection off, because it would close the connection during a slow
+            // command.
             c.unresponsive = UnresponsiveConfig::default();
             c.tcp.nodelay = Some(true);
         })
@@ -282,9 +282,9 @@ fn from_value(value: Value) -> Reply {
     }
 }
 
-/// Converts an error of fred, which has the errors of the node and its own in one type. Those of a
-/// node start with a word in capitals. fred's own are sentences, or for I/O the debug text of
-/// `std::io::Error`.
+/// Converts a fred error. fred uses one type for server and client errors, so they are told apart by
+/// their text. Server errors start with an uppercase code; client errors are sentences or the debug
+/// output of a `std::io::Error`.
 fn from_fred(error: &Error) -> ValkeyError {
     let text = error.details();
     let first = text.split_whitespace().next().unwrap_or_default();
@@ -296,7 +296,8 @@ fn from_fred(error: &Error) -> ValkeyError {
         ErrorKind::Auth => ValkeyError::Auth(text.to_owned()),
         ErrorKind::IO if text.contains("AlertReceived") => ValkeyError::Auth(text.to_owned()),
         ErrorKind::IO if text.contains("ConnectionRefused") => ValkeyError::Refused,
-        // `TimedOut` comes from the kernel: the other host has acknowledged nothing.
+        // `TimedOut` comes from the kernel and means that the remote host stopped acknowledging
+        // packets.
         ErrorKind::IO if text.contains("Unreachable") || text.contains("TimedOut") => {
             ValkeyError::Unreachable
         }

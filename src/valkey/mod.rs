@@ -1,9 +1,9 @@
-//! Communicates with Valkey nodes, and decides nothing.
+//! The Valkey client layer. It contains no decision logic.
 //!
 //! [`Connection`] is one open connection, [`Connector`] opens it, and [`fred`] implements both over
 //! TCP. [`commands`] has one typed function per command, and [`protocol`] parses the replies.
-//! [`HealthMonitors`] keep a connection to every node open, so that the end of a process is
-//! detected within milliseconds.
+//! [`HealthMonitors`] keep a connection open to every node, to detect a process exit within
+//! milliseconds.
 
 pub mod commands;
 pub mod connection;
@@ -34,16 +34,15 @@ pub use protocol::reply::Reply;
 pub use tls::Tls;
 pub use valkey_cluster_core::protocol;
 
-/// Stack size of a thread that reads replies, in bytes. The client library reads nested lists by
-/// recursion, and each level takes about 3 KB (measured with fred 10.1 and `opt-level = 1`: 20,000
-/// levels fit into 64 MiB, 25,000 do not).
+/// Stack size for threads that parse replies, in bytes. The client library parses nested lists
+/// recursively, using about 3 KB per level (measured with fred 10.1 and `opt-level = 1`: 20,000 levels
+/// fit in 64 MiB, 25,000 do not).
 ///
-/// With the usual 2 MiB, some 700 levels would end the process, and a reply of 3 KB can have that
-/// many. This size is enough for 100,000. Only the used part takes memory.
+/// The default 2 MiB stack overflows at about 700 levels, which a 3 KB reply can reach. This size
+/// handles 100,000 levels, and only the pages actually used consume memory.
 pub const STACK: usize = 512 << 20;
 
-/// The ports on which nodes listen. Each address has one process, so that they are the same for all
-/// nodes.
+/// The ports that nodes listen on. Each node has its own IP address, so all nodes use the same ports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Ports {
     /// For clients.
@@ -53,7 +52,7 @@ pub struct Ports {
 }
 
 impl Default for Ports {
-    /// The ports of the Pods: Valkey's default, and 10000 more for the bus.
+    /// Valkey's default ports, which the Pods use. The bus port is the client port plus 10000.
     fn default() -> Self {
         Self { client: 6379, bus: 16379 }
     }

@@ -1,5 +1,5 @@
-//! An authenticated socket with timeouts. Between health checks, a monitor's session also runs the commands of passes
-//! that cannot open their own connection.
+//! An authenticated socket with timeouts. Between health checks, a monitor's session also runs commands
+//! for passes that cannot open their own connection.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::resp::encode;
 use crate::valkey::socket::{Response, Socket};
 
-/// The largest reply that is read, in bytes. A pass may need `CLIENT LIST` from a node at `maxclients`.
+/// Maximum reply size in bytes. A pass may need `CLIENT LIST` from a node at `maxclients`.
 const LARGEST_REPLY: usize = 64 << 20;
 
 /// An authenticated connection. It must be dropped after any error, since a reply may still be outstanding.
@@ -76,7 +76,7 @@ impl Session {
         .await
     }
 
-    /// Waits until `deadline`, and meanwhile runs the commands of passes.
+    /// Serves requests from passes until `deadline`.
     ///
     /// # Errors
     /// As soon as the connection closes, or the node sends an unrequested reply.

@@ -1,12 +1,13 @@
-//! Authenticates the nodes of a cluster, and the operator towards them, by certificates.
+//! Mutual TLS between the operator and a cluster's nodes.
 //!
-//! Nodes are addressed by IP, which no certificate names. Instead, a node must present exactly a
-//! certificate that the operator has given to the nodes, and have its key. Any other certificate is
-//! accepted only if a CA of the cluster has signed it, it is valid now, and it has one of the names
-//! of the given ones.
+//! Nodes are addressed by IP, which certificates do not cover, so standard hostname verification does
+//! not apply. Instead, the operator pins the certificates that it published for the nodes. Any other
+//! certificate must be signed by one of the cluster's CAs, be currently valid, and share a name with a
+//! pinned certificate.
 //!
-//! An exact match needs no valid date: nodes whose certificate has expired must be reachable to get
-//! a new one. They reject the same certificate from a client, so the operator then presents its renewal, or none.
+//! Pinned certificates are accepted even after they expire, because the operator must reach those nodes
+//! to install a renewal. The nodes reject an expired client certificate, so the operator then presents
+//! the renewed certificate, or none.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,24 +23,25 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use sha2::{Digest, Sha256};
 
-/// The TLS configuration of the operator for the nodes of one cluster. Two are equal if they trust
-/// the same certificates and present the same one.
+/// The operator's TLS configuration for one cluster. Two values are equal if they trust and present the
+/// same certificates.
 #[derive(Clone)]
 pub struct Tls {
     id: Vec<u8>,
     config: Arc<ClientConfig>,
-    /// Configurations that verify nodes in the same way, but present another certificate or none.
+    /// Fallback configurations that verify nodes in the same way, but present a different client
+    /// certificate or none.
     alternatives: Vec<Arc<ClientConfig>>,
-    /// The position in [`Tls::identities`] of the one that a node accepted last.
+    /// Index into [`Tls::identities`] of the configuration that a node most recently accepted.
     accepted: Arc<AtomicUsize>,
 }
 
 impl Tls {
-    /// Trusts these certificates, and those that these CAs, if any, have signed for one of these
-    /// names. Presents `own`.
+    /// Trusts `leaves`, plus any certificate that `authorities` signed for one of `names`. Presents
+    /// `own` as the client certificate.
     ///
     /// # Errors
-    /// A sentence, if a certificate or the key is invalid.
+    /// If a certificate or the key is invalid.
     pub fn new(
         authorities: &[CertificateDer<'static>],
         leaves: &[CertificateDer<'static>],
@@ -73,8 +75,8 @@ impl Tls {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_no_client_auth();
-        // Every connection is verified: nodes share a name, so the session ticket of one would be
-        // offered to another.
+        // Disable resumption so that every connection is verified. Nodes share a server name, so one
+        // node's session ticket would be offered to another.
         anonymous.resumption = Resumption::disabled();
         let config = presenting(&anonymous, own.0, own.1)?;
         let alternatives = vec![Arc::new(anonymous)];
@@ -84,7 +86,7 @@ impl Tls {
     /// Adds a certificate to present if a node rejects the first one.
     ///
     /// # Errors
-    /// A sentence, if the certificate or the key is invalid.
+    /// If the certificate or the key is invalid.
     pub fn or_presenting(
         mut self,
         chain: &[CertificateDer<'static>],
@@ -145,7 +147,7 @@ fn presenting(
     Ok(Arc::new(config))
 }
 
-/// Whether this CA has issued the first certificate of a chain for a server, and it is valid now.
+/// Whether the chain's leaf is a currently valid server certificate issued by this CA.
 pub fn is_issued_by(chain: &[CertificateDer<'_>], authority: &CertificateDer<'_>) -> bool {
     let Some((end, intermediates)) = chain.split_first() else { return false };
     let mut roots = RootCertStore::empty();
@@ -157,7 +159,7 @@ pub fn is_issued_by(chain: &[CertificateDer<'_>], authority: &CertificateDer<'_>
     ParsedCertificate::try_from(end).and_then(verify).is_ok()
 }
 
-/// Returns a name that matches a wildcard; any will do.
+/// Returns an arbitrary name that matches a wildcard. Other names are returned unchanged.
 fn name_for_wildcard(name: &str) -> String {
     name.strip_prefix("*.").map_or_else(|| name.to_owned(), |rest| format!("node.{rest}"))
 }
@@ -276,7 +278,7 @@ mod tests {
         assert!(!is_issued_by(&[node.leaf], &client.ca));
     }
 
-    /// Runs a handshake in memory, and returns the result of the client.
+    /// Runs an in-memory handshake and returns its result.
     fn handshake(tls: &Tls, node: &End) -> Result<(), Error> {
         let server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?
@@ -307,8 +309,7 @@ mod tests {
         handshake(&tls, &own).unwrap();
         let renewed = end(&ca, "valkey-c");
         handshake(&tls, &renewed).unwrap();
-        // The given certificate is accepted even if it has expired. For any other one the date
-        // counts.
+        // A pinned certificate is accepted even if it has expired. Other certificates are not.
         let mut until_2000 = request("valkey-c");
         until_2000.not_after = date_time_ymd(2000, 1, 1);
         let expired = issued(&ca, &until_2000);

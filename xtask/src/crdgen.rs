@@ -1,4 +1,4 @@
-//! The command `cargo crdgen`, which prints or writes generated files for an image of your choice.
+//! The `cargo crdgen` command, which prints or writes generated files for a given operator image.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -53,7 +53,7 @@ enum Output {
     Write { folder: PathBuf },
 }
 
-/// Prints or writes what the command line asks for.
+/// Prints or writes the requested output.
 pub fn run(Arguments { image, namespaces, repository, output }: &Arguments) -> Result<()> {
     let output = output.as_ref().unwrap_or(&Output::Crd);
     ensure!(
@@ -82,7 +82,8 @@ pub fn run(Arguments { image, namespaces, repository, output }: &Arguments) -> R
     Ok(())
 }
 
-/// Returns the files for Prometheus and Grafana. With a `repository`, their links lead into it.
+/// Returns the Prometheus and Grafana files. If `repository` is set, runbook links become absolute
+/// URLs.
 fn monitoring_files(repository: Option<&Repository>) -> Result<Vec<File>> {
     let mut files = monitoring::monitoring_files()?;
     if let Some(repository) = repository {

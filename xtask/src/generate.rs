@@ -1,4 +1,4 @@
-//! The list of all generated files of the repository.
+//! Lists all generated files in the repository.
 
 use anyhow::Result;
 

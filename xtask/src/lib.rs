@@ -1,11 +1,11 @@
-//! The tools of this repository. Nothing of this crate is part of the operator or of the plugin.
+//! Development tooling. None of this crate ships in the operator or the plugin.
 //!
 //! [`generate`] lists every generated file. Their contents come from [`manifests`], [`monitoring`],
-//! [`chart`] and [`reference`](mod@reference). [`crdgen`] prints or writes single ones for a
+//! [`chart`] and [`reference`](mod@reference). [`crdgen`] prints or writes individual files for a
 //! release.
 //!
-//! [`ci`] runs the checks and the scenarios of the crate `e2e` for `cargo ci` and `cargo sandbox`,
-//! and has what they capture drawn as pictures for the manual.
+//! [`ci`] runs the checks and the `e2e` scenarios for `cargo ci` and `cargo sandbox`, and renders
+//! captured terminal sessions as images for the manual.
 
 pub mod chart;
 pub mod ci;

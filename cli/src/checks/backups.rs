@@ -1,4 +1,4 @@
-//! Judges the backups and the last restore of a cluster. Pure.
+//! Checks a cluster's backups and its last restore. Does no I/O.
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -17,10 +17,11 @@ use crate::render::status::cluster_arguments;
 use crate::render::text::format_time;
 use crate::trials::Trial;
 
-/// Time for which the warning of a restore is a warning here, in seconds. It is still shown afterwards.
+/// How long a restore warning is reported at warning level, in seconds. After that, it is only
+/// informational.
 const RECENT_RESTORE_S: i64 = 7 * 86_400;
 
-/// Returns the findings besides those of the conditions.
+/// Returns the backup findings that the status conditions do not already cover.
 pub(super) fn check_backups(
     found: &ClusterFacts,
     status: &ValkeyClusterStatus,
@@ -69,7 +70,7 @@ pub(super) fn check_backups(
     all
 }
 
-/// Judges what the next backup needs.
+/// Checks the prerequisites for the next backup.
 fn check_next_backup(found: &ClusterFacts) -> Vec<Finding> {
     let name = found.cluster.name_any();
     let mut all = Vec::new();
@@ -86,14 +87,16 @@ fn check_next_backup(found: &ClusterFacts) -> Vec<Finding> {
     all
 }
 
-/// The status says only that the backup was complete when it was made.
+/// Notes that the storage is unchecked: the status only proves that the backup was complete when it was
+/// taken.
 fn unchecked_storage(cluster: &ValkeyCluster, backup: &str) -> Finding {
     let (name, place) = (cluster.name_any(), cluster_arguments(cluster));
     Finding::new(&name, Level::Unchecked, "whether the storage is reachable and still has that backup")
         .with_next_step(format!("kubectl valkey backup verify {place} {backup}"))
 }
 
-/// Only the Pod of a backup can try a Secret, so a wrong one would go unnoticed until the next backup.
+/// Warns about Secrets updated since the last backup. Only a backup Pod can test them, so a mistake
+/// would go unnoticed until the next backup.
 fn check_changed_secrets(found: &ClusterFacts, last_backup: Timestamp) -> Vec<Finding> {
     let (name, place) = (found.cluster.name_any(), cluster_arguments(&found.cluster));
     let encryption = found.cluster.spec.backup.as_ref().and_then(|backup| backup.storage.encryption.as_ref());
@@ -116,13 +119,13 @@ fn check_changed_secrets(found: &ClusterFacts, last_backup: Timestamp) -> Vec<Fi
     all
 }
 
-/// Whether a cluster evicts no keys, as a cache would, and yet has no backups.
+/// Whether a cluster has no backups even though it is not a cache (it never evicts keys).
 pub(super) fn is_store_without_backup(desired: &Desired) -> bool {
     let evicts = desired.config.get("maxmemory-policy").is_some_and(|policy| !policy.contains("noeviction"));
     !evicts && desired.backup.is_none()
 }
 
-/// Returns a warning for such a cluster.
+/// Warns if a cluster that is not a cache has no backups.
 pub(super) fn check_missing_backup(name: &str, desired: &Desired) -> Option<Finding> {
     is_store_without_backup(desired).then(|| {
         Finding::new(

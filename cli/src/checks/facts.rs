@@ -1,4 +1,5 @@
-//! Reads what the checks judge. Each part that cannot be read names the permission that it needs.
+//! Gathers the input for the checks. Any fact that cannot be read records the required permission
+//! instead.
 
 use std::collections::BTreeMap;
 
@@ -32,17 +33,17 @@ use crate::network_policies::{PolicyFacts, read_policy_facts};
 use crate::operator::{self, Presence};
 use crate::trials::{self, EvictionTrial, Trial, WriteTrial};
 
-/// Name of the policy that enforces `spec.deletionProtection`, and of its binding. The chart of an
-/// operator for some namespaces adds a suffix.
+/// Name of the admission policy that enforces `spec.deletionProtection`, and of its binding. The chart
+/// adds a suffix for a namespace-scoped operator.
 pub const DELETION_POLICY: &str = "valkey-deletion-protection";
 
-/// Facts about the installation of the operator.
+/// Facts about the operator installation.
 pub struct Installation {
-    /// Its Deployments and its Lease.
+    /// The operator's Deployments and Lease.
     pub operator: Presence,
     /// The CRD, if there is one.
     pub definition: Known<Option<CustomResourceDefinition>>,
-    /// The Pods of the operator.
+    /// The operator's Pods.
     pub pods: Known<Vec<Pod>>,
     /// Permissions that the operator needs and does not have.
     pub missing_permissions: Known<Vec<String>>,
@@ -54,56 +55,57 @@ pub struct Installation {
 pub struct ClusterFacts {
     /// The cluster.
     pub cluster: ValkeyCluster,
-    /// Why no operator is active for it, if none is.
+    /// Why no operator is managing the cluster; `None` if an operator is active.
     pub inactive: Option<String>,
     /// Its Pods.
     pub pods: Known<Vec<Pod>>,
-    /// Ready endpoints of its Service.
+    /// The number of ready endpoints behind its Service.
     pub endpoints: Known<usize>,
-    /// The primaries of its status.
+    /// The primaries listed in its status.
     pub primaries: Vec<Primary>,
     /// Whether one more Pod would be admitted.
     pub new_pod: Trial,
-    /// Whether a member could be evicted; `None` while the cluster is not Ready, which allows none.
+    /// Whether a member could be evicted; `None` if the cluster is not Ready, since evictions are
+    /// blocked then anyway.
     pub eviction: Option<EvictionTrial>,
     /// The certificate in its Secret; `None` without TLS.
     pub certificate: Option<Result<Certificate, CertificateError>>,
-    /// Whether the API server enforces `spec.deletionProtection`; `None` unless that is true.
+    /// Whether the API server enforces `spec.deletionProtection`; `None` if protection is not enabled.
     pub is_protected: Option<Known<bool>>,
-    /// A result for each thing that the next backup needs.
+    /// One result per prerequisite of the next backup.
     pub backup_needs: Vec<Trial<Advice>>,
-    /// When each Secret of a backup was last written, as far as that can be read.
+    /// When each backup Secret was last updated, if known.
     pub backup_secrets: BTreeMap<String, Timestamp>,
     /// A result for each object that the members refer to.
     pub member_needs: Vec<Trial<Advice>>,
-    /// A result for each thing that `spec.restore` needs, until its data is loaded.
+    /// One result per prerequisite of `spec.restore`; empty once the data is loaded.
     pub restore_needs: Vec<Trial<Advice>>,
     /// Its Services.
     pub services: Known<Vec<Service>>,
-    /// A Service that it needs and lacks, and whether that could be created.
+    /// The name of a required Service that is missing, and whether it could be created.
     pub missing_service: Option<(String, Trial)>,
-    /// What the network policies say about it.
+    /// How network policies affect it.
     pub policies: PolicyFacts,
-    /// The objects of others that select its Pods.
+    /// Findings about third-party objects that select its Pods.
     pub foreign_selectors: Vec<Finding>,
-    /// What a client meets; `None` while no client can be served.
+    /// The results of the client connection tests; `None` while the cluster cannot serve clients.
     pub client_path: Option<ClientPath>,
 }
 
-/// What clients verify of a certificate.
+/// The certificate properties that clients verify.
 pub struct Certificate {
-    /// When it expires, or one of its CAs.
+    /// The earliest expiry of the certificate and its CAs.
     pub expires: Timestamp,
     /// Its DNS names.
     pub names: Vec<String>,
 }
 
-/// Why a certificate is not known.
+/// Why a certificate could not be read.
 #[derive(Clone, Debug)]
 pub enum CertificateError {
-    /// The user lacks this permission, so that nothing is known about the certificate.
+    /// The user lacks permission to read the Secret.
     MissingPermission(String),
-    /// The Secret is missing or cannot be used, for this reason.
+    /// The Secret is missing or invalid.
     Unusable(String),
 }
 
@@ -113,7 +115,7 @@ pub struct Primary {
     pub shard: i32,
     /// Name of its Pod.
     pub pod: String,
-    /// Its memory, if it could be asked.
+    /// Its memory usage, if it could be queried.
     pub memory: Option<Memory>,
     /// Whether it accepts a write.
     pub write: WriteTrial,
@@ -136,7 +138,7 @@ pub async fn read_installation(connection: &Connection) -> Installation {
         pods: known(pods.map(|list| list.items), &format!("list pods in {home}")),
         missing_permissions: match &operator.deployments {
             Ok(_) => missing_permissions(connection, &home).await,
-            // The account of the operator is not known.
+            // The operator's service account is unknown.
             Err(why) => Err(why.clone()),
         },
         workers,
@@ -144,7 +146,7 @@ pub async fn read_installation(connection: &Connection) -> Installation {
     }
 }
 
-/// Asks the API server for each permission of the operator, and returns those that it does not have.
+/// Runs an access review for each permission that the operator needs, and returns the denied ones.
 async fn missing_permissions(connection: &Connection, home: &str) -> Known<Vec<String>> {
     let reviews: Api<SubjectAccessReview> = Api::all(connection.client.clone());
     let permissions =
@@ -233,7 +235,7 @@ pub async fn read_cluster_facts(
     if let Ok(desired) = needs::spec_to_check(&found.cluster, found.services.as_deref().unwrap_or_default()) {
         Box::pin(add_needs(cache, operator, &desired, &status, &mut found)).await;
         users = app_users(cache, &desired).await;
-        // Closed shards refuse clients on purpose.
+        // Closed shards reject clients by design.
         if status.formed && status.restore.is_none() {
             let objects =
                 (found.pods.as_deref().unwrap_or_default(), found.services.as_deref().unwrap_or_default());
@@ -267,7 +269,7 @@ async fn add_needs(
     found.policies = read_policy_facts(cache, desired, &all).await;
 }
 
-/// Whether the policy against deletion is in force. Kubernetes 1.29 does not have its kind.
+/// Whether the deletion protection policy has a binding. Kubernetes 1.29 does not serve this API.
 async fn has_deletion_policy(connection: &Connection) -> Known<bool> {
     let bindings: Api<ValidatingAdmissionPolicyBinding> = Api::all(connection.client.clone());
     match bindings.list_metadata(&ListParams::default()).await {
@@ -303,7 +305,7 @@ fn parse_certificate(secret: &Secret) -> Result<Certificate, String> {
     Ok(Certificate { expires, names: certificates::names_of_leaf(&store, &trust.leaf).to_vec() })
 }
 
-/// Returns the name of the Secret with the certificate of a cluster, if it has TLS.
+/// Returns the name of the cluster's TLS Secret, if TLS is enabled.
 fn certificate_secret(cluster: &ValkeyCluster) -> Option<&str> {
     let tls = cluster.spec.networking.as_ref()?.tls.as_ref()?;
     Some(&tls.certificates.server.secret_name)

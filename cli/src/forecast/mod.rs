@@ -1,5 +1,4 @@
-//! What a change of the spec would cost, before it is made. Pure: the arithmetic is that of the
-//! operator.
+//! Forecasts the impact of a spec change, using the operator's own calculations. Does no I/O.
 
 mod addresses;
 pub mod change;
@@ -30,14 +29,14 @@ use crate::render::text::format_bytes;
 use pods::pod_changes;
 use slots::{Measured, forecast_slots};
 
-/// The risk of a cluster without replicas.
+/// Warning for a cluster without replicas.
 const ONE_COPY: &str = "without replicas, losing a Pod loses its keys";
 
-/// What a change would cost.
+/// The expected impact of a change.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Forecast {
-    /// Changed fields that reach the running nodes.
+    /// Changed fields that are applied without replacing Pods.
     pub live: Vec<String>,
     /// Changed fields that replace Pods.
     pub replacing: Vec<String>,
@@ -46,25 +45,25 @@ pub struct Forecast {
     /// Pods that are resized in place.
     #[serde(default)]
     pub resized: usize,
-    /// Pods that stay or are replaced.
+    /// Pods that are neither added nor removed, including those that are replaced.
     pub kept: usize,
     /// Additional Pods.
     pub added: usize,
     /// Pods that are removed.
     pub removed: usize,
-    /// Number of shards that may be replaced at one time.
+    /// Number of shards that may be updated concurrently.
     pub at_once: u16,
     /// Slots that move to another shard.
     pub slots: u16,
-    /// Bytes in these slots and in all slots; `None` if the sizes are not known.
+    /// Bytes to move and total bytes; `None` if the sizes are unknown.
     pub bytes: Option<(u64, u64)>,
     /// Whether all keys are deleted.
     pub drops_keys: bool,
     /// Why the operator would not carry out the change.
     pub refused: Vec<String>,
-    /// What else to know before the change.
+    /// Other warnings and side effects.
     pub notes: Vec<String>,
-    /// What was not checked, and could still keep the change from working.
+    /// Unchecked conditions that could still make the change fail.
     #[serde(default)]
     pub unchecked: Vec<String>,
     /// Whether the cluster does not exist yet.
@@ -81,7 +80,7 @@ impl Forecast {
     }
 }
 
-/// Returns what the creation of a cluster costs.
+/// Forecasts the creation of a cluster.
 pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
     let after = match desired(new) {
         Ok(after) => after,
@@ -107,8 +106,8 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
     }
 }
 
-/// Returns what the change from one object to the other costs. `running` is the version of its
-/// nodes, which decides what they change without a restart.
+/// Forecasts the change from `old` to `new`. `running` is the nodes' Valkey version, which determines
+/// the settings that can change without a restart.
 pub fn forecast_change(
     old: &ValkeyCluster,
     new: &ValkeyCluster,
@@ -123,7 +122,8 @@ pub fn forecast_change(
     let pods = pod_changes(old, &before, &after, measured, running);
     let outdated = pods.replaced > 0;
     let (live, replacing) = changed_fields(old, new, |desired| {
-        // A new image and a higher canary limit may only replace Pods together.
+        // Always count an image change, even if it only replaces Pods in combination with a higher
+        // canary limit.
         let alone = pod_changes(old, &before, desired, measured, running);
         outdated && (alone.replaced + alone.resized > 0 || desired.template.image != before.template.image)
     });
@@ -167,7 +167,7 @@ pub fn forecast_change(
     }
 }
 
-/// Returns what only the change itself shows.
+/// Lists what cannot be checked without applying the change.
 fn unchecked_aspects(before: Option<&Desired>, after: &Desired, creates_pods: bool) -> Vec<String> {
     let differs = |same: fn(&Desired, &Desired) -> bool| before.is_none_or(|before| !same(before, after));
     let all = [
@@ -194,7 +194,8 @@ fn advice_notes(desired: &Desired) -> impl Iterator<Item = String> {
         .map(|advice| advice.to_string())
 }
 
-/// Returns what the full sync of a new Pod costs with valkey-search (`AtForkPrepare` in its sources).
+/// Warns that valkey-search suspends writes during a new Pod's full sync (see `AtForkPrepare` in its
+/// source).
 fn search_note(desired: &Desired) -> Option<String> {
     desired.template.modules.iter().any(|module| module.path.contains(SEARCH)).then(|| {
         "valkey-search suspends writes to indexed keys during each full sync, by default for up to 60 s"
@@ -202,7 +203,7 @@ fn search_note(desired: &Desired) -> Option<String> {
     })
 }
 
-/// Returns the known faults of the version in the tag of the image.
+/// Warns about known bugs in the Valkey version named by the image tag.
 fn running_fault(desired: &Desired) -> Option<String> {
     let version = known_faults::version_of_image(&desired.template.image)?;
     known_faults::running_version_warning(version, |key| desired.config.get(key).map(String::as_str))
@@ -231,7 +232,7 @@ fn changed_fields(
     (names(live), names(replacing))
 }
 
-/// Returns the refusal of the operator for a shard that could not hold the data that moves to it.
+/// Formats the operator's `WouldNotFit` message for a shard that cannot hold its incoming data.
 fn describe_shortage(Shortage { shard, needed, free }: Shortage) -> String {
     let (free, needed) = (format_bytes(free), format_bytes(needed));
     format!("WouldNotFit: shard {shard} has {free} of free memory and needs {needed}")
@@ -271,7 +272,7 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
     notes
 }
 
-/// Returns what a change of the external names or ports means for clients.
+/// Describes how changing the external hostnames or ports affects clients.
 fn external_note(before: &Desired, after: &Desired) -> Option<String> {
     let way = |desired: &Desired| desired.access.external.as_ref().map(|e| (e.mode, e.domain.clone()));
     let now = way(after);
@@ -283,12 +284,13 @@ fn external_note(before: &Desired, after: &Desired) -> Option<String> {
     })
 }
 
-/// Returns the value of `spec.restartedAt` and of annotations that request something once.
+/// Formats the timestamp for `spec.restartedAt` and one-shot request annotations.
 pub fn request_timestamp(now: Timestamp) -> String {
     Timestamp::from_second(now.as_second()).unwrap_or(now).to_string()
 }
 
-/// Whether the operator is changing a cluster. A backup changes nothing, and nothing waits for it.
+/// Whether a change is in progress. Backups do not count, since they neither change the cluster nor
+/// block other work.
 pub fn is_changing(cluster: &ValkeyCluster) -> bool {
     let operation = cluster.status.as_ref().and_then(|status| status.operation.as_ref());
     operation.is_some_and(|operation| operation.kind != OperationKind::BackingUp)
@@ -297,7 +299,7 @@ pub fn is_changing(cluster: &ValkeyCluster) -> bool {
 /// Returns a copy of the object with this spec.
 ///
 /// # Errors
-/// If a field has the wrong type: its path and what to write there.
+/// If a field has the wrong type. The error gives its path and the expected type.
 pub fn with_spec(cluster: &ValkeyCluster, spec: &Value) -> Result<ValkeyCluster, String> {
     let spec = Deserialize::deserialize(spec)
         .map_err(|error| wrong_types::explain_unreadable(spec).unwrap_or_else(|| error.to_string()))?;

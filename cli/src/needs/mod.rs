@@ -1,5 +1,6 @@
-//! Tries what a cluster needs from its namespace, and changes nothing: it reads the objects that the
-//! cluster refers to, and creates its own ones as dry runs. `resources::needs` says which they are.
+//! Checks a cluster's prerequisites in its namespace without changing anything. Reads the objects that
+//! the cluster references, and dry-runs the creation of the objects it would own. `resources::needs`
+//! lists both.
 
 pub mod quota;
 mod references;
@@ -53,9 +54,9 @@ pub fn spec_to_check(cluster: &ValkeyCluster, services: &[Service]) -> Result<Ef
     Ok(effective_spec(desired(cluster)?, &live))
 }
 
-/// Returns the needs of a cluster in the selected namespace.
+/// Returns a cluster's prerequisites in the selected namespace.
 pub async fn read_needs(cache: &NamespaceCache, operator: &Presence, desired: &Desired) -> Needs {
-    // Without the permission to see the operator, any image shows the verdict of quotas and Pod Security.
+    // If the operator's image cannot be read, any image will do for testing quotas and Pod Security.
     let image = operator.image().unwrap_or_else(|| desired.template.image.clone());
     Needs::of(desired, &image, cache.pod_ids().await)
 }
@@ -63,7 +64,7 @@ pub async fn read_needs(cache: &NamespaceCache, operator: &Presence, desired: &D
 /// Returns the quotas of the namespace.
 ///
 /// # Errors
-/// Why they cannot be read.
+/// If they cannot be listed.
 pub async fn read_quotas(connection: &Connection) -> Known<Vec<ResourceQuota>> {
     let quotas: Api<ResourceQuota> = Api::namespaced(connection.client.clone(), &connection.namespace);
     Ok(known(quotas.list(&ListParams::default()).await, "list resourcequotas")?.items)
@@ -82,10 +83,10 @@ pub async fn try_member_references(cache: &NamespaceCache, needs: &Needs) -> Vec
     all
 }
 
-/// Asks whether quotas, policies and webhooks admit one more member.
+/// Checks whether quotas, policies and webhooks would admit one more member Pod.
 pub async fn try_new_member(connection: &Connection, needs: &Needs) -> Trial {
     let Some(needed) = pods_for(needs, &[Purpose::Member]).next() else { return Trial::Allowed };
-    // No real Pod has this name.
+    // Strip the placeholder Pod name from the error message.
     let about_name = format!("pods {:?} is forbidden: ", needed.pod.name_any());
     match try_to_create(connection, needed.pod.clone()).await {
         Trial::Refused(why) => Trial::Refused(why.replace(&about_name, "")),
@@ -93,7 +94,7 @@ pub async fn try_new_member(connection: &Connection, needs: &Needs) -> Trial {
     }
 }
 
-/// Returns a result for each thing that the next backup needs; none without `spec.backup`.
+/// Returns one result per prerequisite of the next backup; empty without `spec.backup`.
 pub async fn try_backup(cache: &NamespaceCache, desired: &Desired, needs: &Needs) -> Vec<Trial<Advice>> {
     let mut all = try_transfers(cache, needs, &[Purpose::Backup, Purpose::Journal]).await;
     let schedule = desired.backup.as_ref().and_then(|backup| backup.schedule.as_ref());
@@ -105,7 +106,8 @@ pub async fn try_backup(cache: &NamespaceCache, desired: &Desired, needs: &Needs
     all
 }
 
-/// Returns when each Secret of a backup was last written. [`try_backup`] names those that cannot be read.
+/// Returns when each backup Secret was last updated. Skips unreadable Secrets, which [`try_backup`]
+/// reports.
 pub async fn read_backup_secrets(cache: &NamespaceCache, needs: &Needs) -> BTreeMap<String, Timestamp> {
     let mut all = BTreeMap::new();
     for reference in pods_for(needs, &[Purpose::Backup]).flat_map(|needed| &needed.references) {
@@ -119,12 +121,13 @@ pub async fn read_backup_secrets(cache: &NamespaceCache, needs: &Needs) -> BTree
     all
 }
 
-/// Returns a result for each thing that a restore or an import needs; none without `spec.restore`.
+/// Returns one result per prerequisite of a restore or import; empty without `spec.restore`.
 pub async fn try_restore(cache: &NamespaceCache, needs: &Needs) -> Vec<Trial<Advice>> {
     try_transfers(cache, needs, &[Purpose::Restore]).await
 }
 
-/// Only the Pod of a transfer can reach its storage, so that is not tried.
+/// Checks the prerequisites of transfer Pods. The storage itself is not tested, because only those Pods
+/// can reach it.
 async fn try_transfers(cache: &NamespaceCache, needs: &Needs, purposes: &[Purpose]) -> Vec<Trial<Advice>> {
     let mut all = Vec::new();
     for needed in pods_for(needs, purposes) {
@@ -135,7 +138,7 @@ async fn try_transfers(cache: &NamespaceCache, needs: &Needs, purposes: &[Purpos
                 reference.kind == ReferenceKind::ServiceAccount && matches!(trial, Trial::Refused(_));
             add_once(&mut all, trial);
         }
-        // The dry run would only say the same again.
+        // The dry run would only report the missing service account again.
         if !lacks_account {
             add_once(&mut all, try_transfer_pod(&cache.connection, needed).await);
         }
@@ -145,8 +148,8 @@ async fn try_transfers(cache: &NamespaceCache, needs: &Needs, purposes: &[Purpos
     all
 }
 
-/// Judges the policies that the namespace has once the operator has written its own. An obstacle is only
-/// doubtful, because not every network enforces policies.
+/// Checks egress against the namespace's policies, including those that the operator would create.
+/// Blocked egress is only a warning, because not every CNI plugin enforces policies.
 async fn try_egress(cache: &NamespaceCache, needs: &Needs, needed: &NeededPod) -> Trial<Advice> {
     let mut policies = match cache.network_policies().await {
         Ok(policies) => policies.clone(),
@@ -161,7 +164,8 @@ async fn try_egress(cache: &NamespaceCache, needs: &Needs, needed: &NeededPod) -
 }
 
 async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> Trial<Advice> {
-    // The real Pod has been admitted, and a quota would count both.
+    // If the real Pod exists, it has already been admitted, and a dry run would count against the quota
+    // a second time.
     if connection.pods().get_metadata_opt(&needed.pod.name_any()).await.is_ok_and(|found| found.is_some()) {
         return Trial::Allowed;
     }
@@ -183,8 +187,8 @@ async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> Trial<
     }
 }
 
-/// Returns the results for the network policies, and for a Service of each type. They may exist
-/// already, so a quota says nothing here: [`quota`] counts them.
+/// Dry-runs the network policies and one Service of each type. Quota errors are ignored because the
+/// objects may already exist; [`quota`] checks quotas instead.
 pub async fn try_network_objects(connection: &Connection, needs: &Needs) -> Vec<Trial> {
     let mut services: Vec<&Service> = needs.services.iter().collect();
     services.dedup_by_key(|service| service.spec.as_ref().and_then(|spec| spec.type_.clone()));
@@ -209,7 +213,7 @@ fn without_quota(trial: Trial, what: &str) -> Trial {
     }
 }
 
-/// Asks whether the first Service that is needed and missing could be created; `None` if all exist.
+/// Dry-runs the creation of the first missing Service; `None` if all required Services exist.
 pub async fn try_missing_service(
     connection: &Connection,
     needs: &Needs,
@@ -219,7 +223,7 @@ pub async fn try_missing_service(
         .services
         .iter()
         .find(|wanted| live.iter().all(|other| other.name_any() != wanted.name_any()))?;
-    // The status already names a Service of another owner that has the same name.
+    // The status already reports a name conflict with someone else's Service.
     let api: Api<Service> = Api::namespaced(connection.client.clone(), &connection.namespace);
     if matches!(api.get_metadata_opt(&missing.name_any()).await, Ok(Some(_))) {
         return None;
@@ -233,7 +237,7 @@ fn add_once<Why: PartialEq>(all: &mut Vec<Trial<Why>>, trial: Trial<Why>) {
     }
 }
 
-/// Lets the API server choose a name that is free and short enough.
+/// Uses `generateName`, so that the API server picks an unused name of valid length.
 fn under_another_name<K: Resource>(mut object: K) -> K {
     let meta = object.meta_mut();
     meta.generate_name = meta.name.take().map(|name| format!("{name}-"));
@@ -248,7 +252,7 @@ where
         + Serialize
         + DeserializeOwned,
 {
-    // An owner would need a further permission, and a new cluster has no UID.
+    // An owner reference would require an extra permission, and a new cluster has no UID yet.
     object.meta_mut().owner_references = None;
     let api: Api<K> = Api::namespaced(connection.client.clone(), &connection.namespace);
     Trial::of(api.create(&dry_run(), &object).await, &format!("create {}", K::plural(&())))

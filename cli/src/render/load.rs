@@ -1,4 +1,4 @@
-//! The load of one cluster: its shards, its hottest slots, and what the operator does about it.
+//! Renders a cluster's load per shard, its hottest slots, and the operator's rebalancing verdict.
 
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::ValkeyCluster;
@@ -13,9 +13,9 @@ use super::text::{Entry, format_age, format_bytes, format_count, format_duration
 use super::{Style, Tone};
 use crate::layouts::{recorded_layout, slots_by_shard};
 
-/// The most slots, and the most moves, that are listed.
+/// Maximum number of slots or moves to list.
 const LISTED: usize = 10;
-/// The label of the first sentence.
+/// The label of the first entry.
 const VERDICT: &str = "Verdict";
 
 /// Returns the lines that `kubectl valkey top NAME --slots` prints.
@@ -37,8 +37,8 @@ pub fn render_load(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
     lines
 }
 
-/// Returns the verdict while slots move to the layout of the status. It needs no load, which the
-/// operator does not tell while a slot changes its owner.
+/// Renders the verdict while slots are moving to the recorded layout. Works without load data, which
+/// the operator does not report during a slot migration.
 pub fn render_moving_slots(cluster: &ValkeyCluster, style: &Style) -> Option<Vec<String>> {
     let record = cluster.status.as_ref()?.balance.as_ref().filter(|record| record.reached_at.is_none())?;
     let moves = moves_between(&slots_by_shard(cluster), &recorded_layout(cluster)?);
@@ -171,7 +171,7 @@ fn tolerated_entries(facts: &LoadFacts) -> Vec<Entry> {
     entries
 }
 
-/// Returns the gain and the moves of a round to this layout.
+/// Describes the improvement and the slot moves if the cluster were rebalanced to this layout.
 fn round_entries(facts: &LoadFacts, layout: &Layout) -> Vec<Entry> {
     let busiest = |layout| format_share(facts, facts.load.busiest(layout).map_or(0, |(_, load)| load));
     let moves = moves_between(&facts.owners, layout);
@@ -189,7 +189,7 @@ fn round_entries(facts: &LoadFacts, layout: &Layout) -> Vec<Entry> {
     [Entry::new(Tone::Busy, "Round", gain)].into_iter().chain(move_entries(&moves, with_size)).collect()
 }
 
-/// Returns what a round that would help waits for.
+/// Explains what a proposed rebalancing round is waiting for.
 fn round_action(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) -> Entry {
     if !facts.settings.is_automatic {
         return Entry::new(Tone::Busy, "Action", "set spec.balance.mode to Automatic to apply these moves");
@@ -230,7 +230,7 @@ fn is_above_tolerance(facts: &LoadFacts, load: u64) -> bool {
     )
 }
 
-/// Returns a load in percent of the mean of the shards.
+/// Formats a load as a percentage of the mean shard load.
 fn format_share(facts: &LoadFacts, load: u64) -> String {
     let mean = facts.load.mean(facts.owners.len());
     match part_of(100, load, mean) {
@@ -240,12 +240,13 @@ fn format_share(facts: &LoadFacts, load: u64) -> String {
     }
 }
 
-/// Returns a load in its unit. CPU time is in thousandths of a core, as in Kubernetes.
+/// Formats a load with its unit. CPU is shown in millicores, as in Kubernetes.
 fn format_load(facts: &LoadFacts, load: u64) -> String {
     format_measure(facts.load.by, load)
 }
 
-/// Returns nanoseconds of CPU time per second, bytes per second, or bytes.
+/// Formats a load that is given in CPU nanoseconds per second, bytes per second, or bytes, depending on
+/// `by`.
 pub(super) fn format_measure(by: Measure, load: u64) -> String {
     match by {
         Measure::Cpu if (1..1_000_000).contains(&load) => "<1m".to_owned(),

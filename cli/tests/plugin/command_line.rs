@@ -1,4 +1,4 @@
-//! The command line, its completion, and the permissions of each command.
+//! Tests for argument parsing, shell completion and each command's RBAC Role.
 
 use clap::{CommandFactory as _, Parser as _};
 use k8s_openapi::api::rbac::v1::Role;

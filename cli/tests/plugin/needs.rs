@@ -1,4 +1,4 @@
-//! What `plan` says about the objects and the quota that a cluster needs.
+//! Tests for how `plan` reports missing objects and insufficient quota.
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;

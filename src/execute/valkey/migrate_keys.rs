@@ -39,11 +39,11 @@ const WORK_LIMIT: Duration = Duration::from_millis(600);
 /// The polling interval for interrupts.
 const INTERRUPT_POLL: Duration = Duration::from_millis(10);
 
-/// How long a command may still take after an interrupt. One that waits for the lost member would
-/// take seconds.
+/// Grace period for in-flight commands after an interrupt. A command that waits for the lost member
+/// would take seconds.
 const LAST_REPLY: Duration = Duration::from_millis(50);
 
-/// How long measured key sizes are trusted. Clients may grow a key in the meantime.
+/// How long measured key sizes stay valid, since clients may grow a key at any time.
 const SIZES_HOLD: Duration = Duration::from_millis(50);
 
 /// The timeout for a burst. It is shorter than the connection timeout, so that the replies arrive in time.
@@ -57,7 +57,7 @@ const BYTES_A_SECOND: u64 = 32 << 20;
 /// The setting that says how long other nodes wait for a node before they suspect it.
 const NODE_TIMEOUT: &str = "cluster-node-timeout";
 
-/// Longest part of a key's name that a message shows, in bytes.
+/// Maximum length of a key name in a message, in bytes.
 const SHOWN: usize = 64;
 
 /// The time budget of one call.
@@ -90,7 +90,7 @@ struct MigrationPath<'a> {
     to: MigrationEndpoint<'a>,
     /// The maximum number of slots in a group.
     lanes: usize,
-    /// Mean size of a key of the source, in bytes.
+    /// The source's mean key size, in bytes.
     key_bytes: u64,
 }
 
@@ -103,7 +103,7 @@ struct MigrationEndpoint<'a> {
 
 /// The slots of a step that the source still owns.
 struct SlotsLeft {
-    /// Those that either node has open. Their keys may be on both.
+    /// Slots that are open on either node, so their keys may be on both.
     open: Vec<u16>,
     closed: Vec<u16>,
 }
@@ -174,7 +174,8 @@ impl ValkeyExecutor {
                 has_advanced = true;
             }
         }
-        // A failure would delay the slots that can still move.
+        // Only report a blocked slot if nothing moved, because a failed step would delay the other
+        // slots.
         obstacle.filter(|_| !has_advanced).map_or(Ok(()), |why| Err(StepError::Failed(why)))
     }
 
@@ -215,8 +216,7 @@ impl ValkeyExecutor {
         Ok(())
     }
 
-    /// Sends these keys, listed by slot, one portion after another. Large keys wait until no others
-    /// are left.
+    /// Sends these keys, grouped by slot, one chunk at a time. Large keys are sent last.
     async fn send(&self, path: &MigrationPath<'_>, database: u32, slots: Vec<Vec<Key>>, turn: &Turn) -> Done {
         let MigrationPath { on: MigrationEndpoint { at, node, .. }, to, .. } = path;
         let (mut has_sent, mut large) = (false, None);
@@ -242,10 +242,9 @@ impl ValkeyExecutor {
         self.send_alone(path, database, &key, bytes).await
     }
 
-    /// Sends one large key. Both nodes are blocked until it has arrived, and a node that is blocked
-    /// for longer than `cluster-node-timeout` is marked as failed. Its replica would then take over
-    /// with the earlier value of the key (measured with Valkey 8.1.1), so the transfer must end
-    /// before.
+    /// Sends one large key, which blocks both nodes until it has arrived. The transfer must finish
+    /// within `cluster-node-timeout`, or the node is marked as failed and its replica takes over with
+    /// the key's old value (measured with Valkey 8.1.1).
     async fn send_alone(&self, path: &MigrationPath<'_>, database: u32, key: &[u8], bytes: u64) -> Done {
         let MigrationPath { on, to, .. } = path;
         let stands = transfer_time(bytes);
@@ -254,8 +253,8 @@ impl ValkeyExecutor {
         if stands > allowed {
             return Err(StepError::Failed(too_large(on.at, key, bytes, stands, allowed)));
         }
-        // The target holds the key in the buffer of a client, and would disconnect it. The next
-        // pass restores the limit.
+        // Lift the client memory limit, because the target receives the key in a client buffer and
+        // would evict that client. The next pass restores the limit.
         let unlimited = [(CLIENT_MEMORY.to_owned(), "0".to_owned())].into();
         commands::config_set(to.node.as_ref(), &unlimited).await.map_err(|e| refusal_error(to.at, &e))?;
         let limit = patience.max(BURST_TIME);
@@ -306,7 +305,7 @@ struct Left {
     empty: Vec<u16>,
     /// The database of `keys`.
     database: u32,
-    /// Some keys of the other slots, by slot; empty if all slots are empty.
+    /// A batch of keys from each non-empty slot.
     keys: Vec<Vec<Key>>,
 }
 
@@ -330,8 +329,8 @@ impl MigrationPath<'_> {
         Ok(slots.drain(..size).collect())
     }
 
-    /// Lists remaining keys, one database after another. An open slot accepts no keys that it does
-    /// not have already, so that a slot that was found empty stays empty.
+    /// Lists the remaining keys, one database at a time. The source accepts no new keys in an open
+    /// slot, so an empty slot stays empty.
     async fn left(&self, open: &[u16]) -> Result<Left, StepError> {
         let each = batches::keys_to_list(open.len());
         let mut next = Some(0);

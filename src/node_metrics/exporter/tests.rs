@@ -47,7 +47,7 @@ async fn a_refused_login_and_an_absent_node_are_named() {
     );
     let gone = server.addr;
     drop(server);
-    // Its task closes the port.
+    // Give the server's task time to close the port.
     tokio::time::sleep(Duration::from_millis(100)).await;
     let text = metrics(&gone.to_string()).await;
     assert!(text.contains("redis_up 0\n") && text.contains("cannot connect"), "{text}");

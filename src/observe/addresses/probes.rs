@@ -1,6 +1,8 @@
-//! Tries addresses and hostnames as a client would, and samples the clients of nodes that a Service has left.
+//! Probes addresses and hostnames as a client would, and samples client activity on nodes that a
+//! Service no longer routes to.
 //!
-//! Each probe has a control, so that a busy node or a DNS outage is not mistaken for a wrong address.
+//! Each probe includes a control check, so that a busy node or a DNS outage is not mistaken for a wrong
+//! address.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -21,16 +23,19 @@ use crate::valkey::commands;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions};
 use crate::view::ClusterView;
 
-/// The timeout of a connection or a lookup. A connection to a Service that kube-proxy does not know yet uses all of it.
+/// Timeout for a connection or DNS lookup. Connecting to a Service that kube-proxy has not programmed
+/// yet takes the full timeout.
 const TIMEOUT: Duration = Duration::from_millis(200);
 
-/// How many connections in a row must arrive to clear a route that has gone wrong, which may have several endpoints.
+/// Number of consecutive connections that must reach the right node before a faulty route is trusted
+/// again, since it may have several endpoints.
 const CONNECTIONS_AFTER_FAULT: usize = 8;
 
-/// A name that every cluster DNS has.
+/// A name that resolves in every Kubernetes cluster.
 const API_SERVICE: &str = "kubernetes.default.svc";
 
-/// Adds the results to the snapshot's history. An urgent failover does not wait for any.
+/// Runs the due probes and records the results in the snapshot's history. Skipped during an urgent
+/// failover.
 pub(crate) async fn add_probes(ctx: &Ctx, s: &mut Snapshot, memory: &ClusterMemory, is_urgent: bool) {
     let due = select_probes(s);
     let has_work = !due.is_empty() || !s.history.clients.activity.is_empty();
@@ -63,7 +68,7 @@ struct Prober<'a> {
 }
 
 impl Prober<'_> {
-    /// Returns whether the claim holds, or `None` if the operator cannot tell.
+    /// Returns whether the probe succeeded, or `None` if it was inconclusive.
     async fn run(&self, probe: &Probe) -> Option<bool> {
         let s = self.view.snapshot;
         match probe {
@@ -72,7 +77,7 @@ impl Prober<'_> {
                     if s.history.clients.probes.has_regressed(probe) { CONNECTIONS_AFTER_FAULT } else { 1 };
                 self.try_route(*service, node, count).await
             }
-            // Outside a Pod there is no cluster DNS to ask.
+            // Cluster DNS is not available outside a Pod.
             Probe::Name(..) if !self.ctx.is_in_pod => {
                 Some(!s.kubernetes.outdated_objects.contains(&Object::Endpoints))
             }

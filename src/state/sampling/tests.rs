@@ -37,14 +37,14 @@ fn primary(n: u16) -> Option<u16> {
 
 const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 9, idle_seconds: 0 };
 
-/// Cluster with 60 nodes in shards of two. The first node of each shard owns its slots; some
-/// reports can be changed.
+/// A mock cluster of 60 nodes, two per shard. Each shard's first node is its primary. Tests edit the
+/// fields to change the reports.
 struct Cluster {
     looks: ReportSampler,
     lines: BTreeMap<NodeId, Peer>,
     numbers: ClusterCounters,
     silent: BTreeSet<u16>,
-    /// Nodes with other cluster counters.
+    /// Per-node overrides of the cluster counters.
     late: BTreeMap<u16, ClusterCounters>,
 }
 
@@ -115,8 +115,8 @@ impl Cluster {
         ShardMembership { of, addresses, restless: BTreeSet::new() }
     }
 
-    /// Runs one observation. Returns the nodes with full reports in the first and in the second
-    /// round, and all reports.
+    /// Runs one observation. Returns the nodes that gave full reports in each of the two rounds, and
+    /// all reports.
     fn look(&mut self, long: bool) -> (BTreeSet<PodUid>, BTreeSet<PodUid>, Vec<NodeReport>) {
         let first = self.looks.first_round(&all(), SAMPLING, Moment(0)).unwrap();
         let numbered = |n: u16| (uid(n), self.answer(n, first.whole.contains(&uid(n))));
@@ -194,7 +194,7 @@ fn a_death_is_proven_by_the_own_lists_of_a_majority() {
     assert!(own.count() > 15, "more than half of thirty");
     let inferred = seen.iter().filter(|n| n.peers.is_inferred());
     assert!(inferred.into_iter().all(|n| n.peers.get(&id(40)).is_some_and(|p| !p.suspected)));
-    // A suspected replica needs no proof until it has been unreachable for long.
+    // A failed replica only needs to be proven dead once it has been unreachable for a long time.
     let mut c = Cluster::new();
     c.look(false);
     c.silent.insert(41);

@@ -1,4 +1,4 @@
-//! The connection on which a fence's commands wait.
+//! The connection that holds a fence's queued commands.
 //!
 //! It bypasses the client library, which sends one packet per command. A network partition between
 //! two packets would disarm the old fence without arming the new one.
@@ -20,15 +20,15 @@ use crate::valkey::protocol::resp::encode;
 use crate::valkey::socket::Socket;
 use crate::valkey::{Tls, ValkeyError};
 
-/// Whether a fence may be renewed now. It is asked right before each renewal.
+/// Returns whether a fence may be renewed. Checked immediately before each renewal.
 pub type Permit = Arc<dyn Fn() -> bool + Send + Sync>;
 
-/// A fence that is to be renewed.
+/// Everything needed to renew a fence.
 #[derive(Clone)]
 pub struct Renewal {
     /// The address of the node.
     pub addr: SocketAddr,
-    /// The credentials and the encryption.
+    /// Credentials and TLS settings.
     pub access: ConnectOptions,
     /// The fence.
     pub fence: Fence,
@@ -36,35 +36,36 @@ pub struct Renewal {
     pub permit: Permit,
 }
 
-/// Time limit for connecting and logging in.
+/// Timeout for connecting and authenticating.
 const LOGIN: Duration = Duration::from_secs(2);
 
-/// Time limit for the reply to a renewal. The node may have executed it, so the connection must stay
-/// open until the fence has closed.
+/// Timeout for confirming a renewal. Even without a reply the node may have armed the fence, so the
+/// connection must stay open until the fence has tripped.
 const CONFIRMATION: Duration = Duration::from_millis(2 * CLOSES_AFTER_MS);
 
-/// Age from which a fence may close before a renewal arrives.
+/// The age at which a fence may trip before its renewal arrives.
 const LATE: Duration = Duration::from_millis(CLOSES_AFTER_MS - 500);
 
-/// The longest reply that is read, in bytes. All expected ones are short lines.
+/// Maximum reply size in bytes. All expected replies are short lines.
 const LONGEST_REPLY: usize = 512;
 
-/// A connection that has logged in. Dropping it resets the connection.
+/// An authenticated connection. Dropping it sends a TCP reset.
 struct Session {
     socket: Socket,
-    /// Its id on the node.
+    /// The connection's `CLIENT ID`.
     client: u64,
     opened_at: Instant,
 }
 
-/// The fence of one node, with what its next renewal can use again.
+/// One node's fence connection, plus data cached for the next renewal.
 #[derive(Default)]
 pub(super) struct FenceConnection {
     armed: Option<Session>,
-    /// The last fence with its encoded commands. Finding the key for a replica takes a millisecond.
+    /// The last fence and its encoded commands, cached because finding a key in a replica's slot takes
+    /// a millisecond.
     commands: Option<(Fence, Vec<u8>)>,
-    /// The TLS configuration, and a copy that resumes the sessions of this node. A full
-    /// handshake would take its main thread a millisecond or more.
+    /// The TLS configuration, and a copy with session resumption for this node. A full handshake would
+    /// block the node's main thread for a millisecond or more.
     tls: Option<(Arc<ClientConfig>, Tls)>,
 }
 
@@ -72,7 +73,7 @@ impl FenceConnection {
     /// Arms the fence on a new connection, and disarms it on the old one.
     ///
     /// # Errors
-    /// If the node does not confirm that in time, or the permit has ended meanwhile.
+    /// If the node does not confirm in time, or the permit no longer allows renewal.
     pub(super) async fn renew(&mut self, renewal: &Renewal) -> anyhow::Result<()> {
         let tls = renewal.access.tls.as_ref().map(|tls| self.resuming_tls(tls));
         let access = ConnectOptions { tls, ..renewal.access.clone() };
@@ -85,8 +86,8 @@ impl FenceConnection {
             _ => encode(fence_commands::arm(&renewal.fence)),
         };
         let disarm = fence_commands::disarm(self.armed.as_ref().map(|old| old.client));
-        // The old fence may have closed since the pass that ordered this one. Clients must not wait for
-        // the next pass, which may take seconds.
+        // The old fence may have tripped since the last pass. Reset it now, because the next pass may
+        // be seconds away and clients would be blocked until then.
         let is_late = self.armed.as_ref().is_some_and(|old| old.opened_at.elapsed() >= LATE);
         let open = if is_late { fence_commands::open(&renewal.fence) } else { Burst::new() };
         let mut packet = encode(disarm.iter().chain(&open));

@@ -1,9 +1,9 @@
-//! Monitors one node over a connection that sends `PING` and a short `INFO`. It detects the end of
-//! a process within milliseconds (the socket closes), the loss of a primary's worker within a
-//! second (its kernel acknowledges nothing), and within a second that a node forks, waits for a
-//! sync, refuses writes, or was changed by hand.
+//! Monitors one node by sending `PING` and a short `INFO` over a persistent connection. It detects a
+//! process exit within milliseconds, because the socket closes, and the loss of a primary's worker
+//! within a second, because packets go unacknowledged. It also notices within a second when a node
+//! forks, has a pending sync, rejects writes or is reconfigured manually.
 //!
-//! It decides nothing: a report is a reason to observe the cluster, never a fact about it.
+//! Monitor events only trigger a pass, which then makes its own observation.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -28,28 +28,29 @@ use crate::valkey::session::{Session, SharedConnection};
 static PING: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["PING"]]));
 static INFO: LazyLock<Vec<u8>> = LazyLock::new(|| encode([health_info::COMMAND]));
 
-/// Intervals and time limits of a monitor.
+/// A monitor's intervals and timeouts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LinkSettings {
-    /// Between two `INFO`s.
+    /// Interval between `INFO` polls.
     pub interval: Duration,
-    /// Between two commands to a primary that has a replica to take over.
+    /// Interval between heartbeats to a primary that has a replica to fail over to.
     pub heartbeat: Duration,
-    /// See [`ConnectOptions::ack_timeout`]. It counts from the first retransmission, which Linux
-    /// makes after up to 0.42 s (measured). The kernel of a busy process still acknowledges.
+    /// See [`ConnectOptions::ack_timeout`]. The timeout starts at the first retransmission, which Linux
+    /// sends within 0.42 s (measured). A busy node does not trigger it, because its kernel still
+    /// acknowledges packets.
     pub ack_timeout: Duration,
-    /// Time limit for connecting, and for each reply.
+    /// Timeout for connecting, and for each reply.
     pub timeout: Duration,
     /// Replies that take at least this long count as slow. An `INFO` during a 500 ms command waits
     /// 250 ms on average.
     pub slow: Duration,
-    /// Pause before the first new attempt; doubled after each, up to `retry_soon` or `retry_late`.
+    /// Initial reconnect delay. It doubles after each attempt, up to `retry_soon` or `retry_late`.
     pub retry_first: Duration,
-    /// Longest pause while the node may just be starting.
+    /// Maximum reconnect delay while the node may still be starting.
     pub retry_soon: Duration,
-    /// How long that is assumed, from the loss or from the first attempt on.
+    /// How long `retry_soon` applies, counted from the connection loss or the first attempt.
     pub soon: Duration,
-    /// Longest pause after that.
+    /// Maximum reconnect delay once `soon` has elapsed.
     pub retry_late: Duration,
 }
 
@@ -76,10 +77,10 @@ impl LinkSettings {
     }
 }
 
-/// A report of a monitor.
+/// An event from a monitor.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Event<C, M> {
-    /// The cluster of the member.
+    /// The member's cluster.
     pub cluster: C,
     /// The member.
     pub member: M,
@@ -89,38 +90,39 @@ pub struct Event<C, M> {
     pub at: Instant,
 }
 
-/// A change of a monitored node.
+/// A change in a monitored node's state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// The node replies, for the first time or again.
+    /// The monitor has connected or reconnected.
     Up,
-    /// The node has replied before and does not any more.
+    /// The connection was lost.
     Lost(ValkeyError),
-    /// Whether the node has become slow, or is no longer so.
+    /// The node became slow (`true`) or recovered (`false`).
     Slow(bool),
-    /// The node has begun to fork, has lost its primary or was changed, or a full sync is waiting for its fork.
+    /// The node started a fork, lost its primary, was reconfigured, or has a full sync waiting for a
+    /// fork.
     Unsettled,
 }
 
-/// Which of the last replies of a node were slow.
+/// Tracks which of a node's recent replies were slow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct LatencyWindow {
-    /// One bit per reply, the newest is the lowest.
+    /// One bit per reply, with the newest in the lowest bit.
     slow: u16,
-    /// Whether the node counts as slow: set by `MOST` slow replies, cleared by `FEW`.
+    /// Whether the node counts as slow. Set at `MOST` slow replies and cleared at `FEW`.
     is_slow: bool,
 }
 
 impl LatencyWindow {
-    /// The number of replies that count.
+    /// Number of recent replies to track.
     const SEEN: u16 = 10;
-    /// From this number of slow replies on, a node is slow. One long script or a short peak of load
-    /// does not reach it.
+    /// A node becomes slow at this many slow replies. One long script or a brief load spike stays below
+    /// it.
     const MOST: u32 = 6;
-    /// Up to this number of slow replies, a slow node is no longer so.
+    /// A slow node recovers once it has no more than this many slow replies.
     const FEW: u32 = 2;
 
-    /// Adds a reply. Returns whether the node is slow now if that has changed.
+    /// Records a reply. Returns the new value of `is_slow` if it changed.
     fn see(&mut self, slow: bool) -> Option<bool> {
         self.slow = (self.slow << 1 | u16::from(slow)) & ((1 << Self::SEEN) - 1);
         let before = self.is_slow;
@@ -130,11 +132,11 @@ impl LatencyWindow {
     }
 }
 
-/// What a monitor shares with the passes.
+/// State shared between a monitor and the reconcile passes.
 pub(super) struct Link {
-    /// The options for its next connection.
+    /// The options for the monitor's next connection.
     pub(super) access: ConnectOptions,
-    /// Its last connection.
+    /// The monitor's most recent connection.
     pub(super) connection: Option<SharedConnection>,
 }
 
@@ -143,11 +145,11 @@ pub(crate) struct HealthMonitor {
     pub(crate) addr: SocketAddr,
     pub(super) link: Arc<Mutex<Link>>,
     pub(crate) settings: LinkSettings,
-    /// Gets each reply to `INFO`.
+    /// Records each `INFO` reply.
     pub(super) contact: Arc<Mutex<ContactLog>>,
-    /// Limits the connections that all monitors open at the same time.
+    /// Limits concurrent connection attempts across all monitors.
     pub(crate) opening: Arc<Semaphore>,
-    /// The same for all monitors of a batch.
+    /// The start of the polling schedule, shared by all monitors in a batch.
     pub(crate) first_tick: Instant,
 }
 
@@ -155,7 +157,7 @@ impl HealthMonitor {
     /// Connects, monitors the node, reports changes, and connects again after a loss.
     pub(crate) async fn run(self, mut report: impl FnMut(Change)) {
         loop {
-            // Boxed, so that the task does not keep the memory of a login.
+            // Box the login future, so that the long-lived task does not reserve memory for it.
             let mut node = Box::pin(self.open()).await;
             lock(&self.link).connection = Some(node.shared.clone());
             report(Change::Up);
@@ -189,12 +191,13 @@ impl HealthMonitor {
         }
     }
 
-    /// Returns the last of the ticks that this monitor shares with its batch.
+    /// Returns the most recent tick of this monitor's batch.
     fn last_tick(&self) -> Instant {
         ticks::last_tick(self.first_tick, self.settings.heartbeat.min(self.settings.interval))
     }
 
-    /// Gives the host of a primary something to acknowledge between two `INFO`s.
+    /// Pings a primary between `INFO` polls, so that the TCP acknowledgement timeout detects a dead
+    /// worker sooner.
     async fn send_heartbeats(&self, node: &mut Session, until: Instant) -> Result<(), ValkeyError> {
         loop {
             let next = self.last_tick() + self.settings.heartbeat;

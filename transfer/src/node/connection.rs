@@ -18,18 +18,18 @@ use valkey_cluster_core::protocol::resp::{self, Value};
 use super::error_replies;
 use crate::error::{Error, Result};
 
-/// Time limit to open a connection.
+/// Connect timeout.
 const CONNECT: Duration = Duration::from_secs(3);
-/// Time limit for the replies of the login.
+/// Authentication timeout.
 const LOGIN: Duration = Duration::from_secs(10);
-/// Time limit for any other read or write. Loading a large value takes seconds, and a source sends
-/// something every 10 s.
+/// Timeout for all other reads and writes. Loading a large value takes seconds, and a source sends a
+/// `PING` every 10 s.
 pub(crate) const SILENCE: Duration = Duration::from_mins(1);
 /// Size of the read buffer, in bytes.
 const BUFFER: usize = 64 << 10;
 /// How many characters of an error reply are shown.
 const SHOWN: usize = 300;
-/// The codes of errors that come with a change of roles or slots, or that pass by themselves.
+/// Error codes that are transient, such as those caused by a failover or slot migration.
 const PASSING: [&str; 11] = [
     "MOVED",
     "ASK",
@@ -47,9 +47,9 @@ const PASSING: [&str; 11] = [
 /// How to connect to servers.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
-    /// The login; `None` for a server without a password.
+    /// The credentials, or `None` for a server without a password.
     pub login: Option<Login>,
-    /// The encryption; `None` for plain text.
+    /// The TLS settings, or `None` for plaintext.
     pub tls: Option<Tls>,
 }
 
@@ -71,9 +71,9 @@ impl fmt::Debug for Login {
 /// The TLS configuration for all nodes of a cluster.
 #[derive(Clone, Debug)]
 pub struct Tls {
-    /// What is trusted and presented.
+    /// The trusted CAs and the client certificate.
     pub config: Arc<ClientConfig>,
-    /// The name that their certificates need.
+    /// The name that server certificates must match.
     pub name: ServerName<'static>,
 }
 
@@ -128,7 +128,7 @@ impl Connection {
         Self::open_with_limit(address, access, SILENCE)
     }
 
-    /// Like [`Connection::open`], with this time limit for each read.
+    /// Like [`Connection::open`], with a custom read timeout.
     pub(crate) fn open_with_limit(address: &str, access: &Access, limit: Duration) -> Result<Self> {
         let socket =
             open_socket(address, access.tls.as_ref()).map_err(|error| Error::from(error).within(address))?;
@@ -136,7 +136,8 @@ impl Connection {
         this.set_read_limit(LOGIN.min(limit))?;
         if let Some(Login { user, password }) = &access.login {
             this.send(&["AUTH", user, password])?;
-            // A server that does not know the command repeats its arguments.
+            // Redact the password, because a server that does not know the command echoes its
+            // arguments.
             if let Value::Error(words) = this.receive()? {
                 return Err(this.refusal(&words.replace(password, "…")));
             }
@@ -145,13 +146,13 @@ impl Connection {
         Ok(this)
     }
 
-    /// Sends a command and returns its reply, unless that is an error.
+    /// Sends a command and returns its reply. An error reply becomes `Err`.
     pub fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value> {
         self.send(words)?;
         self.expect_reply()
     }
 
-    /// Returns these sections of `INFO`. They are asked one by one, as Redis 6 needs it.
+    /// Returns these `INFO` sections. Each is requested separately, as Redis 6 requires.
     pub fn info(&mut self, sections: &[&str]) -> Result<Info> {
         let commands: Vec<[&str; 2]> = sections.iter().map(|section| ["INFO", section]).collect();
         self.send_all(commands.iter().map(<[_; 2]>::as_slice))?;
@@ -159,7 +160,7 @@ impl Connection {
         Ok(Info::parse(&texts)?)
     }
 
-    /// Returns the names of its modules, without the one for Lua that Valkey 9.1 always has.
+    /// Returns the server's module names, except for the built-in Lua module in Valkey 9.1.
     pub(crate) fn modules(&mut self) -> Result<BTreeSet<String>> {
         Ok(self.info(&["modules"])?.modules().names().map(str::to_owned).collect())
     }
@@ -172,7 +173,7 @@ impl Connection {
         self.send_all([words])
     }
 
-    /// Sends commands together. Large words are not copied.
+    /// Sends commands in a pipeline, without copying large arguments.
     pub(crate) fn send_all<'a, W: AsRef<[u8]> + 'a>(
         &mut self,
         commands: impl IntoIterator<Item = &'a [W]>,
@@ -203,7 +204,7 @@ impl Connection {
         }
     }
 
-    /// Returns the error for an error reply.
+    /// Converts an error reply to a transient or permanent error.
     pub(crate) fn refusal(&self, words: &str) -> Error {
         let sentence =
             error_replies::with_address(&self.address, &words.chars().take(SHOWN).collect::<String>());
@@ -211,22 +212,22 @@ impl Connection {
         if is_passing { Error::Interrupted(sentence) } else { Error::Refused(sentence) }
     }
 
-    /// Returns an error of the connection, with its address.
+    /// Adds the server's address to an error.
     pub(crate) fn failure(&self, error: impl Into<Error>) -> Error {
         error.into().within(&self.address)
     }
 
-    /// Returns the bytes that the server sends.
+    /// Returns the raw input stream.
     pub(crate) fn stream(&mut self) -> &mut BufReader<Socket> {
         &mut self.stream
     }
 
-    /// Whether bytes have arrived and wait in memory.
+    /// Whether the read buffer holds unread data.
     pub(crate) fn has_buffered_input(&self) -> bool {
         !self.stream.buffer().is_empty()
     }
 
-    /// Waits at most so long for input. Returns whether there is some, or the connection has ended.
+    /// Waits up to `limit` for input. Returns `true` if data has arrived or the connection was closed.
     pub(crate) fn wait_for_input(&mut self, limit: Duration) -> Result<bool> {
         self.set_read_limit(limit)?;
         let filled = self.stream.fill_buf().map(drop);
@@ -238,12 +239,12 @@ impl Connection {
         }
     }
 
-    /// Returns a handle with which another thread can end the connection.
+    /// Returns a handle that lets another thread close the connection.
     pub(crate) fn handle(&self) -> Result<TcpStream> {
         self.stream.get_ref().tcp().try_clone().map_err(|error| self.failure(error))
     }
 
-    /// Sets the time limit of each read.
+    /// Sets the read timeout.
     pub(crate) fn set_read_limit(&self, limit: Duration) -> Result<()> {
         self.stream.get_ref().tcp().set_read_timeout(Some(limit)).map_err(|error| self.failure(error))
     }

@@ -1,5 +1,5 @@
-//! Talks to Valkey and Redis servers. A snapshot needs the raw socket, which no client library
-//! gives away.
+//! A minimal Valkey and Redis client. Reading a snapshot needs the raw socket, which client libraries
+//! do not expose.
 
 mod connection;
 pub(crate) mod error_replies;

@@ -1,4 +1,4 @@
-//! Asks a server for its snapshot and its later writes, as a replica does.
+//! Requests a server's snapshot and replication stream, as a replica does.
 
 use std::io::{BufReader, Read as _, Write};
 use std::time::{Duration, Instant};
@@ -10,14 +10,14 @@ use valkey_cluster_core::protocol::resp::{not_resp, parse_number, read_line};
 use super::connection::{Connection, Socket};
 use crate::error::{Error, Result};
 
-/// The command with which a replica asks for data, unless a server has renamed it.
+/// The default name of the replication command. A server may have renamed it.
 pub(crate) const PSYNC: &str = "PSYNC";
 
-/// Says what this client can read.
+/// Announces this client's replication capabilities.
 ///
-/// Without `capa eof`, a node would write the snapshot into a file. Without `version`, Valkey 9
-/// would write the former format and break off at the first expiring field; older servers refuse
-/// that word. With `only_snapshot`, the server keeps no later writes for this client.
+/// Without `capa eof`, a node would write the snapshot to disk. Without `version`, which older servers
+/// reject, Valkey 9 would use the old RDB format and abort at the first expiring hash field. With
+/// `only_snapshot`, the server does not buffer later writes for this client.
 pub(crate) fn introduce_replica(server: &mut Connection, only_snapshot: bool) -> Result<()> {
     server.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
     if only_snapshot {
@@ -27,12 +27,12 @@ pub(crate) fn introduce_replica(server: &mut Connection, only_snapshot: bool) ->
     server.receive().map(drop)
 }
 
-/// Asks for a snapshot. [`read_full_resync`] has the reply.
+/// Requests a full sync. Read the reply with [`read_full_resync`].
 pub(crate) fn request_snapshot(server: &mut Connection, psync: &str) -> Result<()> {
     server.send(&[psync, "?", "-1"])
 }
 
-/// Waits at most about so long until the server forks, and returns the place of its snapshot.
+/// Waits up to about `limit` for the server to fork, and returns the snapshot's replication position.
 pub(crate) fn read_full_resync(server: &mut Connection, limit: Duration) -> Result<StreamPosition> {
     let line = next_line(server, limit)?;
     match line.split(' ').collect::<Vec<_>>()[..] {
@@ -43,7 +43,7 @@ pub(crate) fn read_full_resync(server: &mut Connection, limit: Duration) -> Resu
     }
 }
 
-/// Asks for the writes after this place. Returns whether the server still has them.
+/// Requests a partial resync from this position. Returns whether the server accepted it.
 pub(crate) fn continue_stream(
     server: &mut Connection,
     psync: &str,
@@ -59,8 +59,8 @@ pub(crate) fn continue_stream(
     Ok(true)
 }
 
-/// Lets `read` read the snapshot to its end, and writes its bytes to `copy`. Afterwards the
-/// connection is at the first of the later writes.
+/// Passes the snapshot to `read`, which must consume it, and tees its bytes to `copy`. Leaves the
+/// connection at the start of the replication stream.
 pub(crate) fn read_snapshot<W: Write, T>(
     server: &mut Connection,
     copy: W,

@@ -15,7 +15,7 @@ enum Task {
 }
 
 fn main() -> Result<()> {
-    // Scripts know `cargo crdgen` to exit with 1 after any error, whereas clap would use 2.
+    // Scripts expect `cargo crdgen` to exit with 1 on any error, whereas clap would use 2.
     let task = match Task::try_parse() {
         Err(error) if error.use_stderr() => bail!("{}", error.to_string().trim_start_matches("error: ")),
         parsed => parsed.unwrap_or_else(|help| help.exit()),

@@ -1,9 +1,8 @@
 //! The generated parts of the two Helm charts, one for the operator and one for a cluster.
 //!
-//! Templates, `values.yaml` and `README.md` are written by hand in [`FOLDER`]. What has its source
-//! in the code is generated: each `values.schema.json`, and the data in `generated/` that the
-//! templates read.
-//! [`render`] turns the operator's chart into the plain manifests.
+//! The templates, `values.yaml` and `README.md` in [`FOLDER`] are handwritten. Each
+//! `values.schema.json`, and the template data in `generated/`, is generated from the code. [`render`]
+//! turns the operator's chart into the plain manifests.
 
 mod alerts;
 pub mod render;
@@ -24,15 +23,15 @@ use crate::monitoring::dashboards;
 use crate::monitoring::scrape::service_monitor;
 use crate::repository::Repository;
 
-/// Folder of the charts, from the root of the repository.
+/// The charts directory, relative to the repository root.
 pub const FOLDER: &str = "manifests/charts";
 /// Name of the chart for one cluster.
 pub(crate) const CLUSTER_CHART: &str = "valkey-cluster";
-/// How a link in the README of a chart begins that leads to the root of the repository.
+/// The prefix of chart README links that point to the repository root.
 const LINK_TO_ROOT: &str = "](../../../";
 
-/// Returns all files of both charts, with paths that begin with the name of the chart. `image`
-/// becomes the default for the operator. With a `repository`, all links lead into it.
+/// Returns both charts' files, with paths prefixed by the chart name. `image` becomes the default
+/// operator image. If `repository` is set, links become absolute URLs.
 pub fn chart_files(image: &str, repository: Option<&Repository>) -> Result<Vec<File>> {
     let sources = crate::root().join(FOLDER);
     let operator = operator_chart(&sources.join(OPERATOR), image, repository)?;
@@ -54,7 +53,7 @@ fn cluster_chart(source: &Path, repository: Option<&Repository>) -> Result<Vec<F
     common_files(source, &read_text(&source.join("values.yaml"))?, repository)
 }
 
-/// Returns the files that each chart has, with this text as its `values.yaml`.
+/// Returns the files common to both charts, using `values` as `values.yaml`.
 fn common_files(source: &Path, values: &str, repository: Option<&Repository>) -> Result<Vec<File>> {
     let mut readme = read_text(&source.join("README.md"))?;
     if let Some(repository) = repository {
@@ -71,7 +70,7 @@ fn common_files(source: &Path, values: &str, repository: Option<&Repository>) ->
     Ok(files)
 }
 
-/// Returns the `Chart.yaml` of a chart, with the version of the code.
+/// Returns a chart's `Chart.yaml` with the crate version filled in.
 fn chart_metadata(source: &Path, repository: Option<&Repository>) -> Result<String> {
     let version = env!("CARGO_PKG_VERSION");
     let versions = [("version", version), ("appVersion", version)];
@@ -82,7 +81,7 @@ fn chart_metadata(source: &Path, repository: Option<&Repository>) -> Result<Stri
     Ok(metadata)
 }
 
-/// Returns the files that the templates of the operator's chart read.
+/// Returns the data files that the operator chart's templates read.
 fn template_data(image: &str) -> Result<Vec<File>> {
     let [registry, repository, tag, digest] = values_file::image_parts(image);
     let image = json!({ "registry": registry, "repository": repository, "tag": tag, "digest": digest });
@@ -101,7 +100,7 @@ fn template_data(image: &str) -> Result<Vec<File>> {
     Ok(files)
 }
 
-/// Returns the lists of rules from which the templates put the roles together.
+/// Returns the RBAC rule lists from which the templates assemble the roles.
 fn rbac_rules() -> Value {
     json!({
         "managedNamespace": policy_rules(NAMESPACED),

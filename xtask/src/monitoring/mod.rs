@@ -1,7 +1,6 @@
-//! Monitoring with Prometheus and Grafana: where the metrics are, alerts and dashboards.
+//! Generates the Prometheus and Grafana files: scrape configuration, alerts and dashboards.
 //!
-//! Everything is data here, so that a test can compare the names of all metrics with those that
-//! exist.
+//! They are defined as Rust data, so that a test can check that every referenced metric exists.
 
 pub mod alerts;
 pub mod dashboards;
@@ -14,10 +13,10 @@ use valkey_cluster_core::installation::NAMESPACE;
 
 use crate::files::File;
 
-/// Folder of the generated files, from the root of the repository.
+/// The output directory, relative to the repository root.
 pub const FOLDER: &str = "manifests/monitoring";
 
-/// Returns the files of [`FOLDER`].
+/// Returns the files to write to [`FOLDER`].
 pub fn monitoring_files() -> Result<Vec<File>> {
     let manifests = [
         ("kustomization.yaml", kustomization_manifest()),
@@ -29,7 +28,7 @@ pub fn monitoring_files() -> Result<Vec<File>> {
     all.map(|(name, data)| File::with_data(name, &data)).collect()
 }
 
-/// Returns the groups of alerts, as a rule file of Prometheus has them.
+/// Returns the alert groups in Prometheus rule file format.
 pub fn rule_groups() -> Value {
     let groups = alerts::GROUPS.map(|(name, alerts)| {
         let rules: Vec<Value> = alerts.iter().copied().map(rules::Alert::to_rule).collect();
@@ -48,8 +47,8 @@ fn prometheus_rule() -> Value {
     })
 }
 
-/// Returns what `kubectl apply -k` applies. The dashboards become a `ConfigMap` with the label that
-/// Grafana's Helm chart looks for.
+/// Returns the kustomization for `kubectl apply -k`. The dashboards become a `ConfigMap` with the label
+/// that Grafana's Helm chart looks for.
 fn kustomization_manifest() -> Value {
     let dashboards = dashboards::all_dashboards().map(|(file, _)| format!("valkey-{file}={file}"));
     json!({

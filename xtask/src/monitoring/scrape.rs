@@ -1,21 +1,21 @@
-//! Where Prometheus finds the metrics of the operator and those of all Valkey nodes.
+//! Prometheus scrape configuration for operator metrics and Valkey node metrics.
 //!
-//! The operator serves both. Only the leader reports nodes, so each node is there once.
+//! The operator serves both. Only the leader reports node metrics, so there are no duplicates.
 //!
-//! The labels `namespace` and `pod` of these metrics name a cluster and its Pod, not the operator,
-//! and Prometheus has to keep them. The label `instance` of a node becomes its Pod, so that its
-//! series continue when the leader changes. The label `metrics_path` gives each path its own series
-//! `up`: the endpoints of a `ServiceMonitor` share `job` and `instance`.
+//! The `namespace` and `pod` labels refer to the Valkey Pod rather than the operator, so Prometheus
+//! must honor them. A node's `instance` label is set to its Pod name, so that series survive a leader
+//! change. The `metrics_path` label gives each path its own `up` series, because a `ServiceMonitor`'s
+//! endpoints share `job` and `instance`.
 
 use serde_json::{Value, json};
 use valkey_cluster_core::installation::NAMESPACE;
 use valkey_cluster_core::resources::labels::{OPERATOR, operator_selector, own_labels};
 
-/// Time between two scrapes.
+/// The scrape interval.
 const INTERVAL: &str = "30s";
 /// Path of the operator's own metrics.
 const OPERATOR_PATH: &str = "/metrics";
-/// Path of the metrics of all nodes.
+/// Path of the node metrics for all clusters.
 const NODES_PATH: &str = "/metrics/nodes";
 
 /// Returns the metadata of the objects for the Prometheus Operator.
@@ -47,7 +47,7 @@ pub(crate) fn service_monitor() -> Value {
     })
 }
 
-/// Returns the same as jobs for a Prometheus without the Prometheus Operator.
+/// Returns the equivalent scrape jobs for installations without the Prometheus Operator.
 pub(super) fn scrape_config() -> Value {
     let instance = json!([{ "source_labels": ["valkey_pod"], "target_label": "instance" }]);
     let jobs = [

@@ -1,4 +1,4 @@
-//! The page of operator and Valkey node metrics.
+//! Generates the reference page for operator and Valkey node metrics.
 
 use std::collections::BTreeMap;
 

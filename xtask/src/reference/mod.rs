@@ -1,4 +1,4 @@
-//! The pages of `docs/reference/` that are generated.
+//! The generated pages in `docs/reference/`.
 //!
 //! Each description comes from the place that defines the name: the CRD schema, a help text or a
 //! comment in `values.yaml`. Only the introductions are written here.
@@ -20,7 +20,7 @@ use valkey_cluster_core::protocol::node_metrics::Detail;
 
 use page::Links;
 
-/// Returns each page with its path from the root of the repository.
+/// Returns each page's path, relative to the repository root, and its contents.
 pub fn pages() -> Result<Vec<(String, String)>> {
     let schema = schema::root_field()?;
     let pages = [

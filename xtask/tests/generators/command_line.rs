@@ -15,7 +15,7 @@ fn read_yaml(path: &Path) -> Value {
     serde_saphyr::from_str(&fs::read_to_string(path).unwrap()).unwrap()
 }
 
-/// Checks that a link leads to a file of this version in [`REPOSITORY`].
+/// Asserts that a link points to an existing file at this version's tag in [`REPOSITORY`].
 fn assert_is_released_file(link: &str) {
     let path = link.strip_prefix(&format!("{REPOSITORY}/blob/v{VERSION}/")).unwrap();
     assert!(root().join(path.split('#').next().unwrap()).is_file(), "{link}");

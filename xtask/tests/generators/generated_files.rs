@@ -1,4 +1,4 @@
-//! The generated files in the repository are what `cargo xtask generate` writes.
+//! Checks that the checked-in files match the output of `cargo xtask generate`.
 
 use std::fs;
 use std::path::Path;

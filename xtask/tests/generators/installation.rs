@@ -50,7 +50,7 @@ fn for_some_namespaces_the_operator_has_permissions_in_these_alone() {
     let everywhere = installed_objects(&[]);
     let some = installed_objects(&["a".into(), "b".into()]);
     let mut all = permissions_of(of_kind(&everywhere, "ClusterRole")[0]);
-    // Namespaces are watched only by an installation for the whole cluster.
+    // Only a cluster-wide installation watches Namespaces.
     all.retain(|right| !right.ends_with("/namespaces"));
     let global = permissions_of(of_kind(&some, "ClusterRole")[0]);
     let workers: BTreeSet<String> = ["list", "watch"].map(|v| format!("{v} /nodes")).into();
@@ -94,7 +94,7 @@ fn kustomize_replaces_the_image_by_its_name() {
     assert!(kustomization.contains(&format!("newTag: {tag}\n")), "{tag}");
 }
 
-/// Kubernetes 1.29 would refuse an installation that contains the policy.
+/// Kubernetes 1.29 would reject an installation that contains the policy.
 #[test]
 fn the_protection_against_deletion_is_a_manifest_of_its_own() {
     let objects = parse(DELETION_PROTECTION);

@@ -1,4 +1,4 @@
-//! Tests the generators: their files are current, and say what they promise.
+//! Tests that the generated files are up to date and correct.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by a panic")]
 
 mod command_line;

@@ -11,7 +11,7 @@ use xtask::monitoring::rules::{Alert, grouping_labels};
 use xtask::monitoring::{dashboards, rule_groups};
 use xtask::root;
 
-/// Families of `/metrics/nodes` that are always there, without `--node-metrics=all`.
+/// The families that `/metrics/nodes` serves even without `--node-metrics=all`.
 const NODE_FAMILIES: &str = "
     redis_up redis_instance_info redis_db_keys redis_db_keys_expiring redis_errors_total
     redis_master_link_up redis_master_sync_in_progress redis_master_last_io_seconds_ago
@@ -26,21 +26,21 @@ const NODE_FAMILIES: &str = "
     redis_cpu_user_main_thread_seconds_total redis_cluster_state redis_cluster_slots_assigned
     redis_cluster_slots_pfail redis_cluster_slots_fail";
 
-/// Words of `PromQL` that may stand without parentheses behind them.
+/// `PromQL` keywords that need not be followed by parentheses.
 const WORDS: [&str; 9] = ["and", "or", "unless", "by", "on", "offset", "sum", "max", "min"];
-/// Words whose parentheses contain labels.
+/// Keywords that are followed by a parenthesized label list.
 const BEFORE_LABELS: [&str; 3] = ["by", "on", "group_right"];
 
 fn all_alerts() -> impl Iterator<Item = &'static Alert> {
     GROUPS.into_iter().flat_map(|(_, alerts)| alerts)
 }
 
-/// Returns the names of a section of the interface.
+/// Returns the names in one section of the public interface.
 fn interface_section(name: &str) -> BTreeSet<String> {
     xtask::interface::current_names().unwrap().remove(name).unwrap()
 }
 
-/// Returns the words of an expression that are names of metrics.
+/// Returns the metric names used in an expression.
 fn metrics_in(expression: &str) -> BTreeSet<String> {
     let (mut found, mut rest) = (BTreeSet::new(), expression);
     while let Some(first) = rest.chars().next() {
@@ -64,7 +64,7 @@ fn metrics_in(expression: &str) -> BTreeSet<String> {
     found
 }
 
-/// Returns every text under this key.
+/// Recursively collects every string stored under `key`.
 fn collect_texts<'a>(value: &'a Value, key: &str, found: &mut Vec<&'a str>) {
     match value {
         Value::Object(fields) => {
@@ -140,7 +140,7 @@ fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
     assert!(pages.is_empty(), "runbooks without an alert: {pages:?}");
 }
 
-/// Returns the rules as Prometheus reads them.
+/// Returns all alerts as Prometheus rules.
 fn all_rules() -> Vec<Value> {
     let groups = rule_groups()["groups"].as_array().unwrap().clone();
     groups.iter().flat_map(|group| group["rules"].as_array().unwrap().clone()).collect()
@@ -156,7 +156,7 @@ fn all_panels() -> Vec<Value> {
     [panels_of("fleet.json"), panels_of("cluster.json")].concat()
 }
 
-/// Returns the queries of a panel as Grafana sends them for all clusters and scrapes every 30 s.
+/// Returns a panel's queries with the variables expanded for all clusters and a 30 s scrape interval.
 fn queries_of(panel: &Value) -> Vec<String> {
     let mut queries = Vec::new();
     collect_texts(panel, "expr", &mut queries);
@@ -181,7 +181,7 @@ fn no_expression_relies_on_a_label_that_thanos_or_openshift_overwrites() {
     for expression in of_rules.chain(all_panels().iter().flat_map(queries_of)) {
         let words: BTreeSet<&str> = expression.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
         assert!(!words.contains("cluster") && !words.contains("namespace"), "{expression}");
-        // The operator's own metrics have its own Pod there.
+        // `pod` is only safe on operator metrics, where it really is the scraped Pod.
         assert!(!(words.contains("pod") && expression.contains("redis_")), "{expression}");
     }
 }
@@ -226,7 +226,7 @@ fn codes_in_expressions_are_reasons_of_the_operator() {
     assert!(seen > 10, "{seen} codes");
 }
 
-/// The scenario `alerts` of the sandbox runs these cases, too, and always has `promtool`.
+/// The sandbox's `alerts` scenario also runs these cases, and always has `promtool` available.
 #[test]
 #[ignore = "needs promtool, on the PATH or in PROMTOOL"]
 fn alerts_fire_and_end_as_the_cases_say() {
@@ -277,8 +277,8 @@ fn panels_show_what_is_reported_and_nothing_else() {
     run_promtool("panels", [("panels.yaml".to_owned(), cases.to_string())].into_iter());
 }
 
-/// Runs files of cases with the program `promtool` of Prometheus, which is on the PATH or in
-/// the variable `PROMTOOL`. They find the alerts in `rules.yaml`.
+/// Runs `promtool test rules` on these files, which can load the alerts from `rules.yaml`. The binary
+/// comes from `PROMTOOL` or the `PATH`.
 fn run_promtool(folder: &str, files: impl Iterator<Item = (String, String)>) {
     let program = std::env::var("PROMTOOL").unwrap_or_else(|_| "promtool".to_owned());
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(folder);

@@ -1,4 +1,5 @@
-//! Adds to a forecast whether the namespace has what the cluster needs after the change.
+//! Checks that the namespace meets the cluster's prerequisites after a change, and adds the results to
+//! the forecast.
 
 use std::fmt::Display;
 
@@ -24,7 +25,7 @@ use crate::network_policies::match_peers;
 use crate::operator::Presence;
 use crate::trials::Trial;
 
-/// A spec with its needs.
+/// A spec and its prerequisites, either before or after the change.
 struct Side {
     desired: Desired,
     needs: Needs,
@@ -38,7 +39,8 @@ impl Side {
     }
 }
 
-/// Tries the needs of `new`. What is missing already refuses only a change that depends on it.
+/// Checks the prerequisites of `new`. One that is already missing only blocks changes that depend on
+/// it.
 pub(super) async fn try_namespace(
     connection: &Connection,
     old: Option<&ValkeyCluster>,
@@ -68,7 +70,8 @@ pub(super) async fn try_namespace(
     }
 }
 
-/// Adds the results. With `as_note`, a refusal is only a note that begins with these words.
+/// Adds the results to the forecast. If `as_note` is set, rejections are downgraded to notes with that
+/// prefix.
 fn add_results(cost: &mut Forecast, trials: Vec<Trial<impl Display>>, as_note: Option<&str>) {
     for trial in trials {
         let (list, text) = match (trial, as_note) {
@@ -117,7 +120,8 @@ async fn try_resize(connection: &Connection, cost: &mut Forecast) {
     }
 }
 
-/// Checks what the members refer to, and that new ones would be admitted and could find workers.
+/// Checks that the objects referenced by member Pods exist, and that new Pods would be admitted and
+/// scheduled.
 async fn try_members(cache: &NamespaceCache, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
     let references = |side: &Side| {
         let member = side.needs.pods.iter().find(|needed| needed.purpose == Purpose::Member);
@@ -145,8 +149,8 @@ async fn try_members(cache: &NamespaceCache, before: Option<&Side>, after: &Side
     }
 }
 
-/// Checks a certificate that is new, or has to cover other names. The references of the members
-/// already say if its Secret cannot be read.
+/// Checks the certificate if it is new or must cover different names. An unreadable Secret is already
+/// reported by the reference check.
 async fn try_certificate(
     cache: &NamespaceCache,
     before: Option<&Side>,

@@ -1,4 +1,5 @@
-//! Installs the operator as a user does: one `kubectl apply`, two replicas, a lease.
+//! Installs the operator as a user would, with a single `kubectl apply`, two replicas and leader
+//! election.
 
 use std::time::Duration;
 
@@ -22,25 +23,25 @@ pub(crate) use valkey_cluster_operator::installation::CONTAINER;
 use crate::external_cluster::{ExternalCluster, Pull};
 use crate::harness::wait::{TICK, eventually};
 
-/// The name of its lease.
+/// The name of the leader election Lease.
 pub(crate) const LEASE: &str = "valkey-cluster-operator";
-/// Limit for applying a manifest, which takes seconds.
+/// Timeout for applying a manifest, which takes seconds.
 const APPLY: Duration = Duration::from_mins(1);
-/// Limit for pulling the image from a registry over a slow connection.
+/// Timeout for pulling the image over a slow connection.
 const PULLED: Duration = Duration::from_mins(3);
-/// Limit for a rollout whose image is present: the Pods are Ready within seconds.
+/// Timeout for a rollout that needs no image pull, which takes seconds.
 const ROLLOUT: Duration = Duration::from_mins(1);
 
 /// Installs the operator on the sandbox and waits until both Pods are Ready.
 ///
 /// # Errors
-/// If the API server refuses, or the Pods do not become Ready.
+/// If the API server rejects a manifest, or the Pods do not become Ready.
 pub(crate) async fn install_operator(sandbox: &Sandbox, client: &Client) -> Result<()> {
     sandbox::operator::install(sandbox)?;
     scale_operator(client, 2).await
 }
 
-/// Whether the API server has the kind `ValidatingAdmissionPolicy`, as from Kubernetes 1.30 on.
+/// Whether the API server supports `ValidatingAdmissionPolicy` (Kubernetes 1.30 and later).
 ///
 /// # Errors
 /// If the API server does not answer.
@@ -49,12 +50,12 @@ pub(crate) async fn has_admission_policies(client: &Client) -> Result<bool> {
     Ok(served.resources.iter().any(|resource| resource.kind == ValidatingAdmissionPolicy::kind(&())))
 }
 
-/// Installs the operator on an existing cluster, and returns whether there was none before. An
-/// installed operator stays as it is, unless an image is selected.
+/// Installs the operator on an external cluster and returns whether this is a new installation. An
+/// existing operator is left unchanged unless an image was specified.
 ///
 /// # Errors
-/// If another operator owns the CRD, the API server refuses, the workers cannot pull the image, or
-/// the Pods do not become Ready.
+/// If another operator owns the CRD, the manifest is rejected, the image cannot be pulled, or the Pods
+/// do not become Ready.
 pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) -> Result<bool> {
     let client = external.client();
     let api: Api<Deployment> = Api::namespaced(client.clone(), NAMESPACE);
@@ -88,16 +89,15 @@ pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) 
     Ok(new)
 }
 
-/// Whether a kubeconfig leads to a sandbox: only its workers have its own pause image. A user who
-/// may not list the workers is not on a sandbox.
+/// Whether the client is connected to a sandbox, detected by its custom pause image. Returns false
+/// without permission to list the workers.
 async fn is_sandbox(client: &Client) -> bool {
     let workers = Api::<Node>::all(client.clone()).list(&ListParams::default().limit(1)).await;
     let images = workers.into_iter().flatten().filter_map(|worker| worker.status?.images).flatten();
     images.filter_map(|image| image.names).flatten().any(|name| name == images::PAUSE)
 }
 
-/// Checks that the CRD may be written. `there` is the existing one of the same name, in the cluster
-/// of this context.
+/// Checks that the existing CRD, if any, belongs to this operator and can be overwritten.
 ///
 /// # Errors
 /// If another operator owns the CRD.
@@ -112,8 +112,7 @@ fn may_own(there: Option<&CustomResourceDefinition>, context: &str) -> Result<()
     )
 }
 
-/// Waits until the newest Pods of the Deployment are available. Fails early if a Pod cannot pull
-/// its image.
+/// Waits for the Deployment's rollout to complete. Fails early if a Pod cannot pull its image.
 async fn wait_until_available(external: &ExternalCluster, api: &Api<Deployment>) -> Result<()> {
     let began = std::time::Instant::now();
     loop {
@@ -145,7 +144,7 @@ fn image_of(deployment: &Deployment) -> String {
     pod.and_then(|pod| pod.containers.first()?.image.clone()).unwrap_or_default()
 }
 
-/// Replaces the Pods of the operator, so that they run the image that is loaded now.
+/// Restarts the operator Pods so that they run the most recently loaded image.
 ///
 /// # Errors
 /// If the Pods do not become Ready.
@@ -157,7 +156,7 @@ pub(crate) async fn restart_operator(sandbox: &Sandbox, client: &Client) -> Resu
 /// Scales the operator, and waits until exactly that many Pods exist and are Ready.
 ///
 /// # Errors
-/// If that does not happen in time, with what is missing.
+/// On timeout. The error includes the Pod counts.
 pub(crate) async fn scale_operator(client: &Client, replicas: i32) -> Result<()> {
     let api: Api<Deployment> = Api::namespaced(client.clone(), NAMESPACE);
     let body = json!({ "spec": { "replicas": replicas } });
@@ -198,11 +197,10 @@ pub(crate) async fn leader_pod(client: &Client) -> Result<String> {
     Ok(holder)
 }
 
-/// Releases the lease of an operator that was killed, so that the next one does not wait for it to
-/// expire.
+/// Releases a killed operator's Lease, so that its successor need not wait for it to expire.
 ///
 /// # Errors
-/// If the API server refuses the request.
+/// If the API server rejects the request.
 pub(crate) async fn release_lease(client: &Client) -> Result<()> {
     let api: Api<Lease> = Api::namespaced(client.clone(), NAMESPACE);
     let body = json!({ "spec": { "holderIdentity": "" } });

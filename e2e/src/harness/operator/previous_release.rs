@@ -1,4 +1,4 @@
-//! Builds the program of an earlier version of the operator from the history of this repository.
+//! Builds earlier operator versions from the Git history.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -13,9 +13,9 @@ use sandbox::build_cache::Cache;
 use sandbox::command::{run_shown, succeeds_within};
 use sandbox::progress::{Progress, Step};
 
-/// The environment variable that names an existing program to use instead.
+/// The environment variable that points to a prebuilt binary to use instead.
 const PROGRAM: &str = "EARLIER";
-/// The commit of the first release. Every later one takes over its clusters.
+/// The commit of the first release. Every later release must be able to take over its clusters.
 pub(crate) const FIRST_RELEASE: &str = "d0e061549cd03cbbc1d03a6fc6d4316819dcb604";
 /// The commit of release 0.2.0.
 const RELEASE_0_2: &str = "debb8a607759f64d334f91749338818eaa16c2a2";
@@ -23,31 +23,31 @@ const RELEASE_0_2: &str = "debb8a607759f64d334f91749338818eaa16c2a2";
 const RELEASE_0_3: &str = "dd6b1f9476a7e026f5ec5446c6c82b641b7e9012";
 /// The commit of the latest release.
 const LAST_RELEASE: &str = RELEASE_0_3;
-/// The name of the package and of the program.
+/// The package and binary name.
 const NAME: &str = "valkey-cluster-operator";
-/// Limit for a build from nothing on two slow cores.
+/// Timeout for a clean build on two slow cores.
 const BUILD: Duration = Duration::from_mins(30);
-/// Limit for a git command that reads only local files.
+/// Timeout for a local git command.
 const GIT: Duration = Duration::from_secs(10);
 
-/// A commit of this repository, and how its operator is built.
+/// A commit and the profile to build it with.
 pub(crate) struct EarlierBuild {
     pub(crate) commit: &'static str,
-    /// Whether it is built for speed, as the published image is.
+    /// Whether to use the release profile, like the published image.
     is_release: bool,
 }
 
-/// The operator with which the benchmark compares the migration of empty slots.
+/// The baseline for the empty slot migration benchmark.
 pub(crate) const SLOTS_BASELINE: EarlierBuild =
     EarlierBuild { commit: "cc1a9384a4d0211686cef7838354d2f590c1e001", is_release: true };
 
-/// The operator with which the benchmark compares crashes and `WAITAOF`.
+/// The baseline for the crash and `WAITAOF` benchmarks.
 pub(crate) const GUARANTEES_BASELINE: EarlierBuild = EarlierBuild { commit: LAST_RELEASE, is_release: false };
 
-/// The operator with which the benchmark compares the duration of changes.
+/// The baseline for the `changes` benchmark.
 pub(crate) const CHANGES_BASELINE: EarlierBuild = EarlierBuild { commit: RELEASE_0_2, is_release: false };
 
-/// Returns the operators whose clusters this one takes over in a suite.
+/// Returns the earlier versions from which a suite tests upgrades.
 pub(crate) fn taken_over_in(suite: Suite) -> impl Iterator<Item = EarlierBuild> {
     let mut commits = vec![LAST_RELEASE];
     if suite == Suite::Full && program_from_environment().is_none() {
@@ -56,10 +56,11 @@ pub(crate) fn taken_over_in(suite: Suite) -> impl Iterator<Item = EarlierBuild> 
     commits.into_iter().map(|commit| EarlierBuild { commit, is_release: false })
 }
 
-/// Builds the earlier operators of a suite in advance, so that no compiler runs alongside scenarios.
+/// Prebuilds the earlier versions that a suite needs, so that the compiler does not compete with
+/// scenarios for CPU.
 ///
 /// # Errors
-/// If one does not compile. The scenario reports missing history itself.
+/// If a build fails. Missing Git history is left for the scenario to report.
 pub fn build_earlier_operators(
     suite: Suite,
     background: Option<&Background>,
@@ -71,17 +72,15 @@ pub fn build_earlier_operators(
     })
 }
 
-/// Returns the program that `EARLIER` names, if it is set.
+/// Returns the binary path in `EARLIER`, if set.
 fn program_from_environment() -> Option<PathBuf> {
     std::env::var_os(PROGRAM).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
-/// Returns the program that `EARLIER` names, or else that of this build, which is built once and
-/// cached.
+/// Returns the binary specified by `EARLIER`, or else builds and caches the given commit.
 ///
 /// # Errors
-/// [`Skipped`] if the history is missing, as in a shallow clone; or if the program does not
-/// compile.
+/// If the build fails, or [`Skipped`] if the commit is missing, as in a shallow clone.
 pub(crate) fn earlier_program(
     earlier: &EarlierBuild,
     background: Option<&Background>,
@@ -106,7 +105,7 @@ pub(crate) fn earlier_program(
     Ok(built.join(NAME))
 }
 
-/// Builds the program, and keeps nothing else.
+/// Builds the binary, then deletes the sources and other build artifacts.
 fn build(
     &EarlierBuild { commit, is_release }: &EarlierBuild,
     dir: &Path,
@@ -118,7 +117,8 @@ fn build(
     std::fs::create_dir_all(&source)?;
     let mut archive = git(&["archive", commit]).stdout(Stdio::piped()).spawn()?;
     let text = archive.stdout.take().context("git has no output")?;
-    // With the current time on its sources, cargo takes no copied library of this repository for theirs.
+    // Touch the sources, so that cargo rebuilds the workspace crates instead of reusing the copied
+    // artifacts.
     let unpacked = Command::new("tar").args(["-x", "--touch"]).current_dir(&source).stdin(text).status()?;
     ensure!(archive.wait()?.success() && unpacked.success(), "the sources of {commit} cannot be unpacked");
     // The optimised profile of `cargo ci` would take minutes longer.
@@ -127,13 +127,13 @@ fn build(
     if is_release {
         compile.arg("--release");
     } else if [GUARANTEES_BASELINE.commit, CHANGES_BASELINE.commit].contains(&commit) {
-        // A baseline needs the same development profile as this operator.
+        // A baseline needs the same development profile as the current operator.
         use_current_profiles(&source)?;
         copy_compiled_libraries(&target, &step)?;
-        // Together with this package, the libraries have the same features as the copies.
+        // Including `e2e` enables the same dependency features as in the copied artifacts.
         compile.args(["--package", "e2e"]);
     } else {
-        // Without optimisation, its libraries compile in half the time.
+        // Dependencies compile twice as fast without optimisation.
         compile.args(["--config", "profile.dev.opt-level=0"]);
     }
     compile.args(["--config", "profile.dev.debug=false"]);
@@ -162,8 +162,8 @@ fn use_current_profiles(source: &Path) -> Result<()> {
     Ok(std::fs::write(manifest, [packages, FIRST_PROFILE, profiles].concat())?)
 }
 
-/// Copies the libraries of the running binary's build, most of which recent releases share. In one
-/// target directory, the two builds would overwrite each other's binaries.
+/// Copies the current build's compiled dependencies, most of which recent releases can reuse. With a
+/// shared target directory, the two builds would overwrite each other's binaries.
 fn copy_compiled_libraries(target: &Path, step: &Step) -> Result<()> {
     const COPY: &str =
         r#"cp -a --parents debug/{.fingerprint,build,deps} "$1"/{.fingerprint,build,deps/lib*} "$0""#;

@@ -13,9 +13,9 @@ use crate::harness::operator::operator_install::NAMESPACE;
 use crate::scenarios::installation::helm::{CLUSTER, Helm, OPERATOR};
 use sandbox::operator::PROTECTION;
 
-/// Tells `helm template` of the kind that Kubernetes has from 1.30 on.
+/// Tells `helm template` that admission policies are available, as they are since Kubernetes 1.30.
 const WITH_POLICIES: &str = "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy";
-/// What is refused: the chart, the option, and a part of the message.
+/// Options that must be rejected: the chart, the option, and a substring of the error.
 const REFUSED: [[&str; 3]; 7] = [
     [OPERATOR, "--set=replicaCount=1", "'replicaCount' not allowed"],
     [CLUSTER, "--set=spec.replicaCount=1", "'replicaCount' not allowed"],
@@ -27,7 +27,7 @@ const REFUSED: [[&str; 3]; 7] = [
         "--set=monitoring.rules=true,monitoring.alerts.ValkeyShardDown.threshold=1",
         "has no threshold",
     ],
-    // Argo CD renders like this where the valkey-io operator is installed.
+    // Argo CD passes this option when the valkey-io operator is installed.
     [OPERATOR, "--api-versions=valkey.io/v1alpha1/ValkeyNode", "belongs to another operator"],
 ];
 
@@ -49,11 +49,11 @@ pub(super) fn check_charts(helm: &Helm) -> Result<()> {
     check_monitoring(helm)
 }
 
-/// Checks the image of a chart whose default has a digest, as that of a release does. `folder` has
-/// a copy of the operator's chart.
+/// Checks the rendered image when the default image has a digest, as in a released chart. `folder` must
+/// contain a copy of the operator chart.
 ///
 /// # Errors
-/// If the digest is missing, or hides the tag that a user sets.
+/// If the digest is missing or overrides a user-supplied tag.
 pub(super) fn check_default_digest(helm: &Helm, folder: &Path) -> Result<()> {
     for file in ["values.yaml", "generated/default-image.yaml"] {
         let text = fs::read_to_string(crate::root().join(OPERATOR).join(file))?;
@@ -80,7 +80,7 @@ fn check_monitoring(helm: &Helm) -> Result<()> {
     Ok(())
 }
 
-/// A case of `value_cases.yaml`, which explains the fields.
+/// A case from `value_cases.yaml`, which documents the fields.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Case {
@@ -108,20 +108,20 @@ impl Case {
     }
 }
 
-/// Checks the effect of each value. Returns all different manifests that the charts have rendered.
+/// Checks the effect of each value. Returns all distinct rendered manifests.
 ///
 /// # Errors
-/// If a value lacks its effect.
+/// If a value does not have the expected effect.
 pub(super) fn check_values(helm: &Helm) -> Result<BTreeSet<String>> {
     let cases = include_str!("value_cases.yaml").replace("VERSION", env!("CARGO_PKG_VERSION"));
     let cases: Vec<Case> = serde_saphyr::from_str(&cases)?;
     let mut manifests = BTreeSet::new();
     for case in cases {
         let chart = if case.kind == "ValkeyCluster" { CLUSTER } else { OPERATOR };
-        // Without quotes, YAML would read the name of this release as a boolean.
+        // The release is named `on` to catch missing quotes, since YAML would read that as a boolean.
         let usual = ["template", "on", chart, "--namespace", NAMESPACE];
         let printed = helm.run(&[&usual[..], &["--set", &case.set, "--set-json", &case.json]].concat())?;
-        // This parser refuses a key that stands twice, as kustomize does.
+        // Like kustomize, this parser rejects duplicate keys.
         let objects: Vec<Value> =
             serde_saphyr::from_multiple(&printed).with_context(|| format!("{case:?}"))?;
         let count = objects.iter().filter(|object| case.matches(object)).count();
